@@ -15,7 +15,7 @@ import { reservePorts } from "../browser/ports.js";
 import { SHOP, backend, connect } from "../dialects/pusher/app.js";
 import { webPushMock } from "./providers/mocks.js";
 import { ORIGIN, receives, userToken } from "./push/shop.js";
-import { BACKEND, Endpoint, cliJson, createHook, until } from "./support.js";
+import { BACKEND, Endpoint, cliJson, createHook, remarks, until } from "./support.js";
 
 const exec = promisify(execFile);
 const dir = mkdtempSync(join(tmpdir(), "fanfare-limits-"));
@@ -73,6 +73,7 @@ test("at level 9, the commands and routes of hooks, push and the outbox ask for 
     "hook list",
     ...["set --batch=2", "pause", "resume", "rotate", "delete"].map((command) => `hook ${command} early`),
     "push devices anna",
+    "push remove anna",
     "topic set now.> --push-after=0s",
     "outbox status",
   ]) await assert.rejects(cli(...line.split(" ")), { stderr: /not_ready.*cluster upgrade/s });
@@ -136,6 +137,7 @@ test("at push.bytes, a new device is refused, but a renewal succeeds and a remov
   } while (response.status === 200 && devices.length < 10);
   assert.equal(response.code, "limit_exceeded");
   assert.match(response.detail, /push\.bytes/);
+  await until("a remark", async () => (await remarks(cluster)).some((text) => text.includes("fill `push.bytes`")));
   const refused = devices.pop(), [renewed, removed] = devices;
   const listed = await cliJson(cluster, "push", "devices", "anna");
   assert.equal(listed.filter(({ topics }) => topics.includes("now.b")).length, devices.length);

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { removalTests } from "./push/removal.js";
 import { routeTests } from "./push/routes.js";
 import { ORIGIN, receives, startShop, titles, userToken } from "./push/shop.js";
 import { BACKEND, leaderOf, range, restart, until } from "./support.js";
@@ -12,6 +13,7 @@ const numbers = (first, last) => range(first, last).map(String);
 
 describe("a healthy cluster", { concurrency: true }, () => {
   routeTests(shop);
+  removalTests(shop);
 
   test("only the notification of a later message is pushed, after the topic's delay", async () => {
     const topic = "later.food";

@@ -1,6 +1,7 @@
 //! The public handle of a node's broker: startup, status, leadership transfer and shutdown.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use fanfare_consensus::Status;
 use fanfare_core::checksums::StateChecksums;
@@ -99,7 +100,7 @@ impl Broker {
             searches: Default::default(),
             scrubbing: Default::default(),
             stopped_by_damage: Default::default(),
-            device_stamps: Default::default(),
+            device_limits: Default::default(),
             deliveries: Arc::new(DeliveryActor::new(&deps, &directory, &stop)),
             directory,
             rounds: Arc::new(Rounds::new(Arc::clone(&deps.groups.clock))),
@@ -205,6 +206,25 @@ impl Broker {
     #[must_use]
     pub fn push_bytes(&self) -> u64 {
         self.shared.directory.device_bytes()
+    }
+
+    /// Returns true while `push.bytes` keeps new devices out.
+    #[must_use]
+    pub fn is_push_full(&self) -> bool {
+        let limit = self.shared.deps.options.push_bytes;
+        self.shared.device_limits.is_full(self.push_bytes(), limit)
+    }
+
+    /// Returns true if a local replica has a device that was registered without a token.
+    #[must_use]
+    pub fn has_anonymous_devices(&self) -> bool {
+        self.shared.directory.device_bytes_of("") > 0
+    }
+
+    /// Makes the leaders on this node refuse registrations that need more memory, or admit them again.
+    pub fn set_memory_short(&self, is_short: bool) {
+        let flag = &self.shared.device_limits.is_memory_short;
+        flag.store(is_short, Ordering::Relaxed);
     }
 
     /// Describes the local replicas, so that a repair can choose the best copy of a group that has

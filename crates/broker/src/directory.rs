@@ -10,6 +10,7 @@ use fanfare_core::attach::LinkId;
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::link::{AttachId, Redirect};
 use fanfare_core::name::TopicName;
+use fanfare_core::shard::Shard;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
@@ -94,9 +95,18 @@ impl Directory {
 
     /// Returns the size of the devices in all replicas.
     pub(crate) fn device_bytes(&self) -> u64 {
+        self.sum(Shard::device_bytes)
+    }
+
+    /// Returns the size of one subject's devices in all replicas.
+    pub(crate) fn device_bytes_of(&self, subject: &str) -> u64 {
+        self.sum(|shard| shard.device_bytes_of(subject))
+    }
+
+    fn sum(&self, value: impl Fn(&Shard) -> u64) -> u64 {
         let replica = |local: &LocalReplica| Arc::clone(&local.replica);
         let replicas: Vec<_> = self.rows.read().values().map(replica).collect();
-        replicas.iter().map(|one| one.read().device_bytes()).sum()
+        replicas.iter().map(|one| value(&one.read())).sum()
     }
 
     pub(crate) fn put(&self, shard: ShardId, local: LocalReplica) {

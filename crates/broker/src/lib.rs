@@ -8,6 +8,7 @@ mod backlogs;
 mod broker;
 mod confirm;
 mod deliver;
+mod device_limits;
 mod directory;
 mod dump;
 mod early;

@@ -73,9 +73,10 @@ impl DeliveryActor {
         stop: &CancellationToken,
     ) -> Self {
         let state = State {
-            deliveries: Deliveries::new(|payload| {
-                fanfare_rpc::notification::parse(payload).ok()?
-            })
+            deliveries: Deliveries::new(
+                |payload| fanfare_rpc::notification::parse(payload).ok()?,
+                deps.options.is_open,
+            )
             .with_max_posts(deps.sender.max_posts()),
             leads: Arc::default(),
             leaders_changed: directory.leaders_changed(),

@@ -88,6 +88,10 @@ pub struct BrokerOptions {
     pub presence_bytes: u64,
     /// The memory limit for the devices of all replicas on this node. Default: 1 GiB.
     pub push_bytes: u64,
+    /// The part of that memory that the devices of one subject may use. Default: 1 MiB.
+    pub push_subject_bytes: u64,
+    /// Whether callers without a token may read every topic. Only then are their devices notified.
+    pub is_open: bool,
     /// The maximum number of idempotency keys per shard. It must be the same on all nodes. Default:
     /// [`Dedup::MAX_ROWS`].
     pub shard_keys: usize,
@@ -111,6 +115,8 @@ impl Default for BrokerOptions {
             copy_rate: 64 << 20,
             presence_bytes: presence::DEFAULT_BYTES,
             push_bytes: 1 << 30,
+            push_subject_bytes: 1 << 20,
+            is_open: false,
             shard_keys: Dedup::MAX_ROWS,
             linger: Duration::from_secs(60),
             election: GroupConfig::DEFAULT_ELECTION_TIMEOUT,

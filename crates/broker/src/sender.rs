@@ -1,7 +1,6 @@
 //! How a broker reaches hooks and push providers.
 
-use fanfare_core::delivery::{HookRequest, PushEvent, PushRequest, SendResult};
-use fanfare_core::device::DeviceId;
+use fanfare_core::delivery::{GoneDevice, HookRequest, PushEvent, PushRequest, SendResult};
 use futures_util::future::BoxFuture;
 
 /// Sends single requests. The broker decides on timeouts, retries and limits.
@@ -19,7 +18,7 @@ pub trait Sender: Send + Sync + 'static {
 
     /// Removes a device from all shards of the cluster. If that fails, its provider's next response
     /// causes another call.
-    fn remove(&self, device: DeviceId) -> BoxFuture<'static, ()>;
+    fn remove(&self, device: GoneDevice) -> BoxFuture<'static, ()>;
 
     /// Records what happened to a notification in its subject's trace.
     fn trace(&self, _event: &PushEvent) {}

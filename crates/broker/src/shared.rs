@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use fanfare_core::delivery::stamps::Stamps;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::Storage;
+use crate::device_limits::DeviceLimits;
 use crate::directory::Directory;
 use crate::offline::DeliveryActor;
 use crate::options::BrokerDeps;
@@ -28,7 +28,7 @@ pub(crate) struct Shared {
     pub(crate) stopped_by_damage: Mutex<BTreeMap<ShardId, (ReplicaId, String)>>,
     pub(crate) rounds: Arc<Rounds>,
     pub(crate) deliveries: Arc<DeliveryActor>,
-    pub(crate) device_stamps: Mutex<Stamps>,
+    pub(crate) device_limits: DeviceLimits,
     /// Cancelled at shutdown, to stop the watch and tick tasks and the readers of publish links.
     pub(crate) stop: CancellationToken,
     /// Cancelled once all leaderships have ended, to close the delivery, pattern and presence links.

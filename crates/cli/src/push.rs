@@ -1,37 +1,196 @@
-//! `fanfare push devices`: lists the devices of a user.
+//! `fanfare push`: lists and removes the devices that receive push notifications.
 
-use fanfare_client::{DeviceRow, TopicName};
+use fanfare_client::{Admin, DeviceQuery, DeviceRow, TopicName, parse_start};
+use fanfare_core::device::DeviceId;
+use fanfare_core::seek::StartAt;
+use fanfare_host::{Clock as _, RealClock};
+use fanfare_server::admin_json;
 use serde_json::json;
 
-use crate::args::PushCommand;
-use crate::failure::Failure;
-use crate::table::{optional, sanitize};
-use crate::{connection, output};
+use crate::args::{DeviceSelection, PushCommand, duration};
+use crate::ask::{self, count};
+use crate::connection::run_admin;
+use crate::failure::{Failure, or_usage_error};
+use crate::table::{millis, optional, or_dash, sanitize};
+use crate::{output, token};
 
-pub fn run(PushCommand::Devices { subject, common }: &PushCommand) -> Result<(), Failure> {
-    connection::run_admin(&common.connection, async |_, admin| {
-        let devices = admin.devices(subject).await?;
-        if common.json {
-            return output::lines(devices.iter().map(|row| {
-                json!({ "id": row.id, "kind": row.kind, "topics": topics(row), "last_error": row.last_error })
-            }));
+pub fn run(command: &PushCommand) -> Result<(), Failure> {
+    match command {
+        PushCommand::Devices { selection, common } => {
+            let query = query(selection)?;
+            run_admin(&common.connection, async |_, admin| {
+                list(&admin, &query, common.json).await
+            })
         }
-        if devices.is_empty() {
-            output::note(
-                "this subject has no devices. Those that were registered without a token have the subject ''",
-            );
+        PushCommand::Remove {
+            selection,
+            yes,
+            common,
+        } => {
+            let query = query(selection)?;
+            run_admin(&common.connection, async |_, admin| {
+                confirm(&admin, &query, *yes).await?;
+                remove(&admin, query, common.json).await
+            })
+        }
+    }
+}
+
+fn query(selection: &DeviceSelection) -> Result<DeviceQuery, Failure> {
+    let mut query = DeviceQuery::default();
+    query.subject.clone_from(&selection.subject);
+    if let Some(id) = &selection.device {
+        let id = or_usage_error("--device", id.trim().parse::<DeviceId>())?;
+        query.device = Some(id.to_string());
+    }
+    query.topics = token::patterns("--topic", &selection.topic)?;
+    // Without patterns all topics would be selected, for example if two variables are empty.
+    if query.topics.is_empty() && !selection.topic.is_empty() {
+        return Err(Failure::Usage("--topic needs a pattern".to_owned()));
+    }
+    if let Some(text) = &selection.before {
+        let before_ms = parse_before(text.trim(), RealClock::new().wall_ms());
+        query.before_ms = Some(or_usage_error("--before", before_ms)?);
+    }
+    Ok(query)
+}
+
+fn parse_before(text: &str, now_ms: u64) -> Result<u64, &'static str> {
+    if text == "now" {
+        return Ok(now_ms);
+    }
+    if let Ok(StartAt::Time(wall_ms)) = parse_start(&format!("time:{text}")) {
+        return Ok(wall_ms);
+    }
+    let age = duration(text).map_err(|_| {
+        "must be `now`, an age such as 90d, or a time with its offset such as 2026-03-01T10:15:00Z"
+    })?;
+    Ok(now_ms.saturating_sub(millis(age)))
+}
+
+/// Returns the subject of a query that has no other condition.
+fn only_subject(query: &DeviceQuery) -> Option<&str> {
+    let has_others =
+        query.device.is_some() || !query.topics.is_empty() || query.before_ms.is_some();
+    query.subject.as_deref().filter(|_| !has_others)
+}
+
+/// Passes the selected devices to `take`, a page at a time.
+async fn find(
+    admin: &Admin,
+    query: &DeviceQuery,
+    mut take: impl FnMut(Vec<DeviceRow>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut query = query.clone();
+    // This call also works below feature level 11.
+    if let Some(subject) = only_subject(&query) {
+        return take(admin.devices(subject).await?);
+    }
+    loop {
+        let page = admin.find_devices(&query).await?;
+        take(page.devices)?;
+        query.page_token = page.next_page_token;
+        if query.page_token.is_none() {
             return Ok(());
         }
-        let cells = |row: &DeviceRow| {
-            let topics = sanitize(&topics(row).join(" "), 80);
-            let error = optional(row.last_error.as_deref(), 200);
-            [row.id.clone(), row.kind.clone(), topics, error]
+    }
+}
+
+async fn list(admin: &Admin, query: &DeviceQuery, is_json: bool) -> Result<(), Failure> {
+    let registered = |row: &DeviceRow| row.registered_ms.map(admin_json::time);
+    if is_json {
+        let line = |row: &DeviceRow| {
+            json!({
+                "id": row.id, "kind": row.kind, "topics": topics(row), "last_error": row.last_error,
+                "subject": row.subject, "registered": registered(row),
+            })
         };
-        let rows: Vec<_> = devices.iter().map(cells).collect();
-        output::table("ID|KIND|TOPICS|LAST ERROR", &rows)
-    })
+        return find(admin, query, |page| output::lines(page.iter().map(line))).await;
+    }
+    let cells = |row: &DeviceRow| {
+        [
+            row.id.clone(),
+            row.kind.clone(),
+            sanitize(&topics(row).join(" "), 80),
+            optional(
+                Some(row.subject.as_str()).filter(|name| !name.is_empty()),
+                128,
+            ),
+            or_dash(registered(row)),
+            optional(row.last_error.as_deref(), 200),
+        ]
+    };
+    let mut rows = Vec::new();
+    let collect = |page: Vec<DeviceRow>| {
+        rows.extend(page.iter().map(cells));
+        Ok(())
+    };
+    find(admin, query, collect).await?;
+    if !rows.is_empty() {
+        return output::table("ID|KIND|TOPICS|SUBJECT|REGISTERED|LAST ERROR", &rows);
+    }
+    output::note(if only_subject(query).is_some() {
+        "this subject has no devices. Those that were registered without a token have the subject ''"
+    } else {
+        "no device matches"
+    });
+    Ok(())
+}
+
+async fn confirm(admin: &Admin, query: &DeviceQuery, yes: bool) -> Result<(), Failure> {
+    let is_bulk = query.subject.is_none() && query.device.is_none();
+    if yes || !(is_bulk || ask::is_interactive(yes)) {
+        return Ok(());
+    }
+    let mut devices = 0;
+    let add = |page: Vec<DeviceRow>| {
+        devices += page.len() as u64;
+        Ok(())
+    };
+    find(admin, query, add).await?;
+    if devices == 0 {
+        return Ok(());
+    }
+    let act = format!("this removes {}", describe(query, devices));
+    ask::require_confirmation(&act).await
+}
+
+async fn remove(admin: &Admin, mut query: DeviceQuery, is_json: bool) -> Result<(), Failure> {
+    let mut devices = 0;
+    loop {
+        let page = admin.remove_devices(&query).await.inspect_err(|_| {
+            if devices > 0 {
+                let done = describe(&query, devices);
+                output::note(&format!("removed only {done}: run this again"));
+            }
+        })?;
+        devices += page.devices.len() as u64;
+        query.page_token = page.next_page_token;
+        if query.page_token.is_none() {
+            let text = format!("removed {}", describe(&query, devices));
+            return output::result(is_json, json!({ "removed": devices }), text);
+        }
+    }
+}
+
+fn describe(query: &DeviceQuery, devices: u64) -> String {
+    let devices = count(devices, "device");
+    if query.topics.is_empty() {
+        return devices;
+    }
+    format!("the matching topics from {devices}")
 }
 
 fn topics(row: &DeviceRow) -> Vec<&str> {
     row.topics.iter().map(TopicName::as_str).collect()
+}
+
+#[test]
+fn a_time_is_now_an_age_or_a_date_with_an_offset() {
+    let parse = |text| parse_before(text, 100_000).ok();
+    assert_eq!(parse("now"), Some(100_000));
+    assert_eq!(parse("1m"), Some(40_000));
+    assert_eq!(parse("90d"), Some(0));
+    assert_eq!(parse("1970-01-01T01:00:07+01:00"), Some(7_000));
+    assert_eq!(["", "2026", "2026-03-01", "soon"].map(parse), [None; 4]);
 }

@@ -163,7 +163,8 @@ pub use fanfare_protocol::spelling::{AnswerKind, Named, Spelled};
 pub use fanfare_protocol::start::parse as parse_start;
 pub use fanfare_rpc::client::Overviews;
 pub use fanfare_rpc::hooks::{
-    DeviceRow, HookList, HookRow, HookSecret, HookState, HookUpdate, NewHook,
+    DevicePage, DeviceQuery, DeviceRow, HookList, HookRow, HookSecret, HookState, HookUpdate,
+    NewHook,
 };
 pub use fanfare_rpc::keys::{
     KeyRow, MadeKey, NewKey, NewRevocation, Revocation, RevocationPage, RevocationQuery,

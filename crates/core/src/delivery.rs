@@ -92,6 +92,16 @@ pub struct PushRequest {
     pub notification: Arc<Notification>,
     /// What is left of the time to live, in seconds. It is at least 1.
     pub ttl_s: u32,
+    /// The wall-clock time of the last registration that this node knows of, or 0.
+    pub registered_ms: u64,
+}
+
+/// A device that its provider no longer knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GoneDevice {
+    pub id: DeviceId,
+    /// A registration with a higher [stamp](stamps) came after the request, and stays.
+    pub stamp: u64,
 }
 
 /// The result of a request. Operators see the texts, which must not contain a URL or a secret.
@@ -108,6 +118,8 @@ pub enum SendResult {
     /// The request has failed for a reason that may lie in its content. A notification is dropped
     /// for this device. A hook retries with fewer items.
     Rejected(String),
+    /// Like `Rejected`, for an address that cannot work. It gets no more until it registers again.
+    Invalid(String),
 }
 
 /// What happened to a notification for one device.

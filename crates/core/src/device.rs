@@ -1,11 +1,15 @@
 //! The devices that receive push notifications (docs/push.md).
 
+mod filter;
+
 use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
 
 use crate::name::{TopicName, TopicPattern};
+pub use filter::DeviceFilter;
 
 /// Identifies a device by a hash of its address, so all shards agree on it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,6 +23,18 @@ impl DeviceId {
 impl fmt::Display for DeviceId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", u128::from_be_bytes(self.0))
+    }
+}
+
+impl FromStr for DeviceId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let is_valid = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let number = u128::from_str_radix(text, 16).ok().filter(|_| is_valid);
+        number.map(|number| Self(number.to_be_bytes())).ok_or(
+            "the ID of a device has 32 hexadecimal digits, as `fanfare push devices` shows it",
+        )
     }
 }
 
@@ -102,6 +118,16 @@ impl PushAddress {
         }
     }
 
+    /// Returns the member of a registration that has the address, if its provider never revives an
+    /// address that is gone. An APNs token or an installation ID can become valid again.
+    pub fn single_use_field(&self) -> Option<&'static str> {
+        match self {
+            Self::Web(_) => Some("web.endpoint"),
+            Self::FcmToken(_) => Some("fcm.token"),
+            Self::FcmInstallation(_) | Self::Apns(_) => None,
+        }
+    }
+
     /// Checks lengths and characters, but not the host of an endpoint or the validity of a key.
     pub fn check(&self) -> Result<(), &'static str> {
         let fits = |text: &str, max_len| {
@@ -164,6 +190,8 @@ pub struct Device {
     pub address: PushAddress,
     /// The topics that it follows. A shard gets only its own.
     pub topics: Vec<TopicName>,
+    /// The leader's wall clock when it last stored a registration, or 0 below feature level 11.
+    pub registered_ms: u64,
 }
 
 impl Device {
@@ -188,5 +216,14 @@ pub enum DeviceChange {
     Revoke {
         subject: Arc<str>,
         patterns: Vec<TopicPattern>,
+    },
+    /// Removes a device that its provider no longer knows, and remembers a single-use address. This
+    /// and the next change require feature level 11.
+    Gone(DeviceId),
+    /// Removes the selected topics from the devices in a range of IDs, which limits the work.
+    Prune {
+        filter: DeviceFilter,
+        after: Option<DeviceId>,
+        through: Option<DeviceId>,
     },
 }

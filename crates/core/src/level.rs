@@ -82,3 +82,7 @@ pub const ACCESS_RECORDS: u32 = 11;
 
 /// From this level, a topic's history can be trimmed through a position, which keeps its epoch.
 pub const TRIMS_ON_REQUEST: u32 = 11;
+
+/// From this level, a device has the time of its registration, and loses a topic that is deleted.
+/// Shards remember the addresses that are gone, and operators can search for devices and remove them.
+pub const DEVICE_REMOVAL: u32 = 11;

@@ -403,6 +403,7 @@ pub fn device(subject: &str, number: u64, topics: &[&str]) -> Device {
             origin: "https://app.example".to_owned(),
         }),
         topics: topics.iter().map(|name| topic(name)).collect(),
+        registered_ms: 0,
     }
 }
 

@@ -105,6 +105,7 @@ impl Edge {
         let state = Arc::new(EdgeState {
             trace: trace::Trace::new(&config.trace, &deps),
             presence: Presence::start(&config.presence, &deps),
+            registrations: limits::Registrations::new(config.publish.per_subject),
             config,
             deps,
             directory,

@@ -28,7 +28,7 @@ pub use connections::{ConnectionPermit, Connections};
 pub use pressure::Pressure;
 pub(crate) use pressure::no_memory;
 pub(crate) use slots::{Full, Slot, Slots};
-pub(crate) use subjects::Subjects;
+pub(crate) use subjects::{Registrations, Subjects};
 
 /// Parses an entry of `X-Forwarded-For`. Some proxies add the port.
 fn parse_forwarded(text: &str) -> Option<IpAddr> {

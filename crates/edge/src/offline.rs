@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::delivery::call::{Call, DeliveryStatus, DeviceStatus, Reply};
+use fanfare_core::delivery::GoneDevice;
+use fanfare_core::delivery::call::{Call, DeliveryStatus, DevicePage, DeviceStatus, Reply};
 use fanfare_core::delivery::stamps::stamp_above;
-use fanfare_core::device::{Device, DeviceId};
+use fanfare_core::device::{Device, DeviceFilter, DeviceId};
 use fanfare_core::grant::Rights;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::level::OFFLINE;
+use fanfare_core::level::{DEVICE_REMOVAL, OFFLINE};
 use fanfare_core::link::ReadError;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
@@ -46,6 +47,8 @@ struct Calls {
     /// The calls with a response, which are repeated if another one is superseded.
     closed: Vec<(ShardId, Call)>,
     superseded_by: Option<u64>,
+    /// A superseded call counts as done, and is not repeated with a higher stamp.
+    yields: bool,
     replies: Vec<Reply>,
     refusal: Option<Refusal>,
     /// A status with an older hook table does not count as a response.
@@ -73,6 +76,7 @@ impl Leaders {
         rights: &Rights,
         on_displaced: impl Fn(&str),
     ) -> Result<(), Refusal> {
+        let (id, is_removal) = (device.address.id(), device.topics.is_empty());
         let mut by_shard = BTreeMap::<_, Vec<_>>::new();
         for topic in std::mem::take(&mut device.topics) {
             let shard = self.directory.shard_of(&topic).ok_or_else(no_shards)?;
@@ -80,8 +84,9 @@ impl Leaders {
         }
         let stamp = self.stamp_above(0);
         let mut calls = self.to_all(&Call::Remove {
-            device: device.address.id(),
+            device: id,
             stamp,
+            is_gone: false,
         });
         for (shard, topics) in by_shard {
             let (device, issued_ms) = (
@@ -110,15 +115,39 @@ impl Leaders {
         for owner in displaced {
             on_displaced(owner);
         }
+        if let Some(field) = device.address.single_use_field()
+            && !is_removal
+            && calls.replies.iter().any(|reply| reply.is_gone)
+        {
+            // Only the shards that had the device know this, so others may have stored it.
+            self.remove(id).await?;
+            let why = format!(
+                "the push service no longer knows this `{field}`: end the subscription or delete \
+                 the token, and register a new one"
+            );
+            return Err(Refusal::new(Code::InvalidArgument, why).field(field));
+        }
         result
     }
 
-    /// Removes a device.
-    pub async fn remove(&self, device: DeviceId) -> Result<(), Refusal> {
-        let stamp = self.stamp_above(0);
-        self.complete(self.to_all(&Call::Remove { device, stamp }))
-            .await
-            .map(drop)
+    async fn remove(&self, device: DeviceId) -> Result<(), Refusal> {
+        let calls = self.to_all(&Call::Remove {
+            device,
+            stamp: self.stamp_above(0),
+            is_gone: false,
+        });
+        self.complete(calls).await.map(drop)
+    }
+
+    /// Removes a device that its provider no longer knows, unless it has registered since.
+    pub async fn remove_gone(&self, GoneDevice { id, stamp }: GoneDevice) -> Result<(), Refusal> {
+        let mut calls = self.to_all(&Call::Remove {
+            device: id,
+            stamp,
+            is_gone: true,
+        });
+        calls.yields = true;
+        self.complete(calls).await.map(drop)
     }
 
     /// Removes a subject's registrations for these patterns, or all without any. The metadata group
@@ -165,9 +194,41 @@ impl Leaders {
         let replies = self
             .complete(self.to_all(&Call::Devices(subject.into())))
             .await?;
-        Ok(DeviceStatus::merge(
-            replies.into_iter().flat_map(|reply| reply.devices),
-        ))
+        // Binaries of feature level 10 do not report the subject.
+        let owned = |row| DeviceStatus {
+            subject: subject.into(),
+            ..row
+        };
+        let rows = replies.into_iter().flat_map(|reply| reply.devices);
+        Ok(DeviceStatus::merge(rows.map(owned)))
+    }
+
+    /// Lists a page of the devices after `after` that a filter selects.
+    pub async fn find_devices(
+        &self,
+        filter: &DeviceFilter,
+        after: Option<DeviceId>,
+    ) -> Result<DevicePage, Refusal> {
+        self.require_level(DEVICE_REMOVAL, "searches and removals of devices")?;
+        let filter = filter.clone();
+        let calls = self.to_all(&Call::Find { filter, after });
+        self.complete(calls).await.map(DevicePage::merge)
+    }
+
+    /// Removes what [`Self::find_devices`] lists, and returns that page.
+    pub(crate) async fn prune_devices(
+        &self,
+        filter: &DeviceFilter,
+        after: Option<DeviceId>,
+    ) -> Result<DevicePage, Refusal> {
+        let page = self.find_devices(filter, after).await?;
+        // Even an empty page is pruned, because a former leader may have listed it.
+        let calls = self.to_all(&Call::Prune {
+            filter: filter.clone(),
+            after,
+            through: page.through,
+        });
+        self.complete(calls).await.map(|_| page)
     }
 
     /// Returns the status of the shards that respond in time, and lists the others.
@@ -199,15 +260,19 @@ impl Leaders {
 
     /// Fails with `not_ready` unless the feature level allows hooks and devices.
     pub fn check_level(&self) -> Result<(), Refusal> {
+        self.require_level(OFFLINE, "webhooks and push")
+    }
+
+    fn require_level(&self, level: u32, features: &str) -> Result<(), Refusal> {
         let view = self.view.borrow();
         if view.shards.is_empty() {
             return Err(no_shards());
         }
-        if view.level >= OFFLINE {
+        if view.level >= level {
             return Ok(());
         }
         let why = format!(
-            "webhooks and push need feature level {OFFLINE}, and the cluster is at {}: `fanfare \
+            "{features} need feature level {level}, and the cluster is at {}: `fanfare \
              cluster upgrade` raises it once every node runs the new version",
             view.level
         );
@@ -303,7 +368,7 @@ impl Leaders {
                         status: Some(status),
                         ..
                     }) if status.hooks_version < calls.min_hooks_version => continue,
-                    Ok(reply) if reply.superseded_by.is_some() => {
+                    Ok(reply) if reply.superseded_by.is_some() && !calls.yields => {
                         calls.superseded_by = calls.superseded_by.max(reply.superseded_by);
                         continue;
                     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use fanfare_core::code::Code;
 use fanfare_core::delivery::PushEvent;
-use fanfare_core::device::{Device, PushAddress};
+use fanfare_core::delivery::call::DevicePage;
+use fanfare_core::device::{Device, DeviceFilter, DeviceId, PushAddress};
 use fanfare_core::grant::Act;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
@@ -52,12 +53,18 @@ impl Edge {
     ) -> Result<(), Refusal> {
         let subject = self.push_subject(principal)?;
         let registered = async {
+            // A logout is never limited.
+            if !topics.is_empty() {
+                let now = self.deps().clock.now();
+                self.state().registrations.admit(now, &subject)?;
+            }
             self.check_push_topics(principal, topics, "topics")?;
             self.check_address(address)?;
             let device = Device {
                 subject: Arc::clone(&subject),
                 address: address.clone(),
                 topics: topics.to_vec(),
+                registered_ms: 0,
             };
             let on_displaced = |owner: &str| {
                 let action = if topics.is_empty() {
@@ -142,6 +149,32 @@ impl Edge {
             }
             Ok(()) | Err(_) => Ok(revocation),
         }
+    }
+
+    /// Removes the selected topics from a page of the devices after `after`, and returns that page.
+    pub async fn remove_devices(
+        &self,
+        operator: &Operator,
+        filter: &DeviceFilter,
+        after: Option<DeviceId>,
+    ) -> Result<DevicePage, Refusal> {
+        if *filter == DeviceFilter::default() {
+            let why = "say which devices to remove: by subject, device, topics or time";
+            return Err(Refusal::new(Code::InvalidArgument, why));
+        }
+        let removed = self.leaders().prune_devices(filter, after).await;
+        let devices = removed.as_ref().map_or(&[][..], |page| &page.devices[..]);
+        if after.is_none() || !devices.is_empty() {
+            let touched = format!("devices: {}", devices.len());
+            operator.log_action("push registrations removed", filter, &touched, &removed);
+        }
+        for device in devices {
+            let names: Vec<_> = device.topics.iter().map(TopicName::as_str).collect();
+            let (id, names) = (device.id, names.join(" "));
+            let detail = format!("device {id} no longer follows {names}");
+            self.trace_device(&device.subject, &Client::default(), "pruned", &detail);
+        }
+        removed
     }
 
     /// Returns the function with which this node's leaders add pushes to the trace.

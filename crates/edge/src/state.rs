@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::auth::{Access, Client, token};
 use crate::config::{EdgeConfig, EdgeDeps};
 use crate::directory::Directory;
-use crate::limits::Limiter;
+use crate::limits::{Limiter, Registrations};
 use crate::presence::Presence;
 use crate::publish::Publisher;
 use crate::trace::Trace;
@@ -24,6 +24,7 @@ pub(crate) struct EdgeState {
     pub(crate) presence: Arc<Presence>,
     pub(crate) access: Arc<Access>,
     pub(crate) limiter: Limiter,
+    pub(crate) registrations: Registrations,
     pub(crate) trace: Arc<Trace>,
     /// Becomes `Some` when the node begins to drain. Sessions are disconnected within that time.
     pub(crate) draining: watch::Receiver<Option<Duration>>,

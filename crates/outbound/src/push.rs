@@ -107,7 +107,7 @@ impl Providers {
         }
     }
 
-    /// Makes one attempt, and a second one only if the provider asks for a new token.
+    /// Makes one attempt, and a second one only with a new token or a new connection.
     pub async fn send(&self, request: &PushRequest) -> SendResult {
         let unconfigured = || SendResult::Retry {
             error: format!(

@@ -1,8 +1,8 @@
-//! `fanfare.v1.HookAdmin`, which manages webhooks and lists push devices.
+//! `fanfare.v1.HookAdmin`, which manages webhooks and push devices.
 
 use std::fmt;
 
-use fanfare_core::delivery::call::{BlockedTopic, DeviceStatus, HookStatus};
+use fanfare_core::delivery::call::{self, BlockedTopic, DeviceStatus, HookStatus};
 use fanfare_core::hook::retention::HookRetention;
 use fanfare_core::hook::{Hook, Stamp};
 use fanfare_core::id::ShardId;
@@ -29,6 +29,12 @@ pub trait HookAdmin: Send + Sync + 'static {
 
     /// Returns the push devices of a subject.
     fn devices(&self, caller: Caller, subject: String) -> Reply<Vec<DeviceRow>>;
+
+    /// Returns a page of the devices that a query selects.
+    fn find_devices(&self, caller: Caller, query: DeviceQuery) -> Reply<DevicePage>;
+
+    /// Removes the selected topics from a page of devices, and returns what it removed.
+    fn remove_devices(&self, caller: Caller, query: DeviceQuery) -> Reply<DevicePage>;
 }
 
 /// A request to create a webhook. It needs at least one pattern.
@@ -196,6 +202,10 @@ pub struct DeviceRow {
     pub kind: String,
     pub topics: Vec<TopicName>,
     pub last_error: Option<String>,
+    /// Empty if it was registered without a token.
+    pub subject: String,
+    /// When its registration was last stored, unless that was below feature level 11.
+    pub registered_ms: Option<u64>,
 }
 
 impl From<DeviceStatus> for DeviceRow {
@@ -205,6 +215,43 @@ impl From<DeviceStatus> for DeviceRow {
             kind: status.provider.as_str().to_owned(),
             topics: status.topics,
             last_error: status.last_error,
+            subject: (*status.subject).to_owned(),
+            registered_ms: (status.registered_ms > 0).then_some(status.registered_ms),
+        }
+    }
+}
+
+/// Selects push devices. All conditions must hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeviceQuery {
+    /// The empty string selects the devices that were registered without a token.
+    pub subject: Option<String>,
+    /// The ID of a device.
+    pub device: Option<String>,
+    /// Selects the matching topics of a device. Without patterns, all its topics are selected.
+    pub topics: Vec<TopicPattern>,
+    /// Selects the registrations that were stored before this Unix time, or below feature level 11.
+    pub before_ms: Option<u64>,
+    /// The [`DevicePage::next_page_token`] of the previous page.
+    pub page_token: Option<String>,
+}
+
+/// A part of the devices that a [`DeviceQuery`] selects.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DevicePage {
+    /// Sorted by ID, each with only its selected topics. Any page may be empty.
+    pub devices: Vec<DeviceRow>,
+    /// `None` on the last page.
+    pub next_page_token: Option<String>,
+}
+
+impl From<call::DevicePage> for DevicePage {
+    fn from(page: call::DevicePage) -> Self {
+        Self {
+            devices: page.devices.into_iter().map(DeviceRow::from).collect(),
+            next_page_token: page.through.map(|id| id.to_string()),
         }
     }
 }

@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
 use fanfare_broker::Sender;
-use fanfare_core::delivery::{HookRequest, PushEvent, PushRequest, SendResult};
-use fanfare_core::device::{DeviceId, Provider, PushAddress};
+use fanfare_core::delivery::{GoneDevice, HookRequest, PushEvent, PushRequest, SendResult};
+use fanfare_core::device::{Provider, PushAddress};
 use fanfare_edge::config::PushProviders;
 use fanfare_edge::{Edge, PushTrace};
 use fanfare_host::{Clock, Connector, TlsConnector};
@@ -72,13 +72,13 @@ impl Sender for Outbound {
         Box::pin(async move { providers.send(&request).await })
     }
 
-    fn remove(&self, device: DeviceId) -> BoxFuture<'static, ()> {
+    fn remove(&self, device: GoneDevice) -> BoxFuture<'static, ()> {
         let edge = self.edge.get().and_then(|(edge, _)| edge.upgrade());
         let leaders = edge.map(|edge| edge.leaders());
         Box::pin(async move {
             if let Some(leaders) = leaders {
                 // A shard that misses this learns it from the provider at its next push.
-                leaders.remove(device).await.ok();
+                leaders.remove_gone(device).await.ok();
             }
         })
     }

@@ -46,7 +46,7 @@ export function commands(cluster) {
   test("every command needs admin", async (t) => {
     const { url } = await Endpoint.start(t);
     const user = { env: { ...env, FANFARE_TOKEN: token("anna", { subscribe: [">"], publish: [">"] }) } };
-    for (const line of [`hook create x ${url} --topic=x`, "hook list", "hook pause x", "hook rotate x", "hook delete x", "push devices anna"]) {
+    for (const line of [`hook create x ${url} --topic=x`, "hook list", "hook pause x", "hook rotate x", "hook delete x", "push devices anna", "push devices --topic=x", "push remove anna"]) {
       await assert.rejects(exec(process.env.FANFARE_BIN, line.split(" "), user), { code: 4, stderr: /forbidden/ }, line);
     }
   });

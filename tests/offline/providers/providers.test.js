@@ -133,12 +133,14 @@ const apple = (status, reason) => ({ status, body: { reason } });
 const retryAfter = (response, value) => ({ ...response, headers: { "retry-after": value } });
 const REDIRECT = { status: 307, headers: { location: internal.url } };
 const QUOTA = fcmError(429, "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED");
+const BAD_TOKEN = fcmError(400, "INVALID_ARGUMENT", "INVALID_ARGUMENT");
+BAD_TOKEN.body.error.details.push({ "@type": "type.googleapis.com/google.rpc.BadRequest", fieldViolations: [{ field: "message.token" }] });
 
 /** For each provider and outcome, the responses that lead to it, by the error that they cause. */
 const TABLE = [
   ["Web Push", web, {
     removes: { 404: 404, 410: 410 },
-    retries: { 429: 429, 500: 500, "no response": "reset" },
+    retries: { 406: 406, 429: 429, 500: 500, "no response": "reset" },
     postpones: { "429 Too Many Requests": retryAfter({ status: 429 }, 3600), 503: retryAfter({ status: 503 }, new Date(Date.now() + 3.6e6).toUTCString()) },
     drops: { 307: REDIRECT, 400: 400, 401: 401, "403 BadJwtToken": apple(403, "BadJwtToken"), 413: 413 },
   }],
@@ -146,6 +148,7 @@ const TABLE = [
     removes: { UNREGISTERED: fcmError(404, "NOT_FOUND", "UNREGISTERED") },
     retries: { "429 with Retry-After": retryAfter(QUOTA, 1), 503: fcmError(503, "UNAVAILABLE", "UNAVAILABLE"), "no response": "reset" },
     postpones: { "429 QUOTA_EXCEEDED": QUOTA },
+    suspends: { "400 INVALID_ARGUMENT": BAD_TOKEN },
     renews: { "401 UNAUTHENTICATED": fcmError(401, "UNAUTHENTICATED") },
     drops: {
       307: REDIRECT,
@@ -160,7 +163,9 @@ const TABLE = [
     retries: { 429: apple(429, "TooManyRequests"), "no response": "reset" },
     postpones: { "503 Shutdown": apple(503, "Shutdown") },
     renews: { "403 ExpiredProviderToken": apple(403, "ExpiredProviderToken") },
-    drops: { "400 BadDeviceToken": apple(400, "BadDeviceToken"), "403 InvalidProviderToken": apple(403, "InvalidProviderToken"), "404 BadPath": apple(404, "BadPath") },
+    reconnects: { 500: apple(500, "InternalServerError"), "400 IdleTimeout": apple(400, "IdleTimeout") },
+    suspends: { "400 BadDeviceToken": apple(400, "BadDeviceToken") },
+    drops: { "403 InvalidProviderToken": apple(403, "InvalidProviderToken"), "404 BadPath": apple(404, "BadPath") },
   }],
 ];
 
@@ -186,6 +191,17 @@ const OUTCOMES = {
     await fails(twice, "dropped");
     assert.equal(await lastError(twice), error);
   },
+  async reconnects(mock, response) {
+    const device = await follow(mock.device(), response);
+    assert.notEqual((await deliver(device, "Repeated")).port, device.requests[0].port);
+  },
+  async suspends(mock, response, error) {
+    const device = await follow(mock.device(), response);
+    await fails(device, "dropped");
+    assert.match(await lastError(device), new RegExp(`^${error}: .*suspended`));
+    await register(device.user, [device.topic], device);
+    await deliver(device, "Registered");
+  },
   async drops(mock, response, error) {
     const device = await follow(mock.device(), response);
     await fails(device, "dropped");
@@ -201,6 +217,29 @@ describe("responses", { concurrency: 12 }, () => {
         test(`after ${error} from ${provider}, the node ${outcome}`, () => OUTCOMES[outcome](mock, response, error));
       }
     }
+  }
+
+  for (const [mock, response, field] of [[web, 410, "web.endpoint"], [fcm, fcmError(404, "NOT_FOUND", "UNREGISTERED"), "fcm.token"]]) {
+    test(`a ${field} that is gone cannot register again, even for other topics`, async () => {
+      const device = await follow(mock.device(), response), topics = range(1, 20).map((n) => `now.other.${n}`);
+      await fails(device, "gone");
+      await until("the removal", async () => (await registered(device.user)).length === 0);
+      const refusal = await post("push/device", userToken(device.user), { topics, ...device.address });
+      assert.deepEqual([refusal.code, refusal.field, await registered(device.user)], ["invalid_argument", field, []]);
+      await register(device.user, [], device);
+    });
+  }
+
+  for (const [provider, mock, { removes }] of TABLE) {
+    test(`a late response from ${provider} does not remove a newer registration`, async () => {
+      const device = await follow(mock.device()), late = Object.values(removes)[0];
+      device.respond = () => {
+        device.respond = undefined;
+        return register(device.user, [device.topic], device).then(() => late);
+      };
+      await fails(device, "dropped");
+      await deliver(device, "Still registered");
+    });
   }
 
   test("a response that repeats the endpoint is not shown", async () => {

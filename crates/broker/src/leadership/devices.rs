@@ -24,24 +24,38 @@ pub(super) struct DeviceWrites(Mutex<VecDeque<Write>>);
 
 struct Write {
     change: DeviceChange,
-    /// `None` for a revocation, which may change any device.
+    /// `None` for a change that may affect any device.
     device: Option<DeviceId>,
     bytes: u64,
     done: oneshot::Sender<()>,
 }
 
 impl Leadership {
+    /// Returns the size of the registrations that are not applied yet, and of those of one subject.
+    pub(crate) fn queued_device_bytes(&self, subject: &str) -> (u64, u64) {
+        let (mut all, mut own) = (0, 0);
+        for write in &*self.device_writes.0.lock() {
+            if let DeviceChange::Set(device) = &write.change {
+                all += write.bytes;
+                own += write.bytes * u64::from(*device.subject == *subject);
+            }
+        }
+        (all, own)
+    }
+
     /// Queues a change, and returns a receiver for its commit, or `None` if it changes nothing.
-    /// `admit` gets the bytes that are queued before it, or `None` if it needs no entry.
+    /// `admit` is told whether the change needs an entry.
     pub(crate) fn write_devices(
         self: &Arc<Self>,
         change: DeviceChange,
-        admit: impl FnOnce(Option<u64>) -> Result<(), Refusal>,
+        admit: impl FnOnce(bool) -> Result<(), Refusal>,
     ) -> Result<Option<oneshot::Receiver<()>>, Refusal> {
         let (device, bytes) = match &change {
             DeviceChange::Set(device) => (Some(device.address.id()), device.cost()),
-            DeviceChange::Remove(id) => (Some(*id), 32),
+            DeviceChange::Remove(id) | DeviceChange::Gone(id) => (Some(*id), 32),
             DeviceChange::Revoke { patterns, .. } => (None, 256 * (1 + patterns.len() as u64)),
+            // It changes a whole page of devices, so it ends its entry.
+            DeviceChange::Prune { .. } => (None, ENTRY_BYTES),
         };
         let running_ms = self.running_ms();
         let mut queue = self.device_writes.0.lock();
@@ -49,7 +63,7 @@ impl Leadership {
         if !queue.iter().any(may_conflict)
             && !self.replica.read().changes_devices(&change, running_ms)
         {
-            return admit(None).map(|()| None);
+            return admit(false).map(|()| None);
         }
         // A flood of registrations must not keep a revocation or a logout out.
         let limit = if matches!(change, DeviceChange::Set(_)) {
@@ -61,7 +75,7 @@ impl Leadership {
             let why = "too many changes to devices are waiting: try again";
             return Err(Refusal::new(Code::Overloaded, why).retry_after(1_000));
         }
-        admit(Some(queue.iter().map(|write| write.bytes).sum()))?;
+        admit(true)?;
         if queue.is_empty() {
             self.deps.tasks().spawn(Arc::clone(self).write_queued());
         }

@@ -34,7 +34,7 @@ impl DeliveryActor {
                 let removal = sender.remove(device);
                 self.spawn(async move {
                     removal.await;
-                    Input::Removed(device)
+                    Input::Removed(device.id)
                 });
             }
             Effect::Report(event) => {

@@ -2,9 +2,10 @@
 
 use fanfare_core::code::Code;
 use fanfare_core::delivery::call::{Call, DeviceStatus, Reply};
+use fanfare_core::delivery::stamps::Stamps;
 use fanfare_core::device::{Device, DeviceChange, DeviceId};
 use fanfare_core::id::ShardId;
-use fanfare_core::level::OFFLINE;
+use fanfare_core::level::{DEVICE_REMOVAL, OFFLINE};
 use fanfare_core::link::ReadError;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::within;
@@ -30,7 +31,32 @@ pub(super) async fn execute(
             issued_ms,
             stamp,
         } => reply = register(shared, &leader, device, issued_ms, stamp).await?,
-        Call::Remove { device, stamp } => reply = remove(shared, &leader, device, stamp).await?,
+        Call::Remove {
+            device,
+            stamp,
+            is_gone: false,
+        } => reply = remove(shared, &leader, device, stamp).await?,
+        Call::Remove {
+            device,
+            stamp,
+            is_gone: true,
+        } => reply = remove_gone(shared, &leader, device, stamp).await?,
+        Call::Prune {
+            filter,
+            after,
+            through,
+        } => {
+            let change = DeviceChange::Prune {
+                filter,
+                after,
+                through,
+            };
+            write(&leader, change, |_| Ok(())).await?;
+        }
+        Call::Find { filter, after } => {
+            let (found, through) = lead.replica.read().find_devices(&filter, after);
+            (reply.devices, reply.through) = (describe(shared, found), through);
+        }
         Call::Revoke {
             subject, patterns, ..
         } => {
@@ -54,7 +80,7 @@ pub(super) async fn execute(
                 (shared.deliveries).with(|all, cx| all.on_seen(cx, shard, subject, receipt));
             }
         }
-        Call::Devices(subject) => reply.devices = list(shared, lead, &subject),
+        Call::Devices(subject) => reply.devices = describe(shared, devices_of(lead, &subject)),
         Call::Status => {
             let status = shared.deliveries.with(|all, cx| all.status(cx, shard));
             reply.status = Some(status.ok_or_else(|| ReadError::Reroute(lead.redirect()))?);
@@ -83,6 +109,7 @@ fn has_caught_up(lead: &Leadership, call: &Call) -> bool {
             let revoked = lead.deps.view().credentials.revoked.get(subject);
             revoked.is_some_and(|row| row.at_ms >= *revoked_ms)
         }
+        Call::Find { .. } | Call::Prune { .. } => lead.replica.read().level() >= DEVICE_REMOVAL,
         Call::Remove { .. } | Call::Seen { .. } | Call::Devices(_) | Call::Status => true,
     }
 }
@@ -90,34 +117,32 @@ fn has_caught_up(lead: &Leadership, call: &Call) -> bool {
 async fn register(
     shared: &Shared,
     leader: &LeaderHandle,
-    device: Device,
+    mut device: Device,
     issued_ms: Option<u64>,
     stamp: u64,
 ) -> Result<Reply, ReadError> {
     let (lead, id, subject) = (&leader.lead, device.address.id(), device.subject.clone());
     let old = lead.replica.read().device(id);
-    let stored = old.as_ref().map_or(0, Device::cost);
-    let shrinks = device.cost() < stored;
-    let growth = device.cost().saturating_sub(stored);
-    // A renewal succeeds even at the limit.
-    let needed = (growth > 0).then(|| shared.directory.device_bytes() + growth);
-    let admit = |queued: Option<u64>| {
+    if lead.replica.read().is_gone(id) {
+        return remove(shared, leader, id, stamp).await;
+    }
+    if lead.replica.read().level() >= DEVICE_REMOVAL {
+        device.registered_ms = lead.clock.wall_ms();
+    }
+    let shrinks = device.cost() < old.as_ref().map_or(0, Device::cost);
+    let (limits, options) = (&shared.device_limits, &lead.deps.options);
+    let fits = limits.check(&shared.directory, options, old.as_ref(), &device);
+    let admit = |needs_entry: bool| {
         let revoked = lead.deps.view().credentials.revoked.get(&subject);
         if revoked.is_some_and(|row| row.covers(issued_ms, lead.clock.wall_ms())) {
             let why = "the tokens of this `sub` were revoked: get a new one";
             return Err(Refusal::new(Code::Unauthenticated, why));
         }
-        if needed
-            .zip(queued)
-            .is_some_and(|(a, b)| a + b > lead.deps.options.push_bytes)
-        {
-            let why = "a node has no room for more devices: an operator can raise `push.bytes`";
-            return Err(Refusal::new(Code::LimitExceeded, why));
+        fits?;
+        if needs_entry && !shrinks && !lead.has_room() {
+            return Err(Refusal::new(Code::StorageFull, Code::StorageFull.title()));
         }
-        match queued.is_some() && !shrinks && !lead.has_room() {
-            true => Err(Refusal::new(Code::StorageFull, Code::StorageFull.title())),
-            false => Ok(()),
-        }
+        Ok(())
     };
     let written = write_stamped(shared, leader, id, stamp, DeviceChange::Set(device), admit).await;
     // Even without room for the new owner, the device must stop showing the old one's notifications.
@@ -147,6 +172,26 @@ async fn remove(
     write_stamped(shared, leader, id, stamp, change, |_| Ok(())).await
 }
 
+/// Removes a device that its provider no longer knows, unless it has changed since that request.
+async fn remove_gone(
+    shared: &Shared,
+    leader: &LeaderHandle,
+    id: DeviceId,
+    stamp: u64,
+) -> Result<Reply, ReadError> {
+    let change = if leader.lead.replica.read().level() >= DEVICE_REMOVAL {
+        DeviceChange::Gone(id)
+    } else {
+        DeviceChange::Remove(id)
+    };
+    // The stamp is not recorded, because other requests in flight would take it for a registration.
+    let check = |stamps: &mut Stamps| {
+        let highest = stamps.highest(id);
+        (highest > stamp).then_some(highest)
+    };
+    write_in_order(shared, leader, id, change, check, |_| Ok(())).await
+}
+
 /// Writes a change to one device, unless this node has seen a higher stamp for it.
 async fn write_stamped(
     shared: &Shared,
@@ -154,34 +199,50 @@ async fn write_stamped(
     id: DeviceId,
     stamp: u64,
     change: DeviceChange,
-    admit: impl FnOnce(Option<u64>) -> Result<(), Refusal>,
+    admit: impl FnOnce(bool) -> Result<(), Refusal>,
+) -> Result<Reply, ReadError> {
+    let record = |stamps: &mut Stamps| stamps.admit(id, stamp).err();
+    write_in_order(shared, leader, id, change, record, admit).await
+}
+
+/// Writes a change to one device, unless `superseded_by` returns a stamp.
+async fn write_in_order(
+    shared: &Shared,
+    leader: &LeaderHandle,
+    id: DeviceId,
+    change: DeviceChange,
+    superseded_by: impl FnOnce(&mut Stamps) -> Option<u64>,
+    admit: impl FnOnce(bool) -> Result<(), Refusal>,
 ) -> Result<Reply, ReadError> {
     let mut reply = Reply::default();
     // This runs under the lock of the shard's queue, so changes are queued in the order of stamps.
-    let admit_in_order = |queued: Option<u64>| {
-        reply.superseded_by = shared.device_stamps.lock().admit(id, stamp).err();
+    let admit_in_order = |needs_entry: bool| {
+        reply.superseded_by = (shared.deliveries).with(|all, _| superseded_by(all.stamps()));
         if reply.superseded_by.is_some() {
             return Err(Refusal::new(Code::NotReady, "the change is superseded"));
         }
-        if queued.is_some() {
+        if needs_entry {
             let shard = leader.lead.replica.read();
             reply.previous_owner = shard.device_subject(id).map(Into::into);
         }
-        admit(queued)
+        admit(needs_entry)
     };
     let written = write(leader, change, admit_in_order).await;
     if reply.superseded_by.is_none() {
         written?;
     }
+    // This includes the changes that were queued before this one.
+    reply.is_gone = leader.lead.replica.read().is_gone(id);
     Ok(reply)
 }
 
 async fn write(
     leader: &LeaderHandle,
     change: DeviceChange,
-    admit: impl FnOnce(Option<u64>) -> Result<(), Refusal>,
+    admit: impl FnOnce(bool) -> Result<(), Refusal>,
 ) -> Result<(), ReadError> {
-    let (lead, is_removal) = (&leader.lead, matches!(change, DeviceChange::Remove(_)));
+    let lead = &leader.lead;
+    let is_removal = matches!(change, DeviceChange::Remove(_) | DeviceChange::Gone(_));
     match lead
         .write_devices(change, admit)
         .map_err(ReadError::Refused)?
@@ -198,25 +259,13 @@ async fn write(
     }
 }
 
-fn list(shared: &Shared, lead: &Leadership, subject: &str) -> Vec<DeviceStatus> {
-    shared.deliveries.with(|deliveries, _| {
-        let shard = lead.replica.read();
-        let describe = |id| {
-            let Device {
-                address, topics, ..
-            } = shard.device(id)?;
-            let last_error = deliveries.device_error(id).map(str::to_owned);
-            Some(DeviceStatus {
-                id,
-                provider: address.provider(),
-                topics,
-                last_error,
-            })
-        };
-        shard
-            .devices_of(subject)
-            .into_iter()
-            .filter_map(describe)
-            .collect()
-    })
+fn devices_of(lead: &Leadership, subject: &str) -> Vec<Device> {
+    let shard = lead.replica.read();
+    let ids = shard.devices_of(subject).into_iter();
+    ids.filter_map(|id| shard.device(id)).collect()
+}
+
+fn describe(shared: &Shared, devices: Vec<Device>) -> Vec<DeviceStatus> {
+    let devices = devices.into_iter();
+    (shared.deliveries).with(|all, _| devices.map(|device| all.describe(device)).collect())
 }

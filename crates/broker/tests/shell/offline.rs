@@ -6,15 +6,14 @@ use fanfare_broker::Sender;
 use fanfare_core::code::Code;
 use fanfare_core::credential::Revoked;
 use fanfare_core::delivery::call::{Call, Reply};
-use fanfare_core::delivery::{HookBody, HookRequest, PushRequest, SendResult};
-use fanfare_core::device::DeviceId;
+use fanfare_core::delivery::{GoneDevice, HookBody, HookRequest, PushRequest, SendResult};
 use fanfare_core::hook::HookId;
 use fanfare_core::id::NodeId;
 use fanfare_core::link::ReadError;
 use fanfare_core::position::Position;
 use fanfare_core::rule::PatternRules;
 use fanfare_core::testing::{device, hook, topic};
-use futures_util::future::{BoxFuture, FutureExt as _, ready};
+use futures_util::future::{BoxFuture, FutureExt as _, join_all, ready};
 use parking_lot::Mutex;
 
 use crate::clients::code;
@@ -41,8 +40,8 @@ impl Sender for Receiver {
         ready(SendResult::Accepted).boxed()
     }
 
-    fn remove(&self, device: DeviceId) -> BoxFuture<'static, ()> {
-        panic!("{device} is not gone");
+    fn remove(&self, device: GoneDevice) -> BoxFuture<'static, ()> {
+        panic!("{device:?} is not gone");
     }
 }
 
@@ -146,12 +145,83 @@ async fn a_full_node_refuses_new_devices_but_renews_known_ones() {
     let limit = device("anna", 1, &["news"]).cost();
     let world = World::tuned(1, |world| world.options.push_bytes = limit).await;
     world.register_first().await;
+    assert!(!world.nodes[&N1].broker.is_push_full());
     assert_eq!(
         code(world.register(2, 0).await.unwrap_err()),
         Code::LimitExceeded
     );
     world.register(1, 0).await.unwrap();
     assert_eq!(world.nodes[&N1].broker.push_bytes(), limit);
+    assert!(world.nodes[&N1].broker.is_push_full());
+    let device = device("anna", 1, &[]).address.id();
+    world
+        .call(Call::Remove {
+            device,
+            stamp: 2,
+            is_gone: false,
+        })
+        .await
+        .unwrap();
+    assert!(!world.nodes[&N1].broker.is_push_full());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_short_of_memory_refuses_new_devices_but_renews_known_ones() {
+    let world = World::new(1).await;
+    world.register_first().await;
+    world.nodes[&N1].broker.set_memory_short(true);
+    assert_eq!(
+        code(world.register(2, 0).await.unwrap_err()),
+        Code::Overloaded
+    );
+    world.register(1, 0).await.unwrap();
+    world.nodes[&N1].broker.set_memory_short(false);
+    world.register(2, 0).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_registrations_of_one_subject_cannot_exceed_its_share() {
+    let limit = 3 * device("anna", 1, &["news"]).cost();
+    let world = World::tuned(1, |world| world.options.push_subject_bytes = limit).await;
+    world.register_first().await;
+    let results = join_all((2..9).map(|number| world.register(number, 0))).await;
+    let refusals: Vec<_> = results
+        .into_iter()
+        .filter_map(Result::err)
+        .map(code)
+        .collect();
+    assert!(refusals.len() >= 5 && refusals.iter().all(|code| *code == Code::LimitExceeded));
+    world.register(1, 0).await.unwrap();
+    let (device, issued_ms) = (device("ben", 9, &["news"]), None);
+    world
+        .call(Call::Register {
+            device,
+            issued_ms,
+            stamp: 1,
+        })
+        .await
+        .unwrap();
+    assert!(!world.nodes[&N1].broker.is_push_full());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_gone_address_is_refused_unless_it_has_registered_since_the_request() {
+    let world = World::new(1).await;
+    world.register_first().await;
+    let device = device("anna", 1, &[]).address.id();
+    let gone = |stamp| {
+        world.call(Call::Remove {
+            device,
+            stamp,
+            is_gone: true,
+        })
+    };
+    assert_eq!(gone(0).await.unwrap().superseded_by, Some(1));
+    assert!(!world.register(1, 0).await.unwrap().is_gone);
+    gone(5).await.unwrap();
+    let refused = world.register(1, 0).await.unwrap();
+    assert_eq!((refused.is_gone, refused.superseded_by), (true, None));
+    assert_eq!(world.nodes[&N1].broker.push_bytes(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,7 +229,13 @@ async fn a_call_with_a_lower_stamp_changes_nothing() {
     let world = World::new(1).await;
     world.register_first().await;
     let device = device("anna", 1, &[]).address.id();
-    let remove = |stamp| world.call(Call::Remove { device, stamp });
+    let remove = |stamp| {
+        world.call(Call::Remove {
+            device,
+            stamp,
+            is_gone: false,
+        })
+    };
     assert_eq!(remove(0).await.unwrap().superseded_by, Some(1));
     let removed = remove(2).await.unwrap();
     assert_eq!(removed.previous_owner.as_deref(), Some("anna"));

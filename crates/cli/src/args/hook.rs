@@ -113,20 +113,58 @@ pub struct NamedHook {
     pub common: CommonArgs,
 }
 
-/// Inspect push notifications to closed apps.
+/// List and remove the devices that receive push notifications.
 #[derive(Debug, Subcommand)]
 pub enum PushCommand {
-    /// List a user's devices, with their topics and last errors.
+    /// List devices, with their topics and last errors.
     #[command(after_help = "\
 Examples:
   fanfare push devices anna
-  fanfare push devices ''      # registered without a token, as in `fanfare dev`
+  fanfare push devices ''                # registered without a token, as in `fanfare dev`
+  fanfare push devices --topic room.7    # everyone who is notified of this topic
+  fanfare push devices --topic '>' --json
 
-`fanfare trace anna` shows which notifications were sent, skipped or failed.")]
+All conditions must hold. `fanfare trace anna` shows which notifications were sent, skipped or failed.")]
     Devices {
-        /// The `sub` claim of the user's tokens.
-        subject: String,
+        #[command(flatten)]
+        selection: DeviceSelection,
         #[command(flatten)]
         common: CommonArgs,
     },
+    /// Remove devices, or some of their topics. They get no more notifications until they register again.
+    #[command(after_help = "\
+Examples:
+  fanfare push remove anna
+  fanfare push remove --device 9f2c4e6a8b0d1f3e5a7c9b1d3f5e7a90
+  fanfare push remove --topic 'room.7.>'    # the devices keep their other topics
+  fanfare push remove --before now --yes    # after a leaked secret is replaced
+
+All conditions must hold, and `fanfare push devices` shows what they select. Tokens stay valid: to keep \
+a user from registering again, use `fanfare token revoke`.")]
+    Remove {
+        #[command(flatten)]
+        selection: DeviceSelection,
+        /// Do not ask for confirmation. Scripts need this unless they name a subject or a device.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
+}
+
+#[derive(Debug, Group)]
+#[group(required = true, multiple = true)]
+pub struct DeviceSelection {
+    /// The `sub` claim of the user's tokens.
+    pub subject: Option<String>,
+    /// Only the device with this ID.
+    #[arg(long, value_name = "ID")]
+    pub device: Option<String>,
+    /// Only these topics. Separate patterns with commas.
+    #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
+    pub topic: Vec<String>,
+    /// Only what was registered before this time: `now`, an age such as 90d, or a time such as
+    /// 2026-03-01T10:15:00Z.
+    #[arg(long, value_name = "TIME")]
+    pub before: Option<String>,
 }

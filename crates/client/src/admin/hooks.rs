@@ -1,6 +1,8 @@
 //! The admin client's methods for webhooks and push devices.
 
-use fanfare_rpc::hooks::{DeviceRow, HookList, HookSecret, HookUpdate, NewHook};
+use fanfare_rpc::hooks::{
+    DevicePage, DeviceQuery, DeviceRow, HookList, HookSecret, HookUpdate, NewHook,
+};
 
 use super::{Admin, explain_older_node};
 use crate::server_error::AdminError;
@@ -40,6 +42,20 @@ impl Admin {
     /// Returns the push devices of a subject.
     pub async fn devices(&self, subject: &str) -> Result<Vec<DeviceRow>, AdminError> {
         let call = self.call_with_retries(async |client| client.devices(subject.to_owned()).await);
+        call.await.map_err(explain_older_node)
+    }
+
+    /// Returns a page of the push devices that a query selects. It needs feature level 11.
+    pub async fn find_devices(&self, query: &DeviceQuery) -> Result<DevicePage, AdminError> {
+        let call = self.call_with_retries(async |client| client.find_devices(query.clone()).await);
+        call.await.map_err(explain_older_node)
+    }
+
+    /// Removes the selected topics from a page of push devices, and returns what it removed. Repeat
+    /// it with the page's token until there is none. It needs feature level 11.
+    pub async fn remove_devices(&self, query: &DeviceQuery) -> Result<DevicePage, AdminError> {
+        let call =
+            self.call_with_retries(async |client| client.remove_devices(query.clone()).await);
         call.await.map_err(explain_older_node)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::device::{Device, DeviceId, Provider};
+use crate::device::{Device, DeviceFilter, DeviceId, Provider};
 use crate::hook::HookId;
 use crate::name::{TopicName, TopicPattern};
 use crate::position::Position;
@@ -19,6 +19,8 @@ pub enum Call {
     Remove {
         device: DeviceId,
         stamp: u64,
+        /// The provider no longer knows the device. Such a call yields to a higher stamp for good.
+        is_gone: bool,
     },
     /// Removes a subject's registrations, once the leader's view has the revocation of that time.
     Revoke {
@@ -35,6 +37,17 @@ pub enum Call {
     /// Lists the devices of a subject.
     Devices(Arc<str>),
     Status,
+    /// Lists a page of the selected devices. This and the next call require feature level 11.
+    Find {
+        filter: DeviceFilter,
+        after: Option<DeviceId>,
+    },
+    /// Removes the selected topics from the devices in the range of such a page.
+    Prune {
+        filter: DeviceFilter,
+        after: Option<DeviceId>,
+        through: Option<DeviceId>,
+    },
 }
 
 /// The response to a [`Call`]. What the call did not ask for is empty.
@@ -46,6 +59,31 @@ pub struct Reply {
     pub superseded_by: Option<u64>,
     /// The owner that the device had in this shard, if the call changed the device.
     pub previous_owner: Option<Arc<str>>,
+    /// The provider has reported that the call's address will never be valid again.
+    pub is_gone: bool,
+    /// The last ID that `devices` covers, if there may be more.
+    pub through: Option<DeviceId>,
+}
+
+/// A page of the devices that a filter selects in all shards.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DevicePage {
+    pub devices: Vec<DeviceStatus>,
+    /// The last ID that the page covers, if there may be more.
+    pub through: Option<DeviceId>,
+}
+
+impl DevicePage {
+    /// Combines the pages of all shards, as far as each of them reaches.
+    pub fn merge(replies: Vec<Reply>) -> Self {
+        let through = replies.iter().filter_map(|reply| reply.through).min();
+        let rows = replies.into_iter().flat_map(|reply| reply.devices);
+        let covered = rows.filter(|row| through.is_none_or(|last| row.id <= last));
+        Self {
+            devices: DeviceStatus::merge(covered),
+            through,
+        }
+    }
 }
 
 /// A device as operators see it.
@@ -55,6 +93,9 @@ pub struct DeviceStatus {
     pub provider: Provider,
     pub topics: Vec<TopicName>,
     pub last_error: Option<String>,
+    pub subject: Arc<str>,
+    /// See [`Device::registered_ms`].
+    pub registered_ms: u64,
 }
 
 impl DeviceStatus {
@@ -62,8 +103,10 @@ impl DeviceStatus {
     pub fn merge(rows: impl IntoIterator<Item = Self>) -> Vec<Self> {
         merge_by(
             rows,
-            |row| row.id,
+            // After a failed request, a device may have different owners in different shards.
+            |row| (row.id, Arc::clone(&row.subject)),
             |all, row| {
+                all.registered_ms = all.registered_ms.max(row.registered_ms);
                 all.topics.extend(row.topics);
                 all.topics.sort_unstable();
                 all.last_error = all.last_error.take().or(row.last_error);

@@ -17,6 +17,16 @@ pub fn stamp_above(floor: u64, wall_ms: u64, random: u64) -> u64 {
     (ms << RANDOM_BITS) | (random >> (u64::BITS - RANDOM_BITS))
 }
 
+/// Returns the highest stamp of a millisecond.
+pub(crate) fn last_stamp_at(wall_ms: u64) -> u64 {
+    stamp_above(0, wall_ms, u64::MAX)
+}
+
+/// Returns the wall-clock time of a stamp.
+pub(crate) fn time_of(stamp: u64) -> u64 {
+    stamp >> RANDOM_BITS
+}
+
 /// The highest stamp of each device that a node was recently asked to change.
 #[derive(Debug, Default)]
 pub struct Stamps {
@@ -25,6 +35,12 @@ pub struct Stamps {
 }
 
 impl Stamps {
+    /// Returns the highest stamp of a device, or 0 if it has not changed recently.
+    pub fn highest(&self, device: DeviceId) -> u64 {
+        let known = self.young.get(&device).or_else(|| self.old.get(&device));
+        known.copied().unwrap_or(0)
+    }
+
     /// Records a stamp, or fails with the higher one that the device already has.
     pub fn admit(&mut self, device: DeviceId, stamp: u64) -> Result<(), u64> {
         if self.young.len() >= GENERATION {

@@ -18,9 +18,10 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::delivery::call::DeliveryStatus;
-use crate::delivery::{HookRequest, PushEvent, PushRequest, SendResult};
-use crate::device::DeviceId;
+use crate::delivery::call::{DeliveryStatus, DeviceStatus};
+use crate::delivery::stamps::Stamps;
+use crate::delivery::{GoneDevice, HookRequest, PushEvent, PushRequest, SendResult};
+use crate::device::{Device, DeviceId};
 use crate::gap::Page;
 use crate::hook::{HookId, Hooks};
 use crate::id::ShardId;
@@ -67,7 +68,7 @@ pub enum Effect {
     /// Propose to pause a hook if it still has this revision. This is repeated until its settings change.
     Pause(HookId, u64),
     /// Remove a device from all shards of the cluster.
-    Remove(DeviceId),
+    Remove(GoneDevice),
     Report(PushEvent),
     /// The progress is committed, as [`Deliveries::drain`] has requested.
     Drained(ShardId),
@@ -111,7 +112,7 @@ enum Job {
     HookPost(hooks::Attempt, hooks::Sent),
     FanoutRead(TopicName, PushCursor),
     LaneRead(push::Attempt, push::Purpose),
-    LanePush(push::Attempt, Position),
+    LanePush(push::Attempt, push::Sent),
 }
 
 struct Lead {
@@ -193,13 +194,14 @@ pub struct Deliveries {
 }
 
 impl Deliveries {
-    /// Creates the deliveries of a node that leads no shard.
-    pub fn new(parse: Parse) -> Self {
+    /// Creates the deliveries of a node that leads no shard. Unless the node `is_open`, devices that
+    /// were registered without a token get nothing.
+    pub fn new(parse: Parse, is_open: bool) -> Self {
         Self {
             leads: Leads::default(),
             last_serial: 0,
             hooks: hooks::HookLanes::default(),
-            push: push::Pushes::new(parse),
+            push: push::Pushes::new(parse, is_open),
         }
     }
 
@@ -287,9 +289,14 @@ impl Deliveries {
         });
     }
 
-    /// Forgets the errors of a device that is registered again.
+    /// Returns the stamps of the changes to devices, by which a late response is recognized.
+    pub fn stamps(&mut self) -> &mut Stamps {
+        &mut self.push.devices_mut().stamps
+    }
+
+    /// Forgets the errors and the suspension of a device that is registered again.
     pub fn on_registered(&mut self, device: DeviceId) {
-        self.push.on_registered(device);
+        self.push.devices_mut().on_registered(device);
     }
 
     /// Continues with the result of an effect.
@@ -300,7 +307,7 @@ impl Deliveries {
             Input::Committed(id) => {
                 (self.leads).resume(cx, id, |scope| scope.lead.progress.on_committed())
             }
-            Input::Removed(device) => self.push.on_removed(device),
+            Input::Removed(device) => self.push.devices_mut().on_removed(device),
         }
     }
 
@@ -352,10 +359,11 @@ impl Deliveries {
                     hooks.on_response(scope, attempt, sent, result, random)
                 });
             }
-            Job::LanePush(attempt, position) => {
-                push.end_request(cx, &attempt, position, &result);
+            Job::LanePush(attempt, sent) => {
+                let result = push.devices().discount_if_late(&attempt, sent, result);
+                push.end_request(cx, &attempt, sent, &result);
                 leads.resume(cx, id, |scope| {
-                    push.on_response(scope, attempt, position, &result, random)
+                    push.on_response(scope, attempt, sent, &result, random)
                 });
             }
             Job::HookRead(..) | Job::FanoutRead(..) | Job::LaneRead(..) => {}
@@ -383,9 +391,9 @@ impl Deliveries {
         })
     }
 
-    /// Returns why a device is being retried, or else why its last notification was dropped.
-    pub fn device_error(&self, device: DeviceId) -> Option<&str> {
-        self.push.device_error(device)
+    /// Returns a device as operators see it.
+    pub fn describe(&self, device: Device) -> DeviceStatus {
+        self.push.devices().describe(device)
     }
 }
 

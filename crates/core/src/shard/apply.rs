@@ -292,6 +292,7 @@ impl Shard {
             newest_index = topic.newest_index();
             self.remove_paged(name, &topic, step.index);
         }
+        self.end_registrations(name, step);
         let counter = self.add_tombstone(name, newest_index);
         step.digest.text(name.as_str());
         step.effects.deleted.push((name.clone(), counter));

@@ -4,6 +4,7 @@
 //! needs no topic row.
 
 mod devices;
+mod gone;
 mod hooks;
 mod outbox;
 mod packed;
@@ -69,6 +70,7 @@ pub enum Advance {
 pub(super) struct Offline {
     hooks: hooks::HookCursors,
     devices: registry::Registry,
+    gone: gone::GoneAddresses,
     push: push::PushCursors,
     rooms: rooms::Rooms,
     outbox: outbox::OutboxKeys,
@@ -83,7 +85,8 @@ impl Offline {
         let rows = (self.hooks.freeze())
             .chain(self.push.freeze(&self.devices))
             .chain(self.rooms.freeze())
-            .chain(self.outbox.freeze());
+            .chain(self.outbox.freeze())
+            .chain(self.gone.freeze());
         // Injected bug: the snapshot omits the cursors.
         Box::new(rows.filter(|row| !(bug("B29") && row.is_cursor())))
     }
@@ -121,6 +124,7 @@ impl Offline {
             OfflineRow::Room { room, member } => return self.rooms.insert(room, member.as_ref()),
             OfflineRow::Fence(fence) => self.outbox.fence = *fence,
             OfflineRow::OutboxKey { key, position } => self.outbox.insert(*key, *position),
+            OfflineRow::GoneAddress(device) => return self.gone.insert(*device),
         }
         true
     }

@@ -1,4 +1,4 @@
-//! Limits how much each subject may publish per second.
+//! Limits how much each subject may publish per second, and how often it may register a device.
 //!
 //! Anonymous clients have no subject. API keys have limits of their own, because they publish for
 //! many users.
@@ -13,6 +13,10 @@ use parking_lot::Mutex;
 
 use super::buckets::{Buckets, Rate};
 use crate::config::PublishLimits;
+
+fn wait_ms(wait: Duration) -> u64 {
+    u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1)
+}
 
 /// The publish rates of all subjects.
 #[derive(Debug)]
@@ -78,11 +82,51 @@ impl Subjects {
             bytes.inspect_err(|_| messages.refund(subject))
         });
         taken.map_err(|wait| {
-            let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);
             let why = format!("this {who} exceeds its limit of messages per second");
-            Refusal::for_publish(Code::RateLimited, why).retry_after(ms)
+            Refusal::for_publish(Code::RateLimited, why).retry_after(wait_ms(wait))
         })
     }
+}
+
+/// The rates at which subjects register devices.
+#[derive(Debug)]
+pub(crate) struct Registrations(Limit);
+
+impl Registrations {
+    /// Creates the limit. `None` means no limit.
+    pub(crate) fn new(rate: Option<Rate>) -> Self {
+        Self(Limit::new(rate))
+    }
+
+    /// Counts a registration, or refuses it with `rate_limited`.
+    pub(crate) fn admit(&self, now: Duration, subject: &Arc<str>) -> Result<(), Refusal> {
+        if subject.is_empty() {
+            return Ok(());
+        }
+        self.0.take(now, subject, 1).map_err(|wait| {
+            let why = "this subject registers devices too often";
+            Refusal::new(Code::RateLimited, why).retry_after(wait_ms(wait))
+        })
+    }
+}
+
+#[test]
+fn each_subject_has_its_own_rate_of_registrations() {
+    let limit = Registrations::new(Rate::of(1));
+    let admit = |second, name: &str| {
+        limit
+            .admit(Duration::from_secs(second), &name.into())
+            .is_ok()
+    };
+    assert_eq!(
+        [0, 0, 0, 1].map(|at| admit(at, "anna")),
+        [true, true, false, true]
+    );
+    assert!(admit(1, "ben"));
+    assert!(
+        (0..9).all(|_| admit(1, "")),
+        "anonymous callers are many users"
+    );
 }
 
 #[test]

@@ -128,7 +128,7 @@ impl Webhooks {
         ];
         let url = &app.config.webhook_url;
         match self.client.post(url, &headers, body.into()).await {
-            SendResult::Gone(error) => failure(error),
+            SendResult::Gone(error) | SendResult::Invalid(error) => failure(error),
             result
             @ (SendResult::Accepted | SendResult::Retry { .. } | SendResult::Rejected(_)) => result,
         }

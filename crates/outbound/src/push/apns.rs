@@ -59,6 +59,8 @@ pub(super) struct Apns {
 struct Session {
     token: Token,
     client: Client,
+    /// The number of times that its connections were replaced.
+    reconnects: u64,
 }
 
 impl Apns {
@@ -74,21 +76,40 @@ impl Apns {
         let url = format!("{}/3/device/{device}", self.account.url);
         let target = Target::parse(&url).map_err(rejected)?;
         let headers = payload::apns_headers(request, self.wall_s());
-        let mut refused = None;
+        let (mut refused, mut has_reconnected) = (None, false);
         loop {
-            let Session { token, client } = self.session(refused.as_ref()).map_err(rejected)?;
+            let session = self.session(refused.as_ref()).map_err(rejected)?;
             let mut all = vec![
-                ("authorization", &*token.header),
+                ("authorization", &*session.token.header),
                 ("content-type", "application/json"),
                 ("apns-topic", &self.account.bundle_id),
             ];
             all.extend(headers.iter().map(|(name, value)| (*name, value.as_str())));
             let body = payload::apns(request).to_string();
-            let response = client.post(&target, &all, body.into()).await?;
-            if refused.is_some() || response.json()["reason"] != "ExpiredProviderToken" {
-                return classify(&response);
+            let response = session.client.post(&target, &all, body.into()).await?;
+            let reason = &response.json()["reason"];
+            if response.status.is_server_error() || *reason == "IdleTimeout" {
+                // A connection can fail every request while others work.
+                self.reconnect(&session);
+                if !has_reconnected && response.retry_after.is_none() {
+                    has_reconnected = true;
+                    continue;
+                }
             }
-            refused = Some(token);
+            if refused.is_some() || *reason != "ExpiredProviderToken" {
+                return classify(&response, request.registered_ms);
+            }
+            refused = Some(session.token);
+        }
+    }
+
+    /// Replaces the connections of a session, unless another request has already done so.
+    fn reconnect(&self, failed: &Session) {
+        if let Some(current) = &mut *self.session.lock()
+            && current.reconnects == failed.reconnects
+        {
+            current.client = Client::new(&self.network, OPTIONS);
+            current.reconnects += 1;
         }
     }
 
@@ -108,19 +129,32 @@ impl Apns {
         let session = Session {
             token: Token::new(format!("bearer {signed}"), now_s, RENEW_AFTER_S),
             client: Client::new(&self.network, OPTIONS),
+            reconnects: current.as_ref().map_or(0, |old| old.reconnects + 1),
         };
         Ok(current.insert(session).clone())
     }
 }
 
-fn classify(response: &Response) -> Sent {
-    let error = || response.describe(&response.json()["reason"]);
+fn classify(response: &Response, registered_ms: u64) -> Sent {
+    let body = response.json();
+    let (reason, invalid_since_ms) = (&body["reason"], body["timestamp"].as_u64());
+    let error = || response.describe(reason);
     match response.status.as_u16() {
         200..=299 => Ok(()),
+        // An app that is installed again may get the same token.
+        410 if invalid_since_ms.is_some_and(|since_ms| since_ms < registered_ms) => {
+            let why = format!("{}, for an earlier registration", error());
+            Err(SendResult::Rejected(why))
+        }
         410 => Err(SendResult::Gone(error())),
         429 => Err(response.retry(error(), None)),
         500..=599 => Err(response.retry(error(), Some(SERVER_ERROR_WAIT))),
-        // `BadDeviceToken` also results from the wrong environment, so the device is kept.
+        _ if *reason == "IdleTimeout" => Err(response.retry(error(), None)),
+        // These also result from wrong settings, so the device is kept. Apple slows and closes a
+        // connection that gets many of them.
+        _ if *reason == "BadDeviceToken" || *reason == "DeviceTokenNotForTopic" => {
+            Err(SendResult::Invalid(error()))
+        }
         _ => Err(SendResult::Rejected(error())),
     }
 }

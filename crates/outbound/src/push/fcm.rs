@@ -157,6 +157,19 @@ fn classify(response: &Response) -> Sent {
         500..=599 => response.retry(error, Some(MIN_WAIT)),
         // A 404 without this code may mean that the project or the URL is wrong.
         _ if code == "UNREGISTERED" => SendResult::Gone(error),
+        _ if code == "INVALID_ARGUMENT" && blames_token(response) => SendResult::Invalid(error),
         _ => SendResult::Rejected(error),
     })
+}
+
+/// Returns true if an error is about the device. The same code also reports a bad notification.
+fn blames_token(response: &Response) -> bool {
+    let error = &response.json()["error"];
+    let details = error["details"].as_array().into_iter().flatten();
+    let mut violations = details
+        .filter_map(|detail| detail["fieldViolations"].as_array())
+        .flatten();
+    let message = error["message"].as_str().unwrap_or_default();
+    violations.any(|one| one["field"] == "message.token" || one["field"] == "message.fid")
+        || message.contains("not a valid FCM registration token")
 }

@@ -64,6 +64,7 @@ fn request(address: PushAddress) -> PushRequest {
         position: Position::new(1, 1),
         notification: Arc::new(Notification::new("Hello")),
         ttl_s: 60,
+        registered_ms: 5_000,
     }
 }
 
@@ -83,7 +84,9 @@ async fn apns_gets_a_new_token_after_50_minutes_and_a_retry_after_15() {
     }
     let token = |at: usize| server.requests.lock()[at]["authorization"].clone();
     assert!(token(0) == token(1) && token(1) != token(2));
-    server.script(503, r#"{"reason":"Shutdown"}"#);
+    for _ in 0..2 {
+        server.script(503, r#"{"reason":"Shutdown"}"#);
+    }
     assert_eq!(providers.send(&request).await, retry("503 Shutdown", 900));
 }
 
@@ -153,4 +156,60 @@ async fn an_endpoint_whose_host_is_no_longer_listed_gets_nothing() {
     let result = providers.send(&request(PushAddress::Web(address))).await;
     assert!(matches!(result, SendResult::Rejected(why) if why.contains("push.web.hosts")));
     assert_eq!(server.connections.get(), 0);
+}
+
+#[tokio::test]
+async fn apns_is_asked_once_more_on_a_new_connection_after_an_error_of_the_connection() {
+    for (status, reason) in [(500, "InternalServerError"), (400, "IdleTimeout")] {
+        let (server, providers) = start(apns).await;
+        let request = request(PushAddress::Apns("ab".to_owned()));
+        let body = json!({ "reason": reason }).to_string();
+        server.script(status, &body);
+        assert_eq!(providers.send(&request).await, SendResult::Accepted);
+        assert_eq!(server.connections.get(), 2);
+        server.script(status, &body);
+        server.script(status, &body);
+        let result = providers.send(&request).await;
+        assert!(matches!(result, SendResult::Retry { .. }), "{result:?}");
+        assert_eq!(server.requests.lock().len(), 4);
+    }
+}
+
+#[tokio::test]
+async fn apns_removes_only_a_device_that_has_not_registered_since_its_token_ended() {
+    let (server, providers) = start(apns).await;
+    let request = request(PushAddress::Apns("ab".to_owned()));
+    for (timestamp, is_gone) in [
+        (json!(4_999), false),
+        (json!(5_001), true),
+        (json!(null), true),
+    ] {
+        let body = json!({ "reason": "Unregistered", "timestamp": timestamp });
+        server.script(410, &body.to_string());
+        let result = providers.send(&request).await;
+        assert_eq!(matches!(result, SendResult::Gone(_)), is_gone, "{body}");
+    }
+}
+
+#[tokio::test]
+async fn fcm_invalidates_a_token_only_if_the_error_is_about_the_token() {
+    let (server, providers) = start(fcm).await;
+    let request = request(PushAddress::FcmToken("a".to_owned()));
+    let field = |name| json!([{ "fieldViolations": [{ "field": name }] }]);
+    let bad_token = "The registration token is not a valid FCM registration token";
+    server.script(200, GRANT);
+    for (message, details, is_invalid) in [
+        ("", field("message.token"), true),
+        (bad_token, json!([]), true),
+        ("", field("message.android.notification"), false),
+    ] {
+        let error = json!({ "status": "INVALID_ARGUMENT", "message": message, "details": details });
+        server.script(400, &json!({ "error": error }).to_string());
+        let result = providers.send(&request).await;
+        assert_eq!(
+            matches!(result, SendResult::Invalid(_)),
+            is_invalid,
+            "{error}"
+        );
+    }
 }

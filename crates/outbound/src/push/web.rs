@@ -115,7 +115,8 @@ fn classify(response: &Response) -> Sent {
     match response.status.as_u16() {
         200..=299 => Ok(()),
         404 | 410 => Err(SendResult::Gone(error())),
-        429 | 500..=599 => Err(response.retry(error(), None)),
+        // Microsoft throttles with 406.
+        406 | 429 | 500..=599 => Err(response.retry(error(), None)),
         _ => Err(SendResult::Rejected(error())),
     }
 }

@@ -13,8 +13,8 @@ use crate::pb::peer::{self as pb, delivery_call, delivery_reply, delivery_result
 wire! {
     (ShardId, Call) as (shard, call) = pb::DeliveryCall { shard, call in Required }
     Result<Reply, ReadError> as result = pb::DeliveryResult { result in Required }
-    Reply = pb::DeliveryReply { devices, status, superseded_by, previous_owner }
-    DeviceStatus = delivery_reply::Device { id, provider, topics, last_error }
+    Reply = pb::DeliveryReply { devices, status, superseded_by, previous_owner, is_gone, through }
+    DeviceStatus = delivery_reply::Device { id, provider, topics, last_error, subject, registered_ms }
     DeliveryStatus = delivery_reply::Status { hooks_version, hooks, providers }
     HookStatus = delivery_reply::Hook { id, lag, missed, oldest_ms, failing_ms, last_error, blocked, loss }
     BlockedTopic = delivery_reply::BlockedTopic { topic, position, failing_ms, error }
@@ -26,9 +26,11 @@ wire_oneof! {
     Call = delivery_call::Call {
         fields {
             register: Register { device, issued_ms, stamp }
-            remove: Remove { device, stamp }
+            remove: Remove { device, stamp, is_gone }
             revoke: Revoke { subject, patterns, revoked_ms }
             seen: Seen { subject, topic, position }
+            find: Find { filter, after }
+            prune: Prune { filter, after, through }
         }
         values { Devices = Devices }
         flags { Status }

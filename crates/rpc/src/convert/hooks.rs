@@ -5,7 +5,10 @@ use fanfare_core::hook::Stamp;
 use fanfare_core::hook::retention::HookRetention;
 
 use super::wire::{Millis, Unindexed, wire, wire_names};
-use crate::hooks::{DeviceRow, HookList, HookRow, HookSecret, HookState, HookUpdate, NewHook};
+use crate::hooks::{
+    DevicePage, DeviceQuery, DeviceRow, HookList, HookRow, HookSecret, HookState, HookUpdate,
+    NewHook,
+};
 use crate::pb::v1 as pb;
 
 wire! {
@@ -19,7 +22,9 @@ wire! {
     HookRow = pb::Hook { name, url, topics, presence, batch, parallel, state, lag, oldest_ms, missed, last_error, blocked, made, changed }
     Stamp = pb::HookStamp { wall_ms, by }
     BlockedTopic = pb::BlockedTopic { topic, position, failing_ms, error }
-    DeviceRow = pb::PushDevice { id, kind, topics, last_error }
+    DeviceRow = pb::PushDevice { id, kind, topics, last_error, subject, registered_ms }
+    DeviceQuery = pb::DeviceQuery { subject, device, topics in Unindexed, before_ms, page_token }
+    DevicePage = pb::DevicePage { devices, next_page_token }
     Vec<DeviceRow> as devices = pb::ListDevicesResponse { devices }
 }
 

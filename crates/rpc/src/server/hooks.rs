@@ -3,7 +3,7 @@
 use tonic::{Request, Response};
 
 use super::call::{Handler, Rpc};
-use crate::hooks::{HookAdmin, HookUpdate, NewHook};
+use crate::hooks::{DeviceQuery, HookAdmin, HookUpdate, NewHook};
 use crate::pb::v1 as pb;
 
 #[tonic::async_trait]
@@ -46,5 +46,19 @@ impl pb::hook_admin_server::HookAdmin for Handler<dyn HookAdmin> {
         let list =
             |caller, pb::ListDevicesRequest { subject }| self.service.devices(caller, subject);
         self.calls.respond(request, Ok, list).await
+    }
+
+    async fn find_devices(&self, request: Request<pb::DeviceQuery>) -> Rpc<pb::DevicePage> {
+        let find = |caller, query| self.service.find_devices(caller, query);
+        self.calls
+            .respond(request, DeviceQuery::try_from, find)
+            .await
+    }
+
+    async fn remove_devices(&self, request: Request<pb::DeviceQuery>) -> Rpc<pb::DevicePage> {
+        let remove = |caller, query| self.service.remove_devices(caller, query);
+        self.calls
+            .respond(request, DeviceQuery::try_from, remove)
+            .await
     }
 }

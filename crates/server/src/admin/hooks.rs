@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
+use fanfare_core::credential::check_subject;
+use fanfare_core::device::{Device, DeviceFilter, DeviceId};
 use fanfare_core::hook::{Hook, HookChange, HookFilter, HookId, Rotation, Stamp};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::secret::Secret;
@@ -12,7 +14,8 @@ use fanfare_core::view::{Command, View};
 use fanfare_edge::Operator;
 use fanfare_outbound::webhook::{check_url, secret_text};
 use fanfare_rpc::hooks::{
-    DeviceRow, HookAdmin, HookList, HookRow, HookSecret, HookUpdate, NewHook,
+    DevicePage, DeviceQuery, DeviceRow, HookAdmin, HookList, HookRow, HookSecret, HookUpdate,
+    NewHook,
 };
 use fanfare_rpc::public::{Caller, Reply};
 
@@ -108,6 +111,44 @@ impl HookAdmin for Admin {
             Ok(devices.into_iter().map(DeviceRow::from).collect())
         })
     }
+
+    fn find_devices(&self, caller: Caller, query: DeviceQuery) -> Reply<DevicePage> {
+        self.as_operator(&caller, |admin, _| async move {
+            let ((filter, after), leaders) = (parse_query(query)?, admin.edge.leaders());
+            Ok(leaders.find_devices(&filter, after).await?.into())
+        })
+    }
+
+    fn remove_devices(&self, caller: Caller, query: DeviceQuery) -> Reply<DevicePage> {
+        self.as_operator_to_completion(&caller, |admin, operator| async move {
+            let (filter, after) = parse_query(query)?;
+            let removed = admin.edge.remove_devices(&operator, &filter, after).await;
+            removed.map(DevicePage::from)
+        })
+    }
+}
+
+/// Returns the filter of a query, and the device after which its page begins.
+fn parse_query(query: DeviceQuery) -> Result<(DeviceFilter, Option<DeviceId>), Refusal> {
+    let invalid = |field: &str, why: &str| Refusal::new(Code::InvalidArgument, why).field(field);
+    // The filter becomes a log entry, whose size must be limited.
+    if query.topics.len() > Device::MAX_TOPICS {
+        let why = format!("a query can have at most {} patterns", Device::MAX_TOPICS);
+        return Err(invalid("topics", &why));
+    }
+    if let Some(subject) = query.subject.as_deref().filter(|name| !name.is_empty()) {
+        check_subject(subject).map_err(|why| invalid("subject", &format!("the subject {why}")))?;
+    }
+    let parse = |id: Option<String>| id.map(|id| id.parse::<DeviceId>()).transpose();
+    let after = parse(query.page_token)
+        .map_err(|_| invalid("page_token", "this is not a token of this call"))?;
+    let filter = DeviceFilter {
+        subject: query.subject.map(Arc::from),
+        device: parse(query.device).map_err(|why| invalid("device", why))?,
+        topics: query.topics,
+        before_ms: query.before_ms,
+    };
+    Ok((filter, after))
 }
 
 impl Admin {

@@ -90,6 +90,7 @@ impl Config {
             .then(|| "`data` is ignored, because an edge node stores nothing".to_owned());
         each.chain(data)
             .chain(self.edge.origin_warnings())
+            .chain(self.push.web.contact_warning())
             .collect()
     }
 

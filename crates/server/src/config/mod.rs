@@ -297,7 +297,7 @@ pub struct PerSubject {
     /// Concurrent sessions. Further ones get `rate_limited`. Zero means no limit.
     pub sessions: u32,
     /// Messages per second, with bursts of twice as many. Further ones get `rate_limited`. Zero
-    /// means no limit.
+    /// means no limit. Registrations of push devices have a separate allowance of the same size.
     pub publishes: u32,
     /// Bytes per second, limited like `publishes`.
     #[serde(with = "size")]

@@ -13,9 +13,13 @@ use super::size;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Push {
-    /// Bytes of memory for the devices in this node's replicas.
+    /// Bytes of memory for the devices in this node's replicas. The default is lowered to fit
+    /// the memory limit.
     #[serde(with = "size")]
     pub bytes: u64,
+    /// The part of `bytes` that the devices of one subject may use.
+    #[serde(with = "size")]
+    pub subject_bytes: u64,
     pub web: WebPush,
     pub fcm: Fcm,
     pub apns: Apns,
@@ -58,6 +62,7 @@ impl Default for Push {
     fn default() -> Self {
         Self {
             bytes: BrokerOptions::default().push_bytes,
+            subject_bytes: BrokerOptions::default().push_subject_bytes,
             web: WebPush::default(),
             fcm: Fcm::default(),
             apns: Apns::default(),
@@ -132,6 +137,25 @@ impl Push {
 }
 
 impl WebPush {
+    /// Returns a warning if Apple would refuse the contact, which other push services accept.
+    pub(super) fn contact_warning(&self) -> Option<String> {
+        let host = match self.contact.strip_prefix("mailto:") {
+            Some(address) => address.rsplit('@').next()?,
+            None => self.contact.strip_prefix("https://")?,
+        };
+        let host = host
+            .split(['/', ':', '?', '#'])
+            .next()?
+            .to_ascii_lowercase();
+        let is_local = (host.trim_end_matches('.').rsplit_once('.'))
+            .is_none_or(|(_, suffix)| ["localhost", "local"].contains(&suffix));
+        is_local.then(|| {
+            "`push.web.contact` has no public domain, so Apple will refuse every notification for Safari \
+             with `403 BadJwtToken`: use an address such as mailto:ops@shop.example"
+                .to_owned()
+        })
+    }
+
     fn check(&self, report: &mut dyn FnMut(&str, &str)) {
         let is_enabled = !self.key_file.as_os_str().is_empty();
         if (is_enabled || !self.contact.is_empty()) && !is_contact(&self.contact) {
@@ -191,5 +215,25 @@ impl Apns {
                 report(key, &format!("APNs needs {what}"));
             }
         }
+    }
+}
+
+#[test]
+fn a_contact_without_a_public_domain_is_valid_but_causes_a_warning() {
+    for (contact, warns) in [
+        ("mailto:ops@localhost", true),
+        ("mailto:first.last@LOCALHOST?subject=a.b", true),
+        ("mailto:ops@build.local", true),
+        ("https://localhost:8443/a.html", true),
+        ("mailto:ops@shop.example", false),
+        ("https://localhost.shop.example/", false),
+        ("", false),
+    ] {
+        let web = WebPush {
+            contact: contact.to_owned(),
+            ..WebPush::default()
+        };
+        web.check(&mut |key, what| panic!("{contact}: {key}: {what}"));
+        assert_eq!(web.contact_warning().is_some(), warns, "{contact}");
     }
 }

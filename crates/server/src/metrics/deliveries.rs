@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use fanfare_broker::Broker;
 use fanfare_core::delivery::call::{DeliveryStatus, HookLoss, HookStatus};
 use fanfare_core::hook::{Hook, Hooks};
 use fanfare_host::Gauge;
 use parking_lot::Mutex;
 
 use super::{Row, Series, Value, metric_rows};
+use crate::config::Config;
 use crate::remarks::Remarks;
 
 /// A shorter failure, such as a deployment of the application, needs no operator.
@@ -16,12 +18,31 @@ const MINUTE_MS: u64 = 60_000;
 /// Updated periodically, and read at each scrape.
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryGauges {
-    pub(crate) push_bytes: Gauge,
+    push_bytes: Gauge,
     /// A hook has no status on a node that leads no shard.
     hooks: Mutex<Vec<(String, Option<HookStatus>)>>,
 }
 
 impl DeliveryGauges {
+    /// Reports the memory of the devices, and the reasons why some are refused or get nothing.
+    pub(crate) fn update_devices(&self, broker: &Broker, config: &Config, remarks: &Remarks) {
+        self.push_bytes.set(broker.push_bytes());
+        let mut problems = BTreeMap::new();
+        if broker.is_push_full() {
+            let remark = "new push devices are refused, because the devices on this node fill `push.bytes`: \
+                          raise it, or remove old devices with `fanfare push remove --before TIME`";
+            problems.insert("full".to_owned(), remark.to_owned());
+        }
+        if !config.insecure_open && broker.has_anonymous_devices() {
+            let remark = "some push devices were registered without a token, and get no notifications until \
+                          they register with one: `fanfare push remove ''` removes them";
+            problems.insert("anonymous".to_owned(), remark.to_owned());
+        }
+        for remark in remarks.replace_all("push devices ", problems) {
+            tracing::warn!("{remark}");
+        }
+    }
+
     pub(crate) fn update(&self, hooks: &Hooks, status: &DeliveryStatus, remarks: &Remarks) {
         let (mut rows, mut failures) = (Vec::new(), BTreeMap::new());
         for (id, hook) in &hooks.rows {

@@ -1,8 +1,7 @@
 //! Connects the gateway's Pusher webhooks to the broker and the metadata.
 
 use fanfare_broker::Sender;
-use fanfare_core::delivery::{HookRequest, PushEvent, PushRequest, SendResult};
-use fanfare_core::device::DeviceId;
+use fanfare_core::delivery::{GoneDevice, HookRequest, PushEvent, PushRequest, SendResult};
 use fanfare_core::hook::HookFormat;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::view::{Command, Outcome};
@@ -37,7 +36,7 @@ impl Sender for PusherRouter {
         self.others.push(request)
     }
 
-    fn remove(&self, device: DeviceId) -> BoxFuture<'static, ()> {
+    fn remove(&self, device: GoneDevice) -> BoxFuture<'static, ()> {
         self.others.remove(device)
     }
 

@@ -247,11 +247,12 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
     loop {
         let held = broker.status();
         shared.metrics.gauges.update_usage(&held);
+        broker.set_memory_short(shared.pressure.is_high());
         let stopped = broker.stopped_by_damage();
         damaged = report_damage(&shared.metrics.remarks, &held, stopped, &damaged);
         if rounds.is_multiple_of(COMPARE_EVERY) {
             let (deliveries, status) = (&shared.metrics.deliveries, broker.delivery_status());
-            deliveries.push_bytes.set(broker.push_bytes());
+            deliveries.update_devices(&broker, &shared.config, &shared.metrics.remarks);
             let view = shared.views.borrow();
             deliveries.update(&view.hooks, &status, &shared.metrics.remarks);
             let log_budget = shared.config.log.budget_at(view.level);
@@ -354,6 +355,8 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle, public: &Public) -
             scrub_every: shared.config.history.scrub_every,
             copy_rate: shared.config.history.copy_rate,
             push_bytes: shared.config.push.bytes,
+            push_subject_bytes: shared.config.push.subject_bytes,
+            is_open: shared.config.insecure_open,
             presence_bytes: shared.config.presence.bytes,
             election: shared.config.raft.election,
             shard_keys: shared.shard_keys.unwrap_or(defaults.shard_keys),

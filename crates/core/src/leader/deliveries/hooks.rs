@@ -233,7 +233,7 @@ impl HookLanes {
                 (error, None, is_current && limit.on_rejected(sent.items))
             }
             SendResult::Retry { error, after } => (error, after, false),
-            SendResult::Gone(error) => (error, None, false),
+            SendResult::Gone(error) | SendResult::Invalid(error) => (error, None, false),
         };
         shard.set_limit(&attempt.lane, limit);
         // A smaller request is a new one, so the backoff does not grow while the batch shrinks.

@@ -5,12 +5,13 @@
 //! cursor, and the fan-out only tells it how far to go, until it has caught up.
 
 mod delay;
+mod devices;
 mod fanout;
 mod hosts;
 mod lane;
 mod note;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use crate::id::ShardId;
 use crate::name::TopicName;
 use crate::position::Position;
 use crate::shard::PushCursor;
+pub(super) use devices::{Devices, Sent};
 use hosts::{HostName, Hosts};
 pub(super) use lane::Purpose;
 
@@ -31,8 +33,6 @@ pub(super) use lane::Purpose;
 const NODE_WINDOW: usize = 512;
 /// The maximum number of messages and bytes in a page.
 const PAGE: (u32, u64) = (32, 128 << 10);
-/// The maximum number of devices whose last error a node remembers.
-const MAX_ERRORS: usize = 100_000;
 
 /// What never changes about a lane. A later lane of the same device and topic has another serial.
 #[derive(Debug)]
@@ -89,8 +89,7 @@ struct Common {
     attached: BTreeMap<u64, (Duration, Arc<LaneKey>)>,
     reads: usize,
     last_serial: u64,
-    /// The devices whose removal is under way.
-    gone: BTreeSet<DeviceId>,
+    devices: Devices,
 }
 
 impl Common {
@@ -125,11 +124,10 @@ impl Step<'_, '_> {
 pub(super) struct Pushes {
     topics: BTreeMap<(ShardId, TopicName), Box<Topic>>,
     common: Common,
-    errors: BTreeMap<DeviceId, (PushResult, Box<str>)>,
 }
 
 impl Pushes {
-    pub(super) fn new(parse: Parse) -> Self {
+    pub(super) fn new(parse: Parse, is_open: bool) -> Self {
         let common = Common {
             parse,
             hosts: Hosts::default(),
@@ -137,12 +135,11 @@ impl Pushes {
             attached: BTreeMap::new(),
             reads: 0,
             last_serial: 0,
-            gone: BTreeSet::new(),
+            devices: Devices::new(is_open),
         };
         Self {
             topics: BTreeMap::new(),
             common,
-            errors: BTreeMap::new(),
         }
     }
 
@@ -202,6 +199,7 @@ impl Pushes {
         self.common.turns.retain(|(shard, _)| *shard != id);
         self.common.attached.retain(|_, (_, key)| key.shard != id);
         self.common.hosts.stop(id, now);
+        self.common.devices.stop(id);
     }
 
     pub(super) fn wake(&mut self, scope: &mut Scope<'_>, name: &TopicName) {
@@ -243,13 +241,12 @@ impl Pushes {
         });
     }
 
-    pub(super) fn on_registered(&mut self, device: DeviceId) {
-        self.errors.remove(&device);
-        self.on_removed(device);
+    pub(super) fn devices(&self) -> &Devices {
+        &self.common.devices
     }
 
-    pub(super) fn on_removed(&mut self, device: DeviceId) {
-        self.common.gone.remove(&device);
+    pub(super) fn devices_mut(&mut self) -> &mut Devices {
+        &mut self.common.devices
     }
 
     pub(super) fn poll(&mut self, leads: &mut Leads, cx: &mut Context<'_>) -> Option<Duration> {
@@ -331,7 +328,7 @@ impl Pushes {
         &mut self,
         cx: &mut Context<'_>,
         attempt: &Attempt,
-        position: Position,
+        sent: Sent,
         response: &SendResult,
     ) {
         self.common.hosts.end_request(attempt, response, cx.now);
@@ -339,22 +336,17 @@ impl Pushes {
             SendResult::Accepted => (PushResult::Sent, None),
             SendResult::Retry { error, .. } => (PushResult::Retried, Some(error.as_str())),
             SendResult::Gone(error) => (PushResult::Gone, Some(error.as_str())),
-            SendResult::Rejected(error) => (PushResult::Dropped, Some(error.as_str())),
+            SendResult::Rejected(error) | SendResult::Invalid(error) => {
+                (PushResult::Dropped, Some(error.as_str()))
+            }
         };
-        cx.effects.push(attempt.key.report(position, result, error));
-        let device = attempt.key.device;
+        let (key, devices) = (&attempt.key, &mut self.common.devices);
+        cx.effects.push(key.report(sent.position, result, error));
         if result == PushResult::Gone {
-            self.errors.remove(&device);
-            if self.common.gone.insert(device) {
-                cx.effects.push(Effect::Remove(device));
-            }
-        } else if let Some(error) = error {
-            if self.errors.len() >= MAX_ERRORS {
-                self.errors.pop_first();
-            }
-            self.errors.insert(device, (result, error.into()));
-        } else if let Some((PushResult::Retried, _)) = self.errors.get(&device) {
-            self.errors.remove(&device);
+            let gone = devices.on_gone(key.device, sent);
+            cx.effects.extend(gone.map(Effect::Remove));
+        } else {
+            devices.on_result(key.device, result, error);
         }
     }
 
@@ -362,24 +354,24 @@ impl Pushes {
         &mut self,
         scope: &mut Scope<'_>,
         attempt: Attempt,
-        position: Position,
+        sent: Sent,
         response: &SendResult,
         random: u64,
     ) {
         let name = attempt.key.topic.clone();
         self.step(scope, &name, |step| match response {
             SendResult::Retry { after, .. } => step.retry(attempt, *after, random),
+            SendResult::Invalid(_) => {
+                step.common.devices.suspend(&attempt.key);
+                step.proceed(attempt.key, sent.position);
+            }
             SendResult::Accepted | SendResult::Gone(_) | SendResult::Rejected(_) => {
-                step.proceed(attempt.key, position);
+                step.proceed(attempt.key, sent.position);
             }
         });
     }
 
     pub(super) fn failures(&self, now: Duration) -> Vec<ProviderFailure> {
         self.common.hosts.failures(now)
-    }
-
-    pub(super) fn device_error(&self, device: DeviceId) -> Option<&str> {
-        self.errors.get(&device).map(|(_, error)| &**error)
     }
 }

@@ -76,7 +76,7 @@ impl Node {
                 worlds: [World::new(), World::new()],
                 serves: true,
             },
-            deliveries: Deliveries::new(parse),
+            deliveries: Deliveries::new(parse, false),
             hooks: Hooks::default(),
             now_ms: 0,
             pages: Vec::new(),
@@ -196,7 +196,7 @@ impl Node {
     fn fail_over(&mut self) {
         self.cluster.worlds.iter_mut().for_each(World::restart);
         (self.pages, self.commits, self.posts, self.pushes) = Default::default();
-        self.deliveries = Deliveries::new(parse);
+        self.deliveries = Deliveries::new(parse, false);
         self.deliveries.set_hooks(&self.hooks);
         for shard in [SHARD, ShardId(1)] {
             self.with(|deliveries, cx| deliveries.start(cx, shard));

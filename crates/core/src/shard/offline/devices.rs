@@ -1,6 +1,9 @@
-//! The devices that follow a shard's topics: registration, limits, expiry and revocation.
+//! The devices that follow a shard's topics: registration, limits, expiry, search and removal.
 
-use crate::device::{Device, DeviceChange, DeviceId};
+use std::sync::Arc;
+
+use crate::device::{Device, DeviceChange, DeviceFilter, DeviceId};
+use crate::level::DEVICE_REMOVAL;
 use crate::name::{TopicName, TopicPattern};
 use crate::shard::{Shard, Step};
 
@@ -13,6 +16,9 @@ const RENEW_MS: u64 = 86_400_000;
 const EXPIRY_MS: u64 = 270 * RENEW_MS;
 /// Maximum number of devices that one tick removes.
 const MAX_EXPIRED_PER_ENTRY: usize = 256;
+/// A page of a search ends once it has examined this many devices, or found this many bytes.
+const PAGE_DEVICES: usize = 2_048;
+const PAGE_BYTES: u64 = 64 << 10;
 
 /// Returns the device with its topics sorted and without repeats, as it is stored.
 fn normalized(device: &Device) -> Device {
@@ -20,6 +26,14 @@ fn normalized(device: &Device) -> Device {
     device.topics.sort_unstable();
     device.topics.dedup();
     device
+}
+
+fn revoked(subject: &Arc<str>, patterns: &[TopicPattern]) -> DeviceFilter {
+    DeviceFilter {
+        subject: Some(Arc::clone(subject)),
+        topics: patterns.to_vec(),
+        ..DeviceFilter::default()
+    }
 }
 
 impl Shard {
@@ -48,6 +62,66 @@ impl Shard {
         self.offline.devices.bytes()
     }
 
+    /// Returns the sum of [`Device::cost`] for one subject.
+    pub fn device_bytes_of(&self, subject: &str) -> u64 {
+        let devices = self.devices_of(subject).into_iter();
+        devices.filter_map(|id| Some(self.device(id)?.cost())).sum()
+    }
+
+    /// Returns true if the provider has reported that the address will never be valid again.
+    pub fn is_gone(&self, id: DeviceId) -> bool {
+        self.offline.gone.contains(id)
+    }
+
+    /// Returns a page of the devices after `after`, each with only its selected topics. If there
+    /// may be more, it also returns the last ID that the page covers.
+    pub fn find_devices(
+        &self,
+        filter: &DeviceFilter,
+        after: Option<DeviceId>,
+    ) -> (Vec<Device>, Option<DeviceId>) {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for (count, id) in (1..).zip(self.candidates(filter, after)) {
+            if let Some((topics, rest)) = self.split(filter, id) {
+                let device = Device { topics, ..rest };
+                bytes += device.cost();
+                found.push(device);
+            }
+            if count >= PAGE_DEVICES || bytes >= PAGE_BYTES {
+                return (found, Some(id));
+            }
+        }
+        (found, None)
+    }
+
+    /// Iterates in ID order over the devices after `after` that the best index for a filter has.
+    fn candidates(
+        &self,
+        filter: &DeviceFilter,
+        after: Option<DeviceId>,
+    ) -> impl Iterator<Item = DeviceId> + use<'_> {
+        let (devices, first) = (&self.offline.devices, after.unwrap_or(DeviceId::MIN));
+        let ids: Box<dyn Iterator<Item = DeviceId> + '_> = if let Some(id) = filter.device {
+            Box::new(std::iter::once(id))
+        } else if let Some(subject) = &filter.subject {
+            Box::new(devices.of_subject(subject).into_iter())
+        } else if let [pattern] = &filter.topics[..]
+            && let Some(topic) = pattern.topic()
+        {
+            Box::new(devices.followers(&topic, first))
+        } else {
+            Box::new(devices.ids(first))
+        };
+        ids.skip_while(move |id| Some(*id) <= after)
+    }
+
+    /// Returns the topics of a device that a filter selects, if any, and the device without them.
+    fn split(&self, filter: &DeviceFilter, id: DeviceId) -> Option<(Vec<TopicName>, Device)> {
+        let mut device = self.device(id)?;
+        let topics = filter.take_topics(id, &mut device);
+        (!topics.is_empty()).then_some((topics, device))
+    }
+
     /// Returns false if a change needs no log entry, provided that no other change of the same
     /// device or subject is in flight.
     pub fn changes_devices(&self, change: &DeviceChange, running_ms: u64) -> bool {
@@ -56,14 +130,24 @@ impl Shard {
                 let id = new.address.id();
                 let age_ms = running_ms.saturating_sub(self.offline.devices.renewed_ms(id));
                 match self.device(id) {
-                    Some(old) => age_ms >= RENEW_MS || old != normalized(new),
+                    Some(mut old) => {
+                        let gains_time = old.registered_ms == 0 && new.registered_ms > 0;
+                        old.registered_ms = new.registered_ms;
+                        age_ms >= RENEW_MS || gains_time || old != normalized(new)
+                    }
                     None => !new.topics.is_empty(),
                 }
             }
-            DeviceChange::Remove(id) => self.device_subject(*id).is_some(),
+            DeviceChange::Remove(id) | DeviceChange::Gone(id) => self.device_subject(*id).is_some(),
             DeviceChange::Revoke { subject, patterns } => {
-                !self.revoked(subject, patterns).is_empty()
+                let filter = revoked(subject, patterns);
+                !self.selected(&filter, None, None).is_empty()
             }
+            DeviceChange::Prune {
+                filter,
+                after,
+                through,
+            } => !self.selected(filter, *after, *through).is_empty(),
         }
     }
 
@@ -74,26 +158,63 @@ impl Shard {
                 DeviceChange::Set(device) => self.register(&normalized(device), step),
                 DeviceChange::Remove(id) => self.remove_device(*id, step),
                 DeviceChange::Revoke { subject, patterns } => {
-                    for (id, device) in self.revoked(subject, patterns) {
-                        self.put_device(id, &device, self.offline.devices.renewed_ms(id), step);
-                    }
+                    self.prune(&revoked(subject, patterns), None, None, step);
                 }
+                DeviceChange::Gone(id) => {
+                    let address = self.device(*id).map(|device| device.address);
+                    if address.is_some_and(|address| address.single_use_field().is_some()) {
+                        step.digest.number(self.offline.gone.insert(*id).into());
+                    }
+                    self.remove_device(*id, step);
+                }
+                DeviceChange::Prune {
+                    filter,
+                    after,
+                    through,
+                } => self.prune(filter, *after, *through, step),
             }
         }
     }
 
-    /// Returns the devices that a revocation changes, with their remaining topics.
-    fn revoked(&self, subject: &str, patterns: &[TopicPattern]) -> Vec<(DeviceId, Device)> {
-        let stays = |topic: &TopicName| {
-            !patterns.is_empty() && !patterns.iter().any(|pattern| pattern.matches(topic))
-        };
-        let changed = self.devices_of(subject).into_iter().filter_map(|id| {
-            let mut device = self.device(id)?;
-            let before = device.topics.len();
-            device.topics.retain(stays);
-            (device.topics.len() < before).then_some((id, device))
-        });
-        changed.collect()
+    /// Returns the devices in a range of IDs of which a filter selects a topic.
+    fn selected(
+        &self,
+        filter: &DeviceFilter,
+        after: Option<DeviceId>,
+        through: Option<DeviceId>,
+    ) -> Vec<DeviceId> {
+        self.candidates(filter, after)
+            .take_while(|id| through.is_none_or(|last| *id <= last))
+            .filter(|id| self.split(filter, *id).is_some())
+            .collect()
+    }
+
+    fn prune(
+        &mut self,
+        filter: &DeviceFilter,
+        after: Option<DeviceId>,
+        through: Option<DeviceId>,
+        step: &mut Step,
+    ) {
+        for id in self.selected(filter, after, through) {
+            if let Some((_, rest)) = self.split(filter, id) {
+                self.put_device(id, &rest, self.offline.devices.renewed_ms(id), step);
+            }
+        }
+    }
+
+    /// Removes a deleted topic from its devices, because its name may be given to other users.
+    pub(in crate::shard) fn end_registrations(&mut self, topic: &TopicName, step: &mut Step) {
+        if self.row.level < DEVICE_REMOVAL {
+            return;
+        }
+        let followers = Vec::from_iter(self.offline.devices.followers(topic, DeviceId::MIN));
+        for id in followers {
+            if let Some(mut device) = self.device(id) {
+                device.topics.retain(|other| other != topic);
+                self.put_device(id, &device, self.offline.devices.renewed_ms(id), step);
+            }
+        }
     }
 
     fn register(&mut self, device: &Device, step: &mut Step) {

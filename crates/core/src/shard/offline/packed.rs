@@ -4,10 +4,10 @@ use triomphe::ThinArc;
 
 use crate::device::{Device, DeviceId, PushAddress};
 
-/// The ID and the time of the last renewal, then the kind of address, followed by fields with a
-/// length prefix: the subject, the four parts of the address, and the topics.
+/// The ID, the running time and the wall-clock time of the last renewal, and the kind of address,
+/// followed by fields with a length prefix: the subject, the four parts of the address, and the topics.
 #[derive(Clone)]
-pub(super) struct PackedDevice(ThinArc<(DeviceId, u64), u8>);
+pub(super) struct PackedDevice(ThinArc<(DeviceId, u64, u64), u8>);
 
 /// The place of a field's length prefix in its device.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,8 @@ impl PackedDevice {
             bytes.extend((field.len() as u32).to_ne_bytes());
             bytes.extend(field);
         }
-        Self(ThinArc::from_header_and_slice((id, renewed_ms), &bytes))
+        let header = (id, renewed_ms, device.registered_ms);
+        Self(ThinArc::from_header_and_slice(header, &bytes))
     }
 
     pub(super) fn id(&self) -> DeviceId {
@@ -67,6 +68,7 @@ impl PackedDevice {
             subject: str::from_utf8(self.subject()).ok()?.into(),
             address: PushAddress::from_parts(self.0.slice[0], address)?,
             topics: topics.collect::<Option<_>>()?,
+            registered_ms: self.0.header.header.2,
         })
     }
 

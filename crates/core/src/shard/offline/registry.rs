@@ -113,6 +113,12 @@ impl Registry {
         self.by_renewal.iter().next().map(|(it, ())| it.key())
     }
 
+    /// Iterates in ID order over all devices, starting at `first`.
+    pub(super) fn ids(&self, first: DeviceId) -> impl Iterator<Item = DeviceId> + use<'_> {
+        let rows = self.by_id.iter_skipping(|it| it.key() < first);
+        rows.map(|(it, ())| it.key())
+    }
+
     /// Returns the devices of a subject, in ID order.
     pub(super) fn of_subject(&self, subject: &str) -> Vec<DeviceId> {
         let subject = subject.as_bytes();

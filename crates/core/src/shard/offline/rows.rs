@@ -95,6 +95,8 @@ pub enum OfflineRow {
         key: [u8; 16],
         position: Position,
     },
+    /// An address that its provider no longer knows. The oldest comes first.
+    GoneAddress(DeviceId),
 }
 
 impl OfflineRow {
@@ -150,6 +152,10 @@ impl Digest {
                 parts.iter().for_each(|part| self.bytes(part));
                 (device.topics.iter()).for_each(|topic| self.text(topic.as_str()));
                 since.iter().for_each(|since| self.position(*since));
+                // A device of feature level 10 has no time, and keeps its hash.
+                if device.registered_ms > 0 {
+                    self.number(device.registered_ms);
+                }
             }
             OfflineRow::PushCursor { topic, cursor } => {
                 self.cursor(5, topic, cursor.after);
@@ -176,6 +182,10 @@ impl Digest {
                 self.number(9);
                 self.bytes(key);
                 self.position(*position);
+            }
+            OfflineRow::GoneAddress(device) => {
+                self.number(10);
+                self.bytes(&device.0);
             }
         }
     }

@@ -1,7 +1,8 @@
 //! Devices and their cursors.
 
 use super::*;
-use crate::device::{Device, DeviceChange, DeviceId};
+use crate::device::{Device, DeviceChange, DeviceFilter, DeviceId, PushAddress};
+use crate::level::{DEVICE_REMOVAL, OFFLINE};
 use crate::testing::device;
 
 const DAY: u64 = 24 * HOUR;
@@ -189,4 +190,144 @@ fn a_late_step_does_not_revive_the_backlog_of_an_earlier_registration() {
     world.publish("a");
     world.fall_behind(id, old.before());
     assert_eq!(world.cursor_counts(), (1, 0));
+}
+
+#[test]
+fn deleting_a_topic_ends_its_registrations_from_level_11() {
+    for level in [OFFLINE, DEVICE_REMOVAL] {
+        let mut world = World::at_level(level);
+        let anna = world.register(device("anna", 1, &["inbox", "room.7"]));
+        let ben = world.register(device("ben", 2, &["room.7"]));
+        world.publish("room.7");
+        world.delete("room.7").unwrap();
+        let topics = |id| world.shard.device(id).map_or(0, |one| one.topics.len());
+        let expected = if level == OFFLINE { [2, 1] } else { [1, 0] };
+        assert_eq!([anna, ben].map(topics), expected);
+        assert!(world.shard.follows_since(&name("inbox"), anna).is_some());
+    }
+}
+
+#[test]
+fn a_topic_that_is_forgotten_keeps_its_devices() {
+    let mut world = World::new();
+    let id = world.register(device("anna", 1, &["inbox"]));
+    world.publish("inbox");
+    world.idle(200 * DAY);
+    assert_eq!(world.shard.topic_count(), 0);
+    assert!(world.shard.follows_since(&name("inbox"), id).is_some());
+}
+
+#[test]
+fn only_a_single_use_address_is_remembered_as_gone() {
+    let mut world = World::with_push();
+    let web = device("anna", 1, &["a"]);
+    for (address, is_remembered) in [
+        (web.address.clone(), true),
+        (PushAddress::FcmToken("a".to_owned()), true),
+        (PushAddress::FcmInstallation("a".to_owned()), false),
+        (PushAddress::Apns("a".to_owned()), false),
+    ] {
+        let id = world.register(Device {
+            address,
+            ..web.clone()
+        });
+        world.apply(Command::SetDevices(vec![DeviceChange::Gone(id)]));
+        world.restart();
+        assert_eq!(world.shard.device(id), None);
+        assert_eq!(world.shard.is_gone(id), is_remembered);
+    }
+}
+
+#[test]
+fn a_renewal_is_stored_early_only_to_give_a_device_its_first_time() {
+    let mut world = World::with_push();
+    let at = |registered_ms| Device {
+        registered_ms,
+        ..device("anna", 1, &["a"])
+    };
+    world.register(at(0));
+    assert!(world.shard.changes_devices(&DeviceChange::Set(at(5)), 0));
+    world.register(at(5));
+    assert!(!world.shard.changes_devices(&DeviceChange::Set(at(9)), 0));
+}
+
+#[test]
+fn a_filter_removes_exactly_what_it_finds() {
+    let filter =
+        |subject: Option<&str>, number: Option<u64>, pattern: &str, before_ms| DeviceFilter {
+            subject: subject.map(Arc::from),
+            device: number.map(|number| device("", number, &[]).address.id()),
+            topics: pattern.parse().into_iter().collect(),
+            before_ms,
+        };
+    // The last member counts the topics that remain of each device.
+    for (filter, left) in [
+        (filter(Some(""), None, "", None), [0, 2, 2]),
+        (filter(Some("anna"), None, "room.*", None), [2, 1, 1]),
+        (filter(None, Some(2), "", None), [2, 2, 0]),
+        (filter(Some("ben"), Some(2), "", None), [2, 2, 2]),
+        (filter(None, None, "room.7", None), [1, 1, 1]),
+        (filter(None, None, "", Some(2_000)), [0, 0, 2]),
+        (filter(None, None, "inbox", Some(1_000)), [1, 2, 2]),
+    ] {
+        let mut world = World::with_push();
+        let ids = [("", 0), ("anna", 1), ("anna", 2)].map(|(subject, number)| {
+            world.register(Device {
+                registered_ms: 1_000 * number,
+                ..device(subject, number, &["inbox", "room.7"])
+            })
+        });
+        world.restart();
+        let (found, through) = world.shard.find_devices(&filter, None);
+        let found: usize = found.iter().map(|one| one.topics.len()).sum();
+        assert_eq!(found + left.iter().sum::<usize>(), 6, "{filter}");
+        world.apply(Command::SetDevices(vec![DeviceChange::Prune {
+            filter: filter.clone(),
+            after: None,
+            through,
+        }]));
+        let topics = |id| world.shard.device(id).map_or(0, |one| one.topics.len());
+        assert_eq!(ids.map(topics), left, "{filter}");
+    }
+}
+
+#[test]
+fn the_pages_of_several_shards_cover_each_device_once() {
+    use crate::delivery::call::{DevicePage, Reply};
+    use crate::leader::Deliveries;
+
+    let mut worlds = [World::new(), World::new()];
+    for number in 0..900 {
+        worlds[0].register(device(&number.to_string(), number, &["a"]));
+        if number % 3 == 0 {
+            worlds[1].register(device(&number.to_string(), number, &["b"]));
+        }
+    }
+    let (node, filter) = (Deliveries::new(|_| None, false), DeviceFilter::default());
+    let (mut after, mut pages, mut topics) = (None, 0, Vec::new());
+    while pages == 0 || after.is_some() {
+        let reply = |world: &World| {
+            let (found, through) = world.shard.find_devices(&filter, after);
+            Reply {
+                devices: found.into_iter().map(|one| node.describe(one)).collect(),
+                through,
+                ..Reply::default()
+            }
+        };
+        let DevicePage { devices, through } = DevicePage::merge(worlds.iter().map(reply).collect());
+        let before = worlds[0].shard.device_count();
+        for world in &mut worlds {
+            world.apply(Command::SetDevices(vec![DeviceChange::Prune {
+                filter: filter.clone(),
+                after,
+                through,
+            }]));
+        }
+        assert_eq!(before - worlds[0].shard.device_count(), devices.len());
+        topics.extend(devices.iter().map(|one| one.topics.len()));
+        (after, pages) = (through, pages + 1);
+    }
+    assert!(pages > 2);
+    assert_eq!((topics.len(), topics.iter().sum()), (900, 1_200_usize));
+    assert_eq!(worlds.map(|world| world.shard.device_count()), [0, 0]);
 }

@@ -6,7 +6,7 @@ use tonic::transport::Channel;
 
 use crate::client::channel::MAX_MESSAGE;
 use crate::client::public::{PublicClient, await_response};
-use crate::hooks::{DeviceRow, HookList, HookSecret, HookUpdate, NewHook};
+use crate::hooks::{DevicePage, DeviceQuery, DeviceRow, HookList, HookSecret, HookUpdate, NewHook};
 use crate::pb::v1 as pb;
 use crate::pb::v1::hook_admin_client::HookAdminClient;
 use crate::received::CallError;
@@ -59,5 +59,17 @@ impl PublicClient {
     pub async fn devices(&self, subject: String) -> Result<Vec<DeviceRow>, CallError> {
         let call = self.admin_request(pb::ListDevicesRequest { subject });
         self.decoded(self.hook_admin().list_devices(call)).await
+    }
+
+    /// Returns a page of the devices that a query selects.
+    pub async fn find_devices(&self, query: DeviceQuery) -> Result<DevicePage, CallError> {
+        let call = self.admin_request(query.into());
+        self.decoded(self.hook_admin().find_devices(call)).await
+    }
+
+    /// Removes the selected topics from a page of devices.
+    pub async fn remove_devices(&self, query: DeviceQuery) -> Result<DevicePage, CallError> {
+        let call = self.admin_request(query.into());
+        self.decoded(self.hook_admin().remove_devices(call)).await
     }
 }

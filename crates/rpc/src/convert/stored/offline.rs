@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_core::device::{Device, DeviceChange, DeviceId, PushAddress, WebAddress};
+use fanfare_core::device::{Device, DeviceChange, DeviceFilter, DeviceId, PushAddress, WebAddress};
 use fanfare_core::fence::Fence;
 use fanfare_core::hook::{
     Hook, HookChange, HookFilter, HookFormat, HookId, HookTable, Hooks, OldSecret, Rotation, Stamp,
@@ -33,7 +33,8 @@ wire! {
     HookTable = pb::HookTable { version, rows }
     (HookId, HookFilter) as (id, filter) = pb::hook_table::Row { id, filter in Required }
 
-    Device = pb::Device { subject, topics, address in Required }
+    Device = pb::Device { subject, topics, address in Required, registered_ms }
+    DeviceFilter = pb::DeviceFilter { subject, device, topics, before_ms }
     WebAddress = device::Web { endpoint, p256dh, auth, origin }
     DeviceChange as change = pb::DeviceChange { change in Required }
     Vec<DeviceChange> as changes = pb::shard_entry::SetDevices { changes }
@@ -55,7 +56,7 @@ wire! {
 
 wire_inner! {
     required: HookChange = pb::HookChange, Device = pb::Device, Losses = pb::Losses,
-    HookCursor = pb::HookCursor, PushCursor = pb::PushCursor
+    HookCursor = pb::HookCursor, PushCursor = pb::PushCursor, DeviceFilter = pb::DeviceFilter
 }
 
 wire_oneof! {
@@ -64,8 +65,11 @@ wire_oneof! {
         values { Web = Web, FcmToken = FcmToken, FcmInstallation = FcmInstallation, Apns = Apns }
     }
     DeviceChange = device_change::Change {
-        fields { revoke: Revoke { subject, patterns } }
-        values { Set = Set, Remove = Remove }
+        fields {
+            revoke: Revoke { subject, patterns }
+            prune: Prune { filter, after, through }
+        }
+        values { Set = Set, Remove = Remove, Gone = Gone }
     }
     Advance = advance::Step {
         fields {
@@ -87,7 +91,7 @@ wire_oneof! {
             room: Room { room, member }
             outbox_key: OutboxKey { key, position }
         }
-        values { Hooks = Hooks, Fence = Fence }
+        values { Hooks = Hooks, Fence = Fence, GoneAddress = GoneAddress }
     }
 }
 

@@ -1,7 +1,9 @@
 //! A `HookAdmin` that describes each request in its refusal, and a test that requests arrive intact.
 
 use super::*;
-use crate::hooks::{DeviceRow, HookAdmin, HookList, HookSecret, HookUpdate, NewHook};
+use crate::hooks::{
+    DevicePage, DeviceQuery, DeviceRow, HookAdmin, HookList, HookSecret, HookUpdate, NewHook,
+};
 
 pub(super) struct Echo;
 
@@ -33,6 +35,14 @@ impl HookAdmin for Echo {
 
     fn devices(&self, _caller: Caller, subject: String) -> Reply<Vec<DeviceRow>> {
         echo(&subject)
+    }
+
+    fn find_devices(&self, _caller: Caller, query: DeviceQuery) -> Reply<DevicePage> {
+        echo(&query)
+    }
+
+    fn remove_devices(&self, _caller: Caller, query: DeviceQuery) -> Reply<DevicePage> {
+        echo(&query)
     }
 }
 

@@ -7,7 +7,7 @@ use crate::config::Config;
 /// The smallest default, which is also the smallest valid `edge.publish_bytes`.
 const MIN: u64 = 1 << 20;
 
-/// Default budgets in bytes. They add up to about half of a small limit, because messages take up
+/// Default budgets in bytes. They add up to less than 60 % of a small limit, because messages take up
 /// to twice their budget in the allocator, and sessions need memory, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budgets {
@@ -46,6 +46,8 @@ impl Budgets {
         edge.publish_bytes = self.at_most(edge.publish_bytes, 32);
         config.history.budget = config.history.budget.min(self.share(4));
         config.presence.bytes = config.presence.bytes.min(self.share(32));
+        config.push.bytes = config.push.bytes.min(self.share(8));
+        config.trace.buffer = config.trace.buffer.min(self.share(64));
     }
 
     /// Lowers the size of the log's cache of recent entries to its share of the limit.
@@ -67,13 +69,15 @@ impl Budgets {
     }
 }
 
-fn configured(config: &Config) -> [(&'static str, u64); 5] {
+fn configured(config: &Config) -> [(&'static str, u64); 7] {
     [
         ("history.budget", config.history.budget),
         ("edge.tail_bytes", config.edge.tail_bytes as u64),
         ("edge.waiting_bytes", config.edge.waiting_bytes as u64),
         ("edge.publish_bytes", config.edge.publish_bytes as u64),
         ("presence.bytes", config.presence.bytes),
+        ("push.bytes", config.push.bytes),
+        ("trace.buffer", config.trace.buffer),
     ]
 }
 
@@ -103,10 +107,11 @@ mod tests {
     #[test]
     fn defaults_follow_the_limit() {
         let lowered = |mib: u64| Budgets { limit: mib * MIB }.lowered();
-        assert_eq!(lowered(4_096), []);
-        assert_eq!(lowered(2_048), [("history.budget", 512 * MIB)]);
+        assert_eq!(lowered(8_192), []);
+        let medium = [("history.budget", 512 * MIB), ("push.bytes", 256 * MIB)];
+        assert_eq!(lowered(2_048), medium);
         let small: Vec<u64> = lowered(320).iter().map(|(_, bytes)| bytes / MIB).collect();
-        assert_eq!(small, [80, 20, 20, 10, 10]);
+        assert_eq!(small, [80, 20, 20, 10, 10, 40, 5]);
     }
 
     #[test]

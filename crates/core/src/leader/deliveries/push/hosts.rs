@@ -131,7 +131,7 @@ impl Hosts {
     }
 
     pub(super) fn end_request(&mut self, attempt: &Attempt, response: &SendResult, now: Duration) {
-        let LaneKey { host, subject, .. } = &*attempt.key;
+        let host = &attempt.key.host;
         if *response == SendResult::Accepted {
             self.last_success.insert(host.provider, now);
         }
@@ -141,18 +141,25 @@ impl Hosts {
         if !is_retried {
             host.late_in_a_row = 0;
         }
-        host.failure = match response {
-            SendResult::Accepted | SendResult::Gone(_) => None,
-            SendResult::Retry { error, .. } | SendResult::Rejected(error) => Some(Failure {
-                first: host.failure.as_ref().map_or(now, |failure| failure.first),
-                last: now,
-                error: error.clone(),
-                subject: match &host.failure {
-                    Some(earlier) => earlier.subject.clone().filter(|same| same == subject),
-                    None => Some(Arc::clone(subject)),
-                },
-            }),
-        };
+        match response {
+            SendResult::Accepted | SendResult::Gone(_) => host.failure = None,
+            SendResult::Retry { error, .. }
+            | SendResult::Rejected(error)
+            | SendResult::Invalid(error) => self.on_failure(&attempt.key, error, now),
+        }
+    }
+
+    pub(super) fn on_failure(&mut self, key: &LaneKey, error: &str, now: Duration) {
+        let host = self.touch(&key.host, now);
+        host.failure = Some(Failure {
+            first: host.failure.as_ref().map_or(now, |failure| failure.first),
+            last: now,
+            error: error.to_owned(),
+            subject: match &host.failure {
+                Some(earlier) => earlier.subject.clone().filter(|same| *same == key.subject),
+                None => Some(Arc::clone(&key.subject)),
+            },
+        });
     }
 
     pub(super) fn stop(&mut self, shard: ShardId, now: Duration) {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::hosts::HostName;
 use super::note::{Note, notes};
-use super::{Attempt, LaneKey, PAGE, Step};
+use super::{Attempt, LaneKey, PAGE, Sent, Step};
+use crate::delivery::stamps::time_of;
 use crate::delivery::{PushRequest, PushResult};
 use crate::device::DeviceId;
 use crate::gap::Page;
@@ -176,7 +177,7 @@ impl Step<'_, '_> {
                 .follows_since(name, device)
                 .is_some_and(|since| since.epoch != lane.after.epoch || since <= lane.after)
             && shard.device_subject(device) == Some(&*key.subject)
-            && !self.common.gone.contains(&device);
+            && !self.common.devices.is_gone(device);
         if !is_valid {
             self.close(device);
         }
@@ -338,9 +339,17 @@ impl Step<'_, '_> {
     /// Returns true, and reports why, if a note is not to be sent to a device.
     fn skips(&mut self, key: &LaneKey, note: &Note) -> bool {
         let seen = self.topic.seen.get(&key.subject);
-        let skip = note
-            .for_subject(&key.subject, seen, self.scope.wall_ms)
-            .err();
+        let skip = note.for_subject(&key.subject, seen, self.scope.wall_ms);
+        let skip = skip.err().or_else(|| {
+            let devices = &self.common.devices;
+            let why = devices.withholds(key)?;
+            // A wrong setting suspends every device, and the provider must not look healthy then.
+            if devices.is_suspended(key) {
+                let error = devices.error(key.device).unwrap_or(why);
+                self.common.hosts.on_failure(key, error, self.scope.now);
+            }
+            Some((PushResult::Dropped, why))
+        });
         (self.scope.effects)
             .extend(skip.map(|(result, why)| key.report(note.position, result, Some(why))));
         skip.is_some()
@@ -358,14 +367,21 @@ impl Step<'_, '_> {
             .hosts
             .gate(&key.host, now)
             .begin_request(attempt.failures, now);
+        let sent = Sent {
+            position,
+            stamp: self.common.devices.stamps.highest(key.device),
+            wall_ms: self.scope.wall_ms,
+        };
         let request = PushRequest {
+            // An unchanged registration is stored only once a day, but always has a stamp.
+            registered_ms: device.registered_ms.max(time_of(sent.stamp)),
             address: device.address,
             topic: self.name.clone(),
             position,
             notification,
             ttl_s,
         };
-        self.scope.send(Job::LanePush(attempt, position), |ticket| {
+        self.scope.send(Job::LanePush(attempt, sent), |ticket| {
             Effect::Push(ticket, request)
         });
     }

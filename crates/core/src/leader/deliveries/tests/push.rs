@@ -1,6 +1,7 @@
 //! Push notifications: delay, receipts, fan-out and devices that fall behind.
 
 use super::*;
+use crate::delivery::stamps::stamp_above;
 use crate::device::{Provider, PushAddress};
 use crate::testing::retain;
 
@@ -29,6 +30,19 @@ impl Node {
         sent.iter()
             .map(|(_, request)| request.position.offset.0)
             .collect()
+    }
+
+    fn last_error(&self, id: DeviceId) -> String {
+        let status = self.deliveries.describe(self.shard().device(id).unwrap());
+        status.last_error.unwrap_or_default()
+    }
+
+    /// Registers a device again without a change, which needs no entry.
+    fn renew(&mut self, id: DeviceId) {
+        let stamps = self.deliveries.stamps();
+        let stamp = stamp_above(stamps.highest(id), self.now_ms, 0);
+        stamps.admit(id, stamp).unwrap();
+        self.deliveries.on_registered(id);
     }
 
     fn count(&self, result: PushResult) -> usize {
@@ -75,7 +89,7 @@ fn a_retried_device_gets_the_newest_of_each_tag_and_the_last_ten_even_after_a_fa
     let (mut node, id) = Node::with_device("0s");
     node.publish("a", "!");
     node.run_push(0, |_| Some(failure()));
-    assert_eq!(node.deliveries.device_error(id), Some("503"));
+    assert_eq!(node.last_error(id), "503");
     for n in 2..=100 {
         node.publish("a", if n > 50 { "!score" } else { "!" });
     }
@@ -152,7 +166,7 @@ fn a_rejection_drops_one_message_and_a_gone_device_gets_no_more() {
             .len(),
         1
     );
-    assert_eq!(node.deliveries.device_error(id), Some("403"));
+    assert_eq!(node.last_error(id), "403");
     assert_eq!(node.status().providers[0].failing_ms, 0);
     node.publish("a", "!");
     node.publish("a", "!");
@@ -161,7 +175,7 @@ fn a_rejection_drops_one_message_and_a_gone_device_gets_no_more() {
             .len(),
         1
     );
-    assert!(matches!(node.others[..], [Effect::Remove(gone)] if gone == id));
+    assert!(matches!(node.others[..], [Effect::Remove(gone)] if gone.id == id));
     node.assert_idle();
 }
 
@@ -217,4 +231,76 @@ fn a_provider_at_which_half_of_the_devices_hang_delays_no_other_by_two_seconds()
             .count(),
         2
     );
+}
+
+#[test]
+fn a_device_without_a_subject_is_notified_only_by_an_open_node() {
+    let (mut node, anna) = Node::with_device("0s");
+    let stranger = node.register(device("", 1, &["a"]));
+    node.publish("a", "!");
+    let sent = node.run_push(100, |_| Some(OK));
+    assert!(matches!(&sent[..], [(_, only)] if only.address.id() == anna));
+    assert!(node.last_error(stranger).contains("without a token"));
+    node.assert_idle();
+
+    node.deliveries = Deliveries::new(parse, true);
+    node.with(|deliveries, cx| deliveries.start(cx, SHARD));
+    node.publish("a", "!");
+    assert_eq!(node.accept_pushes(100), [2, 2]);
+
+    // The backlog of a retried device does not outlast the closing either.
+    node.publish("a", "!");
+    node.run_push(500, |_| Some(failure()));
+    node.fail_over();
+    assert_eq!(node.accept_pushes(5_000), [3]);
+    node.assert_idle();
+}
+
+#[test]
+fn a_late_verdict_does_not_affect_a_newer_registration() {
+    for verdict in [SendResult::Gone, SendResult::Invalid] {
+        let (mut node, id) = Node::with_device("0s");
+        node.renew(id);
+        node.publish("a", "!");
+        node.run_push(100, |_| None);
+        node.renew(id);
+        node.run_push(0, |_| Some(verdict("410".to_owned())));
+        assert!(node.others.is_empty());
+        assert_eq!(node.last_error(id), "410, for an earlier registration");
+        node.publish("a", "!");
+        let sent = node.run_push(100, |_| Some(OK));
+        assert!(matches!(&sent[..], [(_, next)] if next.registered_ms == 100));
+    }
+}
+
+#[test]
+fn an_invalid_token_is_suspended_until_it_registers_again_and_its_provider_keeps_failing() {
+    let (mut node, id) = Node::with_device("0s");
+    let mut requests = 0;
+    for _ in 0..4 {
+        node.publish("a", "!");
+        let invalid = |_: &PushRequest| Some(SendResult::Invalid("400".to_owned()));
+        requests += node.run_push(60_000, invalid).len();
+    }
+    assert_eq!((requests, node.count(PushResult::Dropped)), (1, 4));
+    assert!(
+        node.last_error(id)
+            .starts_with("400: the device is suspended")
+    );
+    assert_eq!(node.status().providers[0].failing_ms, 180_000);
+    node.renew(id);
+    node.publish("a", "!");
+    assert_eq!(node.accept_pushes(100), [5]);
+    assert_eq!(node.last_error(id), "");
+}
+
+#[test]
+fn a_suspension_ends_with_the_leadership() {
+    let (mut node, _) = Node::with_device("0s");
+    node.publish("a", "!");
+    node.run_push(500, |_| Some(SendResult::Invalid("400".to_owned())));
+    node.deliveries.stop(SHARD, node.now());
+    node.with(|deliveries, cx| deliveries.start(cx, SHARD));
+    node.publish("a", "!");
+    assert_eq!(node.accept_pushes(100), [2]);
 }
