@@ -194,21 +194,49 @@ impl Extent {
         self.bytes.saturating_sub(cut)
     }
 
+    /// Returns the memory that the marks of deleted messages take.
+    pub(crate) fn mark_bytes(&self) -> u64 {
+        let marks = self.deletions.as_ref().map_or(0, |marks| marks.len());
+        (marks * size_of::<Deletion>()) as u64
+    }
+
     /// Marks messages as deleted. Returns false, and marks none, if there would be too many marks.
     pub(crate) fn delete(&mut self, offsets: &[Offset]) -> bool {
         let bound = self.newest;
-        let old = self
-            .deletions
-            .iter()
-            .flat_map(|marks| marks.iter().copied());
         let new = offsets.iter().map(|&offset| Deletion { offset, bound });
         let needed = |mark: &Deletion| self.retains(mark.offset, &mark.bound);
-        let mut marks: Vec<Deletion> = old.chain(new).filter(needed).collect();
-        if marks.len() > Self::MAX_DELETIONS {
+        let new: Vec<Deletion> = new.filter(needed).collect();
+        let old = self.deletions.as_deref().map_or(&[][..], Vec::as_slice);
+        let kept = old.iter().filter(|mark| needed(mark)).count();
+        if kept + new.len() > Self::MAX_DELETIONS {
             return false;
         }
-        marks.sort_by_key(|mark| mark.offset);
-        self.deletions = (!marks.is_empty()).then(|| Arc::new(marks));
+        // The marks take megabytes, so they are copied only while a reader or a flush shares them.
+        let mut shared = self.deletions.take().unwrap_or_default();
+        let marks = Arc::make_mut(&mut shared);
+        if kept < marks.len() {
+            marks.retain(|mark| self.retains(mark.offset, &mark.bound));
+        }
+        let first = new.iter().map(|mark| mark.offset).min();
+        let unmoved = marks.partition_point(|mark| first.is_none_or(|first| mark.offset <= first));
+        marks.extend(new);
+        marks[unmoved..].sort_by_key(|mark| mark.offset);
+        self.deletions = Some(shared).filter(|marks| !marks.is_empty());
         true
     }
+}
+
+#[test]
+fn marks_are_added_in_place_and_in_order_and_those_of_trimmed_messages_go() {
+    let mut extent = Extent::default();
+    let marks = |extent: &Extent| {
+        let all = extent.deletions.as_ref().unwrap();
+        let offsets: Vec<u64> = all.iter().map(|mark| mark.offset.0).collect();
+        (offsets, Arc::as_ptr(all))
+    };
+    assert!(extent.delete(&[2, 5, 9].map(Offset)));
+    let (_, address) = marks(&extent);
+    extent.cuts.offset = Offset(2);
+    assert!(extent.delete(&[1, 7, 10].map(Offset)));
+    assert_eq!(marks(&extent), (vec![5, 7, 9, 10], address));
 }

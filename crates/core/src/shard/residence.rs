@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::Shard;
 use super::block::Header;
 use super::paging::{Paging, Review};
+use crate::extent::Extent;
 use crate::name::TopicName;
 use crate::topic::{Row, Topic};
 
@@ -28,6 +29,8 @@ pub(super) struct Residence {
     pub(super) converted_bytes: u64,
     /// The number of unchanged rows that the last eviction had to keep.
     pinned: u64,
+    /// The memory of the deletion marks in the rows that were loaded or written since then.
+    mark_bytes: u64,
 }
 
 impl Residence {
@@ -92,7 +95,10 @@ impl Shard {
     pub fn load(&mut self, name: TopicName, row: Option<Row>) {
         match row {
             _ if self.is_loaded(&name) => {}
-            Some(row) => drop(self.topics.insert(name, Arc::new(self.topic_of(row)))),
+            Some(row) => {
+                self.residence.mark_bytes += row.extent.mark_bytes();
+                self.topics.insert(name, Arc::new(self.topic_of(row)));
+            }
             None => drop(self.residence.absent.insert(name, None)),
         }
     }
@@ -113,7 +119,8 @@ impl Shard {
         topic
     }
 
-    /// Drops the rows that are neither changed nor pinned, if there are more than `max_rows`.
+    /// Drops the rows that are neither changed nor pinned, if they take more memory than `max_rows`
+    /// usual ones.
     pub fn evict_rows(&mut self, max_rows: u64, is_pinned: impl Fn(&TopicName) -> bool) {
         let unchanged = |shard: &Self| {
             let all = shard.topics.len() + shard.residence.absent.len();
@@ -121,12 +128,13 @@ impl Shard {
         };
         // Waiting for a quarter more keeps the cost of passing over pinned rows low.
         let pinned = self.residence.pinned;
-        if !self.is_paged() || unchanged(self) <= max_rows + pinned + pinned / 4 {
+        let rows = unchanged(self) + self.residence.mark_bytes / ROW_BYTES;
+        if !self.is_paged() || rows <= max_rows + pinned + pinned / 4 {
             return;
         }
         (self.topics).retain(|name, topic| is_changed(topic) || is_pinned(name));
         (self.residence.absent).retain(|name, removed| removed.is_some() || is_pinned(name));
-        self.residence.pinned = unchanged(self);
+        (self.residence.pinned, self.residence.mark_bytes) = (unchanged(self), 0);
     }
 
     /// Returns the memory of the rows and messages that are not written yet.
@@ -166,6 +174,7 @@ impl Shard {
                 Some(topic) => {
                     let before = topic.history.bytes();
                     topic.drop_written(through);
+                    residence.mark_bytes += topic.extent().map_or(0, Extent::mark_bytes);
                     self.bytes = self.bytes.saturating_sub(before - topic.history.bytes());
                     topic.paged.as_mut().map(|paged| &mut paged.changed_at)
                 }
