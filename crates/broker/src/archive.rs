@@ -5,6 +5,7 @@
 //! until a checkpoint no longer lists them. docs/adr/021-history-on-disk.md has the reasons.
 
 mod audit;
+mod count;
 mod fault;
 mod flush;
 mod heal;

@@ -9,7 +9,18 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 
 /// A block is closed before it exceeds this size. A larger record has a block of its own.
 const TARGET_LEN: usize = 8 << 10;
-const HEADER_LEN: usize = 8;
+pub(crate) const HEADER_LEN: usize = 8;
+
+/// Returns true if a block of `len` bytes is closed before a record with this many bytes is added.
+pub(crate) fn is_full(len: usize, bytes: usize) -> bool {
+    len > 0 && len + HEADER_LEN + bytes > TARGET_LEN
+}
+
+/// Returns the length of the prefix that two keys share.
+pub(crate) fn shared_len(previous: &[u8], key: &[u8]) -> usize {
+    let pairs = previous.iter().zip(key);
+    pairs.take_while(|(old, new)| old == new).count()
+}
 
 /// Builds a sequence of blocks.
 #[derive(Default)]
@@ -27,8 +38,7 @@ impl Builder {
         } else {
             &self.last_key
         };
-        let pairs = previous.iter().zip(key);
-        let shared = pairs.take_while(|(old, new)| old == new).count();
+        let shared = shared_len(previous, key);
         self.bytes.put_u16_le(shared as u16);
         self.bytes.put_u16_le((key.len() - shared) as u16);
         self.bytes.put_u32_le(value.len() as u32);
@@ -39,7 +49,7 @@ impl Builder {
 
     /// Returns true if the block should be closed before a record with this many bytes is added.
     pub(crate) fn is_full_for(&self, bytes: usize) -> bool {
-        !self.is_empty() && self.bytes.len() + HEADER_LEN + bytes > TARGET_LEN
+        is_full(self.bytes.len(), bytes)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -121,6 +131,11 @@ impl Cursor {
 
     pub(crate) fn key(&self) -> &[u8] {
         &self.key
+    }
+
+    /// Returns the position in the block at which the record ends.
+    pub(crate) fn end(&self) -> usize {
+        self.value.end
     }
 
     /// Returns the value, which keeps the whole block alive.

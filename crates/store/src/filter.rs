@@ -10,10 +10,15 @@ pub(crate) fn hash(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
 
+/// Returns the length of the filter of this many keys.
+pub(crate) fn len(keys: usize) -> usize {
+    (keys * BITS_PER_KEY).div_ceil(8)
+}
+
 /// Returns the filter of the keys with these hashes.
 pub(crate) fn build(hashes: &[u64]) -> Vec<u8> {
-    let mut filter = vec![0; (hashes.len() * BITS_PER_KEY).div_ceil(8)];
-    let len = filter.len();
+    let len = len(hashes.len());
+    let mut filter = vec![0; len];
     for (byte, mask) in hashes.iter().flat_map(|hash| bits(*hash, len)) {
         filter[byte] |= mask;
     }

@@ -29,6 +29,9 @@ pub(crate) struct Pointer {
 }
 
 impl Pointer {
+    /// The length of an encoded pointer.
+    pub(crate) const LEN: usize = 12;
+
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
         out.put_u64_le(self.offset);
         out.put_u32_le(self.len);
@@ -56,7 +59,7 @@ pub(crate) struct Footer {
 }
 
 impl Footer {
-    const LEN: u32 = 48;
+    pub(crate) const LEN: u32 = 48;
 
     /// Returns the location of the footer in a file of `length` bytes.
     pub(crate) fn locate(length: u64) -> Option<Pointer> {

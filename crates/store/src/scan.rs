@@ -112,19 +112,29 @@ impl Table {
         Ok(record.and_then(|record| (record.key == key).then_some(record.value)))
     }
 
-    /// Returns the first record of up to `count` blocks that are spread evenly over the table. This
-    /// reads the whole index from the disk.
+    /// Returns the records at up to `count` places that are spread over the table's bytes, so a
+    /// large record may be returned several times. This reads the whole index from the disk.
     pub fn sample(&self, count: u64) -> Result<Vec<Record>, Error> {
         let access = Access::Uncached;
         let spacing = self.listing().length / count.max(1);
+        // At equal distances, all places could hit the same part of a layout that repeats.
+        let places = (0..count).map(|n| n * spacing + spacing * (n * 618 % 1_000) / 1_000);
+        let mut places = places.peekable();
         let (mut root, mut records) = (Level::root(self, access)?, Vec::new());
-        let mut next_offset = 0;
         while let Some(index) = root.next_child(self, &[])? {
             let mut index = index.load(self, access)?;
             while let Some(data) = index.next_child(self, &[])? {
-                if data.block.offset >= next_offset {
-                    next_offset = data.block.offset + spacing.max(1);
-                    records.extend(data.load(self, access)?.next_record(self, &[])?);
+                let start = data.block.offset;
+                let end = start + u64::from(data.block.len);
+                if places.peek().is_none_or(|place| *place >= end) {
+                    continue;
+                }
+                let mut data = data.load(self, access)?;
+                while let Some(record) = data.next_record(self, &[])? {
+                    let end = start + data.cursor.end() as u64;
+                    while places.next_if(|place| *place < end).is_some() {
+                        records.push(record.clone());
+                    }
                 }
             }
         }

@@ -16,8 +16,6 @@ use crate::table::{Location, Table};
 const WRITE_EVERY: usize = 256 << 10;
 /// The number of bytes between syncs. One large sync would delay those of the log.
 const SYNC_EVERY: u64 = 4 << 20;
-/// The length of an encoded [`Pointer`].
-const POINTER_LEN: usize = 12;
 
 /// A table that is being written. Its methods block.
 ///
@@ -73,7 +71,7 @@ impl Writer {
         }
         if self.data.is_full_for(key.len() + value.len()) {
             self.close_data_block()?;
-            if self.index.is_full_for(key.len() + POINTER_LEN) {
+            if self.index.is_full_for(key.len() + Pointer::LEN) {
                 self.close_index_block()?;
             }
         }

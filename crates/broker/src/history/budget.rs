@@ -1,34 +1,54 @@
 //! Keeps a shard's files within its share of `history.disk`.
 //!
 //! Every replica frees what is already gone. File sizes differ between replicas, so only the leader
-//! decides that more must go, and only through the log.
+//! decides that more must go, only after an exact count, and only through the log.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fanfare_core::budget::{self, disk};
+use fanfare_core::budget;
+use fanfare_core::budget::disk::{Plan, Trim};
 use fanfare_core::id::ShardId;
 use fanfare_core::name::TopicName;
-use fanfare_core::shard::{Command, Reading};
+use fanfare_core::shard::{Command, Unreadable};
 
 use super::{checkpoint_if_behind, propose};
 use crate::archive::Fault;
 use crate::directory::LocalReplica;
 use crate::leadership::Leadership;
+use crate::metrics::Metrics;
 use crate::shared::Shared;
 
-/// Above the share, a file is rewritten if this percentage of it is dead.
+/// Above the share, a file is rewritten without a count if this percentage of it seems to be dead.
 const RECLAIM_PERCENT: u64 = 5;
-/// The pause after a round that could not get below the share, in addition to ten times its length.
+/// The pause after a count, in addition to ten times the length of the round.
 const BACKOFF: Duration = Duration::from_secs(2);
-/// The number of large topics that are trimmed at once.
-const MAX_LARGE_TOPICS: usize = 512;
+/// The files may grow by 1/N of the share during that pause. A follower counts only if it exceeds
+/// the share by as much, because below that it usually waits for its leader's trim.
+const SLACK_DIVISOR: u64 = 32;
 
 #[derive(Default)]
 pub(super) struct Schedule {
-    next_at: Duration,
+    /// When the pause ends, and the size of the files that ends it early.
+    pause: (Duration, u64),
     /// The view version, and the shard's share in that view.
     share: Option<(u64, u64)>,
+    /// A floor whose proposal has failed but may still be applied, and the messages that it trims.
+    uncertain: Option<(u64, u64)>,
+}
+
+impl Schedule {
+    fn share(&mut self, shared: &Shared, shard: ShardId) -> u64 {
+        let view = shared.deps.view();
+        let share = match self.share {
+            Some((version, share)) if version == view.version => return share,
+            Some(_) | None => budget::disk_share(&view, shard),
+        };
+        let before = self.share.replace((view.version, share));
+        if before.is_some_and(|(_, before)| before != share) {
+            self.pause = Default::default();
+        }
+        share
+    }
 }
 
 pub(super) async fn enforce(
@@ -36,119 +56,113 @@ pub(super) async fn enforce(
     (shard, local): (ShardId, &LocalReplica),
     schedule: &mut Schedule,
 ) -> Result<(), Fault> {
-    let (view, began) = (shared.deps.view(), shared.deps.now());
-    let known = schedule
-        .share
-        .filter(|(version, _)| *version == view.version);
-    let share = known.map_or_else(|| budget::disk_share(&view, shard), |(_, share)| share);
-    schedule.share = Some((view.version, share));
-    let archive = &local.replica.archive;
+    let (share, began) = (schedule.share(shared, shard), shared.deps.now());
+    let bytes = || local.replica.archive.tables().bytes();
     let lead = local.leader.as_ref().map(|leader| &*leader.lead);
-    let excess = || disk::excess(archive.tables().bytes(), share);
-    if excess().is_some() && began >= schedule.next_at {
-        let reclaim = || async {
-            checkpoint_if_behind(local).await?;
-            let has_many_rows = archive.tables().row_bytes() > share / 8;
-            let unfreed = archive.reclaim(RECLAIM_PERCENT, has_many_rows).await?;
-            // Otherwise each round would trim more, to make up for the same dead bytes.
-            let live = archive.tables().bytes().saturating_sub(unfreed);
-            Ok::<_, Fault>(disk::excess(live, share))
-        };
-        let mut left = reclaim().await?;
-        if let Some(lead) = lead.filter(|lead| lead.serves()) {
-            if let Some(needed) = left
-                && shrink_large_topics(lead, needed, share).await?
-            {
-                left = reclaim().await?;
-            }
-            if let Some(needed) = left
-                && raise_floor(lead, needed).await?
-            {
-                reclaim().await?;
-            }
+    let floor = local.replica.read().paging().map_or(0, |all| all.floor);
+    if let Some((_, messages)) = schedule.uncertain.take_if(|(wanted, _)| *wanted <= floor) {
+        report(&shared.deps.metrics, shard, messages, true);
+    }
+    if bytes() > share {
+        let (until, limit) = schedule.pause;
+        if began < until && bytes() <= limit {
+            return Ok(());
         }
-        if excess().is_some() {
-            let now = shared.deps.now();
-            schedule.next_at = now + BACKOFF + now.saturating_sub(began) * 10;
+        reclaim(local, share).await?;
+    }
+    if bytes() <= share {
+        if let Some(lead) = lead {
+            lead.set_history_full(false);
+        }
+        return Ok(());
+    }
+    let (lead, slack) = (lead.filter(|lead| lead.serves()), share / SLACK_DIVISOR);
+    let mut busy = shared.deps.now().saturating_sub(began);
+    if lead.is_some() || bytes() > share.saturating_add(slack) {
+        let (plan, counted) = local.replica.archive.count(share).await?;
+        // A count can take minutes, in which the operator may have made room.
+        if schedule.share(shared, shard) != share {
+            return Ok(());
+        }
+        if let Some(lead) = lead {
+            lead.set_history_full(plan == Plan::Full);
+        }
+        busy = shared.deps.now().saturating_sub(began);
+        match (plan, lead) {
+            (Plan::Rewrite(files), _) => {
+                let archive = &local.replica.archive;
+                archive.rewrite_counted(counted, files).await?;
+            }
+            (Plan::Trim(trims), Some(lead)) => {
+                // Replaced files stay on the disk for as long as something refers to them.
+                drop(counted);
+                for one in trims {
+                    trim(lead, one, schedule).await?;
+                }
+                reclaim(local, share).await?;
+                if bytes() > share {
+                    schedule.pause = Default::default();
+                    return Ok(());
+                }
+            }
+            (Plan::Trim(_) | Plan::Full, _) => {}
         }
     }
-    if let Some(lead) = lead {
-        // What is left below the floor is protected by `retain_last`.
-        let tables = archive.tables();
-        let floor = tables
-            .header
-            .paging
-            .as_ref()
-            .map_or(0, |paging| paging.floor);
-        let all = tables.messages.iter().map(|table| table.listing());
-        let kept = all.filter(|listing| *listing.entries.end() < floor);
-        let kept: u64 = kept.map(|listing| listing.length).sum();
-        lead.set_history_full(floor > 0 && kept + tables.row_bytes() > share);
-    }
+    let until = shared.deps.now() + BACKOFF + busy * 10;
+    schedule.pause = (until, bytes().max(share).saturating_add(slack));
     Ok(())
 }
 
-/// Trims the largest topics to a common size. Returns false if no topic is large.
-async fn shrink_large_topics(lead: &Leadership, needed: u64, share: u64) -> Result<bool, Fault> {
-    let large = disk::large_topic(share);
-    let (mut largest, mut after) = (BTreeSet::<(u64, TopicName)>::new(), None);
-    loop {
-        let mut candidates = Vec::new();
-        let scan = lead
-            .replica
-            .scan(None, after.as_ref(), |shard, name, topic| {
-                let reading = shard.reading_of(name, topic);
-                candidates.extend(reading.filter(|reading| reading.estimate().bytes > large));
-            });
-        let (next, tables) = scan.await?;
-        let sizes = lead.replica.read_tables(tables, move |files| {
-            let size = |reading: &Reading| reading.info(files).map(|info| (info.bytes, info.name));
-            // Damage that cannot be healed must not let the files grow without limit.
-            let sizes = candidates.iter().map(size);
-            let sizes = sizes.filter(|size| !matches!(size, Err(Fault::Damaged(_))));
-            sizes.collect::<Result<Vec<_>, _>>()
-        });
-        largest.extend(sizes.await?.into_iter().filter(|(bytes, _)| *bytes > large));
-        while largest.len() > MAX_LARGE_TOPICS {
-            largest.pop_first();
-        }
-        after = next;
-        if after.is_none() {
-            break;
-        }
-    }
-    let sizes: Vec<u64> = largest.iter().map(|(bytes, _)| *bytes).collect();
-    let (bytes, freed) = disk::common_size(&sizes, needed, large);
-    if freed == 0 {
-        return Ok(false);
-    }
-    let larger = largest.into_iter().filter(|(own, _)| *own > bytes);
-    let topics = larger.map(|(_, name)| name).collect();
-    trim(lead, Command::Shrink { topics, bytes }).await
+/// Rewrites the files in which samples find dead messages. This costs much less than a count.
+async fn reclaim(local: &LocalReplica, share: u64) -> Result<(), Fault> {
+    checkpoint_if_behind(local).await?;
+    let archive = &local.replica.archive;
+    let has_many_rows = archive.tables().row_bytes() > share / 8;
+    archive.reclaim(RECLAIM_PERCENT, has_many_rows).await?;
+    Ok(())
 }
 
-/// Trims the oldest messages of all topics. Returns false if all files are below the floor already.
-async fn raise_floor(lead: &Leadership, needed: u64) -> Result<bool, Fault> {
-    let tables = lead.replica.archive.tables();
-    let floor = lead
-        .replica
-        .read()
-        .paging()
-        .map_or(0, |paging| paging.floor);
-    let files = tables.messages.iter().map(|table| table.listing());
-    let files = files.map(|listing| (listing.entries.clone(), listing.length));
-    match disk::next_floor(files, floor, needed) {
-        higher if higher > floor => trim(lead, Command::Floor(higher)).await,
-        _ => Ok(false),
-    }
+async fn trim(lead: &Leadership, trim: Trim, schedule: &mut Schedule) -> Result<(), Fault> {
+    let Trim { command, messages } = trim;
+    let messages = if let Command::Shrink { topics, .. } = &command {
+        // What was published since the count pushes out more than was counted.
+        let before = trimmed_so_far(lead, topics).await;
+        propose(lead, command.clone()).await?;
+        let measured = trimmed_so_far(lead, topics).await.zip(before);
+        measured.map_or(messages, |(after, before)| after.saturating_sub(before))
+    } else {
+        if let Command::Floor(floor) = command {
+            schedule.uncertain = Some((floor, messages));
+        }
+        propose(lead, command).await?;
+        schedule.uncertain = None;
+        messages
+    };
+    report(&lead.deps.metrics, lead.shard, messages, lead.may_log());
+    Ok(())
 }
 
-async fn trim(lead: &Leadership, command: Command) -> Result<bool, Fault> {
-    propose(lead, command).await?;
-    lead.deps.metrics.budget_trims.inc();
-    if lead.may_log() {
-        let shard = lead.shard;
-        tracing::warn!(%shard, "history is trimmed before its retention ends: raise `history.disk`");
+/// Returns the sum of the topics' first retained offsets, or `None` if one cannot be read.
+async fn trimmed_so_far(lead: &Leadership, topics: &[TopicName]) -> Option<u64> {
+    let mut sum = 0;
+    for topic in topics {
+        let start = lead.replica.query(
+            topic,
+            |_| Err(Unreadable::OnDisk),
+            |reading, files| reading.info(files).map(|info| info.start.offset.0),
+        );
+        sum += start.await.ok()?.ok()?;
     }
-    Ok(true)
+    Some(sum)
+}
+
+fn report(metrics: &Metrics, shard: ShardId, messages: u64, may_log: bool) {
+    if messages == 0 {
+        return;
+    }
+    metrics.budget_trims.inc();
+    metrics.budget_trimmed.add(messages);
+    if may_log {
+        tracing::warn!(%shard, messages, "history is trimmed before its retention ends: raise `history.disk`");
+    }
 }

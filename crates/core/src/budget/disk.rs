@@ -1,77 +1,355 @@
-//! Decides what a shard's leader trims when its files exceed the shard's share of the disk budget.
+//! Decides what a shard does when its files exceed its share of the disk budget.
 //!
-//! Large topics go first, so that one of them cannot push out everyone's history. After that, the
-//! oldest messages of all topics go.
+//! A trim cannot be undone, so it follows only from a [`Tally`] of every retained message. Large
+//! topics go first, so that one of them cannot push out everyone's history. After that, the oldest
+//! messages of all topics go.
 
-use std::ops::RangeInclusive;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-/// A trim frees an extra 1/N of the share, so that files are not rewritten for every new message.
+use crate::extent::{Extent, Stamp};
+use crate::injected::bug;
+use crate::name::TopicName;
+use crate::position::Offset;
+use crate::shard::Command;
+
+#[cfg(test)]
+mod tests;
+
+/// A trim frees up to 1/N of the share more than it must, so that the files are not counted and
+/// rewritten for every new message.
 const HEADROOM_DIVISOR: u64 = 8;
 /// A topic is large if it holds more than 1/N of the share.
 const LARGE_DIVISOR: u64 = 256;
+/// In a shard of more than this many shares, "large" grows with the shard. That limits the memory
+/// of a tally, as do the next two.
+const MAX_SHARES: u64 = 16;
+/// The messages of a large topic are trimmed in steps of at most 1/N of the shard.
+const STEP_DIVISOR: u64 = 4_096;
+/// The distance of an entry from the floor is rounded down to this many significant bits.
+const DISTANCE_BITS: u32 = 11;
 
-/// Returns the bytes that a trim should free, or `None` if the files are within the share.
-pub fn excess(used: u64, share: u64) -> Option<u64> {
-    (used > share).then(|| used - share + share / HEADROOM_DIVISOR)
+/// A stored message that its topic retains.
+#[derive(Clone, Copy, Debug)]
+pub struct Kept {
+    pub offset: Offset,
+    pub stamp: Stamp,
+    /// What it takes in its file after a rewrite.
+    pub bytes: u64,
+    /// Only the header of a deleted message stays, and a trim of it loses nothing.
+    pub is_deleted: bool,
 }
 
-/// Returns the size above which a topic is trimmed before the others.
-pub fn large_topic(share: u64) -> u64 {
-    share / LARGE_DIVISOR
+/// A file of messages, or all files of rows.
+#[derive(Clone, Copy, Debug)]
+pub struct File {
+    pub length: u64,
+    /// Its length after a rewrite.
+    pub live: u64,
 }
 
-/// Returns the largest size, from `lowest` on, to which topics of these sizes must be trimmed to
-/// free `needed` bytes, and what that frees. If no size does, it is `lowest`.
-pub fn common_size(sizes: &[u64], needed: u64, lowest: u64) -> (u64, u64) {
-    let freed = |size: u64| -> u64 { sizes.iter().map(|own| own.saturating_sub(size)).sum() };
-    let (mut enough, mut too_large) = (lowest, sizes.iter().copied().fold(lowest, u64::max));
-    while enough + 1 < too_large {
-        let middle = enough + (too_large - enough) / 2;
-        match freed(middle) >= needed {
-            true => enough = middle,
-            false => too_large = middle,
+/// A command that trims, and the number of counted messages that it takes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trim {
+    pub command: Command,
+    pub messages: u64,
+}
+
+/// What brings a shard's files within its share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Plan {
+    /// All retained messages fit, once the files with these indexes are rewritten.
+    Rewrite(Vec<usize>),
+    /// The leader proposes these in order. They may free too little, which the next tally finds.
+    Trim(Vec<Trim>),
+    /// The rows and what `retain_last` protects exceed the share. No trim would cure that, so
+    /// publishes are refused instead.
+    Full,
+}
+
+/// Messages that are trimmed together.
+#[derive(Clone, Copy, Debug, Default)]
+struct Amount {
+    bytes: u64,
+    records: u64,
+    /// The records that are not deleted.
+    messages: u64,
+}
+
+impl Amount {
+    fn add(&mut self, other: Self) {
+        self.bytes += other.bytes;
+        self.records += other.records;
+        self.messages += other.messages;
+    }
+}
+
+/// Consecutive messages of one topic.
+#[derive(Clone, Copy, Debug)]
+struct Run {
+    amount: Amount,
+    /// The rounded distance of their entries from the floor.
+    distance: u64,
+    /// The size to which [`Command::Shrink`] trims the topic to take them, or `None` for the
+    /// newest message, which it never takes.
+    shrink_to: Option<u64>,
+}
+
+/// The oldest messages that are left of a large topic.
+#[derive(Debug)]
+struct Step {
+    topic: usize,
+    /// The topic's bytes before this step.
+    size: u64,
+    amount: Amount,
+    shrink_to: u64,
+}
+
+/// The topic whose messages are being added.
+#[derive(Debug)]
+struct Current {
+    name: TopicName,
+    head: Offset,
+    kept_from: Offset,
+    /// The total cost of its messages so far, which is the unit of [`Command::Shrink`].
+    cost: u64,
+    bytes: u64,
+    runs: Vec<Run>,
+}
+
+/// An exact count of what one checkpoint retains, in the order in which it would be trimmed.
+#[derive(Debug)]
+pub struct Tally {
+    share: u64,
+    floor: u64,
+    counted: u64,
+    /// The counted bytes that `retain_last` does not protect.
+    trimmable: u64,
+    current: Option<Current>,
+    large_topics: Vec<TopicName>,
+    steps: Vec<Step>,
+    /// The trimmable messages that are in no step, by their rounded distance from the floor.
+    by_age: BTreeMap<u64, Amount>,
+}
+
+/// The bytes that a trim has to free, may free, and frees so far.
+struct Goal {
+    least: u64,
+    most: u64,
+    freed: u64,
+}
+
+impl Goal {
+    /// Takes `bytes` if they stay within the goal. They may exceed it only if the shard would
+    /// otherwise stay above its share, and a later tally could not take a part of them.
+    fn take(&mut self, bytes: u64, is_divisible: bool) -> bool {
+        let is_taken = self.freed + bytes <= self.most || (!self.is_met() && !is_divisible);
+        if is_taken {
+            self.freed += bytes;
+        }
+        is_taken
+    }
+
+    fn is_met(&self) -> bool {
+        self.freed >= self.least
+    }
+}
+
+/// Returns the number of entries whose distances are rounded down to the same as `distance`.
+fn width(distance: u64) -> u64 {
+    1 << (u64::BITS - distance.leading_zeros()).saturating_sub(DISTANCE_BITS)
+}
+
+impl Tally {
+    /// Starts the count of a checkpoint whose header has this floor.
+    pub fn new(share: u64, floor: u64) -> Self {
+        Self {
+            share,
+            floor,
+            counted: 0,
+            trimmable: 0,
+            current: None,
+            large_topics: Vec::new(),
+            steps: Vec::new(),
+            by_age: BTreeMap::new(),
         }
     }
-    (enough, freed(enough))
-}
 
-/// Returns the floor that frees about `needed` bytes more than `floor` does. `files` are the entries
-/// and the length of each file of messages, oldest first.
-pub fn next_floor(
-    files: impl Iterator<Item = (RangeInclusive<u64>, u64)>,
-    mut floor: u64,
-    mut needed: u64,
-) -> u64 {
-    for (entries, length) in files {
-        let (first, end) = (floor.max(*entries.start()), entries.end() + 1);
-        if needed == 0 || first >= end {
-            continue;
+    /// Starts the messages of the next topic. `extent` has the cuts that hold at the checkpoint.
+    pub fn begin_topic(&mut self, name: &TopicName, head: Offset, extent: &Extent) {
+        self.end_topic();
+        self.current = Some(Current {
+            name: name.clone(),
+            head,
+            kept_from: extent.cuts.kept_from,
+            cost: extent.bytes,
+            bytes: 0,
+            runs: Vec::new(),
+        });
+    }
+
+    /// Adds the next message of the current topic, in the order of their offsets.
+    pub fn add(&mut self, kept: Kept) {
+        let step_bytes = self.step_bytes();
+        let Some(topic) = &mut self.current else {
+            return;
+        };
+        self.counted += kept.bytes;
+        topic.bytes += kept.bytes;
+        if kept.offset >= topic.kept_from {
+            return;
         }
-        let part = u128::from(end - first) * u128::from(needed.min(length));
-        floor = first + u64::try_from(part.div_ceil(length.max(1).into())).unwrap_or(end - first);
-        needed = needed.saturating_sub(length);
+        self.trimmable += kept.bytes;
+        let distance = kept.stamp.entry.saturating_sub(self.floor);
+        let shrink_to = topic.cost.saturating_sub(kept.stamp.bytes_before + 1);
+        let run = Run {
+            amount: Amount {
+                bytes: kept.bytes,
+                records: 1,
+                messages: u64::from(!kept.is_deleted),
+            },
+            distance: distance - distance % width(distance),
+            shrink_to: (kept.offset < topic.head).then_some(shrink_to),
+        };
+        let continued = topic.runs.last_mut().filter(|last| {
+            last.distance == run.distance
+                && run.shrink_to.is_some()
+                && last.amount.bytes + kept.bytes <= step_bytes
+        });
+        if let Some(last) = continued {
+            last.amount.add(run.amount);
+            last.shrink_to = run.shrink_to;
+        } else {
+            topic.runs.push(run);
+        }
     }
-    floor
+
+    fn step_bytes(&self) -> u64 {
+        self.share.max(self.counted) / STEP_DIVISOR
+    }
+
+    /// Turns what makes the current topic large into steps, and files the rest by age.
+    fn end_topic(&mut self) {
+        let Some(current) = self.current.take() else {
+            return;
+        };
+        let large = self.share.max(self.counted / MAX_SHARES) / LARGE_DIVISOR;
+        let (topic, step_bytes) = (self.large_topics.len(), self.step_bytes());
+        let mut size = current.bytes;
+        for run in current.runs {
+            let amount = run.amount;
+            let Some(shrink_to) = run.shrink_to.filter(|_| size > large) else {
+                self.by_age.entry(run.distance).or_default().add(amount);
+                continue;
+            };
+            match self.steps.last_mut() {
+                Some(last)
+                    if last.topic == topic && last.amount.bytes + amount.bytes <= step_bytes =>
+                {
+                    last.amount.add(amount);
+                    last.shrink_to = shrink_to;
+                }
+                Some(_) | None => self.steps.push(Step {
+                    topic,
+                    size,
+                    amount,
+                    shrink_to,
+                }),
+            }
+            size -= amount.bytes;
+        }
+        if size < current.bytes {
+            self.large_topics.push(current.name);
+        }
+    }
+
+    /// Ends the count. `files` are all files of the checkpoint.
+    pub fn decide(mut self, files: &[File]) -> Plan {
+        self.end_topic();
+        // Injected bug: dead bytes count as live.
+        let live = |file: &File| if bug("B31") { file.length } else { file.live };
+        let live: u64 = files.iter().map(live).sum();
+        if live <= self.share {
+            return Plan::Rewrite(to_rewrite(files, self.share));
+        }
+        let Some(room) = self.share.checked_sub(live.saturating_sub(self.trimmable)) else {
+            return Plan::Full;
+        };
+        let mut goal = Goal {
+            least: live - self.share,
+            most: live - self.share + room / HEADROOM_DIVISOR,
+            freed: 0,
+        };
+        let (mut trims, is_exhausted) = self.shrink_large_topics(&mut goal);
+        if is_exhausted && !goal.is_met() {
+            trims.extend(self.raise_floor(&mut goal));
+        }
+        Plan::Trim(trims)
+    }
+
+    /// Takes from whichever topic is the largest. Also returns true if none is large any longer.
+    fn shrink_large_topics(&mut self, goal: &mut Goal) -> (Vec<Trim>, bool) {
+        self.steps.sort_by_key(|step| Reverse(step.size));
+        let mut taken: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
+        let is_exhausted = self.steps.iter().all(|step| {
+            // The first step would be the same in the next tally.
+            let is_divisible = step.amount.records > 1 && goal.freed > 0;
+            let is_taken = goal.take(step.amount.bytes, is_divisible);
+            if is_taken {
+                let (bytes, messages) = taken.entry(step.topic).or_default();
+                *bytes = step.shrink_to;
+                *messages += step.amount.messages;
+            }
+            is_taken
+        });
+        let trims = taken.into_iter().map(|(topic, (bytes, messages))| Trim {
+            command: Command::Shrink {
+                topics: vec![self.large_topics[topic].clone()],
+                bytes,
+            },
+            messages,
+        });
+        (trims.collect(), is_exhausted)
+    }
+
+    /// Takes the oldest messages of all topics.
+    fn raise_floor(&self, goal: &mut Goal) -> Option<Trim> {
+        let (mut rise, mut messages, needed) = (0, 0, goal.most - goal.freed);
+        for (&distance, amount) in &self.by_age {
+            if goal.take(amount.bytes, width(distance) > 1) {
+                rise = distance + width(distance);
+                messages += amount.messages;
+                continue;
+            }
+            if !goal.is_met() {
+                // From this floor, the next tally tells these entries apart.
+                rise = distance;
+            }
+            break;
+        }
+        // Injected bug: all entries are taken to have the same size.
+        if bug("B32") {
+            let all: u64 = self.by_age.values().map(|amount| amount.bytes).sum();
+            let entries = self.by_age.keys().next_back().map_or(0, |last| last + 1);
+            rise = (entries * needed.min(all)).div_ceil(all.max(1));
+        }
+        (rise > 0).then(|| Trim {
+            command: Command::Floor(self.floor + rise),
+            messages,
+        })
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_largest_topics_are_trimmed_to_a_common_size() {
-        assert_eq!(common_size(&[1_000, 400, 100], 500, 50), (500, 500));
-        assert_eq!(common_size(&[1_000, 400, 100], 800, 50), (300, 800));
-        assert_eq!(common_size(&[1_000, 400, 100], 9_000, 50), (50, 1_350));
-        assert_eq!(common_size(&[], 10, 50), (50, 0));
-    }
-
-    #[test]
-    fn the_floor_passes_the_oldest_files_and_part_of_the_next() {
-        let files = || [(0..=99, 1_000), (100..=199, 1_000)].into_iter();
-        assert_eq!(next_floor(files(), 0, 1_500), 150);
-        assert_eq!(next_floor(files(), 100, 100), 110);
-        assert_eq!(next_floor(files(), 0, 9_000), 200);
-        assert_eq!(next_floor(files(), 200, 9_000), 200);
-    }
+/// Returns the files whose rewrite brings all within `share`, for the least copying.
+fn to_rewrite(files: &[File], share: u64) -> Vec<usize> {
+    let dead = |at: usize| files[at].length.saturating_sub(files[at].live);
+    let mut chosen: Vec<usize> = (0..files.len()).filter(|at| dead(*at) > 0).collect();
+    chosen.sort_by_key(|at| (u128::from(files[*at].live) << 32) / u128::from(dead(*at)));
+    let mut length: u64 = files.iter().map(|file| file.length).sum();
+    chosen.retain(|at| {
+        let is_needed = length > share;
+        length -= dead(*at);
+        is_needed
+    });
+    chosen
 }

@@ -1,7 +1,7 @@
 //! Tests that lookups, scans and merges return what was written, and how they use the disk.
 
 use fanfare_host::{Faults, FaultyDisk, Operation};
-use fanfare_store::{Access, Merge, Writer};
+use fanfare_store::{Access, Measure, Merge, Writer};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
@@ -45,6 +45,18 @@ proptest! {
     }
 
     #[test]
+    fn a_measure_has_the_length_of_the_written_table(
+        records in records().prop_filter("a table has records", |all| !all.is_empty()),
+        kind in prop_oneof![Just(Kind::Rows), Just(Kind::Messages)],
+    ) {
+        let mut measure = Measure::new(kind);
+        for (key, value) in &records {
+            measure.add(key, value.len());
+        }
+        prop_assert_eq!(measure.finish(), stored(kind, &records).1.listing().length);
+    }
+
+    #[test]
     fn a_merge_has_the_newest_value_of_each_key(flushes in vec(records(), 0..5), from in key()) {
         let (directory, _) = open(&new_disk(), &[]);
         let write = |records| try_write(&directory, Kind::Rows, records).unwrap();
@@ -54,6 +66,18 @@ proptest! {
             let merged = Merge::new(&tables, &from, Access::Uncached);
             prop_assert_eq!(collect(merged), tail(&newest, &from));
         }
+    }
+}
+
+#[test]
+fn samples_find_each_size_of_record_by_its_part_of_the_bytes() {
+    for (sizes, expected) in [([5, 60_000, 6], 31..=32), ([500, 1_000, 500], 11..=21)] {
+        let record = |n: usize| (format!("{n:06}").into_bytes(), vec![0; sizes[n % 3]]);
+        let (_, table) = stored(Kind::Messages, &(0..96).map(record).collect());
+        let samples = table.sample(32).unwrap();
+        let large = samples.iter().filter(|one| one.value.len() == sizes[1]);
+        let large = large.count();
+        assert!(expected.contains(&large), "{large} for {sizes:?}");
     }
 }
 

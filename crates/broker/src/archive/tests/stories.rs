@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use fanfare_consensus::OtherReplica;
+use fanfare_core::budget::disk::Plan;
 use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::level::ON_DISK;
 use fanfare_core::matching::MatchedItem;
@@ -319,4 +320,55 @@ async fn a_scrub_finds_replaced_files_while_another_task_deletes_files() {
     drop(being_read);
     assert!(node.archive().remove_garbage().await.unwrap());
     assert_eq!(node.files("rows").len(), 1);
+}
+
+#[tokio::test]
+async fn a_count_knows_the_size_of_the_files_after_a_rewrite_to_the_byte() {
+    let ((mut node, mut log), (mut scrubbed, _)) = (three_tables().await, three_tables().await);
+    log.delete_message(&topic("a"), 15, false);
+    log.set_rules([("a", retain(28).into())]);
+    for replica in [&mut node, &mut scrubbed] {
+        replica.catch_up(&log.entries).await;
+        replica.checkpoint();
+    }
+    scrubbed.scrub().await;
+    let (archive, live) = (node.archive(), scrubbed.archive().tables().bytes());
+    assert!(matches!(
+        archive.count(live - 1).await.unwrap().0,
+        Plan::Trim(_)
+    ));
+    let (Plan::Rewrite(files), counted) = archive.count(live).await.unwrap() else {
+        panic!("everything fits");
+    };
+    archive.rewrite_counted(counted, files).await.unwrap();
+    assert_eq!(archive.tables().bytes(), live);
+}
+
+#[tokio::test]
+async fn nothing_is_trimmed_for_the_dead_bytes_of_a_damaged_file() {
+    let (mut node, mut log) = three_tables().await;
+    log.set_rules([("a", retain(20).into())]);
+    node.catch_up(&log.entries).await;
+    node.checkpoint();
+    corrupt(&node, node.archive().tables().messages[0].path(), 50);
+    let (plan, counted) = node.archive().count(70_000).await.unwrap();
+    assert_eq!(plan, Plan::Rewrite(vec![0]));
+    let rewritten = node.archive().rewrite_counted(counted, vec![0]).await;
+    assert!(rewritten.is_ok() && node.archive().damage().is_some());
+}
+
+#[tokio::test]
+async fn a_row_with_many_deletion_marks_counts_as_many_rows_in_the_cache() {
+    let (mut node, mut log) = (Node::start(new_disk(), 1 << 20), Log::at_level(ON_DISK));
+    log.set_rules([("a", retain(1_000).into())]);
+    for offset in 1..=160 {
+        log.publish("a", "soon deleted");
+        log.delete_message(&topic("a"), offset, false);
+    }
+    node.catch_up(&log.entries).await;
+    node.checkpoint();
+    let mut shard = node.replica.shard.write();
+    assert!(shard.is_loaded(&topic("a")));
+    shard.evict_rows(5, |_| false);
+    assert!(!shard.is_loaded(&topic("a")));
 }
