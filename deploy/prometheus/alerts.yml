@@ -375,6 +375,16 @@ groups:
           do: "Raise that setting on all nodes, add a node, or reduce retention: `fanfare topic rules`."
           section: "Metrics to watch"
 
+      # Older releases count only the trims, and not their messages.
+      - alert: FanfareHistoryTrimmed
+        expr: increase(fanfare_budget_trimmed_total[15m]) > 0 or increase(fanfare_budget_trims_total[15m]) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "shards of {{ $labels.instance }} have dropped messages before their retention ended"
+          description: "history.disk (for ephemeral topics, history.budget) is used up. The messages are gone from all replicas, and more will follow."
+          do: "Raise that setting on all nodes, add a node, or reduce retention. `fanfare cluster status` has the number of messages."
+          section: "Metrics to watch"
+
       - alert: FanfareHistoryOverBudget
         expr: increase(fanfare_budget_trims_total[15m]) > 0
         for: 15m

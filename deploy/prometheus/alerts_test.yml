@@ -476,6 +476,29 @@ tests:
       - {series: 'fanfare_replicas_lost{job="fanfare",instance="n1"}', values: '0x3 2x9'}
       - {series: 'fanfare_set_aside_total{job="fanfare",instance="n1"}', values: '0x3 1x9'}
     alert_rule_test: *replicas_lost
+  - name: a single trim drops many messages, scraped every 15s
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_budget_trims_total{job="fanfare",instance="n1"}', values: '0x19 1x99'}
+      - {series: 'fanfare_budget_trimmed_total{job="fanfare",instance="n1"}', values: '0x19 1740x99'}
+    alert_rule_test: &history_trimmed
+      - {eval_time: 4m, alertname: FanfareHistoryTrimmed, exp_alerts: []}
+      - eval_time: 7m
+        alertname: FanfareHistoryTrimmed
+        exp_alerts:
+          - exp_labels: {severity: page, job: fanfare, instance: n1}
+            exp_annotations:
+              summary: "shards of n1 have dropped messages before their retention ended"
+              description: "history.disk (for ephemeral topics, history.budget) is used up. The messages are gone from all replicas, and more will follow."
+              do: "Raise that setting on all nodes, add a node, or reduce retention. `fanfare cluster status` has the number of messages."
+              section: "Metrics to watch"
+      - {eval_time: 25m, alertname: FanfareHistoryTrimmed, exp_alerts: []}
+  - name: a single trim of an older release drops many messages, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_budget_trims_total{job="fanfare",instance="n1"}', values: '0x4 1x24'}
+      - {series: 'fanfare_budget_trimmed_total{job="fanfare",instance="n1"}', values: '0x29'}
+    alert_rule_test: *history_trimmed
   - name: history is trimmed early, once and then for long, scraped every 15s
     interval: 15s
     input_series:

@@ -168,8 +168,9 @@ impl Broker {
             let unlike = lead.map_or_else(Vec::new, |lead| lead.unlike());
             let ledger = local.leader.as_ref().map(|leader| &leader.lead.ledger);
             let ephemeral_bytes = ledger.map_or(0, |ledger| ledger.total());
-            let tables = local.replica.archive.tables();
+            // Under the lock, a flush cannot hide messages from both the buffer and the files.
             let state = local.replica.read();
+            let tables = local.replica.archive.tables();
             // The group's applied index lags slightly behind the state machine.
             group.applied = state.applied().index;
             ShardStatus {

@@ -1,5 +1,6 @@
 //! `fanfare cluster`: dispatches the subcommands, and implements `init` and `status`.
 
+mod budget;
 mod cert;
 mod damage;
 mod nodes;
@@ -32,6 +33,7 @@ pub fn run(args: &Cluster) -> Result<(), Failure> {
         ClusterCommand::Upgrade(args) => upgrade::run(args),
         ClusterCommand::Repair(args) => repair::run(args),
         ClusterCommand::Scrub(args) => scrub::run(args),
+        ClusterCommand::ConfirmBudget(args) => budget::run(args),
         ClusterCommand::Cert(args) => cert::run(args),
     }
 }

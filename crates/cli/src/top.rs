@@ -105,7 +105,7 @@ struct Totals {
     /// The highest percentage in use of any history budget: the node's memory, its disk, or a share
     /// of its fullest shard.
     history: u64,
-    /// The bytes of history files, and their budget, which is 0 below feature level 9.
+    /// The bytes of history files and write buffers, and their budget, which is 0 below feature level 9.
     disk: u64,
     disk_budget: u64,
     /// The longest time since a replica was scrubbed.
@@ -260,9 +260,10 @@ fn totals(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
         let grown = value(now, name).saturating_sub(value(before, name));
         grown as f64 / now.at.saturating_sub(before.at).as_secs_f64()
     };
-    let used = |bytes: &str, most: &str| match value(now, most) {
+    let disk = value(now, "history_disk_bytes") + value(now, "history_buffer_bytes");
+    let used = |bytes: u64, most: &str| match value(now, most) {
         0 => 0,
-        most => value(now, bytes).saturating_mul(100) / most,
+        most => bytes.saturating_mul(100) / most,
     };
     let most = |name| p99(before.filter(|before| before.at < now.at), now, name);
     Totals {
@@ -276,10 +277,13 @@ fn totals(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
         delivery: most("delivery_us_"),
         sync: most("log_sync_us_"),
         behind: value(now, "sessions_behind"),
-        history: used("history_bytes", "history_budget_bytes")
-            .max(used("history_disk_bytes", "history_disk_budget_bytes"))
-            .max(used("history_shard_bytes", "history_share_bytes")),
-        disk: value(now, "history_disk_bytes"),
+        history: used(value(now, "history_bytes"), "history_budget_bytes")
+            .max(used(disk, "history_disk_budget_bytes"))
+            .max(used(
+                value(now, "history_shard_bytes"),
+                "history_share_bytes",
+            )),
+        disk,
         disk_budget: value(now, "history_disk_budget_bytes"),
         scrub_age: Duration::from_secs(value(now, "history_scrub_age_seconds")),
         damaged: value(now, "history_damaged_replicas"),

@@ -23,6 +23,13 @@ impl Admin {
         self.call_node("its", &node.addresses.grpc, call).await
     }
 
+    /// Puts a storage node's lower history budget into effect, which permanently trims stored
+    /// messages. `bytes` must be its `unconfirmed_budget_bytes`.
+    pub async fn confirm_budget(&self, node: &NodeOverview, bytes: u64) -> Result<(), AdminError> {
+        let call = async |client: PublicClient| client.confirm_budget(bytes).await;
+        self.call_node("its", &node.addresses.grpc, call).await
+    }
+
     /// Permanently gives up the messages of a shard that no replica can read, and returns the
     /// number of affected topics. Their readers get a `data_loss` gap. The request is refused
     /// unless `leader` leads the shard and every replica reports damage.

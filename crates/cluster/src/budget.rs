@@ -1,48 +1,90 @@
 //! Reports this node's history budgets, for memory and for files, to the metadata group whenever
-//! the view has a different value.
+//! the view has a different value. A value that would trim stored messages waits for an operator.
 
 use std::sync::Arc;
 
 use fanfare_consensus::Identity;
 use fanfare_core::budget::default_disk_budget;
+use fanfare_core::budget::lowering::{Budget, Effect, Unconfirmed, effect};
+use fanfare_core::id::ShardId;
 use fanfare_core::level;
-use fanfare_core::view::{Command, Node, View};
+use fanfare_core::view::{Node, Outcome, View};
+use fanfare_rpc::members::ReplicaStatus;
 
+use crate::balance::leaders;
 use crate::shared::Shared;
+use crate::{ClusterHandle, ProposeFailed};
 
-/// Keeps this node's current memory budget in the view.
+/// Keeps this node's current budgets in the view.
 pub(crate) async fn report(shared: Arc<Shared>, me: Identity) {
-    let mut budget = shared.history_budget.subscribe();
+    let (mut views, mut budgets) = (shared.views.subscribe(), shared.history_budget.subscribe());
+    let (times, mut disk) = (&shared.config.times, None);
     loop {
-        let history = *budget.borrow_and_update();
-        let command = Command::SetBudget {
-            node: me.node,
-            generation: me.generation,
-            history,
-        };
-        tokio::select! { biased;
-            _ = budget.changed() => {}
-            () = propose(&shared, me, command, |node| node.history_budget == history) => return,
+        let view = Arc::clone(&views.borrow_and_update());
+        let memory = *budgets.borrow_and_update();
+        let (mut unconfirmed, mut pause) = (None, None);
+        // A view with this start also has whatever the earlier starts reported.
+        let own = view.nodes.get(&me.node);
+        if let Some(node) = own.filter(|node| node.generation == me.generation) {
+            if disk.is_none() && view.level >= level::ON_DISK {
+                disk = Some(disk_budget(&shared, node.history_disk).await);
+            }
+            let disk = disk.map(|bytes| (Budget::Disk, bytes));
+            for (budget, bytes) in [(Budget::Memory, memory)].into_iter().chain(disk) {
+                let command = budget.command(me.node, me.generation, bytes);
+                // Nodes at an older feature level could not decode the command.
+                if view.level < command.level() || budget.of(node) == bytes {
+                    continue;
+                }
+                match effect_now(&shared, &view, node, (budget, bytes)) {
+                    Effect::None => {
+                        if let Err(error) = shared.propose(&command, times.propose).await {
+                            tracing::debug!(%error, "a history budget was not reported yet");
+                        }
+                        pause = Some(times.retry);
+                    }
+                    Effect::Unknown => pause = Some(times.round),
+                    Effect::Trims(loss) => (unconfirmed, pause) = (Some(loss), Some(times.round)),
+                }
+            }
+        }
+        *shared.unconfirmed_budget.lock() = unconfirmed;
+        if let Some(pause) = pause {
+            shared.deps.clock().sleep(pause).await;
+        } else {
+            tokio::select! { biased;
+                _ = budgets.changed() => {}
+                _ = views.changed() => {}
+            }
         }
     }
 }
 
-/// Puts this node's `history.disk` in the view, once the cluster is at the level that has it.
-pub(crate) async fn report_disk(shared: Arc<Shared>, me: Identity) {
-    let mut views = shared.views.subscribe();
-    // A view with this start also has whatever the earlier starts reported.
-    let recorded = loop {
-        let view = Arc::clone(&views.borrow_and_update());
-        if let Some(node) = own_row(&view, me, level::ON_DISK) {
-            break node.history_disk;
-        }
-        if views.changed().await.is_err() {
-            return;
-        }
+fn effect_now(shared: &Shared, view: &View, node: &Node, wanted: (Budget, u64)) -> Effect {
+    let (reports, own) = (shared.reports(), shared.deps.replicas.borrow().clone());
+    let leaders = leaders(&reports);
+    let size = |shard: ShardId| {
+        let own = own.iter().find(|replica| replica.shard == shard);
+        size(leaders.get(&shard)?, own)
     };
+    effect(view, node, wanted, size)
+}
+
+/// Returns the size of a shard, from the reports of its leader and of this node's replica.
+fn size(leader: &ReplicaStatus, own: Option<&ReplicaStatus>) -> Option<u64> {
+    if leader.bytes > 0 {
+        return Some(leader.bytes);
+    }
+    // An older release reports no size.
+    let own = own.filter(|own| own.applied >= leader.applied);
+    own.map(|own| own.bytes)
+}
+
+/// Returns this node's `history.disk`. `recorded` is the value in the view.
+async fn disk_budget(shared: &Shared, recorded: u64) -> u64 {
     let bytes = match shared.config.history_disk {
         0 => {
-            let free = free_space(&shared).await;
+            let free = free_space(shared).await;
             default_disk_budget(recorded, free, shared.config.history_budget)
         }
         configured => configured,
@@ -50,12 +92,7 @@ pub(crate) async fn report_disk(shared: Arc<Shared>, me: Identity) {
     if bytes != recorded {
         tracing::info!(bytes, before = recorded, "`history.disk` is set");
     }
-    let command = Command::SetDiskBudget {
-        node: me.node,
-        generation: me.generation,
-        bytes,
-    };
-    propose(&shared, me, command, |node| node.history_disk == bytes).await;
+    bytes
 }
 
 /// Measures the free space, and retries after an error: the view would keep a guess for good.
@@ -70,28 +107,17 @@ async fn free_space(shared: &Shared) -> u64 {
     }
 }
 
-/// Returns this node's row if the view records its current start and has reached `level`. Nodes at
-/// an older feature level could not decode the commands.
-fn own_row(view: &View, me: Identity, level: u32) -> Option<&Node> {
-    let node = view.nodes.get(&me.node)?;
-    (view.level >= level && node.generation == me.generation).then_some(node)
-}
+impl ClusterHandle {
+    /// Returns the budget of this node that is not in effect, because it would trim stored messages.
+    #[must_use]
+    pub fn unconfirmed_budget(&self) -> Option<Unconfirmed> {
+        *self.shared().unconfirmed_budget.lock()
+    }
 
-/// Proposes `command` whenever the view does not have its value for this generation.
-async fn propose(
-    shared: &Shared,
-    me: Identity,
-    command: Command,
-    is_recorded: impl Fn(&Node) -> bool,
-) {
-    let outdated =
-        |view: &View| own_row(view, me, command.level()).is_some_and(|node| !is_recorded(node));
-    let mut views = shared.views.subscribe();
-    while views.wait_for(|view| outdated(view)).await.is_ok() {
-        let proposed = shared.propose(&command, shared.config.times.propose).await;
-        if let Err(error) = proposed {
-            tracing::debug!(%error, "a history budget was not reported yet");
-        }
-        shared.deps.clock().sleep(shared.config.times.retry).await;
+    /// Puts a budget that [`Self::unconfirmed_budget`] has returned into effect.
+    pub async fn confirm_budget(&self, confirmed: Unconfirmed) -> Result<Outcome, ProposeFailed> {
+        let (me, Unconfirmed { budget, bytes, .. }) = (self.identity(), confirmed);
+        let command = budget.command(me.node, me.generation, bytes);
+        self.propose(&command).await
     }
 }

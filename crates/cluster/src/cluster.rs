@@ -44,8 +44,8 @@ impl Cluster {
         Arc::new(edge_host::Host(Arc::clone(&self.shared)))
     }
 
-    /// Sets how many bytes of history this node may hold. The leaders of its shards trim the
-    /// history on all replicas to fit.
+    /// Sets how many bytes of history this node may hold in memory. A value that would trim stored
+    /// messages waits for [`ClusterHandle::confirm_budget`].
     pub fn set_history_budget(&self, bytes: u64) {
         self.shared.history_budget.send_replace(bytes);
     }
@@ -123,7 +123,6 @@ impl Cluster {
         shared.run(losses::report(Arc::clone(shared), identity));
         if shared.config.history_budget > 0 {
             shared.run(budget::report(Arc::clone(shared), identity));
-            shared.run(budget::report_disk(Arc::clone(shared), identity));
         }
         shared.run(renew::renew(Arc::clone(shared), identity));
         shared.run(renew::learn(Arc::clone(shared)));

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fanfare_core::budget::{self, lowering::Budget};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::view::{NodeState, Placement, ShardRow, StoreState, View};
-use fanfare_core::{budget, level};
 use fanfare_rpc::members::ReplicaStatus;
 
 use crate::balance::leaders;
@@ -24,20 +24,26 @@ enum Progress {
     Unknown,
 }
 
-/// Removes the rows of `plan` that would give a shard a disk share below its size, because the move
+/// Removes the rows of `plan` that would give a shard a share below its size, because the move
 /// would trim its history. Also returns a warning about the first of them.
 ///
 /// A new replica lowers the shares of all shards on its node. The others are ignored if it replaces
-/// a missing copy, so that one full shard cannot keep a cluster from restoring its replicas.
+/// a missing copy, so that one full shard cannot keep a cluster from restoring its replicas. That
+/// does not hold for a node with a clearly smaller budget than another, which may be a mistake.
 pub(crate) fn fitting(
     view: &View,
     mut plan: Vec<Placement>,
     reports: &[ReplicaStatus],
     away: &BTreeSet<NodeId>,
 ) -> (Vec<Placement>, Option<String>) {
-    if view.level < level::ON_DISK {
+    // At level 1, nodes cannot report their budgets.
+    if view.level < 2 {
         return (plan, None);
     }
+    let budget = Budget::durable(view.level);
+    let members = view.nodes.values();
+    let members = members.filter(|node| node.state != NodeState::Gone);
+    let usual = members.map(|node| budget.of(node)).max().unwrap_or(0) / 8 * 7;
     let leaders = leaders(reports);
     let mut held = budget::replica_counts(view);
     let mut largest: BTreeMap<NodeId, (u64, ShardId)> = BTreeMap::new();
@@ -62,24 +68,29 @@ pub(crate) fn fitting(
         let has_all_copies = copies.count() >= next.nodes.len();
         for node in targets.clone().filter_map(|id| view.nodes.get(id)) {
             // A node reports its budget right after it has joined.
-            if node.history_disk == 0 && leader.bytes > 0 {
+            if budget.of(node) == 0 && leader.bytes > 0 {
                 return false;
             }
             let replicas = held.get(&node.id).copied().unwrap_or(0) + 1;
-            let share = budget::disk_share_on(node, replicas);
+            let share = match budget.of(node) {
+                0 => u64::MAX,
+                bytes => bytes / replicas,
+            };
             let own = (leader.bytes, row.id);
-            let other = largest.get(&node.id).filter(|_| has_all_copies);
+            let spares_others = has_all_copies || budget.of(node) < usual;
+            let other = largest.get(&node.id).filter(|_| spares_others);
             let mut sizes = std::iter::once(&own).chain(other);
             if let Some((bytes, shard)) = sizes.find(|(bytes, _)| share < *bytes) {
                 warning.get_or_insert_with(|| {
                     format!(
                         "shard {} cannot move to {}: shard {shard} has {} MiB of history, and its \
-                         share there would be {} MiB. Raise `history.disk` on that node, add a \
-                         node, or retain less",
+                         share there would be {} MiB. Raise `{}` on that node, add a node, or \
+                         retain less",
                         row.id,
                         node.name,
                         bytes.div_ceil(1 << 20),
                         share >> 20,
+                        budget.setting(),
                     )
                 });
                 return false;
@@ -370,9 +381,24 @@ mod tests {
         let (mut plan, mut reports) = (placement::plan(&view, &NONE), settled(&view));
         plan.retain(|row| row.nodes.contains(&NodeId(4)));
         reports[plan[0].shard.0 as usize].bytes = 10 << 20;
-        let allowed = |away: &_| fitting(&view, plan.clone(), &reports, away).0.len();
-        assert_eq!(allowed(&NONE), 2);
-        assert_eq!(allowed(&BTreeSet::from([NodeId(1)])), 6);
+        let allowed = |view: &View, away: &_| fitting(view, plan.clone(), &reports, away).0.len();
+        let lost = BTreeSet::from([NodeId(1)]);
+        assert_eq!([allowed(&view, &NONE), allowed(&view, &lost)], [2, 6]);
+        view.nodes.get_mut(&NodeId(2)).unwrap().history_disk = 25 << 30;
+        assert_eq!(allowed(&view, &lost), 2, "its budget may be a mistake");
+    }
+
+    #[test]
+    fn below_level_9_a_node_gets_only_as_many_shards_as_its_memory_holds() {
+        let mut view = cluster(3, 8);
+        join(&mut view, "new");
+        view.level = 8;
+        view.nodes.get_mut(&NodeId(4)).unwrap().history_budget = 25 << 20;
+        let mut reports = settled(&view);
+        (reports.iter_mut()).for_each(|report| report.bytes = 10 << 20);
+        let (rows, warning) = fitting(&view, placement::plan(&view, &NONE), &reports, &NONE);
+        assert_eq!(moving(&view, &rows).len(), 2);
+        assert!(warning.unwrap().contains("Raise `history.budget`"));
     }
 
     #[test]

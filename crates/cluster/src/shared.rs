@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use fanfare_consensus::{Group, GroupId, Identity, IdentityError};
+use fanfare_core::budget::lowering::Unconfirmed;
 use fanfare_core::edge_nodes::{RecentChanges, Registry, StorageStatus};
 use fanfare_core::id::{ClusterId, Generation, NodeId, ReplicaId};
 use fanfare_core::view::View;
@@ -80,6 +81,8 @@ pub(crate) struct Shared {
     pub(crate) no_cluster: watch::Sender<bool>,
     /// The bytes of history that this node may currently hold.
     pub(crate) history_budget: watch::Sender<u64>,
+    /// The budget that is not in the view, because it would trim stored messages.
+    pub(crate) unconfirmed_budget: Mutex<Option<Unconfirmed>>,
     pub(crate) renewals: Renewals,
     pub(crate) duplicate_names: DuplicateNodeDetector,
     /// The renewal count that the data directory had at startup.
@@ -106,6 +109,7 @@ impl Shared {
         let detector = Detector::new(config.times.suspect, config.times.away);
         Self {
             history_budget: watch::Sender::new(config.history_budget),
+            unconfirmed_budget: Mutex::default(),
             edges: Mutex::new(Registry::new(config.max_edges, deps.clock().now())),
             blocked_moves: watch::Sender::new(None),
             edges_refused: Counter::default(),

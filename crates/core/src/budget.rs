@@ -7,10 +7,12 @@
 use std::collections::BTreeMap;
 
 use crate::id::{NodeId, ShardId};
+use crate::level::ON_DISK;
 use crate::rule::{BadRule, RuleLayer};
 use crate::view::{Node, View};
 
 pub mod disk;
+pub mod lowering;
 mod order;
 
 #[cfg(test)]
@@ -24,6 +26,13 @@ pub use order::{Order, Rank, stage};
 #[must_use]
 pub fn share(view: &View, shard: ShardId, default_budget: u64) -> u64 {
     share_of(view, shard, &replica_counts(view), default_budget)
+}
+
+/// Returns the memory that a shard may use while `leader` leads it. Once durable history is on disk,
+/// only the leader holds what this limits, so the budgets of the other nodes do not count.
+#[must_use]
+pub fn led_share(view: &View, shard: ShardId, leader: NodeId, default_budget: u64) -> u64 {
+    led_share_of(view, (shard, leader), &replica_counts(view), default_budget)
 }
 
 /// Returns the smallest share of any shard. A rule that can match topics of any shard must fit it.
@@ -61,16 +70,6 @@ pub fn smallest_disk_share(view: &View) -> u64 {
     disk_shares(view).into_iter().min().unwrap_or(u64::MAX)
 }
 
-/// Returns the share that `node` gives each shard while it holds `replicas` replicas, or `u64::MAX`
-/// if it has not reported its `history.disk`.
-#[must_use]
-pub fn disk_share_on(node: &Node, replicas: u64) -> u64 {
-    match node.history_disk {
-        0 => u64::MAX,
-        bytes => bytes / replicas.max(1),
-    }
-}
-
 /// Returns the `history.disk` of a node that has not configured it. `recorded` is the value in the
 /// view, or 0 if there is none yet. It is kept, because the free space shrinks as history grows.
 #[must_use]
@@ -85,7 +84,8 @@ fn disk_share_of(view: &View, shard: ShardId, replica_counts: &BTreeMap<NodeId, 
     let replicas = view.shard(shard).into_iter().flat_map(|row| &row.replicas);
     let nodes = replicas.filter_map(|replica| view.nodes.get(&replica.node));
     let held = |node: &Node| replica_counts.get(&node.id).copied().unwrap_or(1);
-    let shares = nodes.map(|node| disk_share_on(node, held(node)));
+    let reported = nodes.filter(|node| node.history_disk > 0);
+    let shares = reported.map(|node| node.history_disk / held(node));
     shares.min().unwrap_or(u64::MAX)
 }
 
@@ -97,15 +97,17 @@ pub struct Usage {
     pub disk: u64,
 }
 
-/// Returns the bytes and the share of the shard that uses the largest fraction of one of its shares.
+/// Returns the bytes and the share of the shard that uses the largest fraction of one of its shares,
+/// among those that `leader` leads.
 pub fn fullest(
     view: &View,
+    leader: NodeId,
     shards: impl Iterator<Item = Usage>,
     default_budget: u64,
 ) -> Option<(u64, u64)> {
     let replica_counts = replica_counts(view);
     let rows = shards.flat_map(|used| {
-        let memory = share_of(view, used.shard, &replica_counts, default_budget);
+        let memory = led_share_of(view, (used.shard, leader), &replica_counts, default_budget);
         let disk = disk_share_of(view, used.shard, &replica_counts);
         let disk = (disk < u64::MAX).then_some((used.disk, disk));
         [(used.memory, memory)].into_iter().chain(disk)
@@ -145,13 +147,35 @@ fn share_of(
     default_budget: u64,
 ) -> u64 {
     let replicas = view.shard(shard).into_iter().flat_map(|row| &row.replicas);
-    let shares = replicas.map(|replica| {
-        let node = view.nodes.get(&replica.node);
-        let reported = node
-            .map(|node| node.history_budget)
-            .filter(|reported| *reported > 0);
-        let held = replica_counts.get(&replica.node).copied().unwrap_or(1);
-        reported.unwrap_or(default_budget) / held.max(1)
-    });
+    let shares =
+        replicas.map(|replica| share_on(view, replica.node, replica_counts, default_budget));
     shares.min().unwrap_or(default_budget)
+}
+
+fn led_share_of(
+    view: &View,
+    (shard, leader): (ShardId, NodeId),
+    replica_counts: &BTreeMap<NodeId, u64>,
+    default_budget: u64,
+) -> u64 {
+    if view.level >= ON_DISK {
+        share_on(view, leader, replica_counts, default_budget)
+    } else {
+        share_of(view, shard, replica_counts, default_budget)
+    }
+}
+
+/// Returns the memory that a node gives each of its shards.
+fn share_on(
+    view: &View,
+    node: NodeId,
+    replica_counts: &BTreeMap<NodeId, u64>,
+    default_budget: u64,
+) -> u64 {
+    let reported = view.nodes.get(&node).map(|node| node.history_budget);
+    let held = replica_counts.get(&node).copied().unwrap_or(1);
+    reported
+        .filter(|bytes| *bytes > 0)
+        .unwrap_or(default_budget)
+        / held.max(1)
 }

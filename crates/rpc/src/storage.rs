@@ -18,6 +18,9 @@ pub trait HistoryAdmin: Send + Sync + 'static {
     /// Turns the messages of a shard that no replica can read into a `data_loss` gap, and returns
     /// the number of affected topics. This node must lead the shard.
     fn accept_damage(&self, caller: Caller, shard: ShardId) -> Reply<u64>;
+
+    /// Puts this node's unconfirmed budget into effect, if it has this many bytes.
+    fn confirm_budget(&self, caller: Caller, bytes: u64) -> Reply<()>;
 }
 
 /// The history on one storage node.
@@ -38,6 +41,11 @@ pub struct NodeStorage {
     pub scrub_age: Option<Duration>,
     /// The shards with damage that has not been healed, each with a text that names the file.
     pub damage: Vec<(ShardId, String)>,
+    /// Its new `history.disk` (below level 9, `history.budget`) if that waits for confirmation, and
+    /// otherwise 0.
+    pub unconfirmed_budget_bytes: u64,
+    /// A text that says what that budget would trim.
+    pub unconfirmed_budget_loss: String,
 }
 
 /// The progress of the scrubs that operators have requested from one node.

@@ -85,6 +85,50 @@ fn the_disk_budget_changes_only_when_it_is_configured() -> Result<()> {
     })
 }
 
+/// Waits until `cluster status` has this text, and returns all of it.
+async fn status_with(node: &Process, text: &str) -> Result<String> {
+    until(text, TIMEOUT, || async {
+        let status = succeeds(&node.node, &["cluster", "status"]).await?;
+        contains(&status, &[text])?;
+        Ok(status)
+    })
+    .await
+}
+
+#[test]
+fn a_disk_budget_below_the_stored_size_trims_only_after_it_is_confirmed() -> Result<()> {
+    const CONFIRM: &[&str] = &["cluster", "confirm-budget", "n1", "--yes"];
+    const TRIMMED: &str = "fanfare_budget_trimmed_total";
+    with_node(&[("FANFARE_HISTORY__DISK", "2GiB")], async |node| {
+        for _ in 0..80 {
+            http::publish(&node.node.edge, "news", &"x".repeat(10_000)).await?;
+        }
+        let used = history(node).await?["disk_bytes"].as_u64();
+        ensure!(used > Some(800_000), "the write buffers are not counted");
+        contains(&succeeds(&node.node, CONFIRM).await?, &["has no budget"])?;
+
+        node.env("FANFARE_HISTORY__DISK", Path::new("1MiB"));
+        for _ in 0..2 {
+            restart(node).await?;
+            let status = status_with(node, "fanfare cluster confirm-budget").await?;
+            contains(&status, &["`history.disk` of 1.0 MiB (before: 2.0 GiB)"])?;
+            succeeds(&node.node, SCRUB).await?;
+        }
+        let unasked = piped(&node.node, &CONFIRM[..3]).await?.exits(2)?;
+        contains(&unasked.stderr, &["would trim about", "--yes"])?;
+        let first = "/v1/poll?topic=news&from=first&limit=1";
+        let poll = http::get(&node.node.edge, first).await?.text();
+        ensure!(!poll.contains("trimmed"), "{poll}");
+
+        succeeds(&node.node, CONFIRM).await?;
+        let trimmed = metric_above(node, TRIMMED, 0.0).await?;
+        let poll = http::get(&node.node.edge, first).await?.text();
+        contains(&poll, &["budget", &format!("\"missed\":{trimmed}")])?;
+        let remark = format!("before their retention ended ({trimmed},");
+        status_with(node, &remark).await.map(drop)
+    })
+}
+
 #[test]
 fn the_upgrade_to_history_on_disk_is_announced_and_needs_free_space() -> Result<()> {
     const UPGRADE: &[&str] = &["cluster", "upgrade"];

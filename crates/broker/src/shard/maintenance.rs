@@ -85,7 +85,8 @@ impl Maintenance {
         match self.share {
             Some((version, share)) if version == view.version => share,
             Some(_) | None => {
-                let share = budget::share(view, lead.shard, lead.deps.options.history_budget);
+                let default = lead.deps.options.history_budget;
+                let share = budget::led_share(view, lead.shard, lead.deps.node, default);
                 self.share = Some((view.version, share));
                 share
             }

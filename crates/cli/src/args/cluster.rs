@@ -26,6 +26,7 @@ pub enum ClusterCommand {
     Upgrade(Upgrade),
     Repair(Repair),
     Scrub(Scrub),
+    ConfirmBudget(ConfirmBudget),
     Cert(Cert),
 }
 
@@ -92,6 +93,27 @@ pub struct Scrub {
     /// Stop waiting after this long, such as 90s or 6h, and exit with code 1.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub timeout: Option<Duration>,
+    #[command(flatten)]
+    pub common: CommonArgs,
+}
+
+/// Put a node's lower history budget into effect, although that trims stored messages.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  fanfare cluster confirm-budget n3
+  fanfare cluster confirm-budget n3 --yes
+
+If a node starts with a `history.disk` that is too small for what its shards store, the cluster \
+keeps the previous value, and `fanfare cluster status` says what the new one would trim. If the \
+value is a mistake, correct it and restart the node instead: trimmed messages are gone from all \
+replicas.")]
+pub struct ConfirmBudget {
+    /// The node's name or ID.
+    pub node: String,
+    /// Do not ask for confirmation. Required without a terminal.
+    #[arg(long)]
+    pub yes: bool,
     #[command(flatten)]
     pub common: CommonArgs,
 }

@@ -311,7 +311,7 @@ fn count_led_or_leaderless(view: &Overview, node: NodeId) -> usize {
 }
 
 /// Looks up a node by name or ID.
-fn find(view: &Overview, name: &str) -> Result<NodeId, Failure> {
+pub(super) fn find(view: &Overview, name: &str) -> Result<NodeId, Failure> {
     let named = current_nodes(view).find(|node| node.name == name);
     let id = name.parse().ok().map(NodeId);
     let node = named.or_else(|| current_nodes(view).find(|node| Some(node.id) == id));

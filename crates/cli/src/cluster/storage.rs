@@ -12,13 +12,18 @@ pub(super) fn level(survey: &Survey) -> Option<u32> {
     survey.storage.values().map(|storage| storage.level).max()
 }
 
+/// Returns the bytes of a node's history files, and of the messages that are only in its log so far.
+fn used_bytes(storage: &NodeStorage) -> u64 {
+    storage.disk_bytes + storage.memory_bytes
+}
+
 /// Formats a table of the history files after an empty line, or nothing below level 9.
 pub(super) fn usage_text(survey: &Survey) -> String {
     if level(survey) < Some(ON_DISK) {
         return String::new();
     }
     let row = |(id, storage): (_, &NodeStorage)| {
-        let (used, budget) = (storage.disk_bytes, storage.disk_budget_bytes);
+        let (used, budget) = (used_bytes(storage), storage.disk_budget_bytes);
         let percent = used.saturating_mul(100).checked_div(budget);
         [
             name_of(&survey.overview, id),
@@ -40,7 +45,8 @@ pub(super) fn usage_json(storage: &NodeStorage) -> Option<Value> {
     let damage = damage.map(|(shard, detail)| json!({ "shard": shard.0, "detail": detail }));
     (storage.level >= ON_DISK).then(|| {
         json!({
-            "disk_bytes": storage.disk_bytes,
+            "disk_bytes": used_bytes(storage),
+            "buffer_bytes": storage.memory_bytes,
             "disk_budget_bytes": storage.disk_budget_bytes,
             "free_bytes": storage.free_bytes,
             "scrub_age_ms": storage.scrub_age.map(millis),
@@ -78,7 +84,7 @@ mod tests {
     fn survey(level: u32) -> Survey {
         let mut storage = NodeStorage::default();
         storage.level = level;
-        (storage.disk_bytes, storage.disk_budget_bytes) = (20 << 30, 80 << 30);
+        (storage.disk_bytes, storage.disk_budget_bytes) = (20_180 << 20, 80 << 30);
         (storage.memory_bytes, storage.free_bytes) = (300 << 20, Some(140 << 30));
         storage.scrub_age = Some(Duration::from_secs(3 * 86_400));
         storage.damage = vec![(ShardId(3), "7.msgs has a bad block".to_owned())];

@@ -119,6 +119,30 @@ async fn a_budget_that_changes_while_a_node_runs_reaches_the_others() {
 }
 
 #[tokio::test]
+async fn below_level_9_a_memory_budget_under_the_stored_size_waits_for_confirmation() {
+    let mut world = World::of(&["n1"], 27);
+    (world.level, world.history_budget) = (8, 7_000);
+    let nodes = world.bootstrap_cluster(1).await;
+    let (node, handle) = &nodes[0];
+    let id = handle.identity().node;
+    until(handle, |view| view.nodes[&id].history_budget == 7_000).await;
+    let replica = handle.view().borrow().shards[0].replicas[0].id;
+    let mut report = leader_report(ShardId(0), replica, 5, []);
+    report.bytes = 5_000;
+    node.replicas.send_replace(vec![report]);
+
+    node.cluster.set_history_budget(3_000);
+    wait_until(|| handle.unconfirmed_budget().is_some()).await;
+    let unconfirmed = handle.unconfirmed_budget().unwrap();
+    assert_eq!((unconfirmed.current, unconfirmed.excess), (7_000, 2_000));
+    assert_eq!(handle.view().borrow().nodes[&id].history_budget, 7_000);
+
+    handle.confirm_budget(unconfirmed).await.unwrap();
+    until(handle, |view| view.nodes[&id].history_budget == 3_000).await;
+    wait_until(|| handle.unconfirmed_budget().is_none()).await;
+}
+
+#[tokio::test]
 async fn raising_to_level_2_is_refused_while_a_replica_moves() {
     let shard = ShardId(0);
     let mut world = World::of(&["n1"], 24);

@@ -32,6 +32,17 @@ fn a_shards_share_is_the_smallest_over_its_nodes() {
 }
 
 #[test]
+fn a_followers_memory_limits_a_shard_only_while_it_holds_the_history() {
+    for (level, expected) in [(8, 500), (9, 1_000)] {
+        let mut view = cluster_at(level, 3, 4);
+        for (node, budget) in [(1, 4_000), (2, 2_000), (3, 8_000)] {
+            report_budget(&mut view, node, budget);
+        }
+        assert_eq!(led_share(&view, ShardId(0), NodeId(1), 40), expected);
+    }
+}
+
+#[test]
 fn shares_of_all_shards_fit_the_budget_of_every_node() {
     for (nodes, shards) in [(1, 3), (3, 16), (5, 7), (9, 64)] {
         let mut view = cluster(nodes, shards);
@@ -117,7 +128,7 @@ fn a_rule_above_the_share_is_refused_with_the_limit() {
 
 #[test]
 fn the_fullest_shard_is_the_one_that_will_drop_messages_first() {
-    let mut view = cluster(4, 8);
+    let mut view = cluster_at(8, 4, 8);
     for (node, budget) in [(1, 600), (2, 6_000), (3, 6_000), (4, 6_000)] {
         report_budget(&mut view, node, budget);
     }
@@ -133,14 +144,14 @@ fn the_fullest_shard_is_the_one_that_will_drop_messages_first() {
     };
     let held = [used(other, 2 * share, 10_000), used(first, share - 1, 0)];
     assert_eq!(
-        fullest(&view, held.into_iter(), 40),
+        fullest(&view, NodeId(2), held.into_iter(), 40),
         Some((share - 1, share)),
         "the other has more bytes, and more room"
     );
-    assert_eq!(fullest(&view, std::iter::empty(), 40), None);
+    assert_eq!(fullest(&view, NodeId(2), std::iter::empty(), 40), None);
     for node in view.nodes.values_mut() {
         node.history_disk = 60_000;
     }
     let on_disk = Some((10_000, disk_share(&view, other)));
-    assert_eq!(fullest(&view, held.into_iter(), 40), on_disk);
+    assert_eq!(fullest(&view, NodeId(2), held.into_iter(), 40), on_disk);
 }

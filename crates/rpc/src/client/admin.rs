@@ -372,6 +372,13 @@ impl PublicClient {
         Ok(response?.topics)
     }
 
+    /// Puts the node's unconfirmed budget into effect, if it has this many bytes.
+    pub async fn confirm_budget(&self, bytes: u64) -> Result<(), CallError> {
+        let call = self.admin_request(pb::ConfirmBudgetRequest { bytes });
+        self.response(self.cluster().confirm_budget(call)).await?;
+        Ok(())
+    }
+
     /// Requests a scrub of the node's replicas.
     pub async fn start_scrub(&self) -> Result<ScrubStatus, CallError> {
         let call = self.admin_request(pb::StartScrubRequest {});

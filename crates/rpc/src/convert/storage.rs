@@ -8,9 +8,11 @@ use crate::storage::{NodeStorage, ScrubStatus};
 
 wire! {
     NodeStorage as {
-        level, disk_bytes, disk_budget_bytes, memory_bytes, free_bytes, scrub_age: scrub_age_ms, damage
+        level, disk_bytes, disk_budget_bytes, memory_bytes, free_bytes, scrub_age: scrub_age_ms, damage,
+        unconfirmed_budget_bytes, unconfirmed_budget_loss
     } = pb::NodeStorage {
-        level, disk_bytes, disk_budget_bytes, memory_bytes, free_bytes, scrub_age_ms in Millis, damage
+        level, disk_bytes, disk_budget_bytes, memory_bytes, free_bytes, scrub_age_ms in Millis, damage,
+        unconfirmed_budget_bytes, unconfirmed_budget_loss
     }
     (ShardId, String) as (shard, detail) = pb::Damage { shard, detail }
     ScrubStatus = pb::ScrubStatus { generation, requested, finished, replicas, scrubbed, problems }

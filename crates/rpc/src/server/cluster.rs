@@ -177,6 +177,17 @@ impl Service for Handler<dyn ClusterAdmin> {
         self.calls.respond(request, Ok, accept).await
     }
 
+    async fn confirm_budget(
+        &self,
+        request: Request<pb::ConfirmBudgetRequest>,
+    ) -> Rpc<pb::ConfirmBudgetResponse> {
+        let confirm = |caller, pb::ConfirmBudgetRequest { bytes }| {
+            let confirmed = self.service.confirm_budget(caller, bytes);
+            async { confirmed.await.map(|()| pb::ConfirmBudgetResponse {}) }
+        };
+        self.calls.respond(request, Ok, confirm).await
+    }
+
     async fn start_scrub(&self, request: Request<pb::StartScrubRequest>) -> Rpc<pb::ScrubStatus> {
         let start = |caller, pb::StartScrubRequest {}| self.service.start_scrub(caller);
         self.calls.respond(request, Ok, start).await

@@ -1,4 +1,5 @@
-//! The admin service for the history files: it authorizes scrubs and the repair of damage.
+//! The admin service for the history files: it authorizes scrubs, lower budgets and the repair of
+//! damage.
 
 use fanfare_core::code::Code;
 use fanfare_core::id::ShardId;
@@ -21,6 +22,16 @@ impl HistoryAdmin for Admin {
     fn scrub_status(&self, caller: Caller) -> Reply<ScrubStatus> {
         self.as_operator(&caller, |admin, _| async move {
             Ok(admin.storage()?.scrub_status())
+        })
+    }
+
+    fn confirm_budget(&self, caller: Caller, bytes: u64) -> Reply<()> {
+        self.as_operator_to_completion(&caller, move |admin, operator| async move {
+            let confirmed = admin.storage()?.confirm_budget(bytes).await;
+            let touched = format!("history beyond a budget of {bytes} bytes");
+            let node = admin.handle.node();
+            operator.log_action("lower budget confirmed", &node, &touched, &confirmed);
+            confirmed
         })
     }
 

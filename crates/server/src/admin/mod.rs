@@ -1,6 +1,7 @@
 //! The cluster administration behind gRPC and HTTP, and the recording of topic rules.
 
 mod audit;
+mod budget;
 mod changes;
 mod damage;
 mod history;
@@ -42,6 +43,7 @@ use futures_util::future::FutureExt as _;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use budget::BudgetRemarks;
 pub(crate) use changes::leaderless_after_stop;
 pub(crate) use damage::report_damage;
 pub(crate) use inspector::Inspector;

@@ -9,6 +9,7 @@ use fanfare_broker::Broker;
 use fanfare_cluster::ClusterHandle;
 use fanfare_consensus::Store;
 use fanfare_core::budget::default_disk_budget;
+use fanfare_core::budget::lowering::Budget;
 use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::view::View;
@@ -168,6 +169,13 @@ impl StorageAdmin {
             ),
             configured => configured,
         };
+        if let Some(unconfirmed) = self.handle.unconfirmed_budget() {
+            storage.unconfirmed_budget_bytes = unconfirmed.bytes;
+            storage.unconfirmed_budget_loss = super::budget::describe(unconfirmed);
+            if unconfirmed.budget == Budget::Disk {
+                storage.disk_budget_bytes = unconfirmed.current;
+            }
+        }
         storage.memory_bytes = held.iter().map(|row| row.bytes).sum();
         storage.free_bytes = self.store.free_bytes();
         storage.scrub_age = scrub_age(&held, self.clock.wall_ms());

@@ -17,9 +17,10 @@ use super::problems::{self, Problem};
 use crate::config::Role;
 
 /// The metrics that the page shows, in addition to [`HISTOGRAMS`] and [`TRANSPORTS`].
-const METRICS: [&str; 9] = [
+const METRICS: [&str; 10] = [
     "connections",
     "delivered",
+    "history_buffer_bytes",
     "history_disk_budget_bytes",
     "history_disk_bytes",
     "log_bytes",

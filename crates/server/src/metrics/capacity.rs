@@ -1,6 +1,7 @@
 //! Gauges for the size of the cluster and for how much of the history budget is in use.
 
 use fanfare_broker::ShardStatus;
+use fanfare_core::id::NodeId;
 use fanfare_core::view::{NodeState, View};
 use fanfare_core::{budget, level};
 use fanfare_host::Gauge;
@@ -23,7 +24,7 @@ pub(crate) struct CapacityGauges {
 impl CapacityGauges {
     /// Updates the gauges from the shards that this node leads. `budget` is assumed for nodes that
     /// have not reported theirs.
-    pub(crate) fn update(&self, view: &View, held: &[ShardStatus], budget: u64) {
+    pub(crate) fn update(&self, view: &View, node: NodeId, held: &[ShardStatus], budget: u64) {
         let members = view.nodes.values();
         let members = members.filter(|node| node.state != NodeState::Gone);
         self.nodes.set(members.count() as u64);
@@ -35,9 +36,9 @@ impl CapacityGauges {
                 true => row.ephemeral_bytes,
                 false => row.bytes + row.ephemeral_bytes,
             },
-            disk: row.disk_bytes,
+            disk: row.disk_bytes + row.bytes,
         });
-        let (bytes, share) = budget::fullest(view, usage, budget).unwrap_or_default();
+        let (bytes, share) = budget::fullest(view, node, usage, budget).unwrap_or_default();
         self.fullest.set(bytes);
         self.share.set(share);
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fanfare_broker::ShardStatus;
+use fanfare_core::level::ON_DISK;
 use fanfare_core::view::Node;
 use fanfare_host::Gauge;
 
@@ -12,6 +13,7 @@ use super::{Row, Value, metric_rows};
 #[derive(Debug, Default)]
 pub(crate) struct FileGauges {
     bytes: Gauge,
+    buffers: Gauge,
     budget: Gauge,
     scrub_age: Gauge,
     damaged: Gauge,
@@ -19,8 +21,16 @@ pub(crate) struct FileGauges {
 
 impl FileGauges {
     /// Updates the gauges from this node's row in the view and from its replicas.
-    pub(crate) fn update(&self, own: Option<&Node>, held: &[ShardStatus], wall_ms: u64) {
+    pub(crate) fn update(
+        &self,
+        level: u32,
+        own: Option<&Node>,
+        held: &[ShardStatus],
+        wall_ms: u64,
+    ) {
         self.bytes.set(held.iter().map(|row| row.disk_bytes).sum());
+        let buffers = held.iter().filter(|_| level >= ON_DISK);
+        self.buffers.set(buffers.map(|row| row.bytes).sum());
         self.budget.set(own.map_or(0, |node| node.history_disk));
         let age = scrub_age(held, wall_ms).unwrap_or_default();
         self.scrub_age.set(age.as_secs());
@@ -31,6 +41,8 @@ impl FileGauges {
     pub(super) fn rows(&self) -> Vec<Row> {
         metric_rows!(self, Self {
             bytes: Gauge "history_disk_bytes", "Bytes of history files on this node";
+            buffers: Gauge "history_buffer_bytes",
+                "Bytes of durable messages on this node that are in the log, and not yet in a history file";
             budget: Gauge "history_disk_budget_bytes",
                 "Maximum bytes of history files on this node; 0 below feature level 9";
             scrub_age: Gauge "history_scrub_age_seconds",

@@ -80,7 +80,7 @@ fn change_budget(cluster: &Cluster, from: u64, to: u64) {
         true => tracing::warn!(
             mib,
             "`history.budget` does not fit the memory limit and is lowered for now: the oldest messages are \
-             dropped from ephemeral topics, and below feature level 9 from all, in this node's shards"
+             dropped from the ephemeral topics of the shards that this node leads"
         ),
         false => tracing::info!(mib, "the history budget is raised again"),
     }

@@ -24,7 +24,7 @@ use super::pusher_webhooks::PusherRouter;
 use super::running::RunningNode;
 use super::shared::Shared;
 use super::{Mode, leave, readiness};
-use crate::admin::{RoleAdmin, alive, report_damage};
+use crate::admin::{BudgetRemarks, RoleAdmin, alive, report_damage};
 use crate::gauges::{applied, replica_report};
 use crate::health::Condition;
 use crate::outbox::Relay;
@@ -244,12 +244,19 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
     let mut rounds = 0_u32;
     let mut known = BTreeMap::new();
     let mut damaged = BTreeSet::new();
+    let mut budget_remarks = BudgetRemarks::default();
     loop {
         let held = broker.status();
         shared.metrics.gauges.update_usage(&held);
         broker.set_memory_short(shared.pressure.is_high());
         let stopped = broker.stopped_by_damage();
         damaged = report_damage(&shared.metrics.remarks, &held, stopped, &damaged);
+        budget_remarks.update(
+            &shared.metrics.remarks,
+            shared.clock.now(),
+            shared.metrics.broker.budget_trimmed.get(),
+            handle.unconfirmed_budget(),
+        );
         if rounds.is_multiple_of(COMPARE_EVERY) {
             let (deliveries, status) = (&shared.metrics.deliveries, broker.delivery_status());
             deliveries.update_devices(&broker, &shared.config, &shared.metrics.remarks);
@@ -259,8 +266,9 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
             shared.groups.store.set_log_budget(log_budget);
             let own = view.nodes.get(&handle.identity().node);
             let wall_ms = shared.clock.wall_ms();
-            shared.metrics.files.update(own, &held, wall_ms);
-            shared.metrics.capacity.update(&view, &held, budget);
+            shared.metrics.files.update(view.level, own, &held, wall_ms);
+            let node = handle.identity().node;
+            shared.metrics.capacity.update(&view, node, &held, budget);
             shared
                 .metrics
                 .capacity

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::inboxes::{Inboxes, dump, items, summary, topic};
 use super::{files, setup};
-use crate::support::{TIMEOUT, contains, post_batch};
+use crate::support::{TIMEOUT, contains, metric_total, post_batch};
 
 const DISK: u64 = 1 << 20;
 
@@ -53,8 +53,17 @@ fn the_oldest_messages_of_small_topics_are_trimmed_for_the_disk_budget() -> Resu
             kept.clone().all(|one| one.rows.len() == 1),
             "not the oldest"
         );
-        let bytes = (kept.count() * data.len()) as u64;
-        ensure!(bytes > DISK / 2, "only {bytes} bytes are left");
+        let kept = kept.count();
+        let bytes = (kept * data.len()) as u64;
+        ensure!(bytes > DISK / 4 * 3, "only {bytes} bytes are left");
+        until("the trimmed messages to be counted", TIMEOUT, || async {
+            let counted = metric_total(cluster, "fanfare_budget_trimmed_total").await?;
+            let now = dump(cluster, 0).await?;
+            let trimmed = now.iter().filter(|one| one.rows.is_empty()).count();
+            ensure!(counted as usize == trimmed, "{counted} of {trimmed}");
+            Ok(())
+        })
+        .await?;
         for node in cluster.nodes() {
             let oldest = items(node, "small.000", "first").await?;
             assert_eq!(summary(&oldest), ["trimmed"]);

@@ -14,6 +14,8 @@ pub(super) fn node_storage() -> NodeStorage {
         free_bytes: Some(4),
         scrub_age: Some(Duration::from_secs(5)),
         damage: vec![(ShardId(6), "7.msgs has a bad block".to_owned())],
+        unconfirmed_budget_bytes: 8,
+        unconfirmed_budget_loss: "it would trim 9 bytes".to_owned(),
     }
 }
 
@@ -40,6 +42,11 @@ impl HistoryAdmin for Arc<Script> {
     fn accept_damage(&self, _caller: Caller, shard: ShardId) -> Reply<u64> {
         std::future::ready(Ok(shard.0.into())).boxed()
     }
+
+    fn confirm_budget(&self, _caller: Caller, bytes: u64) -> Reply<()> {
+        assert_eq!(bytes, 8);
+        std::future::ready(Ok(())).boxed()
+    }
 }
 
 #[tokio::test]
@@ -51,4 +58,5 @@ async fn storage_and_scrubs_reach_the_client_whole() {
     assert_eq!(client.start_scrub().await, Ok(scrub(1)));
     assert_eq!(client.scrub_status().await, Ok(scrub(2)));
     assert_eq!(client.accept_damage(ShardId(7)).await, Ok(7));
+    assert_eq!(client.confirm_budget(8).await, Ok(()));
 }

@@ -4,7 +4,7 @@ import { chart } from "./chart.js";
 import { badge, card, code, h, heading, notice, prose, table, update } from "./dom.js";
 import { bytes, count, latency, plural, short } from "./format.js";
 import { monitor } from "./monitor.js";
-import { total } from "./samples.js";
+import { historyBytes, total } from "./samples.js";
 
 const TRANSPORT_PREFIX = "transport_sessions_";
 const WHOLE_STEPS = Array.from({ length: 9 }, (_, power) => [1, 2, 5].map((step) => step * 10 ** power)).flat();
@@ -51,8 +51,9 @@ const nodeTable = (nodes) => table(nodes, {
   Sessions: ({ at_ms, metrics }) => at_ms !== null && count(metrics.sessions),
   Transports: transports,
   "Shards led": ({ at_ms, role, metrics }) => at_ms !== null && role === "storage" && count(metrics.shards_led),
-  "History on disk": ({ metrics: { history_disk_bytes: used, history_disk_budget_bytes: budget } }) =>
-    budget > 0 && `${bytes(used)} of ${bytes(budget)}`,
+  "History on disk": (node) =>
+    node.metrics.history_disk_budget_bytes > 0 &&
+    `${bytes(historyBytes([node]))} of ${bytes(node.metrics.history_disk_budget_bytes)}`,
   Version: ({ version }) => version,
 });
 

@@ -5,6 +5,9 @@
 /** @param {NodeRow[]} nodes @param {string} metric */
 export const total = (nodes, metric) => nodes.reduce((sum, node) => sum + (node.metrics[metric] ?? 0), 0);
 
+/** Returns the history in files and in write buffers. @param {NodeRow[]} nodes */
+export const historyBytes = (nodes) => total(nodes, "history_disk_bytes") + total(nodes, "history_buffer_bytes");
+
 /**
  * Returns the increase of each metric per second. A node counts only if it reported both times and did not restart.
  * @param {NodeRow[]} previous @param {NodeRow[]} nodes
@@ -53,7 +56,7 @@ export function toSample(time, previous, nodes) {
     delivered: perSecond.delivered ?? null,
     ack: p99(perSecond, "edge_ack_us_"),
     delivery: p99(perSecond, "delivery_us_"),
-    history: total(nodes, "history_disk_bytes"),
+    history: historyBytes(nodes),
     log: total(nodes, "log_bytes"),
   };
 }

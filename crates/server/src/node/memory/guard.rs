@@ -2,8 +2,8 @@
 //!
 //! Refusing publishes is not enough: replicas also receive what is published through other nodes,
 //! and a full history would keep the node full for as long as messages are retained. So the node
-//! also lowers the history budget that it reports to the cluster, and the leaders of its shards
-//! trim them.
+//! also lowers the history budget that it reports to the cluster, which trims the ephemeral topics
+//! that it leads. Below feature level 9 it trims durable ones too, once an operator has confirmed it.
 
 use std::time::Duration;
 

@@ -1,0 +1,193 @@
+//! Decides whether a node's new budget may enter the view without an operator's confirmation.
+//!
+//! The smallest share of a shard applies to all its replicas. So the view keeps a node's previous
+//! budget for as long as the new one would trim stored messages.
+
+use crate::id::{Generation, NodeId, ShardId};
+use crate::level::ON_DISK;
+use crate::view::{Command, Node, View};
+
+/// One of a node's two budgets for history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Budget {
+    Memory,
+    Disk,
+}
+
+impl Budget {
+    /// Returns the budget that limits durable topics at a feature level.
+    pub fn durable(level: u32) -> Self {
+        if level >= ON_DISK {
+            Self::Disk
+        } else {
+            Self::Memory
+        }
+    }
+
+    /// Returns its key in the configuration.
+    pub fn setting(self) -> &'static str {
+        match self {
+            Self::Memory => "history.budget",
+            Self::Disk => "history.disk",
+        }
+    }
+
+    /// Returns the bytes that the view has for a node, or 0 if it has reported none.
+    pub fn of(self, node: &Node) -> u64 {
+        match self {
+            Self::Memory => node.history_budget,
+            Self::Disk => node.history_disk,
+        }
+    }
+
+    /// Returns the command that puts a node's budget in the view.
+    pub fn command(self, node: NodeId, generation: Generation, bytes: u64) -> Command {
+        match self {
+            Self::Memory => Command::SetBudget {
+                node,
+                generation,
+                history: bytes,
+            },
+            Self::Disk => Command::SetDiskBudget {
+                node,
+                generation,
+                bytes,
+            },
+        }
+    }
+}
+
+/// A budget that waits for confirmation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unconfirmed {
+    pub budget: Budget,
+    pub bytes: u64,
+    /// The value that applies meanwhile, or 0 if the node limits nothing.
+    pub current: u64,
+    /// The number of shards that would exceed their share, and the sum of what they exceed it by.
+    pub shards: u32,
+    pub excess: u64,
+}
+
+/// What a new budget would do to the stored messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    None,
+    /// The size of a shard that would get a smaller share is not known yet.
+    Unknown,
+    Trims(Unconfirmed),
+}
+
+/// Returns the effect of giving `node` a budget of `bytes`. `size` returns the bytes of a shard's
+/// durable history, if they are known.
+pub fn effect(
+    view: &View,
+    node: &Node,
+    (budget, bytes): (Budget, u64),
+    size: impl Fn(ShardId) -> Option<u64>,
+) -> Effect {
+    if budget != Budget::durable(view.level) {
+        return Effect::None;
+    }
+    let counts = super::replica_counts(view);
+    let share = bytes / counts.get(&node.id).copied().unwrap_or(1);
+    let current_share = |shard| match budget {
+        Budget::Memory => super::share_of(view, shard, &counts, u64::MAX),
+        Budget::Disk => super::disk_share_of(view, shard, &counts),
+    };
+    let (mut shards, mut excess, mut is_known) = (0, 0, true);
+    for row in &view.shards {
+        let is_held = row.replicas.iter().any(|replica| replica.node == node.id);
+        if !is_held || share >= current_share(row.id) {
+            continue;
+        }
+        match size(row.id) {
+            Some(size) if size > share => (shards, excess) = (shards + 1, excess + size - share),
+            Some(_) => {}
+            None => is_known &= !row.begun,
+        }
+    }
+    if shards > 0 {
+        Effect::Trims(Unconfirmed {
+            budget,
+            bytes,
+            current: budget.of(node),
+            shards,
+            excess,
+        })
+    } else if is_known {
+        Effect::None
+    } else {
+        Effect::Unknown
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::cluster_at;
+
+    /// Returns three nodes with budgets of 4,000 bytes, which each hold all four shards.
+    fn view(level: u32) -> View {
+        let mut view = cluster_at(level, 3, 4);
+        for node in view.nodes.values_mut() {
+            (node.history_budget, node.history_disk) = (4_000, 4_000);
+        }
+        view.shards.iter_mut().for_each(|row| row.begun = true);
+        view
+    }
+
+    /// Returns the effect of the first node's budget on shards of 0, 300, 600 and 900 bytes.
+    fn set(view: &View, budget: Budget, bytes: u64) -> Effect {
+        let size = |shard: ShardId| Some(u64::from(shard.0) * 300);
+        effect(view, &view.nodes[&NodeId(1)], (budget, bytes), size)
+    }
+
+    #[test]
+    fn only_a_budget_below_the_stored_size_needs_confirmation() {
+        for (level, budget, other) in [
+            (8, Budget::Memory, Budget::Disk),
+            (9, Budget::Disk, Budget::Memory),
+        ] {
+            let view = view(level);
+            assert_eq!(set(&view, budget, 3_600), Effect::None);
+            let unconfirmed = Unconfirmed {
+                budget,
+                bytes: 2_000,
+                current: 4_000,
+                shards: 2,
+                excess: 100 + 400,
+            };
+            assert_eq!(set(&view, budget, 2_000), Effect::Trims(unconfirmed));
+            assert_eq!(set(&view, other, 2_000), Effect::None);
+        }
+    }
+
+    #[test]
+    fn a_first_budget_needs_confirmation_too() {
+        let mut view = view(9);
+        (view.nodes.values_mut()).for_each(|node| node.history_disk = 0);
+        assert!(matches!(set(&view, Budget::Disk, 2_000), Effect::Trims(_)));
+    }
+
+    #[test]
+    fn a_budget_that_another_node_has_confirmed_changes_no_share() {
+        let mut view = view(9);
+        view.nodes.get_mut(&NodeId(2)).unwrap().history_disk = 2_000;
+        assert_eq!(set(&view, Budget::Disk, 2_000), Effect::None);
+    }
+
+    #[test]
+    fn a_decrease_waits_for_the_size_of_every_shard_that_has_begun() {
+        let mut view = view(9);
+        let set = |view: &View, bytes| {
+            effect(view, &view.nodes[&NodeId(1)], (Budget::Disk, bytes), |_| {
+                None
+            })
+        };
+        assert_eq!(set(&view, 3_900), Effect::Unknown);
+        assert_eq!(set(&view, 8_000), Effect::None);
+        view.shards.iter_mut().for_each(|row| row.begun = false);
+        assert_eq!(set(&view, 3_900), Effect::None);
+    }
+}
