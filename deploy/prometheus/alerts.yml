@@ -139,6 +139,36 @@ groups:
           do: "Compare `fanfare_publish_refused_total`, `_overloaded_total` and `_storage_full_total`, and find out which clients publish to this node."
           section: "Metrics to watch"
 
+      - alert: FanfareRefusalsLast
+        expr: fanfare_lasting_refusal_seconds{request="publish",code!~"rate_limited|draining|payload_too_large"} >= 60
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing publishes with {{ $labels.code }}"
+          description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
+          do: "`fanfare cluster status` names the cause and the remedy."
+          section: "Requests are refused"
+
+      - alert: FanfareClientsRefused
+        expr: fanfare_lasting_refusal_seconds{code=~"rate_limited|draining|payload_too_large"} or fanfare_lasting_refusal_seconds{request="subscribe"}
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing {{ $labels.request }} requests with {{ $labels.code }}"
+          description: "Some clients keep reaching a limit of this node."
+          do: "`fanfare cluster status` names the cause and the remedy."
+          section: "Requests are refused"
+
+      - alert: FanfareShardFull
+        expr: fanfare_history_full_shards > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "shards led by {{ $labels.instance }} refuse all durable messages"
+          description: "What `retain_last` keeps exceeds their share of `history.disk`. The volume itself may have room."
+          do: "Raise `history.disk` on all nodes, lower `retain_last`, or delete topics."
+          section: "Requests are refused"
+
       - alert: FanfarePublishOverloaded
         expr: rate(fanfare_publish_overloaded_total[5m]) + rate(fanfare_edge_overloaded_total[5m]) > 1
         for: 5m

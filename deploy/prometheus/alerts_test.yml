@@ -228,6 +228,130 @@ tests:
       - {series: 'fanfare_edge_drafts{job="fanfare",instance="n2"}', values: '0x19'}
       - {series: 'fanfare_edge_acked_total{job="fanfare",instance="n2"}', values: '5x19'}
     alert_rule_test: *publish_paused
+  - name: refusals last, scraped every 15s
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="limit_exceeded"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="overloaded"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="storage_full"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="no_quorum"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="deadline_exceeded"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="not_ready"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="outcome_unknown"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="internal"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="rate_limited"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="draining"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="payload_too_large"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="subscribe",code="overloaded"}', values: '_x12 60+15x36'}
+      - {series: 'fanfare_history_full_shards{job="fanfare",instance="n1"}', values: '0x12 1x36'}
+    alert_rule_test: &refusals_last
+      - {eval_time: 4m, alertname: FanfareRefusalsLast, exp_alerts: []}
+      - eval_time: 10m
+        alertname: FanfareRefusalsLast
+        exp_alerts:
+          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: limit_exceeded}
+            exp_annotations:
+              summary: "n1 keeps refusing publishes with limit_exceeded"
+              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: overloaded}
+            exp_annotations:
+              summary: "n1 keeps refusing publishes with overloaded"
+              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: storage_full}
+            exp_annotations:
+              summary: "n1 keeps refusing publishes with storage_full"
+              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: no_quorum}
+            exp_annotations:
+              summary: "n1 keeps refusing publishes with no_quorum"
+              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: deadline_exceeded}
+            exp_annotations:
+              summary: "n1 keeps refusing publishes with deadline_exceeded"
+              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: not_ready}
+            exp_annotations:
+              summary: "n1 keeps refusing publishes with not_ready"
+              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: outcome_unknown}
+            exp_annotations:
+              summary: "n1 keeps refusing publishes with outcome_unknown"
+              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: internal}
+            exp_annotations:
+              summary: "n1 keeps refusing publishes with internal"
+              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+      - {eval_time: 4m, alertname: FanfareClientsRefused, exp_alerts: []}
+      - eval_time: 10m
+        alertname: FanfareClientsRefused
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: rate_limited}
+            exp_annotations:
+              summary: "n1 keeps refusing publish requests with rate_limited"
+              description: "Some clients keep reaching a limit of this node."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: draining}
+            exp_annotations:
+              summary: "n1 keeps refusing publish requests with draining"
+              description: "Some clients keep reaching a limit of this node."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: payload_too_large}
+            exp_annotations:
+              summary: "n1 keeps refusing publish requests with payload_too_large"
+              description: "Some clients keep reaching a limit of this node."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: subscribe, code: overloaded}
+            exp_annotations:
+              summary: "n1 keeps refusing subscribe requests with overloaded"
+              description: "Some clients keep reaching a limit of this node."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+      - {eval_time: 4m, alertname: FanfareShardFull, exp_alerts: []}
+      - eval_time: 10m
+        alertname: FanfareShardFull
+        exp_alerts:
+          - exp_labels: {severity: page, job: fanfare, instance: n1}
+            exp_annotations:
+              summary: "shards led by n1 refuse all durable messages"
+              description: "What `retain_last` keeps exceeds their share of `history.disk`. The volume itself may have room."
+              do: "Raise `history.disk` on all nodes, lower `retain_last`, or delete topics."
+              section: "Requests are refused"
+  - name: refusals last, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="limit_exceeded"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="overloaded"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="storage_full"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="no_quorum"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="deadline_exceeded"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="not_ready"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="outcome_unknown"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="internal"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="rate_limited"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="draining"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="publish",code="payload_too_large"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_lasting_refusal_seconds{job="fanfare",instance="n1",request="subscribe",code="overloaded"}', values: '_x3 60+60x9'}
+      - {series: 'fanfare_history_full_shards{job="fanfare",instance="n1"}', values: '0x3 1x9'}
+    alert_rule_test: *refusals_last
   - name: drafts are refused, scraped every 15s
     interval: 15s
     input_series:

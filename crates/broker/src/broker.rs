@@ -70,6 +70,8 @@ pub struct ShardStatus {
     /// Whether this replica leads but has stopped serving, because its state does not match a
     /// majority.
     pub halted: bool,
+    /// Whether this replica leads, and refuses messages because of what `retain_last` keeps.
+    pub history_full: bool,
 }
 
 /// A log below this size, in bytes, replays fast enough that it needs no snapshot at shutdown.
@@ -192,6 +194,7 @@ impl Broker {
                     unlike,
                 },
                 halted,
+                history_full: leads && lead.is_some_and(|lead| lead.is_history_full()),
             }
         };
         rows.map(status).collect()

@@ -174,7 +174,7 @@ impl Leadership {
             has_majority: self.has_quorum_contact(),
             replicas_differ: self.is_halted(),
             has_room: self.has_room(),
-            history_limit: if self.is_history_full.load(Ordering::Relaxed) {
+            history_limit: if self.is_history_full() {
                 Some(refusals::history_full)
             } else if self.replica.archive.storage.is_overloaded() {
                 Some(refusals::buffers_full)
@@ -182,6 +182,10 @@ impl Leadership {
                 None
             },
         }
+    }
+
+    pub(crate) fn is_history_full(&self) -> bool {
+        self.is_history_full.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_history_full(&self, is_full: bool) {

@@ -31,6 +31,7 @@ pub mod holds;
 pub mod hook;
 pub mod id;
 pub mod injected;
+pub mod lasting;
 pub mod leader;
 pub mod level;
 pub mod limit;

@@ -33,7 +33,7 @@ mod tests;
 
 pub use audit::{AdminGate, DeleteGate, Operator};
 pub use auth::token;
-pub use metrics::{Metrics, Refusals, TransportGauges};
+pub use metrics::{Metrics, RecentRefusals, Refusals, TransportGauges};
 pub use offline::Leaders;
 pub use pattern::PatternStart;
 pub use push::PushTrace;

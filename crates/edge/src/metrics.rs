@@ -1,9 +1,13 @@
 //! The counters of an edge. The server names and exports them.
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use fanfare_core::code::Code;
+use fanfare_core::lasting::{self, Request};
+use fanfare_core::receipt::Refusal;
 use fanfare_host::{Counter, Gauge, Histogram};
+use parking_lot::Mutex;
 
 #[derive(Debug, Default)]
 pub struct Metrics {
@@ -12,6 +16,8 @@ pub struct Metrics {
     pub requests_refused: Counter,
     /// The refusals sent to clients, including the reasons why sessions ended.
     pub refusals: Refusals,
+    /// Samples of the refusals that are not the fault of the request.
+    pub recent_refusals: RecentRefusals,
     /// The operations and sessions that were allowed only because of `insecure_open`.
     pub open_requests: Counter,
     pub open_sessions: Gauge,
@@ -123,5 +129,32 @@ impl Refusals {
     pub fn get(&self) -> Vec<(&'static str, u64)> {
         let codes = Code::ALL.iter().map(|code| code.as_str());
         codes.zip(self.0.iter().map(Counter::get)).collect()
+    }
+}
+
+/// The first refusal of each kind since they were last taken.
+#[derive(Debug, Default)]
+pub struct RecentRefusals(Mutex<BTreeMap<(Request, Code), Refusal>>);
+
+impl RecentRefusals {
+    /// Keeps the refusal if an operator could do something about it.
+    pub fn note(&self, request: Request, refusal: &Refusal) {
+        if lasting::remedy(refusal).is_some() {
+            let mut all = self.0.lock();
+            all.entry((request, refusal.code))
+                .or_insert_with(|| refusal.clone());
+        }
+    }
+
+    /// Notes and returns the refusal of a subscription for which this node has no room.
+    pub(crate) fn no_room(&self, refusal: Refusal) -> Refusal {
+        self.note(Request::Subscribe, &refusal);
+        refusal
+    }
+
+    pub fn take(&self) -> Vec<(Request, Refusal)> {
+        let all = std::mem::take(&mut *self.0.lock()).into_iter();
+        all.map(|((request, _), refusal)| (request, refusal))
+            .collect()
     }
 }

@@ -362,7 +362,8 @@ impl PatternRelays {
                 starter.check_share(max, is_own)?;
             }
             let is_of_key = in_use.iter().map(|one| *one == Some(Starter::Key));
-            Starter::check_room(starter, max, is_of_key)?;
+            Starter::check_room(starter, max, is_of_key)
+                .map_err(|refusal| deps.metrics.recent_refusals.no_room(refusal))?;
         }
         if let Some(relay) = running {
             return Ok(PatternLease::new(relay, starter));

@@ -68,10 +68,11 @@ fn now_ms(deps: &EdgeDeps) -> u64 {
 }
 
 /// Returns the refusal for a member that does not fit into this node's memory.
-pub(crate) fn no_room(topic: &TopicName) -> Refusal {
+pub(crate) fn no_room(deps: &EdgeDeps, topic: &TopicName) -> Refusal {
     let why = "this node has no room for more members (`presence.bytes`): try another one";
-    let refusal = Refusal::new(Code::Overloaded, why);
-    refusal.topic(topic.clone()).retry_after(2_000)
+    let refusal = Refusal::new(Code::Overloaded, why).retry_after(2_000);
+    let recent = &deps.metrics.recent_refusals;
+    recent.no_room(refusal.topic(topic.clone()))
 }
 
 /// Refuses presence while the cluster may contain a node that lacks it. `code` is the one that such

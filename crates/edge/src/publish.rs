@@ -19,6 +19,7 @@ use fanfare_core::code::Code;
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::holds::{Holds, Turn};
 use fanfare_core::id::ShardId;
+use fanfare_core::lasting::Request;
 use fanfare_core::message::{Ack, Draft};
 use fanfare_core::name::TopicName;
 use fanfare_core::pace::Pace;
@@ -240,8 +241,11 @@ impl PublishStream {
     }
 
     fn overloaded(&self, why: &str) -> Refusal {
-        self.shared.deps.metrics.overloaded.inc();
-        Refusal::for_publish(Code::Overloaded, why).retry_after(1_000)
+        let metrics = &self.shared.deps.metrics;
+        let refusal = Refusal::for_publish(Code::Overloaded, why).retry_after(1_000);
+        metrics.overloaded.inc();
+        metrics.recent_refusals.note(Request::Publish, &refusal);
+        refusal
     }
 
     /// Checks a message's permissions, topic and size, and sends it to its leader.
@@ -309,6 +313,8 @@ impl PublishStream {
     fn refuse(&self, draft: &Draft, in_order: bool, refusal: Refusal) -> Published {
         let turn = self.opened.turn(draft, in_order);
         self.opened.hold(&draft.topic, turn, &refusal);
+        let metrics = &self.shared.deps.metrics;
+        metrics.recent_refusals.note(Request::Publish, &refusal);
         Published::refused(refusal)
     }
 

@@ -35,7 +35,7 @@ impl Edge {
         let presence = Arc::clone(&self.state().presence);
         let joined =
             presence.change(|local, now| local.join(&visit, data.map(|data| (data, 0)), 0, now));
-        joined.map_err(|Full| no_room(topic))?;
+        joined.map_err(|Full| no_room(&self.state().deps, topic))?;
         self.deps().metrics.joined.inc();
         Ok(Membership {
             presence,

@@ -26,6 +26,7 @@ mod deliveries;
 mod edge_nodes;
 mod files;
 mod outbox;
+mod refusals;
 mod rows;
 
 use capacity::CapacityGauges;
@@ -34,6 +35,7 @@ use edge_nodes::EdgeNodeGauges;
 use files::FileGauges;
 pub(crate) use files::scrub_age;
 use outbox::OutboxGauges;
+use refusals::RefusalGauges;
 
 /// All metrics of a node.
 #[derive(Debug, Default)]
@@ -47,6 +49,7 @@ pub(crate) struct Metrics {
     pub(crate) deliveries: DeliveryGauges,
     pub(crate) edge_nodes: EdgeNodeGauges,
     pub(crate) outbox: OutboxGauges,
+    pub(crate) refusals: RefusalGauges,
     /// The duration of each process pause.
     pub(crate) pauses: Histogram,
     /// Client connections.

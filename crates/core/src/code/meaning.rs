@@ -143,9 +143,10 @@ impl Code {
                  `edge.publish_bytes`.",
             ),
             Self::StorageFull => (
-                "The free disk space of the node that leads the topic's shard is below its reserve.",
-                "The operator has to free or add disk space; `fanfare cluster status` shows which node is \
-                 full.",
+                "The free disk space of the node that leads the topic's shard is below its reserve, or what \
+                 `retain_last` keeps exceeds the shard's share of `history.disk`.",
+                "The operator has to free or add disk space; `fanfare cluster status` shows which node or \
+                 shard is full.",
             ),
             Self::NoQuorum => (
                 "The topic's shard has no leader now, or its leader cannot reach a majority of the replicas. \

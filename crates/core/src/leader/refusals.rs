@@ -13,6 +13,9 @@ pub const REPLICAS_DIFFER: &str = "the shard's replicas differ, and it waits for
                                    this continues, an operator has to replace a node (`fanfare cluster \
                                    status`)";
 
+pub(crate) const EXCEEDS_SEGMENT: &str =
+    "the payload does not fit into the log: set `log.segment` to at least 2 MiB";
+
 /// The leader has no majority, so it may no longer be the leader.
 pub fn no_quorum(replicas_differ: bool) -> Refusal {
     let detail = match replicas_differ {
@@ -80,8 +83,7 @@ pub fn key_too_old(draft: &Draft) -> Refusal {
 
 /// A payload that its topic's rule allows does not fit into a segment of the leader's log.
 pub fn exceeds_segment() -> Refusal {
-    let detail = "the payload does not fit into the log: set `log.segment` to at least 2 MiB";
-    Refusal::for_publish(Code::PayloadTooLarge, detail)
+    Refusal::for_publish(Code::PayloadTooLarge, EXCEEDS_SEGMENT)
 }
 
 /// The publisher's deadline passed before the draft was proposed.

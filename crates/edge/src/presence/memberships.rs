@@ -138,7 +138,8 @@ impl Memberships {
                 })
             }
         };
-        done.map(|()| who).map_err(|Full| no_room(topic))
+        done.map(|()| who)
+            .map_err(|Full| no_room(&self.presence.deps, topic))
     }
 
     /// Leaves a topic immediately, without a grace period.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Outcome;
 use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::lasting::Request;
 use fanfare_core::link::{PublishReply, PublishRequest, Redirect, Verdict};
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
@@ -296,6 +297,9 @@ impl Dispatcher {
             Ok(_) => metrics.acked.inc(),
             Err(Outcome::Unknown) => metrics.unknown.inc(),
             Err(Outcome::NotPlaced | Outcome::None) => metrics.refused.inc(),
+        }
+        if let Err(refusal) = &result {
+            metrics.recent_refusals.note(Request::Publish, refusal);
         }
         let mut waiter = self.replies.remove(&ticket);
         if let Some(waiter) = &waiter {

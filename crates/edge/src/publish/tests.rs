@@ -105,6 +105,22 @@ async fn a_node_that_is_low_on_memory_accepts_only_its_allowance() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn refusals_by_this_node_and_for_lack_of_a_leader_are_sampled_for_the_operator() {
+    let (fixture, cluster, stream) = start().await;
+    let sampled = || {
+        let all = fixture.deps.metrics.recent_refusals.take();
+        Vec::from_iter(all.iter().map(|(_, refusal)| refusal.code))
+    };
+    fixture.deps.pressure.allow(Some(0));
+    refusal(&stream, news("a")).await;
+    assert_eq!(sampled(), [Code::Overloaded]);
+    fixture.deps.pressure.allow(None);
+    cluster.elect(None);
+    let code = refusal(&stream, news("b")).await;
+    assert_eq!(sampled(), [code]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_moved_leader_is_followed_in_order() {
     let (fixture, cluster, stream) = start().await;
     assert_eq!(offset(submit(&stream, news("a")).await), 1);

@@ -152,16 +152,17 @@ impl Sessions {
         if self.state.is_draining() {
             return Err(leaving().retry_after(500));
         }
+        let recent = &self.state.deps.metrics.recent_refusals;
         if self.state.deps.pressure.is_high() {
-            return Err(no_memory());
+            return Err(recent.no_room(no_memory()));
         }
         let Common { counts, .. } = self.common();
         let places = (counts.of_address(client)?, counts.of_subject(subject)?);
         let admission = self.shared.permits.clone().try_acquire_owned();
         let taken = |permit| Admission::new(permit, places, self.state.deps.metrics.clone());
         admission.map(taken).map_err(|_| {
-            let detail = "this node has reached its limit of sessions";
-            Refusal::new(Code::Overloaded, detail).retry_after(2_000)
+            let detail = "this node has reached its limit of sessions (`edge.max_sessions`)";
+            recent.no_room(Refusal::new(Code::Overloaded, detail).retry_after(2_000))
         })
     }
 

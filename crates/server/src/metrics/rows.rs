@@ -120,7 +120,7 @@ fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
         digest_mismatches: Counter "digest_mismatches",
             "Shards subscribed to again because the leader's checksums did not match, or stopped";
         pages: Counter "pages", "Pages of history read for sessions and polls";
-    })
+    } except recent_refusals)
 }
 
 fn store(metrics: &fanfare_consensus::Metrics) -> Vec<Row> {
@@ -213,6 +213,7 @@ impl Metrics {
             self.deliveries.rows(&self.broker),
             self.edge_nodes.rows(),
             self.outbox.rows(),
+            self.refusals.rows(),
             node(&self.gauges),
             connections(&self.connections),
             rest,

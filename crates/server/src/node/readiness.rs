@@ -42,6 +42,9 @@ pub(super) async fn check(
         gauges.ready.set(u64::from(verdict.is_ok()));
         let drains = verdict == Err(Reason::Draining);
         gauges.draining.set(u64::from(drains));
+        let (metrics, now) = (&shared.metrics, shared.clock.now());
+        let recent = &metrics.edge.recent_refusals;
+        metrics.refusals.update(now, recent, &metrics.remarks);
         let remarks = shared.health.remarks().len();
         gauges
             .remarks

@@ -266,6 +266,10 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
             shared.groups.store.set_log_budget(log_budget);
             let own = view.nodes.get(&handle.identity().node);
             let wall_ms = shared.clock.wall_ms();
+            let full = held.iter().filter(|row| row.history_full);
+            let full: Vec<_> = full.map(|row| row.shard).collect();
+            let refusals = &shared.metrics.refusals;
+            refusals.set_full_shards(&full, &shared.metrics.remarks);
             shared.metrics.files.update(view.level, own, &held, wall_ms);
             let node = handle.identity().node;
             shared.metrics.capacity.update(&view, node, &held, budget);
