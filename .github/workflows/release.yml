@@ -13,14 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v4
-      - name: Verify that the packages and the changelog have the version of the tag
-        run: |
-          version=${GITHUB_REF_NAME#v}
-          has() { grep -qF -- "$1" "$2" || { echo "::error file=$2::expected $1"; exit 1; }; }
-          has "version = \"$version\"" Cargo.toml
-          has "version = \"$version\"" clients/python/pyproject.toml
-          has "\"version\": \"$version\"" clients/js/package.json
-          has "## $version " CHANGELOG.md
+      - run: deploy/check-version "${GITHUB_REF_NAME#v}"
 
   test:
     needs: version
@@ -36,13 +29,40 @@ jobs:
         with:
           cache: dist
       - run: deploy/release dist
+        env:
+          REGISTRY: ${{ vars.REGISTRY }}
+          REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
       - uses: actions/upload-artifact@v4
         with:
           name: dist-linux
           path: dist
 
+  # An image takes its C library from the machine that builds it.
+  image-arm64:
+    needs: linux
+    runs-on: ubuntu-24.04-arm
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist-linux
+          path: linux
+      - run: |
+          version=${GITHUB_REF_NAME#v}
+          mkdir unpacked dist
+          tar -xzf "linux/fanfare-$version-linux-aarch64.tar.gz" -C unpacked --strip-components 1
+          deploy/image --tag "fanfare:$version" unpacked/fanfare
+          docker run --rm "fanfare:$version" --version
+          docker save "fanfare:$version" | gzip -9n >"dist/fanfare-$version-image-aarch64.tar.gz"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist-image-arm64
+          path: dist
+
+  # macOS is not supported, so a release does without an archive that cannot be built.
   macos:
     needs: version
+    continue-on-error: true
     runs-on: macos-15
     timeout-minutes: 120
     strategy:
@@ -81,7 +101,7 @@ jobs:
   # Each destination is a job of its own, so that one that failed can be repeated alone.
   publish:
     name: publish (${{ matrix.to }})
-    needs: [test, linux, macos]
+    needs: [test, linux, image-arm64, macos]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -103,19 +123,21 @@ jobs:
 
       - if: matrix.to == 'github'
         run: |
-          (cd dist && sha256sum -- *-macos-* >>SHA256SUMS)
+          (cd dist && rm SHA256SUMS && sha256sum -- * >../SHA256SUMS && mv ../SHA256SUMS .)
           awk -v version="${GITHUB_REF_NAME#v}" '/^## / { on = ($2 == version); next } on' CHANGELOG.md >notes.md
           gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md dist/*
         env:
           GH_TOKEN: ${{ github.token }}
 
       - if: matrix.to == 'npm'
+        uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - name: Publish as a trusted publisher, which needs npm 11.5.1
+        if: matrix.to == 'npm'
         run: |
-          host=$(npm config get registry)
-          npm config set "${host#https:}:_authToken" "$NPM_TOKEN"
+          npm install --global 'npm@^11.5.1'
           npm publish --access public ./dist/fanfare-client-*.tgz
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
 
       - if: matrix.to == 'pypi'
         run: mkdir wheels && cp dist/*.whl wheels
@@ -131,9 +153,13 @@ jobs:
           : "${REGISTRY:?set the variable REGISTRY to HOST/NAMESPACE}"
           docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
           helm registry login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
-          docker load --input "dist/fanfare-$version-image-x86_64.tar.gz"
-          docker tag "fanfare:$version" "$REGISTRY/fanfare:$version"
-          docker push "$REGISTRY/fanfare:$version"
+          image=$REGISTRY/fanfare:$version
+          for arch in x86_64 aarch64; do
+            docker load --input "dist/fanfare-$version-image-$arch.tar.gz"
+            docker tag "fanfare:$version" "$image-$arch"
+            docker push "$image-$arch"
+          done
+          docker buildx imagetools create --tag "$image" "$image-x86_64" "$image-aarch64"
           helm push "dist/fanfare-chart-$version.tgz" "oci://$REGISTRY/charts"
         env:
           REGISTRY: ${{ vars.REGISTRY }}
