@@ -86,7 +86,8 @@ service:
   annotations: {}
 
 # Two nodes on one machine are lost together, so a pod stays pending until the nodes have three machines. Zones are used
-# evenly where possible. Set `ScheduleAnyway` if there are fewer machines, as in kind and minikube.
+# evenly where possible, but only a cluster of three storage nodes survives the loss of one.
+# Set `ScheduleAnyway` if there are fewer machines, as in kind and minikube.
 spread: DoNotSchedule
 
 # Allow only nodes, including edge nodes, to reach the peer port. This needs a network plugin that enforces policies.
