@@ -47,7 +47,7 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
   let candidate;
   /** Why there is no connection. @type {Failure | undefined} */
   let why;
-  let address = 0, rank = 0, misses = 0, attempt = 0, reconnectAt = 0, upgrade = 0, upgradePause = 0, idleSince = 0;
+  let address = 0, rank = 0, misses = 0, attempt = 0, reconnectAt = 0, upgrade = 0, upgradePause = 0, idleSince = 0, lastGoodRank = -1;
 
   const lines = () => /** @type {Line[]} */ ([line, candidate].filter(Boolean));
   const url = () => urls[address % urls.length];
@@ -116,7 +116,9 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     attempt = 0;
     why = undefined;
     blocked.clear();
-    upgradePause = 60e3;
+    // If the preferred transport worked last, it was probably given up only because of an outage.
+    upgradePause = lastGoodRank ? 60e3 : 6e3;
+    lastGoodRank = rank;
     upgrade = clock() + upgradePause;
   }
 

@@ -14,7 +14,8 @@ export function above(a, b) {
 /** @param {Position} from @param {Position} to */
 export function distance(from, to) {
   const [epoch, offset] = parts(from), [other, last] = parts(to);
-  return epoch === other ? Number(last - offset) : null;
+  // The head of a topic without messages has a lower epoch than its first message.
+  return epoch === other || (!offset && (epoch < other || !last)) ? Number(last - offset) : null;
 }
 
 /**

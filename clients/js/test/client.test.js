@@ -191,6 +191,23 @@ test("B9: it never stops trying, and waits ever longer", async () => {
   assert.ok(!seen.includes("closed"));
 });
 
+test("B11: after an outage it returns to WebSocket within seconds", async () => {
+  const { client, sockets, requests } = scripted();
+  client.subscribe("news", () => {});
+  await settle();
+  await sockets[0].accept();
+  while (!requests.length) {
+    await sockets.at(-1).drop();
+    await pass(500);
+  }
+  const write = await requests[0].stream();
+  await write('event: $subscribed\ndata: {"type":"subscribed","topic":"news","answer":"recovered","from":"7-0","head":"7-0"}\n\n');
+  assert.equal(client.status.via, "sse");
+  await pass(6_100);
+  await sockets.at(-1).accept();
+  assert.equal(client.status.via, "ws");
+});
+
 test("B9: a node that says to give up ends the client", async () => {
   const { client, sockets } = scripted();
   const subscription = client.subscribe("news", () => {});

@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { admin } from "../src/admin.js";
+import { connect } from "../src/index.js";
 import { fakeServer } from "../src/testing.js";
 
 /** A socket that has said hello, and all that it heard. */
@@ -185,4 +187,10 @@ test("a rejoin with old data does not replace newer data", async () => {
   server.join("chat", { member: "anna", data: "busy" });
   await server.options.fetch('http://fake/v1/poll?join=chat&member=anna&data="free"&data_age_ms=60000');
   assert.deepEqual(server.members("chat").members, [{ id: "anna", data: "busy" }]);
+});
+
+test("an admin call says that the in-memory node does not offer it", async () => {
+  const client = connect("http://fake", fakeServer().options);
+  await assert.rejects(admin(client).rules(), { code: "unsupported", message: /no admin API/ });
+  client.close();
 });

@@ -277,7 +277,10 @@ export type Time = Date | `time:${string}`;
 /** Returns whether `a` is later than `b`. */
 export function above(a: Position, b: Position): boolean;
 
-/** Returns the number of messages between two positions, or `null` if their epochs differ. */
+/**
+ * Returns the number of messages between two positions, or `null` if their epochs differ. The head of a topic without messages
+ * counts as the start of any later epoch.
+ */
 export function distance(from: Position, to: Position): number | null;
 
 export class Failure extends Error {

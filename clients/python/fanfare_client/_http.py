@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import ssl
 import threading
@@ -14,6 +13,7 @@ from urllib.parse import urlencode, urlsplit
 
 import httpx
 
+from ._json import read_json
 from .failure import Ending, Json, causes, cut, not_connected, server_error
 
 AGENT = "fanfare-python/0.1.0"
@@ -126,7 +126,7 @@ def _reason(error: BaseException) -> str:
 
 def _problem(body: bytes) -> Json | None:
     try:
-        read = json.loads(body)
+        read = read_json(body)
     except ValueError:
         return None
     return read if isinstance(read, dict) and isinstance(read.get("code"), str) else None
@@ -200,9 +200,9 @@ def _request(
     return request
 
 
-def _read_json(body: bytes) -> Json:
+def _read_object(body: bytes) -> Json:
     try:
-        read = json.loads(body)
+        read = read_json(body)
     except ValueError:
         read = None
     if not isinstance(read, dict):
@@ -213,7 +213,7 @@ def _read_json(body: bytes) -> Json:
 def _read_response(url: str, response: httpx.Response) -> Json:
     if response.status_code != 200:
         raise Ended(refusal(url, response.status_code, response.headers, response.content))
-    return _read_json(response.content)
+    return _read_object(response.content)
 
 
 class _Lines:
@@ -224,7 +224,7 @@ class _Lines:
 
     def feed(self, chunk: bytes) -> Iterator[Json]:
         *lines, self._rest = (self._rest + chunk).split(b"\n")
-        return (_read_json(line) for line in lines if line.strip())
+        return (_read_object(line) for line in lines if line.strip())
 
 
 class AsyncHttp:

@@ -9,6 +9,8 @@ from .message import Via
 
 # When the preferred transport is retried while a fallback is in use.
 _UPGRADE_DELAYS = (60_000, 600_000, 3_600_000)
+# If the preferred transport worked last, it was probably given up only because of an outage.
+_AFTER_OUTAGE = (6_000, *_UPGRADE_DELAYS)
 _MAX_FAILURES = 3
 
 
@@ -23,7 +25,8 @@ class Ladder:
         self._transports = transports
         self._first_tries = min(2, addresses)
         self._at = self._failures = self._upgrades = 0
-        self._worked = False
+        self._worked = self._preferred_worked_last = False
+        self._delays: Sequence[int] = _UPGRADE_DELAYS
         self._since = 0
         self._refused: set[Via] = set()
 
@@ -32,9 +35,11 @@ class Ladder:
         return self._transports[self._at]
 
     def on_works(self, via: Via, now: int) -> None:
-        if via != self.current or not self._worked:
+        if via != self.current or not self._worked or self._preferred_worked_last:
             self._since, self._upgrades = now, 0
+            self._delays = _AFTER_OUTAGE if self._preferred_worked_last else _UPGRADE_DELAYS
         self._at = self._transports.index(via)
+        self._preferred_worked_last = self._at == 0
         self._worked, self._failures = True, 0
         self._refused.clear()
 
@@ -59,9 +64,9 @@ class Ladder:
 
     def upgrade_at(self) -> int | None:
         """Returns when to retry the preferred transport in parallel with the current one."""
-        if self._at == 0 or not self._worked or self._upgrades >= len(_UPGRADE_DELAYS):
+        if self._at == 0 or not self._worked or self._upgrades >= len(self._delays):
             return None
-        return self._since + _UPGRADE_DELAYS[self._upgrades]
+        return self._since + self._delays[self._upgrades]
 
     def on_upgrade(self) -> Via:
         """Records an attempt to upgrade, and returns the preferred transport."""

@@ -88,7 +88,11 @@ class Reader:
             return gap
         if not above(gap.to, at):
             return None
-        return replace(gap, from_=at, missed=distance(at, gap.to)) if above(at, gap.from_) else gap
+        if not above(at, gap.from_):
+            return gap
+        # Whole epochs may lie between two positions of different epochs, so those messages cannot be counted.
+        is_same_epoch = at.partition("-")[0] == gap.to.partition("-")[0]
+        return replace(gap, from_=at, missed=distance(at, gap.to) if is_same_epoch else None)
 
     @property
     def is_full(self) -> bool:

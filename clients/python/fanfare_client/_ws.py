@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import ssl
 from collections import deque
@@ -14,6 +13,7 @@ from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidHandshake, InvalidStatus
 
 from ._http import AGENT, authorization, connect_error, refusal
+from ._json import read_json
 from .failure import Ending, Json, cut, server_error, unexpected
 from .message import Via, to_json
 
@@ -118,7 +118,7 @@ class WsLink:
         try:
             while True:
                 text = await socket.recv()
-                frame = json.loads(text) if isinstance(text, str) else None
+                frame = read_json(text) if isinstance(text, str) else None
                 if not isinstance(frame, dict):
                     return cut("the node sent an invalid frame")
                 if self._is_closed:

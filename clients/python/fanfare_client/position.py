@@ -30,9 +30,13 @@ def above(a: str, b: str) -> bool:
 
 
 def distance(from_: str, to: str) -> int | None:
-    """Counts the messages after `from_`, up to and including `to`. Returns `None` if the epochs differ."""
+    """Counts the messages after `from_`, up to and including `to`. Returns `None` if the epochs differ.
+
+    The head of a topic without messages counts as the start of any later epoch.
+    """
     (epoch, first), (last_epoch, last) = _numbers(from_), _numbers(to)
-    return max(0, last - first) if epoch == last_epoch else None
+    is_countable = epoch == last_epoch or (first == 0 and (epoch < last_epoch or last == 0))
+    return max(0, last - first) if is_countable else None
 
 
 def follows_a_message(position: str) -> bool:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine
 from contextlib import AsyncExitStack
+from decimal import Decimal
 from typing import Any
 from uuid import uuid4
 
+import httpx
 import pytest
 
 from fanfare_client import Failure, Fanfare, Gap, Message, Subscription, connect, distance
@@ -59,6 +61,35 @@ def test_what_is_published_is_received(nodes: Cluster) -> None:
                 await push.publish(topic, data)
             got = [(await asyncio.wait_for(anext(news), LATE)).data for _ in range(5)]
             assert got == ["a text", b"\x00\xff", ["ü", None, 1.5], None, "half \ufffd"]
+
+    run(story())
+
+
+@pytest.mark.parametrize("transport", ["ws", "poll"])
+def test_a_number_that_is_too_long_for_python_does_not_stop_its_topic(nodes, transport) -> None:
+    async def story() -> None:
+        topic, digits = fresh("chat"), "1" * 5000
+        async with connect(nodes.url, transports=[transport]) as push, push.subscribe(topic) as chat:
+            await push.publish(topic, "before")
+            url, headers = f"{nodes.url}/v1/publish?topic={topic}", {"Content-Type": "application/json"}
+            async with httpx.AsyncClient(timeout=LATE) as http:
+                (await http.post(url, content=f"[{digits},7]", headers=headers)).raise_for_status()
+            await push.publish(topic, "after")
+            expected = ["before", [Decimal(digits), 7], "after"]
+            assert await numbers(chat, "after") == expected
+            assert [item.data for item in (await push.page(topic, last=3)).items] == expected
+
+    run(story())
+
+
+def test_the_head_of_an_empty_inbox_counts_all_later_messages_as_unread(nodes) -> None:
+    async def story() -> None:
+        topic = fresh("inbox")
+        async with connect(nodes.url) as push:
+            seen = (await push.page(topic, last=1)).head
+            for n in range(3):
+                ack = await push.publish(topic, n)
+            assert distance(seen, ack.position) == 3
 
     run(story())
 

@@ -48,6 +48,15 @@ def test_a_better_one_is_tried_after_1_10_and_60_minutes() -> None:
     assert times == [60_005, 600_005, 3_600_005]
 
 
+def test_after_an_outage_the_better_one_is_tried_within_seconds() -> None:
+    ladder = Ladder(("ws", "poll"), 1)
+    ladder.on_works("ws", 0)
+    for _ in range(3):
+        ladder.on_failed(server_error(None, http=502))
+    ladder.on_works("poll", 100_000)
+    assert ladder.upgrade_at() == 106_000
+
+
 def test_a_refusal_of_one_transport_leads_to_the_next_and_then_ends() -> None:
     ladder = Ladder(("ws", "poll"), 1)
     page = server_error(None, http=404)

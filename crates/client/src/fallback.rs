@@ -14,6 +14,9 @@ const RETRY_DELAYS: [Duration; 3] = [
     Duration::from_secs(600),
     Duration::from_secs(3_600),
 ];
+/// The first delay if the preferred transport worked last. It was then probably given up only
+/// because of an outage.
+const RETRY_AFTER_OUTAGE: Duration = Duration::from_secs(6);
 
 /// The fallback state. Transports are numbered from 0, the preferred one.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +26,7 @@ pub(crate) struct TransportFallback {
     at: usize,
     /// The current transport has delivered something, in this session or an earlier one.
     works: bool,
+    preferred_worked_last: bool,
     failures: u32,
     /// The number of transports abandoned since one last worked.
     dropped: usize,
@@ -65,10 +69,13 @@ impl TransportFallback {
         if self.at == 0 {
             self.tried = 0;
             self.again_at = None;
+        } else if self.preferred_worked_last {
+            self.again_at = Some(now.saturating_add(RETRY_AFTER_OUTAGE));
         } else if self.again_at.is_none() {
             let wait = RETRY_DELAYS[self.tried.min(RETRY_DELAYS.len() - 1)];
             self.again_at = Some(now.saturating_add(wait));
         }
+        self.preferred_worked_last = self.at == 0;
     }
 
     /// Switches to the preferred transport.
@@ -183,6 +190,16 @@ mod tests {
         fallback.on_good(S);
         assert!(fallback.on_end(&refused(403), true));
         assert_eq!(fallback.at(), 2);
+    }
+
+    #[test]
+    fn after_an_outage_the_preferred_transport_is_retried_within_seconds() {
+        let mut fallback = TransportFallback::new(3, 1);
+        fallback.on_good(S);
+        assert_eq!(transports(&mut fallback, &[cut(), cut(), cut()]), [0, 0, 1]);
+        fallback.on_good(10 * S);
+        fallback.on_good(11 * S);
+        assert_eq!(fallback.again_at(), Some(16 * S));
     }
 
     #[test]

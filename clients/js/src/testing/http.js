@@ -239,6 +239,8 @@ const ROUTES = /** @type {Record<string, (node: Node, asked: RequestContext) => 
   "DELETE /v1/topics": deleteTopic,
 });
 
+const ADMIN_ROUTE = /^\/v1\/(topics|rules|sessions|disconnect|trace|revo|hooks)/;
+
 /** @param {Node} node @returns {typeof fetch} */
 export const fetchFrom = (node) => async (input, { method = "GET", headers: given, body, signal } = {}) => {
   signal?.throwIfAborted();
@@ -252,6 +254,7 @@ export const fetchFrom = (node) => async (input, { method = "GET", headers: give
   let answer;
   try {
     const route = ROUTES[`${method} ${url.pathname}`];
+    if (!route && ADMIN_ROUTE.test(url.pathname)) throw new Refusal("unsupported", "the in-memory node has no admin API: test this call against `fanfare dev`");
     if (!route) throw new Refusal("no_route", `this node does not know ${method} ${url.pathname}`);
     node.check("connect");
     const access = node.access(headers.get("Authorization")?.replace(/^Bearer /, ""));

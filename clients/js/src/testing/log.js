@@ -7,6 +7,7 @@ import { Refusal, invalid } from "./refusal.js";
 export const MAX_PAYLOAD = 65_536;
 /** The maximum number of keys that a topic remembers. Beyond it, the oldest is forgotten. */
 const MAX_KEYS = 10_000;
+const MAX_DEPTH = 100;
 const utf8 = new TextEncoder();
 
 /** @param {string} position @param {string} [field] */
@@ -26,6 +27,7 @@ export function checkTopic(name) {
 function payload({ data, data_base64: raw, content_type: named }, limit) {
   if ((data === undefined) === (raw === undefined)) throw invalid("data", "one of data and data_base64 is required");
   if (raw !== undefined) {
+    if (typeof raw !== "string" || raw.length % 4 || !/^[A-Za-z0-9+/]*={0,2}$/.test(raw)) throw invalid("data_base64", "this is not base64 with padding");
     if (atob(raw).length > limit) throw new Refusal("payload_too_large", `a payload has at most ${limit} bytes`);
     return { content_type: named ?? "application/octet-stream", data_base64: raw };
   }
@@ -34,7 +36,21 @@ function payload({ data, data_base64: raw, content_type: named }, limit) {
   if (!json && typeof data !== "string") throw new Refusal("invalid_payload", "data of a type that is not JSON is a string", { field: "data" });
   const size = utf8.encode(json ? JSON.stringify(data) : data).length;
   if (size > limit) throw new Refusal("payload_too_large", `a payload has at most ${limit} bytes`, { field: "data" });
+  if (json && isDeeper(data, MAX_DEPTH)) throw new Refusal("invalid_payload", `JSON has at most ${MAX_DEPTH} levels`, { field: "data" });
   return { content_type, data };
+}
+
+/** Returns whether a value has more levels of lists and objects than this. @param {unknown} value @param {number} levels @returns {boolean} */
+const isDeeper = (value, levels) => typeof value === "object" && value !== null && (!levels || Object.values(value).some((one) => isDeeper(one, levels - 1)));
+
+/** Validates the members that say how a draft is published. @param {Json} draft */
+function checkOptions(draft) {
+  const [key, key_age_ms, ack, expect, type] = ["key", "key_age_ms", "ack", "expect", "content_type"].map((name) => draft[name] ?? undefined);
+  if (type !== undefined && !/^(?=[^/]+\/)[ -~]{1,128}$/.test(type)) throw invalid("content_type", `${type} is not a content type`);
+  if (key !== undefined && !(typeof key === "string" && /^[!-~]{1,128}$/.test(key))) throw invalid("key", "1 to 128 printable ASCII characters without spaces");
+  if (key === undefined && key_age_ms !== undefined) throw invalid("key_age_ms", "only valid together with a key");
+  if (ack !== undefined && ack !== "committed" && ack !== "none") throw invalid("ack", "this is `committed` or `none`");
+  if (expect !== undefined) parsed(expect, "expect");
 }
 
 /** Validates and returns the event, tags and publisher of a draft. @param {Json} draft @param {string} [by] */
@@ -160,6 +176,7 @@ export class Log {
   /** @param {Json} draft @param {string} [by] */
   place(draft, by) {
     const { key, expect, ack } = draft;
+    checkOptions(draft);
     const content = { ...meta(draft, by), ...payload(draft, this.maxPayload) };
     const fingerprint = JSON.stringify(content);
     const known = this.keys.get(key);

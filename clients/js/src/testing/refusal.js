@@ -19,6 +19,7 @@ export const CODES = /** @type {Record<string, [number, number, string]>} */ ({
   forbidden: [403, 4603, "give_up"],
   topic_not_found: [404, 4604, "give_up"],
   no_route: [404, 4600, "give_up"],
+  unsupported: [404, 4600, "give_up"],
   rate_limited: [429, 4000, "retry_later"],
   overloaded: [503, 1013, "retry_later"],
   storage_full: [507, 4600, "retry_later"],
