@@ -67,8 +67,9 @@ jobs:
           - { script: openapi }
           - { script: dialects }
           - { script: offline }
-          - { script: clients, packages: "nginx:nginx-light" }
+          - { script: clients }
           - { script: libraries }
+          - { script: libraries --conform }
           - { script: browser }
           - { script: upgrade }
           - { script: sim, cache: sim }
@@ -83,7 +84,6 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.cache || 'debug' }}
-          packages: ${{ matrix.packages }}
       - if: ${{ !matrix.root }}
         run: .ci/${{ matrix.script }}
       - name: Build as the runner's user, so that the cache stays readable

@@ -37,7 +37,7 @@ jobs:
           - name: upgrades
             run: .ci/upgrade --all
           - name: libraries
-            run: SEEDS=$SEED..$((SEED + 99)) .ci/libraries --conform
+            run: SEEDS=$SEED..$((SEED + 99)) .ci/libraries
           - name: fuzzing
             run: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz && .ci/fuzz
     steps:
@@ -62,7 +62,7 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: release
-          packages: docker-compose iptables tc:iproute2 mkfs.ext4:e2fsprogs gcc
+          packages: iptables tc:iproute2 mkfs.ext4:e2fsprogs gcc
       - run: cargo build --locked --release -p fanfare-cli -p fanfare-tests
       - run: sudo FANFARE_BIN=target/release/fanfare target/release/fanfare-chaos standard "$SEED"
       - if: failure()

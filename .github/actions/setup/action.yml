@@ -5,7 +5,7 @@ inputs:
     description: Jobs that build the same things share a cache by giving the same name.
     default: debug
   packages:
-    description: Programs to install with .ci/install, which needs root.
+    description: Programs to install with .ci/install.
     default: ""
 runs:
   using: composite
@@ -23,7 +23,7 @@ runs:
       run: echo "CHROMIUM=$(command -v google-chrome)" >>"$GITHUB_ENV"
       shell: bash
     - if: inputs.packages != ''
-      run: xargs sudo .ci/install <<<"$PACKAGES"
+      run: xargs .ci/install <<<"$PACKAGES"
       shell: bash
       env:
         PACKAGES: ${{ inputs.packages }}
