@@ -5,6 +5,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::slice::from_ref;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::process::Processes;
@@ -46,19 +47,16 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     let mut cluster = Processes::single(dir.path()).await?;
     let Node { edge, grpc } = cluster.nodes[0].node.clone();
     let mut expected: Map<String, Value> = serde_json::from_slice(expected)?;
-    if packed.ends_with("level-10.tar.gz") {
-        // A node can be ready before all shards have a leader, and a lag leaves those shards out.
-        let hooks = wait::until("the backlogs of all shards", TIMEOUT, || async {
-            let request = pb::ListHooksRequest::default();
-            let mut admin = HookAdminClient::new(grpc::channel(&grpc).await?);
-            let list = admin.list(request).await?.into_inner();
-            ensure!(list.missing_shards.is_empty(), "{list:?}");
-            Ok(list.hooks)
-        })
-        .await?;
-        let lags: Vec<_> = hooks.iter().map(|hook| (&*hook.name, hook.lag)).collect();
-        ensure!(lags == [("archive", 5)], "the hooks are {hooks:?}");
-    }
+    let name = packed.file_name().and_then(|name| name.to_str());
+    let level = name.and_then(|name| name.strip_prefix("level-")?.strip_suffix(".tar.gz"));
+    let has_cursors = level.and_then(|level| level.parse().ok()) >= Some(10_u32);
+    let verify_cursors = async |lag| {
+        if has_cursors {
+            verify_hook_and_devices(&grpc, lag).await?;
+        }
+        anyhow::Ok(())
+    };
+    verify_cursors(5).await?;
     let before = verify_and_publish(&edge, &mut expected, &["old level"]).await;
     before.context("before the upgrade")?;
 
@@ -76,14 +74,33 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     after.context("after the upgrade")?;
 
     // After a scrub the log has no messages, so the restarted node reads them from its files.
-    let scrub = operator::fanfare(&["cluster", "scrub"], &[grpc], TIMEOUT).await?;
+    let scrub = operator::fanfare(&["cluster", "scrub"], from_ref(&grpc), TIMEOUT).await?;
     scrub.done()?;
     cluster.kill_all()?;
     cluster.nodes[0].start()?;
     cluster.ready().await?;
     let all = ["old level", "new level", "from files"];
     let restarted = verify_and_publish(&edge, &mut expected, &all).await;
-    restarted.context("after kill -9")
+    restarted.context("after kill -9")?;
+    verify_cursors(8).await
+}
+
+/// Verifies the backlog of the paused hook, and the user's two devices.
+async fn verify_hook_and_devices(grpc: &String, lag: u64) -> Result<()> {
+    // A node can be ready before all shards have a leader, and the lists leave those shards out.
+    wait::until("the hook's backlog and the devices", TIMEOUT, || async {
+        let mut admin = HookAdminClient::new(grpc::channel(grpc).await?);
+        let list = admin.list(pb::ListHooksRequest::default()).await?;
+        let hooks = list.into_inner().hooks;
+        let lags: Vec<_> = hooks.iter().map(|hook| (&*hook.name, hook.lag)).collect();
+        ensure!(lags == [("archive", lag)], "the hooks are {hooks:?}");
+        let args = ["push", "devices", "anna", "--json"];
+        let devices = operator::fanfare(&args, from_ref(grpc), TIMEOUT).await?;
+        let devices = devices.done()?.stdout;
+        ensure!(devices.matches("inbox.anna").count() == 2, "{devices}");
+        Ok(())
+    })
+    .await
 }
 
 /// Verifies the messages of each topic, and publishes the last of `news`. The recorded cursor must
