@@ -148,7 +148,8 @@ impl Search {
             && after.repaired == self.after.repaired
             && (self.after.index..self.horizon).contains(&after.index)
             // Another search may have seen a gap that this one does not know of.
-            && after.owed_since().is_none_or(|since| since == self.read_at)
+            // The last request is repeated if it was cancelled, or its response was lost.
+            && (after.owed_since().is_none_or(|since| since == self.read_at) || *after == self.after)
     }
 
     /// Returns the entry after which the last request began.
@@ -159,6 +160,28 @@ impl Search {
     /// Returns the number of names that it holds.
     pub fn topic_count(&self) -> usize {
         self.agenda.len() + self.resident.len()
+    }
+
+    /// Returns true until all topics have been found.
+    pub fn is_listing(&self) -> bool {
+        !matches!(self.listing, Listing::Done)
+    }
+
+    /// Keeps only the first `topics` topics, by ending at an earlier entry. A new search continues
+    /// from there. Returns false if that frees nothing, or if the order of the topics is not known yet.
+    pub fn narrow(&mut self, topics: usize) -> bool {
+        let next = self.after.index + 1;
+        let is_ordered = (self.agenda.first()).is_some_and(|(entry, _)| *entry >= next);
+        if self.is_listing() || !is_ordered || self.agenda.len() <= topics {
+            return false;
+        }
+        let first_dropped = self.agenda.iter().nth(topics).map(|(entry, _)| *entry);
+        let Some(entry) = first_dropped.filter(|entry| *entry > next) else {
+            return false;
+        };
+        self.horizon = entry - 1;
+        self.agenda.retain(|(first, _)| *first < entry);
+        true
     }
 
     /// Lists the next rows in memory. Returns true if more remain.

@@ -8,6 +8,7 @@ use fanfare_core::matching::{MatchRequest, Matched, MatchedItem, Matches, ShardP
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::shard::{At, Batch, MatchPlan, Shard};
 use fanfare_core::testing::{draft, retain};
+use futures_util::FutureExt as _;
 
 use super::*;
 use crate::archive::Fault;
@@ -332,4 +333,23 @@ async fn after_an_accepted_loss_a_reader_goes_back_to_the_repair() {
         assert_eq!(reader.summary(), expected);
         assert!(reader.items[0].position().epoch > node.replica.read().repaired());
     }
+}
+
+#[tokio::test]
+async fn a_search_continues_where_a_cancelled_request_has_left_it() {
+    // Listing these takes three steps, and the topics of one page take several visits.
+    let names = Vec::from_iter((0..2_500).map(|n| format!("a.{n}")));
+    let log = log_of(&Vec::from_iter(names.iter().map(String::as_str)));
+    let node = Node::after(&log.entries).await;
+    let mut reader = Reader::new(">", 2);
+    (reader.searches.work_time, reader.request.limit) = (Duration::from_secs(3_600), 300);
+    // Each of these requests is cancelled after one step.
+    for _ in 0..10 {
+        drop(reader.step(&node, usize::MAX).now_or_never());
+    }
+    reader.searches.work_time = Duration::ZERO;
+    assert!(reader.step(&node, usize::MAX).await.unwrap());
+    assert!(!reader.items.is_empty(), "the listing has begun again");
+    let all = published(&log.entries, &reader.request.pattern, 2);
+    assert!(reader.finish(&node).await.unwrap().items == all);
 }

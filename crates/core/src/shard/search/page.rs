@@ -28,6 +28,8 @@ pub struct SearchPage {
     size: (usize, u64),
     /// The topics that return to the agenda.
     visited: Vec<(u64, TopicName)>,
+    /// The topics of the last visit as the agenda had them, and the length of `visited` before it.
+    visiting: (Vec<(u64, TopicName)>, usize),
     /// The reasons of the gaps that a gap of the pattern may replace.
     gaps: Vec<GapReason>,
 }
@@ -49,8 +51,24 @@ impl SearchPage {
             entries: BTreeMap::new(),
             size: (0, 0),
             visited: Vec::new(),
+            visiting: (Vec::new(), 0),
             gaps: Vec::new(),
         }
+    }
+
+    /// Returns the search, so that its listing can continue.
+    pub fn search(&mut self) -> &mut Search {
+        &mut self.search
+    }
+
+    /// Returns the search without a response, even in the middle of a visit.
+    pub fn abandon(mut self) -> Search {
+        let (topics, visited_before) = self.visiting;
+        self.visited.truncate(visited_before);
+        self.search
+            .agenda
+            .extend(self.visited.into_iter().chain(topics));
+        self.search
     }
 
     pub(super) fn after(&self) -> u64 {
@@ -63,14 +81,21 @@ impl SearchPage {
         (self.search.agenda.first()).is_none_or(|(entry, _)| *entry != self.after() + 1)
     }
 
-    /// Takes the next topic that may have items for this response.
-    pub(super) fn next_topic(&mut self) -> Option<TopicName> {
-        let is_open = matches!(self.search.listing, Listing::Done) && self.gaps.len() <= MAX_GAPS;
+    /// Takes the next topics that may have items for this response.
+    pub(super) fn next_topics(&mut self, count: usize) -> Vec<TopicName> {
+        let topics = Vec::from_iter(std::iter::from_fn(|| self.next_topic()).take(count));
+        let names = topics.iter().map(|(_, name)| name.clone()).collect();
+        self.visiting = (topics, self.visited.len());
+        names
+    }
+
+    fn next_topic(&mut self) -> Option<(u64, TopicName)> {
+        let is_open = !self.search.is_listing() && self.gaps.len() <= MAX_GAPS;
         let agenda = &mut self.search.agenda;
         agenda
             .first()
             .filter(|(entry, _)| is_open && *entry <= self.bound)?;
-        agenda.pop_first().map(|(_, name)| name)
+        agenda.pop_first()
     }
 
     fn is_full(&self, (count, bytes): (usize, u64)) -> bool {

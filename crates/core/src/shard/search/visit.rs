@@ -27,7 +27,7 @@ pub struct Visit {
 impl SearchPage {
     /// Returns the next topics to read, or `None` if the response is complete.
     pub fn next_visit(&mut self, shard: &Shard) -> Option<Visit> {
-        let names = Vec::from_iter(std::iter::from_fn(|| self.next_topic()).take(VISIT_STEP));
+        let names = self.next_topics(VISIT_STEP);
         let with_row = |name: TopicName| {
             let topic = shard.topics.get(&name).cloned();
             (topic.is_some() || !shard.is_loaded(&name)).then_some((name, topic))
