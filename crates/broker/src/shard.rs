@@ -137,7 +137,7 @@ impl Actor for ShardActor {
                 }
             }
         }
-        if state.topics.wants_epochs() && !state.closing {
+        if (state.topics.wants_epochs() || state.drafts.awaits_rules()) && !state.closing {
             state.maintain(&me);
         }
         Ok(())
@@ -184,6 +184,7 @@ impl State {
             let topics = works.iter().map(topic_of);
             drop(self.lead.replica.load(topics, true).await);
         }
+        self.drafts.want_rules(&self.lead.deps.view.borrow().rules);
         let mut conditions = None;
         for work in works {
             if self.handover.is_under_way() && !work.ticket.must_reroute() {
@@ -320,11 +321,16 @@ impl State {
         }
     }
 
-    /// Once the shard is ready, admits the drafts that were waiting for it as if they had just
-    /// arrived.
+    /// Once the shard is ready, or has applied new rules, admits the drafts that were waiting for
+    /// that as if they had just arrived.
     async fn readmit(&mut self, me: &ShardRef) {
         if !self.drafts.is_ready() && self.topics.is_ready() {
             let works = self.drafts.on_shard_ready();
+            self.on_drafts(works, me).await;
+        }
+        if self.drafts.awaits_rules() {
+            let standing = self.lead.standing();
+            let works = (self.drafts).check_rules(&standing, &self.lead.replica.read());
             self.on_drafts(works, me).await;
         }
     }

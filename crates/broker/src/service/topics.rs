@@ -1,7 +1,9 @@
 //! Topic administration at the shard's leader.
 
+use std::time::Duration;
+
 use fanfare_core::code::Code;
-use fanfare_core::leader::refusals::from_refused;
+use fanfare_core::leader::refusals::{from_refused, rules_behind};
 use fanfare_core::link::ReadError;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Epoch;
@@ -9,6 +11,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_core::shard::{Command, Outcome, Refused, TopicInfo};
 use fanfare_core::view::View;
+use fanfare_host::within;
 use fanfare_rpc::topics::{self, TopicCommand, TopicRow};
 
 use super::describe::{get, list};
@@ -18,6 +21,8 @@ use crate::leadership::Leadership;
 
 /// The maximum number of topics in one list response.
 const MAX_LIST: u32 = 1_000;
+/// How long a change to a topic waits for its shard to apply new rules.
+const RULES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Executes an administrative command on the shard's topics.
 pub(super) async fn execute(
@@ -28,12 +33,14 @@ pub(super) async fn execute(
     let (name, command) = match command {
         TopicCommand::Create { name, rules } => {
             check_ranges(&rules, view)?;
+            await_rules(&leader.lead, &name, view).await?;
             let (topic, own) = (name.clone(), rules);
             (name, Command::Create { topic, own })
         }
         TopicCommand::SetOwn { name, rules, whole } => {
             check_ranges(&rules, view)?;
             check_own_rules(&leader.lead, &name, &rules).await?;
+            await_rules(&leader.lead, &name, view).await?;
             let (topic, own) = (name.clone(), rules);
             (name, Command::SetOwn { topic, own, whole })
         }
@@ -95,6 +102,29 @@ pub(super) fn add_pattern_rules(rows: &mut [TopicRow], view: &View) {
         row.max_payload = view.rules.max_payload(&row.info.name);
         row.push_after = view.rules.push_after(&row.info.name).filter(|_| is_durable);
     }
+}
+
+/// Waits until the shard has the view's rules for a topic. Older ones could give it the wrong class,
+/// which is permanent, or trim it.
+async fn await_rules(lead: &Leadership, name: &TopicName, view: &View) -> Result<(), ReadError> {
+    let mut applied = lead.replica.applied();
+    let wait = async {
+        loop {
+            applied.mark_unchanged();
+            let lacks = (lead.replica.read_with(name).await)
+                .map_err(|fault| unreadable(lead, &fault))?
+                .lacks_rules_for(name, &view.rules);
+            if !lacks {
+                return Ok(());
+            }
+            if !lead.holds() || applied.changed().await.is_err() {
+                return Err(ReadError::Reroute(lead.redirect()));
+            }
+        }
+    };
+    let late = || Err(ReadError::Refused(rules_behind().topic(name.clone())));
+    let waited = within(&*lead.clock, RULES_TIMEOUT, wait).await;
+    waited.unwrap_or_else(late)
 }
 
 fn check_ranges(rules: &RuleLayer, view: &View) -> Result<(), ReadError> {

@@ -208,3 +208,21 @@ async fn a_poll_reaches_the_head_that_a_session_received_for_a_missing_topic() {
     latest.min_position = Some(head);
     assert_eq!(resume_from(peer, latest, 0).await.unwrap().head, head);
 }
+
+#[tokio::test]
+async fn a_topic_is_never_created_by_rules_that_the_view_has_replaced() {
+    let (world, mut alice) = World::single().await;
+    world.put_rule("other", retain(3));
+    alice.commit("other", "a").await;
+    world.put_rule("typing", ephemeral());
+    let draft = fanfare_core::testing::draft("typing", "a");
+    assert_eq!(alice.publish_committed(draft).await.class, Class::Ephemeral);
+
+    world.put_rule("cursors", ephemeral());
+    let create = TopicCommand::Create {
+        name: "cursors".parse().unwrap(),
+        rules: RuleLayer::default(),
+    };
+    let created = world.peer(N1).topics(SHARD, create).await.unwrap();
+    assert_eq!(created[0].info.class, Class::Ephemeral);
+}

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::maintenance::takes_rules;
 use super::refusals;
 use super::waiting::Counts;
 use super::work::{Decision, Response, Standing, Ticket, Work, refuse, verdict};
@@ -11,7 +12,7 @@ use crate::id::Term;
 use crate::injected::bug;
 use crate::level::OFFLINE;
 use crate::link::{Redirect, Verdict};
-use crate::rule::Class;
+use crate::rule::{Class, RuleTable};
 use crate::shard::{Batch, DraftOutcome, Outcome, Shard};
 
 /// Identifies a proposed batch within one leadership.
@@ -64,6 +65,10 @@ pub struct Drafts<T> {
     /// True if a batch failed for lack of a majority. Nothing is proposed until all batches in
     /// flight have ended, so that no later draft is stored before a draft of the failed batch.
     lost_majority: bool,
+    /// The cluster's rules, which may be newer than those of the shard.
+    wanted_rules: RuleTable,
+    /// The version of the rules that a queued draft needs. Nothing is proposed until the shard has it.
+    awaited_rules: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -101,7 +106,33 @@ impl<T: Ticket> Drafts<T> {
             next: 0,
             is_ready: false,
             lost_majority: false,
+            wanted_rules: RuleTable::default(),
+            awaited_rules: None,
         }
+    }
+
+    /// Records the cluster's rules. No draft that is admitted from now on is stored by older ones.
+    pub fn want_rules(&mut self, rules: &RuleTable) {
+        if rules.version != self.wanted_rules.version {
+            self.wanted_rules = rules.clone();
+        }
+    }
+
+    /// Returns true if drafts wait for the shard to apply new rules.
+    pub fn awaits_rules(&self) -> bool {
+        self.awaited_rules.is_some()
+    }
+
+    /// Ends that wait if the shard has the rules, or cannot take them now. Returns the queued
+    /// drafts, which must be admitted again.
+    pub fn check_rules(&mut self, standing: &Standing, shard: &Shard) -> Vec<Work<T>> {
+        let may_come = standing.has_room && takes_rules(shard);
+        // A repair of the metadata can take the awaited version back.
+        let newest = self.wanted_rules.version;
+        let is_over =
+            |version: &mut u64| shard.rules_version() >= newest.min(*version) || !may_come;
+        let ended = self.awaited_rules.take_if(is_over);
+        ended.map(|_| self.take_queue()).unwrap_or_default()
     }
 
     /// Admits a new or retried draft. Returns `None` if it was queued.
@@ -129,6 +160,20 @@ impl<T: Ticket> Drafts<T> {
             return None;
         }
         let topic = &work.draft.topic;
+        if shard.lacks_rules_for(topic, &self.wanted_rules) {
+            let refusal = if !standing.has_room {
+                refusals::storage_full()
+            } else if !takes_rules(shard) {
+                refusals::rules_behind()
+            } else {
+                // The rules take one entry, which is too short a time to make a publisher retry.
+                self.awaited_rules.get_or_insert(self.wanted_rules.version);
+                self.pending.add(topic);
+                self.queue.push_back(work);
+                return None;
+            };
+            return Some(refuse(work, refusal).into());
+        }
         let is_outbox_row = work.draft.outbox_row().is_some();
         let key_can_expire = work.draft.key.is_some() && !is_outbox_row;
         if key_can_expire && shard.key_has_expired(topic, work.key_age_ms(now)) {
@@ -337,7 +382,7 @@ impl<T: Ticket> Drafts<T> {
 
     /// Returns true if drafts are queued and a batch may be proposed now.
     pub fn may_propose(&self) -> bool {
-        let waits = self.lost_majority && !self.none_in_flight();
+        let waits = self.awaits_rules() || (self.lost_majority && !self.none_in_flight());
         let has_room = self.in_flight.len() < Self::MAX_IN_FLIGHT;
         self.is_ready && !self.queue.is_empty() && has_room && !waits
     }

@@ -126,7 +126,7 @@ impl Maintenance {
 }
 
 /// Returns false while a sweep has to catch up with earlier changes of the rules.
-fn takes_rules(shard: &Shard) -> bool {
+pub(super) fn takes_rules(shard: &Shard) -> bool {
     (shard.paging()).is_none_or(|paging| paging.earlier_rules.len() < Paging::MAX_EARLIER_RULES)
 }
 

@@ -63,6 +63,13 @@ pub fn row_unreadable() -> Refusal {
     Refusal::for_publish(Code::NotReady, detail).retry_after(1_000)
 }
 
+/// The topic's rules have changed, and its shard cannot apply that yet.
+pub fn rules_behind() -> Refusal {
+    let detail = "the topic's rules have changed, and its shard is still applying earlier changes: if this \
+                  continues, check `fanfare cluster status` for a full disk or damaged files";
+    Refusal::for_publish(Code::NotReady, detail).retry_after(1_000)
+}
+
 /// The topic has just changed its class, and earlier drafts are still in flight.
 pub fn class_changing() -> Refusal {
     let detail = "the topic is changing between durable and ephemeral";

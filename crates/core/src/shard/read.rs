@@ -17,7 +17,7 @@ use crate::level::TRIMS_TO;
 use crate::message::Draft;
 use crate::name::{TopicName, TopicPattern};
 use crate::position::{Epoch, Offset, Position};
-use crate::rule::{Class, CreatePolicy, RuleLayer, Rules};
+use crate::rule::{Class, CreatePolicy, RuleLayer, RuleTable, Rules};
 use crate::topic::Topic;
 
 /// Why the shard cannot serve a read.
@@ -213,6 +213,33 @@ impl Shard {
             None if self.row.rules.create == CreatePolicy::Explicit => None,
             None => Some(self.class_of(name)),
         }
+    }
+
+    /// Returns true if `wanted` is newer than the shard's rules, and would create the topic or store
+    /// its messages differently. A topic that stays ephemeral stores nothing.
+    pub fn lacks_rules_for(&self, name: &TopicName, wanted: &RuleTable) -> bool {
+        let current = &self.row.rules;
+        if current.version >= wanted.version {
+            return false;
+        }
+        let class = self.find(name).map(|topic| topic.class());
+        let layer = RuleLayer {
+            class,
+            ..RuleLayer::default()
+        };
+        let effects = |table: &RuleTable| {
+            let rules = table.resolve(name, &layer);
+            let create = class.is_none().then_some(table.create);
+            (rules.class == Class::Durable).then(|| {
+                (
+                    rules,
+                    create,
+                    table.retain_last(name),
+                    table.push_after(name),
+                )
+            })
+        };
+        effects(current) != effects(wanted)
     }
 
     /// Returns the effective rules of a topic, whether or not it exists.

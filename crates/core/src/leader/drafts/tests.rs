@@ -4,7 +4,8 @@ use super::*;
 use crate::code::Code;
 use crate::position::Position;
 use crate::receipt::Refusal;
-use crate::shard::tests::{World, durable, ephemeral};
+use crate::shard::tests::{World, durable, ephemeral, retain};
+use crate::shard::{Command, Paging};
 use crate::testing::{aged, keyed, outbox_row};
 
 const MS: Duration = Duration::from_millis(1);
@@ -301,4 +302,56 @@ fn a_row_of_the_outbox_never_expires_but_needs_its_level_and_a_durable_topic() {
     assert_eq!(admit(OFFLINE, "news"), []);
     assert_eq!(admit(OFFLINE - 1, "news"), [(0, Some(Code::NotReady))]);
     assert_eq!(admit(OFFLINE, "typing"), [(0, Some(Code::InvalidArgument))]);
+}
+
+/// Returns rules of this version in which one pattern differs from the defaults.
+fn table(version: u64, pattern: &str, rules: crate::rule::RuleLayer) -> RuleTable {
+    let mut table = RuleTable::default();
+    table.version = version;
+    assert!(table.put(pattern.parse().unwrap(), rules));
+    table
+}
+
+#[test]
+fn a_draft_whose_rules_have_changed_is_proposed_after_the_new_rules() {
+    for rules in [retain(100_000), ephemeral()] {
+        let (mut world, mut drafts) = (World::new(), drafts([]));
+        let wanted = table(1, "news", rules);
+        drafts.want_rules(&wanted);
+        assert!(
+            drafts
+                .admit(work(0, 1, 9_000), MS, &GOOD, &world.shard)
+                .is_none()
+        );
+        assert!(drafts.check_rules(&GOOD, &world.shard).is_empty());
+        assert!(close(&mut drafts, MS).is_none());
+
+        world.apply(Command::SetRules(wanted));
+        assert_eq!(drafts.check_rules(&GOOD, &world.shard).len(), 1);
+        assert!(!drafts.awaits_rules());
+    }
+}
+
+#[test]
+fn a_shard_that_cannot_take_new_rules_refuses_only_the_drafts_that_they_concern() {
+    let (mut world, mut drafts) = (World::new(), drafts([]));
+    world.publish("news");
+    drafts.want_rules(&table(100, "news", retain(100_000)));
+    assert!(
+        drafts
+            .admit(work(0, 1, 9_000), MS, &GOOD, &world.shard)
+            .is_none()
+    );
+    // Earlier changes arrive first, and no sweep settles them.
+    for version in 1..=Paging::MAX_EARLIER_RULES as u64 {
+        world.apply(Command::SetRules(table(version, "other", retain(version))));
+    }
+    let waiting = drafts.check_rules(&GOOD, &world.shard).remove(0);
+    let decision = drafts.admit(waiting, MS, &GOOD, &world.shard);
+    assert_eq!(response_codes(decision), [(0, Some(Code::NotReady))]);
+
+    let mut unconcerned = work(1, 1, 9_000);
+    unconcerned.draft.topic = crate::testing::topic("weather");
+    assert!(drafts.admit(unconcerned, MS, &GOOD, &world.shard).is_none());
+    assert!(close(&mut drafts, MS).is_some());
 }
