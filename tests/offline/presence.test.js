@@ -63,6 +63,24 @@ test("an administrator erases the events of a room, and its members still get th
   await expect("$left ben", "$vacated");
 });
 
+test("deleting topics deletes the presence events of their rooms, also of those without messages", async (t) => {
+  const hook = await createHook(t, cluster, "acme", ["--presence", "acme.*"]);
+  for (const room of ["acme.1", "acme.2", "acme.3"]) {
+    const expect = expectation(hook, room);
+    const leave = await join(t, cluster.edge, room, "anna");
+    await expect("$occupied", "$joined anna");
+    leave();
+    await expect("$left anna", "$vacated");
+  }
+  await cluster.edge.publish({ topic: "acme.1", data: "hello" });
+  const stored = async () => (await cliJson(cluster, "topic", "list", "$events.acme.>")).length;
+  await cluster.cli("topic", "delete", "acme.1", "--yes");
+  assert.equal(await stored(), 2);
+  await assert.rejects(cluster.cli("topic", "delete", "acme.>"), { code: 2, stderr: /presence events of 2 rooms/ });
+  await cluster.cli("topic", "delete", "acme.>", "--yes");
+  assert.equal(await stored(), 0);
+});
+
 test("erasing a member who is online leaves no data of theirs, and the hook still gets the $left", async (t) => {
   const hook = await createHook(t, cluster, "ward", ["--presence", "ward.*"]), room = "ward.1";
   const expect = expectation(hook, room);

@@ -41,7 +41,7 @@ pub fn run(args: &Erase) -> Result<(), Failure> {
         revoke(client, subject, is_json).await?;
 
         // A step that fails must not keep the later ones from erasing what they can.
-        let mut results = vec![presence::erase(client, subject, &own, is_json).await];
+        let mut results = vec![presence::erase(client, subject, is_json).await];
         for pattern in &own {
             results.push(delete_matching::run(client, pattern, true, is_json).await);
         }
@@ -55,6 +55,7 @@ pub fn run(args: &Erase) -> Result<(), Failure> {
             }
             results.push(deleted);
         }
+        // This follows the deletions, so that the caches cannot be filled with those messages again.
         results.push(erase_trace(client, subject, is_json).await);
         if !args.no_scrub {
             results.push(scrub::scrub_all(&client.admin, &*client.clock, None, is_json).await);
@@ -85,10 +86,7 @@ async fn confirm(
             ));
         }
         let topics = delete_matching::count_matching(client, pattern).await?;
-        parts.push(format!(
-            "{} matching {pattern}, with their presence events",
-            topics.describe()
-        ));
+        parts.push(format!("{} matching {pattern}", topics.describe()));
     }
     for search in searches {
         parts.extend(search.preview(args.announce).await?);
@@ -117,7 +115,7 @@ async fn erase_trace(client: &RetryingAdmin, subject: &str, is_json: bool) -> Re
     let missed = client.admin.erase_trace(subject).await?;
     if !missed.is_empty() {
         return Err(Failure::Unsuccessful(format!(
-            "the trace may remain on {}: run this again once every node is up and upgraded",
+            "the trace and cached messages may remain on {}: run this again once every node is up and upgraded",
             missed.join(", ")
         )));
     }

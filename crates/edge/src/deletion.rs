@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::level::{ON_DISK, TRIMS_ON_REQUEST};
+use fanfare_core::level::{OFFLINE, ON_DISK, TRIMS_ON_REQUEST};
 use fanfare_core::link::{ReadError, Redirect};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Epoch;
@@ -25,8 +25,59 @@ use crate::state::EdgeState;
 /// How long the deletion of a topic waits to learn its size for the audit log.
 const IMPACT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Deletes a topic. If `epoch` is given, the topic must be in that epoch.
+/// Deletes a topic with its presence events. If `epoch` is given, the topic must be in that epoch.
 pub(crate) async fn delete_topic(
+    state: &EdgeState,
+    operator: &Operator,
+    name: TopicName,
+    epoch: Option<Epoch>,
+) -> Result<(), Refusal> {
+    let deleted = match delete_one(state, operator, name.clone(), epoch).await {
+        Err(why) if why.code != Code::TopicNotFound => return Err(why),
+        deleted => deleted,
+    };
+    let level = state.deps.view.borrow().level;
+    let Some(events) = name.events().filter(|_| level >= OFFLINE) else {
+        return deleted;
+    };
+    match Box::pin(delete_events(state, operator, &events)).await {
+        // A room that has only members exists through its events.
+        Ok(()) if epoch.is_none() => Ok(()),
+        Err(why) if why.code != Code::TopicNotFound => {
+            let detail = format!(
+                "the topic is gone, but its presence events may remain ({}): delete `{events}`",
+                why.detail
+            );
+            Err(Refusal::new(Code::OutcomeUnknown, detail)
+                .as_publish()
+                .topic(name))
+        }
+        Ok(()) | Err(_) => deleted,
+    }
+}
+
+/// Looks the events up first, because few topics have any, and a deletion takes a log entry.
+async fn delete_events(
+    state: &EdgeState,
+    operator: &Operator,
+    events: &TopicName,
+) -> Result<(), Refusal> {
+    let shard = state.directory.shard_of(events).ok_or_else(no_shards)?;
+    let get = |peer: Arc<dyn Peer>| {
+        peer.topics(
+            shard,
+            TopicCommand::Get {
+                name: events.clone(),
+            },
+        )
+    };
+    if at_leader(state, shard, get, no_leader).await?.is_empty() {
+        return Err(Refusal::new(Code::TopicNotFound, "no such topic"));
+    }
+    delete_one(state, operator, events.clone(), None).await
+}
+
+async fn delete_one(
     state: &EdgeState,
     operator: &Operator,
     name: TopicName,
@@ -74,7 +125,7 @@ pub(crate) async fn clear_topic(
         (view.level, class)
     };
     if level < TRIMS_ON_REQUEST || class == Class::Ephemeral {
-        return delete_topic(state, operator, name, None).await;
+        return delete_one(state, operator, name, None).await;
     }
     let Some(row) = row else { return Ok(()) };
     let touched = format!("{} messages, up to {}", row.retained(), row.head);

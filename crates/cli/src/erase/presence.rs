@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fanfare_client::{Code, HookRow, Position, Received, TopicName, TopicPattern};
+use fanfare_client::{Code, HookRow, Position, Received, TopicName};
 use fanfare_core::message::EventName;
 use serde_json::{Value, json};
 
@@ -12,7 +12,6 @@ use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal};
 use crate::output;
 use crate::scan::{self, Page, Topics};
-use crate::topic::delete_matching::{Totals, delete_matching};
 
 /// This covers the default `stay` of a poll, and the failure of a node.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -31,12 +30,7 @@ struct Visits {
 /// The key is the topic with the room's events.
 type Rooms = BTreeMap<TopicName, Visits>;
 
-pub async fn erase(
-    client: &RetryingAdmin,
-    member: &str,
-    own: &[TopicPattern],
-    is_json: bool,
-) -> Result<(), Failure> {
+pub async fn erase(client: &RetryingAdmin, member: &str, is_json: bool) -> Result<(), Failure> {
     let mut rooms = find(client, member, "$events.>").await?;
     let mut remaining = Vec::new();
     if !rooms.is_empty() {
@@ -53,14 +47,6 @@ pub async fn erase(
                 Ok(_) | Err(_) => deleted += positions.len() as u64,
             }
         }
-    }
-    // Every event of the user's own rooms contains the room's name.
-    let own = if remaining.is_empty() { own } else { &[] };
-    for pattern in own
-        .iter()
-        .filter_map(|own| format!("$events.{own}").parse().ok())
-    {
-        delete_matching(client, &pattern, &mut Totals::default()).await?;
     }
     let json = json!({ "subject": member, "presence_events": deleted });
     output::result(

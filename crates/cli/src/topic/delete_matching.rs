@@ -1,4 +1,4 @@
-//! `fanfare topic delete PATTERN`: deletes all topics that match a pattern.
+//! `fanfare topic delete PATTERN`: deletes all topics that match a pattern, with their presence events.
 
 use fanfare_client::{AdminError, Class, Code, TopicPattern, TopicRow};
 use futures_util::{StreamExt as _, stream};
@@ -21,10 +21,17 @@ pub struct Totals {
     /// How many of the topics have messages.
     losing: u64,
     messages: u64,
+    /// The number of rooms that have presence events.
+    rooms: u64,
 }
 
 impl Totals {
-    fn add(&mut self, row: &TopicRow) {
+    /// Counts a topic that was found for `pattern`.
+    fn add(&mut self, row: &TopicRow, pattern: &TopicPattern) {
+        if row.info.name.is_events() && !pattern.is_events() {
+            self.rooms += 1;
+            return;
+        }
         self.topics += 1;
         self.losing += u64::from(row.retained() > 0);
         self.messages += row.retained();
@@ -32,8 +39,24 @@ impl Totals {
 
     pub fn describe(&self) -> String {
         let topics = count(self.topics, "topic");
-        format!("{topics} with {}", count(self.messages, "message"))
+        let text = format!("{topics} with {}", count(self.messages, "message"));
+        match self.rooms {
+            0 => text,
+            rooms => format!("{text} and the presence events of {}", count(rooms, "room")),
+        }
     }
+
+    fn is_empty(&self) -> bool {
+        self.topics == 0 && self.rooms == 0
+    }
+}
+
+/// Returns the patterns to walk over: that of the presence events, and `pattern` itself. The events
+/// need their own, because a room without messages is in no list of topics.
+fn with_events(pattern: &TopicPattern) -> Vec<TopicPattern> {
+    let events = format!("$events.{pattern}").parse().ok();
+    let events = events.filter(|_| !pattern.is_events());
+    events.into_iter().chain([pattern.clone()]).collect()
 }
 
 pub async fn run(
@@ -47,20 +70,20 @@ pub async fn run(
     if !yes {
         totals = count_matching(client, pattern).await?;
     }
-    if totals.topics > 0 {
+    if !totals.is_empty() {
         require_confirmation(&format!("this deletes {}", totals.describe())).await?;
     }
-    if yes || totals.topics > 0 {
+    if yes || !totals.is_empty() {
         totals = Totals::default();
         let deleted = delete_matching(client, pattern, &mut totals).await;
-        if deleted.is_err() && totals.topics > 0 {
+        if deleted.is_err() && !totals.is_empty() {
             let done = totals.describe();
             output::note(&format!("stopped after deleting {done}: run this again"));
         }
         deleted?;
     }
     let json = json!({
-        "pattern": pattern.as_str(), "topics": totals.topics,
+        "pattern": pattern.as_str(), "topics": totals.topics, "presence_rooms": totals.rooms,
         "dropped": { "topics": totals.losing, "messages": totals.messages },
     });
     output::result(is_json, json, format!("deleted {}", totals.describe()))
@@ -71,41 +94,45 @@ pub async fn count_matching(
     pattern: &TopicPattern,
 ) -> Result<Totals, AdminError> {
     let (mut totals, mut progress) = (Totals::default(), Progress::start(&client.clock));
-    let mut topics = Topics::new(client, Some(pattern)).with_events();
-    while let Some(rows) = topics.next_page().await? {
-        rows.iter().for_each(|row| totals.add(row));
-        progress.update(|| format!("found {}", totals.describe()));
+    for listed in with_events(pattern) {
+        let mut topics = Topics::new(client, Some(&listed)).with_events();
+        while let Some(rows) = topics.next_page().await? {
+            rows.iter().for_each(|row| totals.add(row, pattern));
+            progress.update(|| format!("found {}", totals.describe()));
+        }
     }
     Ok(totals)
 }
 
-pub async fn delete_matching(
+async fn delete_matching(
     client: &RetryingAdmin,
     pattern: &TopicPattern,
     totals: &mut Totals,
 ) -> Result<(), AdminError> {
     let mut progress = Progress::start(&client.clock);
-    let mut topics = Topics::new(client, Some(pattern)).with_events();
-    while let Some(rows) = topics.next_page().await? {
-        let deletions = stream::iter(&rows).map(|row| async move {
-            // With the epoch, a repeated attempt cannot delete a topic that was created again.
-            // That of an ephemeral topic also changes with its leader.
-            let epoch = (row.info.rules.class == Class::Durable).then_some(row.info.head.epoch);
-            let name = &row.info.name;
-            let deleted = client.call(async |admin| admin.delete(name, epoch).await);
-            (row, deleted.await)
-        });
-        let mut deletions = deletions.buffer_unordered(CONCURRENT_DELETES);
-        while let Some((row, deleted)) = deletions.next().await {
-            // An attempt whose response was lost may have deleted the topic.
-            let gone = [Code::TopicNotFound, Code::ExpectationFailed];
-            match deleted {
-                Err(error) if !gone.iter().any(|code| is_refusal(&error, *code)) => {
-                    return Err(error);
+    for listed in with_events(pattern) {
+        let mut topics = Topics::new(client, Some(&listed)).with_events();
+        while let Some(rows) = topics.next_page().await? {
+            let deletions = stream::iter(&rows).map(|row| async move {
+                // With the epoch, a repeated attempt cannot delete a topic that was created again.
+                // That of an ephemeral topic also changes with its leader.
+                let epoch = (row.info.rules.class == Class::Durable).then_some(row.info.head.epoch);
+                let name = &row.info.name;
+                let deleted = client.call(async |admin| admin.delete(name, epoch).await);
+                (row, deleted.await)
+            });
+            let mut deletions = deletions.buffer_unordered(CONCURRENT_DELETES);
+            while let Some((row, deleted)) = deletions.next().await {
+                // An attempt whose response was lost may have deleted the topic.
+                let gone = [Code::TopicNotFound, Code::ExpectationFailed];
+                match deleted {
+                    Err(error) if !gone.iter().any(|code| is_refusal(&error, *code)) => {
+                        return Err(error);
+                    }
+                    Ok(()) | Err(_) => totals.add(row, pattern),
                 }
-                Ok(()) | Err(_) => totals.add(row),
+                progress.update(|| format!("deleted {}", totals.describe()));
             }
-            progress.update(|| format!("deleted {}", totals.describe()));
         }
     }
     Ok(())

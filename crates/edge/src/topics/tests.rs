@@ -152,3 +152,28 @@ async fn rules_are_checked_against_the_budget_of_each_shard_and_then_kept() {
     assert_eq!(code(admin.list_rules(unknown)).await, Code::Unauthenticated);
     assert!(admin.list_rules(caller()).await.unwrap().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_is_deleted_with_its_presence_events_even_if_it_has_no_messages() {
+    let (fixture, admin, _) = start().await;
+    let state = &fixture.sessions().state;
+    let all = [
+        "chat.1",
+        "$events.chat.1",
+        "$events.chat.2",
+        "$events.chat.3",
+    ];
+    for name in all.map(topic) {
+        let shard = state.directory.shard_of(&name).unwrap();
+        let rules = RuleLayer::default();
+        let create = TopicCommand::Create { name, rules };
+        run_at_leader(state, shard, create).await.unwrap();
+    }
+    for room in ["chat.1", "chat.2"] {
+        admin.delete(caller(), topic(room), None).await.unwrap();
+    }
+    for (name, remains) in all.into_iter().zip([false, false, false, true]) {
+        let found = admin.get(caller(), topic(name)).await;
+        assert_eq!(found.is_ok(), remains, "{name}");
+    }
+}
