@@ -127,6 +127,11 @@ impl<R: Clone> Subscription<R> {
         self.page = None;
     }
 
+    /// Drops the rest of the last page, so that it is read again.
+    pub fn drop_page(&mut self) {
+        self.page = None;
+    }
+
     /// Offers a new block from the relay. Returns true if the session's pump must be woken.
     ///
     /// A live subscription delivers the block at once. In any other phase, nothing is delivered

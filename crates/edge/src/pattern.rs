@@ -397,6 +397,14 @@ impl PatternRelays {
         Ok(lease)
     }
 
+    /// Empties all tails.
+    pub(crate) fn clear(&self) {
+        let relays = Vec::from_iter(self.relays.lock().values().map(|(one, _)| Arc::clone(one)));
+        for relay in relays {
+            relay.followed.write().clear();
+        }
+    }
+
     /// Stops the relays that have been unused for [`LINGER`].
     pub(crate) fn sweep(&self, now: Duration) {
         let mut relays = self.relays.lock();

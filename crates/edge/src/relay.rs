@@ -165,6 +165,16 @@ impl Relays {
         readers
     }
 
+    /// Empties all tails. It yields after each worker, so that it does not block other tasks.
+    pub(crate) async fn clear(&self) {
+        for worker in &self.workers {
+            for relay in worker.rows.lock().values() {
+                relay.change(&self.room, |topic| topic.clear());
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Returns true if a live tail is known to be at most a few seconds behind its leader, so that
     /// it cannot contain a message that was deleted long ago (C36).
     pub(crate) fn are_current(&self) -> bool {

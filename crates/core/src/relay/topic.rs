@@ -309,6 +309,11 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         self.tail.trim(limit);
     }
 
+    /// Empties the tail. Readers at the head stay there, and the others read pages.
+    pub fn clear(&mut self) {
+        self.tail.clear();
+    }
+
     /// Returns the size of the tail, in bytes.
     pub fn bytes(&self) -> u64 {
         self.tail.bytes()

@@ -224,6 +224,13 @@ impl<T: From<Matched>> FollowedPattern<T> {
         }
     }
 
+    /// Drops all matches. Readers that have not received them read pages.
+    pub fn clear(&mut self) {
+        for tail in &mut self.shards {
+            self.bytes -= tail.drop_while(|_| true);
+        }
+    }
+
     /// Drops the oldest matches until the rest are recent and fit into `budget` bytes.
     pub fn trim(&mut self, budget: u64, now: Duration) {
         loop {

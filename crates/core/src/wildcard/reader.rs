@@ -92,6 +92,11 @@ impl<T: From<Matched>> Reader<T> {
         &self.pattern
     }
 
+    /// Drops the rest of the last page, so that it is read again.
+    pub fn drop_page(&mut self) {
+        self.page = None;
+    }
+
     /// Offers `sink` everything that is available, each with the cursor after it. Returns false if
     /// the sink has refused something. The cursor never moves past that.
     pub fn drain(

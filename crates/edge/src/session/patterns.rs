@@ -54,6 +54,10 @@ impl Patterns {
         self.subs.iter().map(|sub| sub.reader.pattern())
     }
 
+    pub(super) fn drop_pages(&mut self) {
+        self.subs.iter_mut().for_each(|sub| sub.reader.drop_page());
+    }
+
     pub(super) fn have_caught_up(&self, cursor: &Cursor) -> bool {
         self.subs
             .iter()

@@ -58,6 +58,8 @@ pub(crate) trait SessionOutput: LiveReader {
     fn pulse(&self) -> IoTimes;
     /// Returns the number of messages that the session has not received yet.
     fn lag(&self) -> u64;
+    /// Drops the pages that wait for room in the wire, so that they are read again.
+    fn drop_pages(&self);
     /// Drops all subscriptions and stops sending.
     fn close(&self);
     /// Closes the session and aborts the wire of a client that has stopped reading.
@@ -267,6 +269,14 @@ impl<W: Wire> SessionOutput for Delivery<W> {
 
     fn lag(&self) -> u64 {
         self.state.lock().lag()
+    }
+
+    fn drop_pages(&self) {
+        let mut state = self.state.lock();
+        state.subs.iter_mut().for_each(|sub| sub.core.drop_page());
+        if let Some(patterns) = &mut state.patterns {
+            patterns.drop_pages();
+        }
     }
 
     fn close(&self) {

@@ -139,6 +139,19 @@ impl Roster {
         self.0.state.trace.erase(subject);
     }
 
+    /// Drops every copy of a message that this edge could still deliver, so that readers get only
+    /// what the shards retain. A deletion does not reach the copies of a message that was trimmed.
+    pub async fn drop_cached_messages(&self) {
+        let common = self.0.common();
+        common.relays.clear().await;
+        common.patterns.clear();
+        for slot in self.0.shared.slots.iter() {
+            let rows: Vec<Row> = slot.lock().values().cloned().collect();
+            rows.iter().for_each(|row| row.output.drop_pages());
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Ends the matching sessions with `disconnected`, and returns their number.
     pub fn disconnect(&self, target: &Target) -> u64 {
         let ended = match target {
