@@ -286,8 +286,8 @@ impl Admin {
             .map_err(explain_older_node)
     }
 
-    /// Waits up to 2 s until all shards use the current rules. Call it between a change and the
-    /// first message of a topic, which fixes the topic's class.
+    /// Waits until all shards use the current rules. After a few seconds it fails with `not_ready`,
+    /// and names the shards that do not.
     pub async fn await_rules(&self) -> Result<(), AdminError> {
         self.call_with_retries(async |client| client.await_rules().await)
             .await
@@ -326,7 +326,8 @@ impl Admin {
             .map_err(explain_older_node)
     }
 
-    /// Removes a subject's trace. Returns the names of the nodes that may still have it.
+    /// Removes a subject's trace, and empties the nodes' caches of messages. Returns the names of the
+    /// nodes that may still have either.
     pub async fn erase_trace(&self, subject: &str) -> Result<Vec<String>, AdminError> {
         let call = self.call_with_retries(async |client| client.erase_trace(subject.into()).await);
         call.await.map_err(explain_older_node)

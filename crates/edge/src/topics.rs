@@ -47,7 +47,7 @@ pub trait RuleProposer: Send + Sync + 'static {
     /// Changes those defaults that are set in `rules`, and completes once the change is committed.
     fn set_defaults(&self, rules: RuleLayer) -> Reply<()>;
 
-    /// Waits briefly until all shards use the current rules.
+    /// Waits until all shards use the current rules, or fails with those that do not.
     fn await_rules(&self) -> Reply<()>;
 
     /// Sets the create policy, and completes once the change is committed.

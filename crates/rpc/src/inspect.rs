@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fanfare_core::activity::TracePage;
-use fanfare_core::id::NodeId;
+use fanfare_core::id::{NodeId, ShardId};
 use futures_util::future::BoxFuture;
 
 use crate::caller::{Caller, Reply};
@@ -95,7 +95,7 @@ pub enum NodeRequest {
         subject: String,
         after: u64,
     },
-    /// Removes the trace of this subject.
+    /// Removes the trace of this subject, and all cached messages.
     EraseTrace(String),
     Report,
     Outbox,
@@ -113,11 +113,18 @@ pub enum NodeResponse {
     Trace(TracePage),
     Report(NodeReport),
     Outbox(OutboxReport),
+    Rules(AppliedRules),
     /// The JSON with which a protocol adapter has responded.
     Adapter(String),
     Done,
     /// Why the request was not carried out, or may not have been.
     Failed(String),
+}
+
+/// The shards whose replicas on a node have applied the requested version of the rules.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AppliedRules {
+    pub shards: Vec<ShardId>,
 }
 
 /// The metrics and health of a node.

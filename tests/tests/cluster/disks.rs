@@ -19,7 +19,7 @@ use crate::support::{TIMEOUT, contains, expect_status, load_plan, post_text, pub
 /// The number of shards in `with_faults`.
 pub const SHARDS: u32 = 2;
 
-fn full() -> Option<Space> {
+pub fn full() -> Option<Space> {
     Some(Space {
         free: 1 << 20,
         total: 1 << 40,

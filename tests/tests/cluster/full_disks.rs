@@ -9,8 +9,8 @@ use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 
-use super::disks::{SHARDS, count_in_log, wait_for_full_nodes, with_faults};
-use crate::support::{TIMEOUT, contains, expect_status, post_text, publish_keyed};
+use super::disks::{SHARDS, count_in_log, full, wait_for_full_nodes, with_faults};
+use crate::support::{TIMEOUT, contains, expect_status, post_text, publish_keyed, send_as};
 
 const TOPIC: &str = "news";
 /// The size of an acked message. The allowance of a full disk, a quarter of its free space, is too
@@ -173,5 +173,41 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> R
             reads(cluster, at, &all).await?;
         }
         Ok(())
+    })
+}
+
+#[test]
+fn a_change_of_rules_fails_with_the_shards_that_cannot_apply_it() -> Result<()> {
+    story(async |cluster, faults| {
+        acked(cluster, 0, "first").await?;
+        let put = async |count: u64| {
+            let (edge, path) = (&cluster.node(0).edge, "/v1/rules?pattern=news");
+            let body = format!(r#"{{"retain_count":{count}}}"#);
+            send_as(edge, ::http::Method::PUT, path, None, &[], &body).await
+        };
+        // A shard takes only a few changes until it has swept its topics, which needs space.
+        faults[1..].iter().for_each(|disk| disk.set_space(full()));
+        wait_for_full_nodes(cluster, 2).await?;
+        let mut count = 2_000;
+        let refused = loop {
+            count += 1;
+            let response = put(count).await?;
+            if response.status != 200 || count > 2_020 {
+                break response;
+            }
+        };
+        expect_status(&refused, 503)?;
+        let shard = cluster.shard_of(TOPIC).await?.to_string();
+        let text = refused.text();
+        let (_, shards) = text
+            .split_once("have not applied them")
+            .context(text.clone())?;
+        contains(shards.split('.').next().unwrap_or_default(), &[&shard])?;
+
+        fill(cluster, &[&faults[1], &faults[2]], false, 0).await?;
+        until("the rules", TIMEOUT, || async {
+            expect_status(&put(count).await?, 200)
+        })
+        .await
     })
 }

@@ -7,12 +7,13 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_server::config::{Auth, Hidden};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
-use fanfare_tests::wire::session::Node;
+use fanfare_tests::wire::http;
+use fanfare_tests::wire::session::{Node, Transport};
 use serde_json::{Value, json};
 
 use crate::support::{
-    Running, SECRET, TIMEOUT, contains, expect_status, fanfare, piped, post_batch, send_as,
-    succeeds, token,
+    Running, SECRET, TIMEOUT, contains, expect_status, fanfare, next_attached, next_gap, piped,
+    post_batch, read_numbers, send_as, subscribe, succeeds, token,
 };
 
 /// Returns the payloads in a backup of these topics, and the reasons of its gaps.
@@ -154,6 +155,45 @@ fn a_deleted_message_is_neither_exported_nor_restored() -> Result<()> {
         succeeds(node, &["message", "delete", "chat", &position]).await?;
         succeeds(node, &restore).await?;
         assert_eq!(items(node, "chat").await?, json!(["1", "deleted", "4"]));
+        Ok(())
+    })
+}
+
+#[test]
+fn after_an_erasure_no_node_serves_a_trimmed_message_from_its_caches() -> Result<()> {
+    Cluster::run(3, async |cluster| {
+        let first = cluster.node(0);
+        succeeds(first, &["topic", "set", "chat.*", "--retain-count", "2"]).await?;
+        cluster.publish(0, "chat.1", 1..=1).await?;
+        let before = cluster.position("chat.1", 1).await?;
+        let mut pages = Vec::new();
+        for node in cluster.nodes() {
+            let mut page = subscribe(Transport::Sse, node, "chat.1", &before).await?;
+            next_attached(&mut page).await?;
+            let poll = until("a cursor of the pattern", TIMEOUT, || async {
+                let poll = http::get(&node.edge, "/v1/poll?pattern=chat.*").await?;
+                expect_status(&poll, 200)?;
+                poll.json()
+            });
+            pages.push((node, page, poll.await?));
+        }
+        cluster.publish(0, "chat.1", 2..=5).await?;
+        for (_, page, _) in &mut pages {
+            read_numbers(page, 2..=5).await?;
+        }
+
+        succeeds(first, &["erase", "anna", "--yes", "--no-scrub"]).await?;
+        for (node, _, poll) in &pages {
+            next_gap(&mut subscribe(Transport::Sse, node, "chat.1", &before).await?).await?;
+            let cursor = poll["cursor"].as_str().context("no cursor")?;
+            let path = format!("/v1/poll?pattern=chat.*&wait=10&cursor={cursor}");
+            let poll: Value = http::get(&node.edge, &path).await?.json()?;
+            ensure!(poll["items"][0]["type"] == "gap", "{poll}");
+        }
+        cluster.publish(0, "chat.1", 6..=6).await?;
+        for (_, page, _) in &mut pages {
+            read_numbers(page, 6..=6).await?;
+        }
         Ok(())
     })
 }

@@ -10,7 +10,7 @@ use fanfare_client::{Admin, AdminError, Code, RuleChange, Toll};
 use fanfare_core::rule::RuleTable;
 use fanfare_server::rules_file::{Mistake, RulesFile, Section};
 
-use super::change::{describe_dropped, dropped, estimate_impact};
+use super::change::{await_rules, describe_dropped, dropped, estimate_impact};
 use super::{default_layer, retention};
 use crate::args::ApplyOptions;
 use crate::ask::{count, require_confirmation};
@@ -129,6 +129,10 @@ pub async fn run(
             .inspect_err(|_| output::note(advice))?;
         format!("applied {changes}")
     };
+    // Without changes, this may repeat a run whose rules have not reached all shards.
+    if !options.dry_run {
+        await_rules(admin).await?;
+    }
     if json {
         output::note(&summary);
         return Ok(());
@@ -218,7 +222,5 @@ async fn execute(admin: &Admin, plan: &Plan<'_>) -> Result<(), AdminError> {
             Change::Policy { new, .. } => admin.set_create_policy(new).await?,
         }
     }
-    // The changes are recorded, so it is not an error if an older node lacks this call.
-    drop(admin.await_rules().await);
     Ok(())
 }

@@ -61,6 +61,7 @@ async fn set_pattern(
     let impact = estimate_impact(admin, &change).await?;
     confirm_drop(impact, yes).await?;
     admin.put_pattern(pattern, &rules).await?;
+    await_rules(admin).await?;
     if let Some(from) = from {
         output::note(&format!("the other rules are those of `{from}`"));
     }
@@ -86,6 +87,7 @@ pub async fn forget(
     let impact = estimate_impact(admin, &RuleChange::Pattern(pattern.clone(), None)).await?;
     confirm_drop(impact, yes).await?;
     admin.delete_rule(pattern).await?;
+    await_rules(admin).await?;
     let line = match json {
         true => rule(pattern, &PatternRules::default(), json),
         false => format!("{pattern}: no rules of its own"),
@@ -149,6 +151,14 @@ async fn created(admin: &Admin, pattern: &TopicPattern) -> Result<Option<TopicRo
     };
     let row = optional(admin.topic_row(&name).await)?;
     Ok(row.filter(|row| row.own != RuleLayer::default()))
+}
+
+/// Waits until all shards use the current rules, unless the node is too old to tell.
+pub async fn await_rules(admin: &Admin) -> Result<(), AdminError> {
+    match admin.await_rules().await {
+        Err(AdminError::Refused(why)) if why.problem.code.as_str() == "unsupported" => Ok(()),
+        result => result,
+    }
 }
 
 /// Converts a `topic_not_found` error into `None`.

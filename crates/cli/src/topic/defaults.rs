@@ -4,7 +4,7 @@ use fanfare_client::{Admin, AdminError, Code, PatternRules, RuleLayer, Rules};
 use fanfare_core::rule::RuleTable;
 use serde_json::json;
 
-use super::change::{confirm_drop, describe_dropped, dropped};
+use super::change::{await_rules, confirm_drop, describe_dropped, dropped};
 use super::default_layer::without_class;
 use super::{retention, rules_json};
 use crate::ask::count;
@@ -29,6 +29,7 @@ pub async fn run(admin: &Admin, typed: &RuleLayer, yes: bool, json: bool) -> Res
     };
     confirm_drop(impact, yes).await?;
     let rules = admin.set_defaults(typed).await?;
+    await_rules(admin).await?;
     retention::warn(typed, &rules);
     let rules = PatternRules::from(without_class(rules.to_layer()));
     let mut line = json!({ "rules": rules_json(&rules) });

@@ -5,7 +5,7 @@ use fanfare_core::activity::TracePage;
 use super::wire::{Required, Wire, wire, wire_oneof};
 use super::{Malformed, required};
 use crate::inspect::{
-    AdapterRequest, InspectResponse, KnownNode, NodeReport, NodeRequest, NodeResponse,
+    AdapterRequest, AppliedRules, InspectResponse, KnownNode, NodeReport, NodeRequest, NodeResponse,
 };
 use crate::pb::peer as pb;
 use crate::pb::peer::node_request::{self, Request};
@@ -16,12 +16,13 @@ wire! {
     KnownNode = pb::inspect_response::Edge { id, name, alive }
     TracePage = node_response::Trace { events, since_ms, next }
     NodeReport = node_response::Report { counts in Required, not_ready, remarks }
+    AppliedRules = node_response::Rules { shards }
     NodeResponse as response = pb::NodeResponse { response in Required }
 }
 
 wire_oneof! {
     NodeResponse = node_response::Response {
-        values { Sessions = Sessions, Disconnected = Disconnected, Trace = Trace, Report = Report, Outbox = Outbox, Adapter = Adapter, Failed = Failed }
+        values { Sessions = Sessions, Disconnected = Disconnected, Trace = Trace, Report = Report, Outbox = Outbox, Rules = Rules, Adapter = Adapter, Failed = Failed }
         flags { Done }
     }
 }

@@ -12,8 +12,8 @@ use fanfare_edge::Roster;
 use fanfare_host::{Clock, within};
 use fanfare_rpc::client::PeerClients;
 use fanfare_rpc::inspect::{
-    AdapterRequest, Adapters, InspectResponse, Inspected, KnownNode, NodeReport, NodeRequest,
-    NodeResponse, Nodes, Responses,
+    AdapterRequest, Adapters, AppliedRules, InspectResponse, Inspected, KnownNode, NodeReport,
+    NodeRequest, NodeResponse, Nodes, Responses,
 };
 use fanfare_rpc::roster::NodeCounts;
 use fanfare_rpc::server::Inspection;
@@ -127,13 +127,26 @@ impl Inspector {
         storage.chain(own).map(known).collect()
     }
 
-    fn uses_rules(&self, version: u64) -> bool {
-        let view = Arc::clone(&self.role.metadata().view().borrow());
-        let applied = view.shards.iter().filter_map(|shard| match &self.role {
-            RoleAdmin::Storage(storage) => storage.broker.rules_version(shard.id),
-            RoleAdmin::Edge(_) => None,
-        });
-        applied.fold(view.rules.version, u64::min) >= version
+    /// Waits briefly until this node and its replicas use a version of the rules.
+    async fn await_rules(&self, version: u64) -> AppliedRules {
+        let deadline = self.clock.now() + VIEW_TIMEOUT;
+        loop {
+            let view = Arc::clone(&self.role.metadata().view().borrow());
+            let replicas = view.shards.iter().filter_map(|shard| match &self.role {
+                RoleAdmin::Storage(storage) => {
+                    Some((shard.id, storage.broker.rules_version(shard.id)?))
+                }
+                RoleAdmin::Edge(_) => None,
+            });
+            let (current, behind): (Vec<_>, Vec<_>) =
+                replicas.partition(|(_, applied)| *applied >= version);
+            let is_done = behind.is_empty() && view.rules.version >= version;
+            if is_done || self.clock.now() >= deadline {
+                let shards = current.into_iter().map(|(shard, _)| shard).collect();
+                return AppliedRules { shards };
+            }
+            self.clock.sleep(RULES_INTERVAL).await;
+        }
     }
 
     /// Returns the numbers that this node's `/metrics` shows.
@@ -181,14 +194,11 @@ impl Inspected for Inspector {
                 }
                 NodeRequest::EraseTrace(subject) => {
                     roster.erase_trace(&subject);
+                    roster.drop_cached_messages().await;
                     NodeResponse::Done
                 }
                 NodeRequest::AwaitRules(version) => {
-                    let deadline = self.clock.now() + VIEW_TIMEOUT;
-                    while !self.uses_rules(version) && self.clock.now() < deadline {
-                        self.clock.sleep(RULES_INTERVAL).await;
-                    }
-                    NodeResponse::Done
+                    NodeResponse::Rules(self.await_rules(version).await)
                 }
                 NodeRequest::Adapters(requests) => {
                     match self.adapters.get().and_then(Weak::upgrade) {

@@ -1,4 +1,4 @@
-//! The cluster administration behind gRPC and HTTP, and the recording of topic rules.
+//! The cluster administration behind gRPC and HTTP.
 
 mod audit;
 mod budget;
@@ -12,6 +12,7 @@ mod metadata;
 mod outbox;
 mod repair;
 mod revoke;
+mod rules;
 mod scrub;
 mod scrub_state;
 mod sessions;
@@ -24,14 +25,11 @@ use std::time::Duration;
 use fanfare_cluster::{EdgeMember, ProposeFailed};
 use fanfare_core::code::Code;
 use fanfare_core::id::ShardId;
-use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer};
-use fanfare_core::view::{Command, View};
-use fanfare_edge::topics::RuleProposer;
+use fanfare_core::view::View;
 use fanfare_edge::{AdminGate, Operator, Roster};
 use fanfare_host::{Clock, Rng, Tasks};
-use fanfare_rpc::inspect::NodeRequest;
 use fanfare_rpc::public::{
     Caller, Changed, ClusterAdmin, ClusterChange, ClusterStatus, Repair, RepairRequest, Reply,
     Sample, Statuses, TopicAdmin, TopicDump, Upgraded,
@@ -49,63 +47,11 @@ pub(crate) use damage::report_damage;
 pub(crate) use inspector::Inspector;
 pub(crate) use metadata::MetadataAccess;
 pub(crate) use revoke::{SteadyTime, SubjectRevoker, report_revocations};
+pub(crate) use rules::Rules;
 pub(crate) use scrub_state::Scrubs;
 pub(crate) use storage::{StorageAdmin, alive, leaders};
 
 use crate::health::Health;
-
-/// Proposes rules to the metadata group.
-pub(crate) struct Rules {
-    pub(crate) handle: Arc<dyn MetadataAccess>,
-    pub(crate) inspector: Arc<Inspector>,
-}
-
-impl RuleProposer for Rules {
-    fn put(&self, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
-        // Use the older command where possible, so that older binaries can read it.
-        let put = match rules.level() > 1 {
-            true => Command::PutPattern { pattern, rules },
-            false => Command::PutRule {
-                pattern,
-                rules: rules.rules,
-            },
-        };
-        self.record(put)
-    }
-
-    fn delete(&self, pattern: TopicPattern) -> Reply<()> {
-        self.record(Command::DeleteRule { pattern })
-    }
-
-    fn set_defaults(&self, rules: RuleLayer) -> Reply<()> {
-        self.record(Command::SetDefaults { rules })
-    }
-
-    fn await_rules(&self) -> Reply<()> {
-        let version = self.handle.view().borrow().rules.version;
-        let inspector = Arc::clone(&self.inspector);
-        async move {
-            // The rules are recorded, so a node that is late or down does not make this an error.
-            inspector
-                .ask_all(VIEW_TIMEOUT, |_| NodeRequest::AwaitRules(version))
-                .await;
-            Ok(())
-        }
-        .boxed()
-    }
-
-    fn set_create_policy(&self, create: CreatePolicy) -> Reply<()> {
-        let max_topics = self.handle.view().borrow().rules.max_topics;
-        self.record(Command::SetCreatePolicy { create, max_topics })
-    }
-}
-
-impl Rules {
-    fn record(&self, command: Command) -> Reply<()> {
-        let handle = self.handle.clone();
-        async move { changes::record(&*handle, command).await.map(drop) }.boxed()
-    }
-}
 
 /// How long to wait for a recorded change to reach this node's own view.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);

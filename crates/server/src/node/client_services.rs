@@ -128,10 +128,7 @@ fn admin(node: &NodeContext, edge: &Edge, peers: &PeerClients, role: RoleAdmin) 
     });
     let inspected: Arc<dyn Inspected> = inspector.clone();
     node.inspection.start(&inspected);
-    let rules = Arc::new(Rules {
-        handle: Arc::clone(&handle),
-        inspector: Arc::clone(&inspector),
-    });
+    let rules = Arc::new(Rules::new(Arc::clone(&handle), Arc::clone(&inspector)));
     Admin {
         handle,
         role,
