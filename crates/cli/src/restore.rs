@@ -5,21 +5,21 @@ mod batch;
 mod lookup;
 mod policy;
 mod report;
+mod rules;
 mod topic_state;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_client::{
     AdminError, Code, ContentType, Draft, EventName, Pending, PublishOptions, Publisher, Received,
-    ReceivedMessage, RuleChange, RuleLayer, TopicName, TopicPattern,
+    ReceivedMessage, RuleLayer, TopicName, TopicPattern,
 };
+use fanfare_core::credential::check_subject;
 use fanfare_core::rule::{CreatePolicy, RuleTable};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use serde_json::Value;
 use tokio::io::AsyncRead;
 
 use crate::args::Restore;
@@ -27,7 +27,7 @@ use crate::ask::count;
 use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal, or_usage_error};
 use crate::progress::Progress;
-use crate::text::Lines;
+use crate::text::{self, Lines};
 use crate::{backup, connection, output, token, topic};
 use batch::Batch;
 use report::{Report, Row};
@@ -53,6 +53,11 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
     let endpoints = connection::endpoints(&args.connection)?;
     let only = args.topic.iter().map(|raw| topic::pattern(raw));
     let only: Vec<_> = only.collect::<Result<_, _>>()?;
+    let mut report = Report::default();
+    for subject in &args.except_by {
+        or_usage_error("--except-by", check_subject(subject))?;
+        report.excepted.insert(subject.clone(), 0);
+    }
     connection::run_admin(&args.connection, async |machine, admin| {
         let by = machine.tokens.token(false).await;
         let clock = machine.clock.clone();
@@ -78,7 +83,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             topics: BTreeMap::new(),
             fingerprints: 0,
             messages: 0,
-            report: Report::default(),
+            report,
             batch: Batch::default(),
             pending: VecDeque::new(),
         };
@@ -89,7 +94,10 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             run.read(Lines::text(file)).await
         };
         // The lines before an unreadable one are restored too.
-        let read = read.and(run.flush().await);
+        let mut read = read.and(run.flush().await);
+        if read.is_ok() {
+            read = run.await_rules().await;
+        }
         if read.is_err() {
             // After a read error, wait only for the messages in flight, not for the end of an
             // outage.
@@ -118,7 +126,7 @@ struct Run<'a> {
     client: RetryingAdmin,
     publisher: Publisher,
     table: RuleTable,
-    /// Whether patterns have been restored that the shards may not know yet.
+    /// Whether rules have been read that the shards may not know yet.
     has_new_rules: bool,
     /// The topics that have not been reported yet, and the number of fingerprints that they hold.
     topics: BTreeMap<TopicName, Row>,
@@ -133,7 +141,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn read(&mut self, mut lines: Lines<impl AsyncRead + Unpin>) -> Result<(), Failure> {
-        let mut number = 0;
+        let mut number: usize = 0;
         let clock = self.client.clock.clone();
         let mut due = Duration::ZERO;
         loop {
@@ -161,9 +169,14 @@ impl Run<'_> {
                 let topics = count(self.report.topics + self.topics.len() as u64, "topic");
                 format!("read {} of {topics}", count(self.messages, "message"))
             });
-            let text = String::from_utf8_lossy(&line);
-            let read = Received::read(&text);
-            let read = read.map_err(|e| Failure::Usage(unreadable(number, &line, &e)))?;
+            let text = text::read(&line).map_err(|why| match &line[..] {
+                [0x1f, 0x8b, ..] if number == 1 => {
+                    "the file is compressed: use `zcat FILE | fanfare restore`".to_owned()
+                }
+                _ => why.after(number - 1).to_string(),
+            });
+            let text = text.map_err(Failure::Usage)?;
+            let read = or_usage_error(&format!("line {number}"), Received::read(&text))?;
             match read {
                 Received::Message(message) => self.add_message(message, line.len()),
                 Received::Gap(gap) if gap.reason.is_deleted() => {
@@ -194,85 +207,6 @@ impl Run<'_> {
         }
     }
 
-    /// Restores the rules on a line that has no message, unless that would drop existing messages.
-    /// Existing rules are kept, because they may have been changed on purpose.
-    async fn rules(&mut self, kind: &str, line: &Value) -> Result<(), Failure> {
-        let text = |name: &str| line[name].as_str().unwrap_or_default();
-        // New rules must not apply to the lines before them.
-        if kind != "topic" {
-            self.flush().await?;
-        }
-        match kind {
-            "rules" | "defaults" | "policy" if !self.only.is_empty() => {}
-            "policy" => {
-                policy::restore(&self.client, &mut self.table.create, text("create")).await?
-            }
-            "defaults" => {
-                let rules = topic::rules_of(&line["rules"]).rules;
-                topic::defaults::restore(&self.client, &mut self.table.defaults, rules).await?;
-            }
-            "rules" => {
-                let pattern = or_usage_error("`pattern`", text("pattern").parse())?;
-                let rules = topic::rules_of(&line["rules"]);
-                let mut existing = self.table.patterns();
-                match existing.find(|(have, _)| **have == pattern) {
-                    Some((_, have)) if have == rules => return Ok(()),
-                    Some((_, have)) => {
-                        let text = format!("{pattern}: keeps its current rules: {have}");
-                        output::note(&text);
-                        return Ok(());
-                    }
-                    None => {}
-                }
-                drop(existing);
-                let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
-                let impact = self
-                    .client
-                    .call(async |admin| admin.weigh_rules(&change).await);
-                let impact = match impact.await {
-                    Ok(impact) => Some(impact),
-                    // Older nodes do not support this call.
-                    Err(AdminError::Refused(_)) => None,
-                    Err(error) => return Err(error.into()),
-                };
-                if impact.is_none_or(|impact| impact.messages > 0) {
-                    let drops = impact.map_or_else(
-                        || "an unknown number of messages".to_owned(),
-                        topic::describe_dropped,
-                    );
-                    output::note(&format!(
-                        "{pattern}: its rules ({rules}) are not restored, because they would drop {drops}. To set them \
-                         anyway, use `fanfare topic set`"
-                    ));
-                    return Ok(());
-                }
-                let put = self
-                    .client
-                    .call(async |admin| admin.put_pattern(&pattern, &rules).await);
-                put.await?;
-                let _fits = self.table.put(pattern, rules);
-                self.has_new_rules = true;
-            }
-            "topic" => {
-                let name: TopicName = or_usage_error("`topic`", text("topic").parse())?;
-                if !self.is_wanted(&name) {
-                    return Ok(());
-                }
-                let own = topic::rules_of(&line["own"]).rules;
-                // The creations of a batch run first, so this one would overtake the earlier lines.
-                if self.batch.topics.contains(&name) {
-                    self.flush().await?;
-                }
-                self.batch.add_creation(name, own);
-            }
-            other => {
-                let why = format!("`fanfare backup` does not write lines of type `{other}`");
-                return Err(Failure::Usage(why));
-            }
-        }
-        Ok(())
-    }
-
     fn is_wanted(&self, name: &TopicName) -> bool {
         let only = &self.only;
         only.is_empty() || only.iter().any(|pattern| pattern.matches(name))
@@ -283,10 +217,19 @@ impl Run<'_> {
         // restore.
         let event = message.message.content.meta.event.as_ref();
         let is_announcement = event.is_some_and(|event| event.as_str() == EventName::DELETED);
-        if !is_announcement && self.is_wanted(&message.topic) {
-            self.messages += 1;
-            self.batch.add_message(message, size);
+        if is_announcement || !self.is_wanted(&message.topic) {
+            return;
         }
+        let author = message.message.content.meta.by();
+        if let Some(excepted) = author.and_then(|by| self.report.excepted.get_mut(by)) {
+            *excepted += 1;
+            // The topic is in the backup, even if none of its messages remain.
+            self.unmatched
+                .retain(|wanted| !wanted.matches(&message.topic));
+            return;
+        }
+        self.messages += 1;
+        self.batch.add_message(message, size);
     }
 
     /// Restores the batch. Its last messages stay in flight while the next batch is prepared.
@@ -299,10 +242,7 @@ impl Run<'_> {
             // A topic that continues in this batch needs the state that it has reached.
             self.close_topics(&batch.topics).await?;
         }
-        if std::mem::take(&mut self.has_new_rules) {
-            // A topic keeps the class that it is created with. Older nodes lack this call.
-            drop(self.client.admin.await_rules().await);
-        }
+        self.await_rules().await?;
         self.create_topics(batch.creations, true).await?;
         self.open_topics(&batch.messages).await?;
         for message in batch.messages {
@@ -465,15 +405,5 @@ impl Run<'_> {
             ))),
             None => result,
         }
-    }
-}
-
-/// Formats the error for an unreadable line, with a hint if the file is compressed.
-fn unreadable(number: u64, line: &[u8], why: &dyn fmt::Display) -> String {
-    match line {
-        [0x1f, 0x8b, ..] if number == 1 => {
-            "the file is compressed: use `zcat FILE | fanfare restore`".to_owned()
-        }
-        _ => format!("line {number}: {why}"),
     }
 }

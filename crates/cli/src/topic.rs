@@ -10,7 +10,7 @@ mod retention;
 
 use std::time::Duration;
 
-use fanfare_client::{Admin, Code, PatternRules, PushAfter, Spelled as _, TopicInfo, TopicRow};
+use fanfare_client::{Admin, Code, PatternRules, Spelled as _, TopicInfo, TopicRow};
 use fanfare_core::name::{BadTopicName, TopicName, TopicPattern};
 use fanfare_core::rule::{Class, CreatePolicy, Html, RuleLayer, Slow};
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ use crate::ask::count;
 use crate::failure::{Failure, is_refusal, or_usage_error};
 use crate::table::millis;
 use crate::{connection, output, scan};
-pub use change::{describe_dropped, optional};
+pub use change::{await_rules, describe_dropped, optional};
 
 pub fn run(command: TopicCommand) -> Result<(), Failure> {
     match command {
@@ -325,27 +325,6 @@ pub fn rules_json(pattern: &PatternRules) -> Value {
     all
 }
 
-/// Parses the output of [`rules_json`]. An unknown keyword is read as the safer option.
-pub fn rules_of(json: &Value) -> PatternRules {
-    let number = |name: &str| json[name].as_u64();
-    let time = |name: &str| number(name).map(Duration::from_millis);
-    let word = |name: &str| json[name].as_str();
-    let rules = RuleLayer {
-        class: word("class").and_then(Class::spelled),
-        retain_count: number("retain_count"),
-        retain_bytes: number("retain_bytes"),
-        retain_age: time("retain_age_ms"),
-        slow: word("slow").map(|word| from_keyword(word, SLOW).unwrap_or(Slow::CatchUp)),
-        slow_lag: number("slow_lag"),
-        dedup_age: time("dedup_age_ms"),
-        html: word("html").map(|word| from_keyword(word, HTML).unwrap_or(Html::Escape)),
-    };
-    let mut rules = PatternRules::new(rules, time("forget_after_ms"));
-    (rules.retain_last, rules.max_payload) = (number("retain_last"), number("max_payload"));
-    rules.push_after = time("push_after_ms").map(PushAfter::Delay);
-    rules
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -364,32 +343,5 @@ mod tests {
             rules_json(&rules).to_string(),
             r#"{"class":"ephemeral","forget_after_ms":604800000,"html":"verbatim","retain_age_ms":86400000,"slow":"conflate"}"#
         );
-    }
-
-    #[test]
-    fn rules_are_read_as_they_are_written() {
-        let layer = RuleLayer {
-            class: Some(Class::Ephemeral),
-            retain_count: Some(5),
-            retain_bytes: Some(1 << 20),
-            retain_age: Some(Duration::from_secs(60)),
-            slow: Some(Slow::Conflate),
-            slow_lag: Some(9),
-            dedup_age: Some(Duration::from_secs(30)),
-            html: Some(Html::Verbatim),
-        };
-        let mut all = PatternRules::new(layer, Some(Duration::from_secs(90)));
-        (all.retain_last, all.max_payload) = (Some(3), Some(1 << 20));
-        all.push_after = Some(PushAfter::Delay(Duration::ZERO));
-        for rules in [all, PatternRules::default()] {
-            assert_eq!(rules_of(&rules_json(&rules)), rules);
-        }
-    }
-
-    #[test]
-    fn unknown_keywords_are_read_as_the_safer_option() {
-        let rules = rules_of(&json!({ "slow": "new", "html": "new" })).rules;
-        assert_eq!(rules.slow, Some(Slow::CatchUp));
-        assert_eq!(rules.html, Some(Html::Escape));
     }
 }

@@ -211,3 +211,35 @@ fn a_list_is_complete_although_one_shard_has_most_of_its_topics() -> Result<()> 
         Ok(())
     })
 }
+
+#[test]
+fn a_restore_leaves_out_erased_authors_and_stops_at_a_line_that_is_not_utf_8() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let (node, file) = (cluster.node(0), tempfile::NamedTempFile::new()?);
+        let path = file.path().to_string_lossy();
+        let line = |offset: u64, by: &str, data: &str| {
+            format!(
+                r#"{{"type":"message","topic":"chat","position":"7-{offset}","time":"2026-01-01T00:00:00.000Z","by":"{by}","content_type":"application/json","data":{data}}}"#
+            ) + "\n"
+        };
+        let backup = line(1, "anna", "1")
+            + &line(2, "ben", "9007199254740993")
+            + &line(3, "ben", r#""café""#);
+        let args = ["restore", &path, "--except-by", "anna"];
+
+        let windows_1252: Result<Vec<u8>, _> = backup.chars().map(u8::try_from).collect();
+        fs::write(&file, windows_1252?)?;
+        contains(
+            &piped(node, &args).await?.exits(2)?.stderr,
+            &["line 3", "0xE9"],
+        )?;
+
+        fs::write(&file, &backup)?;
+        let notes = ["1 already there", "left out 1 message by anna"];
+        contains(&piped(node, &args).await?.done()?.stderr, &notes)?;
+        let restored = messages(&succeeds(node, &["backup"]).await?)?;
+        let payloads = Value::from_iter(restored.iter().map(|one| one["data"].clone()));
+        assert_eq!(payloads, json!([9_007_199_254_740_993_u64, "café"]));
+        Ok(())
+    })
+}

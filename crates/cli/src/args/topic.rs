@@ -268,6 +268,7 @@ Examples:
   fanfare restore all.jsonl
   zcat orders.jsonl.gz | fanfare restore
   fanfare restore all.jsonl --topic orders.eu --append
+  fanfare restore all.jsonl --except-by anna --except-by ben    # users that were erased since
 
 Messages get new positions, which are printed for each topic. Messages that already exist are \
 skipped, so you can rerun an interrupted restore.
@@ -287,6 +288,9 @@ pub struct Restore {
     /// not restored.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub topic: Vec<String>,
+    /// Leave out the messages whose author (`by`) is this subject. Can be repeated.
+    #[arg(long, value_name = "SUBJECT")]
+    pub except_by: Vec<String>,
     /// Print JSON, one line per topic.
     #[arg(long)]
     pub json: bool,

@@ -1,5 +1,7 @@
 //! Reports what a restore has done with each topic, and sums that up.
 
+use std::collections::BTreeMap;
+
 use fanfare_client::{Position, TopicName};
 use serde_json::json;
 
@@ -41,6 +43,8 @@ pub struct Report {
     mixed: u64,
     /// The number of messages that were deleted before the backup was made.
     pub deleted: u64,
+    /// The number of messages that were left out for each subject of `--except-by`.
+    pub excepted: BTreeMap<String, u64>,
 }
 
 impl Report {
@@ -98,6 +102,10 @@ impl Report {
             output::note(&format!(
                 "{deleted} had been deleted when the backup was made"
             ));
+        }
+        for (subject, messages) in &self.excepted {
+            let messages = count(*messages, "message");
+            output::note(&format!("left out {messages} by {subject}"));
         }
         let why = match (self.left, self.failed, self.mixed) {
             (0, 0, 0) => return Ok(()),
