@@ -90,7 +90,7 @@ async fn status_with(node: &Process, text: &str) -> Result<String> {
     until(text, TIMEOUT, || async {
         let status = succeeds(&node.node, &["cluster", "status"]).await?;
         contains(&status, &[text])?;
-        Ok(status)
+        anyhow::Ok(status)
     })
     .await
 }
