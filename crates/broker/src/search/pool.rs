@@ -150,7 +150,10 @@ impl Pool {
             return;
         }
         self.release(ticket);
-        ticket.most_topics = ticket.most_topics.max(search.topic_count());
+        // A listing holds some names twice.
+        if !search.is_listing() {
+            ticket.most_topics = ticket.most_topics.max(search.topic_count());
+        }
         ticket.load = Load {
             // This also limits the number of searches that have few topics left.
             topics: search.topic_count().max(self.limits.small_topics),
