@@ -11,7 +11,9 @@ mod flush;
 mod heal;
 mod job;
 mod merge;
+mod prune;
 mod read;
+mod respond;
 mod salvage;
 mod storage;
 mod tables;
@@ -25,7 +27,9 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
+use fanfare_core::healing::Rows;
 use fanfare_store::{Directory, Kind, Table};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -56,6 +60,14 @@ pub(crate) struct Archive {
     staged: Mutex<Option<Staged>>,
     /// The known damage, by the kind of table and an entry that it covers.
     damage: Mutex<BTreeMap<(bool, u64), Damage>>,
+    /// Held while a table of messages is healed.
+    pub(crate) healing: tokio::sync::Mutex<()>,
+    /// Set while a task heals the rows.
+    pub(crate) is_healing_rows: AtomicBool,
+    /// Set while the next entry cannot be applied, because it needs damaged rows.
+    pub(crate) is_blocked: AtomicBool,
+    /// Until then, a checkpoint that seems too large for the disk is refused without a count.
+    count_again_at: Mutex<Duration>,
     /// Held while a checkpoint is written or restored.
     checkpointing: Mutex<()>,
     /// Shared by all work that changes the directory, so that closing can wait for it.
@@ -80,6 +92,10 @@ impl Archive {
             pinned: Mutex::default(),
             staged: Mutex::default(),
             damage: Mutex::default(),
+            healing: tokio::sync::Mutex::default(),
+            is_healing_rows: AtomicBool::new(false),
+            is_blocked: AtomicBool::new(false),
+            count_again_at: Mutex::default(),
             checkpointing: Mutex::default(),
             writing: RwLock::default(),
             is_closed: AtomicBool::new(false),
@@ -140,12 +156,17 @@ impl Archive {
         let Fault::Damaged(damage) = fault else {
             return;
         };
+        let tables = self.tables();
+        // The record may have been pruned. Its readers go to another replica either way.
+        if damage.keys.is_none() && tables.through.unwrap_or(0) < tables.complete_from {
+            return;
+        }
         let mut known = self.damage.lock();
         let key = (damage.kind == Kind::Rows, damage.entry);
         let has_room = known.len() < MAX_DAMAGED || damage.kind == Kind::Rows;
         if has_room && known.insert(key, damage.clone()).is_none() {
             self.storage.metrics.bad_blocks.inc();
-            self.storage.work.notify_one();
+            self.storage.damaged.notify_one();
             tracing::error!(why = damage.why, "a file of the history is damaged");
         }
     }
@@ -168,10 +189,20 @@ impl Archive {
         self.damage.lock().contains_key(&key)
     }
 
-    /// Returns true if a file of rows is damaged, which only a new replica can make up for.
+    /// Returns true if a file of rows is damaged, which only another replica's checkpoint heals.
     pub(crate) fn has_damaged_rows(&self) -> bool {
         self.damage()
             .is_some_and(|damage| damage.kind == Kind::Rows)
+    }
+
+    pub(crate) fn rows(&self) -> Rows {
+        if !self.has_damaged_rows() {
+            Rows::Sound
+        } else if self.is_blocked.load(Ordering::Relaxed) {
+            Rows::Blocking
+        } else {
+            Rows::Damaged
+        }
     }
 
     /// Deletes the files that nothing needs. Returns true if no others remain than the listed ones.

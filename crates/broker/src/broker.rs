@@ -115,6 +115,8 @@ impl Broker {
         shared.spawn(Arc::clone(&shared.rounds).run());
         shared.spawn(Arc::clone(&shared.deliveries).run());
         shared.spawn(history::maintain(Arc::clone(&shared)));
+        shared.spawn(history::heal_when_damaged(Arc::clone(&shared)));
+        shared.spawn(history::free_when_full(Arc::clone(&shared)));
         shared.spawn(history::scrub_when_due(Arc::clone(&shared)));
         let args = Arc::clone(&shared);
         let spawned = ractor::Actor::spawn(None, ShardSupervisor, args).await;
@@ -249,11 +251,20 @@ impl Broker {
                 voters: status.voters,
             }
         };
-        let running = self.shared.directory.all().into_iter();
-        let stopped = self.shared.stopped_by_damage.lock();
+        let running = self.shared.directory.all();
+        let damaged = running.iter().map(|(_, local)| local);
+        let damaged = damaged.filter(|local| local.replica.archive.has_damaged_rows());
+        let mut damaged: Vec<_> = damaged.map(|local| local.id).collect();
+        damaged.extend(
+            self.shared
+                .stopped_by_damage
+                .lock()
+                .values()
+                .map(|(id, _)| *id),
+        );
         Copies {
-            copies: running.map(copy).collect(),
-            damaged: stopped.values().map(|(id, _)| *id).collect(),
+            copies: running.into_iter().map(copy).collect(),
+            damaged,
         }
     }
 
@@ -325,10 +336,14 @@ impl Broker {
     }
 
     /// Like [`Self::transfer`], but only if this node leads the shard in `term`, so that a late
-    /// duplicate of the request has no effect.
+    /// duplicate of the request has no effect. A sound leader does not hand over to a damaged replica.
     pub fn transfer_in(&self, shard: ShardId, term: Term, to: ReplicaId) -> bool {
         let leader = self.shared.directory.leader_handle(shard);
-        let leader = leader.filter(|leader| leader.lead.term == term);
+        let is_damaged = self.shared.deps.reports.borrow().damaged.contains(&to);
+        let leader = leader.filter(|leader| {
+            let lead = &leader.lead;
+            lead.term == term && (!is_damaged || lead.replica.archive.damage().is_some())
+        });
         leader.is_some_and(|leader| leader.tell(messages::Msg::Transfer(to)))
     }
 

@@ -2,7 +2,9 @@
 //! scrubs. `snapshots` decides when write buffers are flushed.
 
 mod budget;
+mod healing;
 mod scrub;
+mod space;
 pub(crate) mod sweep;
 
 use std::collections::BTreeMap;
@@ -15,9 +17,11 @@ use fanfare_core::shard::{Command, Entry};
 use fanfare_core::view::View;
 use fanfare_host::{run_blocking, within};
 
+pub(crate) use healing::{heal_rows_if_damaged, heal_when_damaged};
 pub(crate) use scrub::{scrub_all, scrub_when_due};
+pub(crate) use space::free_when_full;
 
-use crate::archive::{Damage, Fault};
+use crate::archive::Fault;
 use crate::directory::LocalReplica;
 use crate::leadership::Leadership;
 use crate::shared::Shared;
@@ -39,7 +43,6 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Default)]
 struct Schedule {
     retry_at: Duration,
-    heal_at: Duration,
     reclaim_at: Option<Duration>,
     budget: budget::Schedule,
 }
@@ -59,7 +62,7 @@ pub(crate) async fn maintain(shared: Arc<Shared>) {
             }
             match step(&shared, (shard, &local), schedule).await {
                 Ok(has_worked) => is_busy |= has_worked,
-                // New damage is logged when it is found, and starts the next round at once.
+                // New damage is logged when it is found, and another task heals it.
                 Err(Fault::Damaged(_)) => {}
                 Err(fault) => {
                     tracing::warn!(%shard, %fault, "the files of a shard could not be maintained");
@@ -80,18 +83,8 @@ async fn step(
     schedule: &mut Schedule,
 ) -> Result<bool, Fault> {
     let (archive, now) = (&local.replica.archive, shared.deps.now());
-    if now >= schedule.heal_at {
-        match heal(local).await {
-            Ok(true) => return Ok(true),
-            Ok(false) => {}
-            Err(fault) => {
-                tracing::warn!(%shard, %fault, "a damaged file could not be healed yet");
-                schedule.heal_at = shared.deps.now() + RETRY_DELAY;
-            }
-        }
-    }
     archive.collect_garbage().await?;
-    // Freeing space needs the rows, so it has to wait for the replica's successor.
+    // Freeing space needs the rows, so it has to wait until they are healed.
     if !archive.has_damaged_rows() {
         budget::enforce(shared, (shard, local), &mut schedule.budget).await?;
         if now >= *schedule.reclaim_at.get_or_insert(now + RECLAIM_INTERVAL) {
@@ -108,43 +101,6 @@ fn others(local: &LocalReplica) -> Vec<OtherReplica> {
     let voters = local.group.status().voters.into_iter();
     let others = voters.filter(|id| *id != local.id);
     others.map(|id| local.group.other(id)).collect()
-}
-
-/// Heals the damaged tables of messages. Returns false if there is none, or no other replica.
-async fn heal(local: &LocalReplica) -> Result<bool, Fault> {
-    let (damaged, sources) = (local.replica.archive.damaged_messages(), others(local));
-    if sources.is_empty() {
-        return Ok(false);
-    }
-    // A table that has no sound copy must not keep the others from being healed.
-    let mut result = Ok(!damaged.is_empty());
-    for damage in &damaged {
-        if let Err(fault) = heal_table(local, damage, &sources).await {
-            result = Err(fault);
-        }
-    }
-    result
-}
-
-async fn heal_table(
-    local: &LocalReplica,
-    damage: &Damage,
-    sources: &[OtherReplica],
-) -> Result<(), Fault> {
-    let archive = &local.replica.archive;
-    let _turn = archive.storage.merging.lock().await;
-    // A scrub may have healed it while this waited for its turn.
-    if archive.is_damaged_at(damage) {
-        let healed = archive.heal(damage, sources).await?;
-        reach(local, healed.checkpoint).await?;
-        archive.adopt(healed).await?;
-        checkpoint(local).await?;
-        tracing::info!(
-            why = damage.why,
-            "a damaged file was healed from other replicas"
-        );
-    }
-    Ok(())
 }
 
 /// Writes a checkpoint, which lists the current tables and has all applied entries.
@@ -200,11 +156,12 @@ pub(crate) async fn accept_damage(local: &LocalReplica, view: &View) -> Result<u
     };
     voters.retain(|id| *id != local.id && has_data(*id));
     let sources: Vec<_> = voters.iter().map(|id| local.group.other(*id)).collect();
+    let _healing = archive.healing.lock().await;
     let _turn = archive.storage.merging.lock().await;
     let mut topics = 0;
     if archive.has_damaged_rows() {
         let leader = local.leader.as_ref().filter(|_| is_alone);
-        let why = "a file of rows is damaged, and another replica has to replace this one";
+        let why = "a file of rows is damaged, and only the checkpoint of a sound replica heals it";
         let leader = leader.ok_or_else(|| Fault::Unavailable(why.to_owned()))?;
         // The new epochs come first, so that no rebuilt head is ever served under an old one.
         propose(&leader.lead, Command::Repair).await?;

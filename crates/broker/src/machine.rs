@@ -13,7 +13,7 @@ use fanfare_core::checksums::{self, Mark};
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::injected::bug;
 use fanfare_core::name::TopicName;
-use fanfare_core::shard::{At, Entry, Flush, Frozen, Outcome, Restore};
+use fanfare_core::shard::{At, Command, Entry, Flush, Frozen, Outcome, Restore};
 use fanfare_host::within;
 use fanfare_rpc::convert::stored;
 use fanfare_store::Access;
@@ -169,8 +169,14 @@ impl StateMachine for ShardMachine {
                 let ended = async { flushes.wait_for(|count| *count == 0).await.is_ok() };
                 within(&*storage.clock, FLUSH_WAIT, ended).await;
             }
-            replica.load(names.iter(), true).await?;
-            Ok(())
+            let loaded = replica.load(names.iter(), true).await.map(drop);
+            let is_blocked = matches!(loaded, Err(Fault::Damaged(_)));
+            (replica.archive.is_blocked).store(is_blocked, Ordering::Relaxed);
+            if is_blocked {
+                // The entry is prepared again later, and the rows that readers load must not pile up.
+                replica.is_applying.store(false, Ordering::SeqCst);
+            }
+            Ok(loaded?)
         }))
     }
 
@@ -179,6 +185,11 @@ impl StateMachine for ShardMachine {
             self.salvage_rows()?;
         }
         Ok(self.load(entry)?)
+    }
+
+    /// Any other entry is small, and would hold up the deletions and rules that follow it in the log.
+    fn may_use_reserve(entry: &Entry) -> bool {
+        !matches!(entry.command, Command::Place(_))
     }
 
     fn files(&self) -> Option<Arc<dyn StateFiles>> {

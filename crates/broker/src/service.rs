@@ -428,11 +428,13 @@ async fn change(leader: &LeaderHandle, command: Command) -> Result<Outcome, Read
     if !lead.holds() {
         return Err(ReadError::Reroute(lead.redirect()));
     }
-    if !lead.has_room() {
+    // Deletions and lower limits are how an operator makes room.
+    let may_use_reserve = !matches!(command, Command::Create { .. }) && lead.group.has_reserve();
+    if !(lead.has_room() || may_use_reserve) {
         let code = Code::StorageFull;
         return Err(refused(code, code.title()));
     }
-    // A replica that cannot read the row of an entry stops, so such an entry is not proposed.
+    // A replica that cannot read the row of an entry stalls, so such an entry is not proposed.
     let loaded = lead.replica.load(command.topics(), false).await.map(drop);
     loaded.map_err(|fault| unreadable(lead, &fault))?;
     let entry = Entry {

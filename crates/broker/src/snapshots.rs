@@ -72,6 +72,10 @@ impl Snapshots {
                 )
             };
             let archive = &local.replica.archive;
+            // A stalled replica writes its own checkpoints, when none is being received.
+            if local.group.is_stalled() {
+                return None;
+            }
             if bytes == 0 && !archive.has_unlisted_tables() && !archive.is_flush_wanted() {
                 return None;
             }

@@ -2,12 +2,15 @@
 //! the shards over a few at a time. The callers decide whether and when a node departs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_consensus::Group;
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::view::{NodeState, ShardRow, View};
 
+use crate::machine::ShardMachine;
 use crate::messages::Msg;
 use crate::shared::Shared;
 
@@ -53,6 +56,28 @@ impl Successors {
     }
 }
 
+/// Returns true if replica `id` is fewer than `entries` behind, and could lead `group`. One that
+/// reports damage qualifies only if no other one does.
+pub(crate) fn is_fit(
+    shared: &Shared,
+    group: &Group<ShardMachine>,
+    id: ReplicaId,
+    entries: u64,
+) -> bool {
+    let reports = Arc::clone(&shared.deps.reports.borrow());
+    let is_sound = |id: &ReplicaId| !reports.damaged.contains(id);
+    let is_near = |id: &ReplicaId| group.could_take_over(*id, entries);
+    let has_sound = || {
+        group
+            .status()
+            .voters
+            .into_iter()
+            .filter(is_sound)
+            .any(|id| is_near(&id))
+    };
+    is_near(&id) && (is_sound(&id) || !has_sound())
+}
+
 /// Hands over every shard that this node leads and another node could lead. Shards without a
 /// suitable successor stay.
 pub(crate) async fn hand_over_all(shared: &Shared) {
@@ -72,7 +97,7 @@ pub(crate) async fn hand_over_all(shared: &Shared) {
                 break;
             }
             let group = &leader.lead.group;
-            let near = |id| group.could_take_over(id, CAUGHT_UP);
+            let near = |id| is_fit(shared, group, id, CAUGHT_UP);
             if let Some(successor) = successors.choose(&view, row, shared.deps.node, near) {
                 out += 1;
                 // If the message is lost, the next iteration asks again.

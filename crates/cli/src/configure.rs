@@ -154,6 +154,9 @@ fn check(args: &ConfigCheck) -> Result<(), Failure> {
         }
         if has_data {
             check_data(&config, &RealDisk).map_err(|why| Problems(vec![why]))?;
+            if let Some(warning) = config.volume_warning(&RealDisk) {
+                output::note(&warning);
+            }
         }
         let keys = keys::read(&config.auth, &RealDisk);
         keys.and_then(|_| keys::check_dialect_files(&config, &RealDisk))

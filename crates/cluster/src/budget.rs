@@ -84,8 +84,8 @@ fn size(leader: &ReplicaStatus, own: Option<&ReplicaStatus>) -> Option<u64> {
 async fn disk_budget(shared: &Shared, recorded: u64) -> u64 {
     let bytes = match shared.config.history_disk {
         0 => {
-            let free = free_space(shared).await;
-            default_disk_budget(recorded, free, shared.config.history_budget)
+            let space = free_space(shared).await;
+            default_disk_budget(recorded, space, shared.config.history_budget)
         }
         configured => configured,
     };
@@ -95,11 +95,12 @@ async fn disk_budget(shared: &Shared, recorded: u64) -> u64 {
     bytes
 }
 
-/// Measures the free space, and retries after an error: the view would keep a guess for good.
-async fn free_space(shared: &Shared) -> u64 {
+/// Measures the free space and the volume, and retries after an error: the view would keep a guess
+/// for good.
+async fn free_space(shared: &Shared) -> (u64, u64) {
     loop {
         match shared.disk(|disk, dir| disk.space(dir)).await {
-            Ok(space) => return space.free,
+            Ok(space) => return (space.free, space.total),
             // The log warns of this, because it checks the free space too.
             Err(error) => tracing::debug!(%error, "the free space is not known"),
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use fanfare_host::{Clock, Disk};
+use fanfare_host::{Clock, Disk, Space};
 use tokio::sync::Semaphore;
 
 use crate::{Metrics, OnPoison, Reserve, StoreOptions};
@@ -60,11 +60,15 @@ impl StoreContext {
         Ok(())
     }
 
-    /// Fails if there is no space for a snapshot. A snapshot may use half of the log's reserve,
-    /// because it lets the log shrink. The other half is for votes and the next segment.
-    pub(crate) fn room(&self, dir: &Path) -> io::Result<()> {
+    /// Fails if there is no space to continue a snapshot of which `written` bytes are on the disk. It
+    /// may use part of the log's reserve, because it lets the log shrink.
+    pub(crate) fn room(&self, dir: &Path, written: u64) -> io::Result<()> {
+        let before = |space: Space| Space {
+            free: space.free.saturating_add(written),
+            ..space
+        };
         match self.disk.space(dir) {
-            Ok(space) if space.free < self.reserve.of(space.total) / 2 => {
+            Ok(space) if !self.reserve.lends(before(space), written) => {
                 let text = "a snapshot would use the space that the log reserves";
                 Err(io::Error::new(io::ErrorKind::StorageFull, text))
             }

@@ -78,15 +78,22 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Returns true if `bytes` can be written. Work that frees space afterwards may use half of the
-    /// log's reserve. This blocks.
+    /// Returns true if `bytes` can be written. With `uses_reserve`, they may take half of the log's
+    /// reserve. This blocks.
     #[must_use]
-    pub fn has_room(&self, bytes: u64, frees_space: bool) -> bool {
+    pub fn has_room(&self, bytes: u64, uses_reserve: bool) -> bool {
         // If the free space is unknown, the caller continues until a write fails.
         self.disk.space(&self.dir).map_or(true, |space| {
-            let reserve = self.reserve.of(space.total) / if frees_space { 2 } else { 1 };
+            let reserve = self.reserve.of(space.total) / if uses_reserve { 2 } else { 1 };
             space.free >= reserve.saturating_add(bytes)
         })
+    }
+
+    /// Returns true if work that frees space afterwards may write `bytes` in all. This blocks.
+    #[must_use]
+    pub fn has_room_to_free(&self, bytes: u64) -> bool {
+        let space = self.disk.space(&self.dir);
+        space.map_or(true, |space| self.reserve.lends(space, bytes))
     }
 
     /// Reports a failed write. Unless the volume is only full, the node then exits.

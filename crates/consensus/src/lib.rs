@@ -31,6 +31,7 @@ mod role;
 mod runtime;
 mod server;
 mod snapshot;
+mod stall;
 mod storage;
 mod store;
 #[cfg(test)]

@@ -11,15 +11,17 @@ use std::sync::Arc;
 use fanfare_host::{Disk, Operation, run_blocking, run_blocking_for};
 use futures_util::stream::{Stream, StreamExt as _};
 use openraft::EntryPayload;
-use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use openraft::storage::{
+    EntryResponder, RaftLogReader as _, RaftSnapshotBuilder, RaftStateMachine,
+};
 use parking_lot::Mutex;
 use tokio::task::coop::consume_budget;
 
 use crate::raft_types::{
-    ApplyResult, CommittedLeaderId, LogId, SnapshotMeta, StoredMembership, Types, position,
+    ApplyResult, CommittedLeaderId, Entry, LogId, SnapshotMeta, StoredMembership, Types, position,
 };
 use crate::snapshot::{SnapshotFile, Snapshots, WriteSpeed};
-use crate::storage::Damage;
+use crate::storage::{Damage, LogStore};
 use crate::wal::RECORD_HEAD;
 use crate::{Codec, FrozenState, Log, StateMachine};
 
@@ -37,6 +39,9 @@ pub(crate) struct Machine<M: StateMachine> {
     log: Log,
     replica: u64,
     applied: Option<LogId>,
+    /// The last entry that openraft has passed on. It is after `applied` only during a stall.
+    offered: Option<LogId>,
+    is_stalled: bool,
     members: StoredMembership,
     /// Receives the last applied index.
     damage: Damage,
@@ -65,6 +70,8 @@ impl<M: StateMachine> Machine<M> {
             log,
             replica,
             applied: None,
+            offered: None,
+            is_stalled: false,
             members: StoredMembership::default(),
             damage,
         }
@@ -84,6 +91,113 @@ impl<M: StateMachine> Machine<M> {
             state: caught(|| self.machine.lock().freeze())?,
             logged: growth.logged(),
         }))
+    }
+
+    /// Applies an entry, or stalls the replica if the entry needs a damaged part of the state.
+    async fn apply_entry(&mut self, entry: Entry<M>) -> io::Result<Option<M::Outcome>> {
+        let at = position(&entry.log_id);
+        let outcome = match entry.payload {
+            EntryPayload::Blank => caught(|| self.machine.lock().apply(at, None)),
+            EntryPayload::Normal(mut encoded) => {
+                let bytes = encoded.bytes.len() as u64;
+                let command = encoded.parse(self.codec.as_ref());
+                let command = command.map_err(io::Error::other)?;
+                let work = caught(|| self.machine.lock().prepare(command))?;
+                if let Some(work) = work
+                    && let Err(error) = work.await
+                {
+                    let has_others = self.members.voter_ids().any(|id| id != self.replica);
+                    if error.kind() != io::ErrorKind::InvalidData || !has_others {
+                        return Err(error);
+                    }
+                    self.stall();
+                    return Ok(None);
+                }
+                self.snapshots.growth().add(bytes);
+                caught(|| self.machine.lock().apply(at, Some(command)))
+            }
+            EntryPayload::Membership(members) => {
+                self.members = StoredMembership::new(Some(entry.log_id), members);
+                caught(|| self.machine.lock().apply(at, None))
+            }
+        }?;
+        self.snapshots.growth().add(RECORD_HEAD as u64);
+        self.applied = Some(entry.log_id);
+        self.damage.applied(entry.log_id.index);
+        Ok(outcome)
+    }
+
+    /// Skips all further entries, until [`Self::resume`] or the leader's next snapshot.
+    pub(crate) fn stall(&mut self) {
+        self.is_stalled = true;
+        self.snapshots.stall().set(true);
+    }
+
+    /// Applies the skipped entries. The replica counts as stalled until it has applied all of them.
+    pub(crate) async fn resume(&mut self) -> io::Result<()> {
+        let mut log =
+            LogStore::<M>::with_damage(self.log.clone(), self.replica, self.damage.clone());
+        let after = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
+        self.is_stalled = false;
+        while self.applied < self.offered {
+            let (from, to) = (after(self.applied), after(self.offered));
+            let entries = log.limited_get_log_entries(from, to).await?;
+            if entries.first().map(|entry| entry.log_id.index) != Some(from) {
+                return Err(io::Error::other("the log lacks an entry that was skipped"));
+            }
+            for entry in entries {
+                consume_budget().await;
+                self.apply_entry(entry).await?;
+                if self.is_stalled {
+                    return Ok(());
+                }
+            }
+        }
+        self.snapshots.stall().set(false);
+        Ok(())
+    }
+
+    /// Replaces the state of a stalled replica by a snapshot. Returns false, without a change, unless
+    /// that ends at the last applied entry or at a skipped one.
+    pub(crate) async fn replace_state(&mut self, snapshot: SnapshotFile) -> io::Result<bool> {
+        let fits = (self.applied..=self.offered).contains(&snapshot.meta.last_log_id);
+        if !(self.is_stalled && fits) {
+            return Ok(false);
+        }
+        self.restore(snapshot).await.map(|()| true)
+    }
+
+    /// Makes a snapshot the latest one, and restores the state from it.
+    async fn restore(&mut self, snapshot: SnapshotFile) -> io::Result<()> {
+        let meta = snapshot.meta.clone();
+        let (snapshots, received) = (self.snapshots.clone(), !self.snapshots.has(&snapshot));
+        if received {
+            self.log.settled(self.replica).await?;
+        }
+        let machine = Arc::clone(&self.machine);
+        let disk = Arc::clone(&self.snapshots.share().disk);
+        blocking(&*disk, move || {
+            let kept = snapshots.adopt(&snapshot).inspect_err(|error| {
+                // openraft stops the replica on any error here, and only a node restart brings it
+                // back. `Interrupted` just means that the store is closing.
+                if error.kind() != io::ErrorKind::Interrupted {
+                    (snapshots.share().on_poison)(error);
+                }
+            })?;
+            kept.restore(&mut *machine.lock())
+        })
+        .await?;
+        self.applied = meta.last_log_id;
+        if let Some(last) = meta.last_log_id {
+            self.damage.applied(last.index);
+        }
+        self.members = meta.last_membership;
+        let growth = self.snapshots.growth();
+        growth.taken(growth.logged());
+        if received {
+            self.snapshots.share().metrics.snapshots_installed.inc();
+        }
+        Ok(())
     }
 
     fn meta(&self) -> SnapshotMeta {
@@ -138,27 +252,12 @@ impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {
             // Cached entries are always ready, so yield regularly to let other tasks run.
             consume_budget().await;
             let (entry, responder) = next?;
-            let at = position(&entry.log_id);
-            let outcome = match entry.payload {
-                EntryPayload::Blank => caught(|| self.machine.lock().apply(at, None)),
-                EntryPayload::Normal(mut encoded) => {
-                    self.snapshots.growth().add(encoded.bytes.len() as u64);
-                    let command = encoded.parse(self.codec.as_ref());
-                    let command = command.map_err(io::Error::other)?;
-                    let work = caught(|| self.machine.lock().prepare(command))?;
-                    if let Some(work) = work {
-                        work.await?;
-                    }
-                    caught(|| self.machine.lock().apply(at, Some(command)))
-                }
-                EntryPayload::Membership(members) => {
-                    self.members = StoredMembership::new(Some(entry.log_id), members);
-                    caught(|| self.machine.lock().apply(at, None))
-                }
-            }?;
-            self.snapshots.growth().add(RECORD_HEAD as u64);
-            self.applied = Some(entry.log_id);
-            self.damage.applied(entry.log_id.index);
+            self.offered = Some(entry.log_id);
+            let outcome = if self.is_stalled {
+                None
+            } else {
+                self.apply_entry(entry).await?
+            };
             if let Some(responder) = responder {
                 responder.send(ApplyResult::new(outcome));
             }
@@ -189,33 +288,9 @@ impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {
             let text = "a snapshot does not match its header";
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
-        let (snapshots, received) = (self.snapshots.clone(), !self.snapshots.has(&snapshot));
-        if received {
-            self.log.settled(self.replica).await?;
-        }
-        let machine = Arc::clone(&self.machine);
-        let disk = Arc::clone(&self.snapshots.share().disk);
-        blocking(&*disk, move || {
-            let kept = snapshots.adopt(&snapshot).inspect_err(|error| {
-                // openraft stops the replica on any error here, and only a node restart brings it
-                // back. `Interrupted` just means that the store is closing.
-                if error.kind() != io::ErrorKind::Interrupted {
-                    (snapshots.share().on_poison)(error);
-                }
-            })?;
-            kept.restore(&mut *machine.lock())
-        })
-        .await?;
-        self.applied = meta.last_log_id;
-        if let Some(last) = meta.last_log_id {
-            self.damage.applied(last.index);
-        }
-        self.members = meta.last_membership.clone();
-        let growth = self.snapshots.growth();
-        growth.taken(growth.logged());
-        if received {
-            self.snapshots.share().metrics.snapshots_installed.inc();
-        }
+        self.restore(snapshot).await?;
+        (self.offered, self.is_stalled) = (self.applied, false);
+        self.snapshots.stall().set(false);
         Ok(())
     }
 

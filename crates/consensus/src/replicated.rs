@@ -47,7 +47,8 @@ pub trait StateMachine: Send + Sync + 'static {
     fn restore(&mut self, blocks: &mut dyn Iterator<Item = Bytes>) -> Result<(), Malformed>;
 
     /// Returns the work that has to finish before `command` can be applied, such as reading the part
-    /// of the state that it needs. If that fails, the replica stops.
+    /// of the state that it needs. If that fails, the replica stops. But if the error is `InvalidData`
+    /// and the group has other voters, it only [stalls](crate::Group::is_stalled).
     fn prepare(&mut self, _command: &Self::Command) -> Option<BoxFuture<'static, io::Result<()>>> {
         None
     }
@@ -56,6 +57,11 @@ pub trait StateMachine: Send + Sync + 'static {
     /// so it may give up data that cannot be read.
     fn prepare_to_salvage(&mut self, _command: &Self::Command) -> io::Result<()> {
         Ok(())
+    }
+
+    /// Returns true if a follower whose disk is full may store `command` in the log's reserve.
+    fn may_use_reserve(_command: &Self::Command) -> bool {
+        false
     }
 
     /// Returns the files that hold part of the state, in addition to the snapshot.

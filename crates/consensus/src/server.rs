@@ -10,6 +10,7 @@ use bytes::Bytes;
 use fanfare_core::id::ReplicaId;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{self, StreamExt as _};
+use openraft::EntryPayload;
 use openraft::errors::{Fatal, RaftError};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
@@ -20,8 +21,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::failover::Failover;
 use crate::machine::Raft;
-use crate::raft_types::Types;
-use crate::snapshot::Receiver;
+use crate::raft_types::{Entry, Types};
+use crate::snapshot::{Receiver, Responder};
 use crate::wal::Log;
 use crate::wire::Responses;
 use crate::{Call, Codec, GroupId, Kind, Route, StateMachine, TransportError, format};
@@ -159,6 +160,7 @@ pub(crate) struct RaftHandler<M: StateMachine> {
     /// group may use the reserve.
     pub(crate) needs_room: bool,
     pub(crate) receiver: Receiver<M>,
+    pub(crate) responder: Responder,
     pub(crate) failover: Failover<M>,
     pub(crate) replica: ReplicaId,
     /// The term of the leader that last asked this replica to take over.
@@ -186,7 +188,21 @@ impl<M: StateMachine> RaftHandler<M> {
         let bytes = body.len();
         let request = format::read_append_request::<M>(body, self.codec.as_ref())?;
         self.failover.on_append();
-        if self.needs_room && !request.entries.is_empty() && !self.log.takes(bytes) {
+        if self.receiver.snapshots.stall().refuses_appends() {
+            let why = "the replica is damaged, and has found no sound one";
+            return Err(TransportError::Unreachable(why.to_owned()));
+        }
+        let may_use_reserve = |entry: &Entry<M>| match &entry.payload {
+            EntryPayload::Normal(encoded) => {
+                encoded.command.as_deref().is_some_and(M::may_use_reserve)
+            }
+            EntryPayload::Blank | EntryPayload::Membership(_) => true,
+        };
+        let has_room = || {
+            (request.entries.iter().all(may_use_reserve) && self.log.has_reserve())
+                || self.log.takes(bytes)
+        };
+        if self.needs_room && !request.entries.is_empty() && !has_room() {
             return Err(TransportError::Unreachable(
                 "the log has no room".to_owned(),
             ));
@@ -264,9 +280,10 @@ impl<M: StateMachine> RaftHandler<M> {
                 let files = self.receiver.files.clone().ok_or(TransportError::NotHere)?;
                 files.serve(body).await.map_err(TransportError::Unreachable)
             }
-            Kind::Snapshot => Err(TransportError::Unreachable(
-                "a snapshot must come in pieces".to_owned(),
-            )),
+            Kind::Snapshot => {
+                self.responder.begin(&body, self.gone.clone())?;
+                Ok(Bytes::new())
+            }
         }
     }
 }

@@ -67,10 +67,15 @@ impl Damage {
 
 impl<M: StateMachine> LogStore<M> {
     pub(crate) fn new(log: Log, replica: u64) -> Self {
+        Self::with_damage(log, replica, Damage::default())
+    }
+
+    /// Returns a view that records the corruption which it finds in `damage`.
+    pub(crate) fn with_damage(log: Log, replica: u64, damage: Damage) -> Self {
         Self {
             log,
             replica,
-            damage: Damage::default(),
+            damage,
             _of: PhantomData,
         }
     }

@@ -20,7 +20,7 @@ pub enum Kind {
     PreVote,
     /// A leadership transfer.
     Transfer,
-    /// A snapshot, which is sent in chunks.
+    /// A snapshot, which is sent in chunks. As a single call, it is the request for one.
     Snapshot,
     /// A request for data from the files of a state machine. The response may have a few MiB.
     Fetch,

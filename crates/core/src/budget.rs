@@ -72,11 +72,13 @@ pub fn smallest_disk_share(view: &View) -> u64 {
 
 /// Returns the `history.disk` of a node that has not configured it. `recorded` is the value in the
 /// view, or 0 if there is none yet. It is kept, because the free space shrinks as history grows.
+/// It has room for what fits in memory, unless that is more than half of the `volume`.
 #[must_use]
-pub fn default_disk_budget(recorded: u64, free: u64, memory_budget: u64) -> u64 {
+pub fn default_disk_budget(recorded: u64, (free, volume): (u64, u64), memory_budget: u64) -> u64 {
+    let least = memory_budget.min(volume / 2);
     match recorded {
-        0 => memory_budget.max(free / 2),
-        recorded => memory_budget.max(recorded),
+        0 => least.max(free / 2),
+        recorded => least.max(recorded),
     }
 }
 

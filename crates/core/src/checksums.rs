@@ -39,6 +39,8 @@ pub struct Reports {
     pub others: BTreeSet<ReplicaId>,
     /// Replicas that a leader reports as diverged.
     pub unlike: BTreeSet<ReplicaId>,
+    /// Replicas that have a damaged file.
+    pub damaged: BTreeSet<ReplicaId>,
 }
 
 /// The lag that is reported for a diverged replica, since no number of entries would fix it.

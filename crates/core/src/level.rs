@@ -86,3 +86,7 @@ pub const TRIMS_ON_REQUEST: u32 = 11;
 /// From this level, a device has the time of its registration, and loses a topic that is deleted.
 /// Shards remember the addresses that are gone, and operators can search for devices and remove them.
 pub const DEVICE_REMOVAL: u32 = 11;
+
+/// From this level, every replica sends its checkpoint on request, so one whose rows are damaged is
+/// healed instead of replaced.
+pub const HEALED_ROWS: u32 = 11;

@@ -26,6 +26,7 @@ pub mod failures;
 pub mod fence;
 pub mod gap;
 pub mod grant;
+pub mod healing;
 pub mod history;
 pub mod holds;
 pub mod hook;

@@ -27,7 +27,7 @@ pub struct Copy {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Copies {
     pub copies: Vec<Copy>,
-    /// Those that cannot start, because the rows that their log needs are damaged.
+    /// Those whose rows are damaged. If they run, they still vote.
     pub damaged: Vec<ReplicaId>,
 }
 
@@ -44,6 +44,16 @@ pub struct Findings {
 }
 
 impl Findings {
+    /// Returns the number of voters among the copies. The others are learners or former members.
+    #[must_use]
+    pub fn voting_copies(&self) -> usize {
+        let mut reported = self.copies.iter().map(|(_, copy)| &copy.voters);
+        let voters = reported.find(|voters| !voters.is_empty());
+        let votes =
+            |(_, copy): &&(NodeId, Copy)| voters.is_none_or(|all| all.contains(&copy.replica));
+        self.copies.iter().filter(votes).count().min(self.voters)
+    }
+
     /// Returns true if a leader claims a majority that the survey did not reach, so the survey
     /// should be repeated. Either the leader is about to notice the loss, or only the surveying
     /// node is cut off.
@@ -93,12 +103,10 @@ pub fn assess(
         let of_group = of_group.filter(|copy| copy.last.is_some() && !over(copy.replica));
         copies.extend(of_group.map(|copy| (*node, copy.clone())));
     }
-    // An abandoned or damaged replica may have entries that others lack, but it never runs or votes
-    // again.
-    let runs = |id: ReplicaId| {
-        shard.is_none_or(|shard| !view.is_given_up(shard, id))
-            && responses.values().all(|node| !node.damaged.contains(&id))
-    };
+    // An abandoned or damaged replica may have entries that others lack, but it cannot serve.
+    let is_kept = |id: ReplicaId| shard.is_none_or(|shard| !view.is_given_up(shard, id));
+    let runs =
+        |id: ReplicaId| is_kept(id) && responses.values().all(|node| !node.damaged.contains(&id));
     copies
         .sort_by_key(|(_, copy)| std::cmp::Reverse((copy.last, runs(copy.replica), copy.replica)));
 
@@ -126,11 +134,19 @@ pub fn assess(
     let silent = silent.filter_map(|id| view.node_of(*id));
     let silent: BTreeSet<NodeId> = silent.filter(may_have_data).collect();
 
-    let is_majority = |count: usize| count * 2 > voters.len();
+    // A damaged replica that is running reports its voters, and completes the majority of a sound one.
+    let only_votes = |(_, copy): &&(NodeId, Copy)| {
+        let id = copy.replica;
+        voters.contains(&id) && is_kept(id) && !runs(id) && !copy.voters.is_empty()
+    };
+    let damaged = copies.iter().filter(only_votes).count();
+    let is_majority = |sound: usize| sound > 0 && (sound + damaged) * 2 > voters.len();
     let serving = copies.iter().find(|(_, copy)| copy.serves);
     let verdict = match (serving, copies.first()) {
         (Some((node, _)), _) => Verdict::Serves { node: *node },
-        (None, _) if is_majority(reachable) => Verdict::Majority { reachable },
+        (None, _) if is_majority(reachable) => Verdict::Majority {
+            reachable: reachable + damaged,
+        },
         (None, _) if is_majority(reachable + silent.len()) => Verdict::MayComeBack,
         (None, None) => Verdict::NoCopy,
         (None, Some((node, copy))) => Verdict::Ready {
@@ -233,11 +249,28 @@ mod tests {
     }
 
     #[test]
-    fn damaged_replicas_are_no_majority_and_a_sound_one_is_preferred() {
+    fn damaged_replicas_that_vote_are_a_majority_only_with_a_sound_one() {
         let view = running_cluster(3, 1);
         let mut responses = survey(&[1, 2, 3].map(|node| copy(&view, node, 4, 90)));
         for node in responses.values_mut().skip(1) {
             node.damaged.push(node.copies[0].replica);
+        }
+        let verdict = |responses: &_| assess(&view, SHARD, responses, &BTreeSet::new()).verdict;
+        assert_eq!(verdict(&responses), Verdict::Majority { reachable: 3 });
+        let mut first = responses.remove(&NodeId(1)).unwrap();
+        assert_eq!(verdict(&responses), Verdict::MayComeBack);
+        first.damaged.push(first.copies[0].replica);
+        responses.insert(NodeId(1), first);
+        assert!(matches!(verdict(&responses), Verdict::Ready { .. }));
+    }
+
+    #[test]
+    fn stopped_replicas_are_no_majority_and_a_sound_one_is_preferred() {
+        let view = running_cluster(3, 1);
+        let mut responses = survey(&[1, 2, 3].map(|node| copy(&view, node, 4, 90)));
+        for node in responses.values_mut().skip(1) {
+            node.damaged.push(node.copies[0].replica);
+            node.copies[0].voters.clear();
         }
         let found = assess(&view, SHARD, &responses, &BTreeSet::new());
         assert_eq!(found.verdict, ready(&view, 1));
@@ -296,6 +329,15 @@ mod tests {
             replica: given_up.1[0].replica,
         };
         assert_eq!(verdict(&view, &[given_up, left], &[1]), best);
+    }
+
+    #[test]
+    fn a_learner_does_not_count_among_the_voters() {
+        let view = running_cluster(3, 1);
+        let mut responses = [1, 2].map(|node| copy(&view, node, 4, 90));
+        responses[1].1[0].replica = ReplicaId(99);
+        let found = assess(&view, SHARD, &survey(&responses), &BTreeSet::new());
+        assert_eq!((found.copies.len(), found.voting_copies()), (2, 1));
     }
 
     #[test]

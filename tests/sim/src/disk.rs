@@ -34,7 +34,7 @@ pub enum Fullness {
     /// Publishes and merges are refused, but flushes continue.
     WithinReserve,
     /// Flushes are refused too.
-    BelowHalfReserve,
+    ReserveUsedUp,
     /// The disk reports room, but writes to history files fail, as they do when it fills between
     /// two checks.
     FailingWrites,
@@ -356,7 +356,7 @@ impl Disk for Lagging {
         let free = match self.tables.lock().fullness {
             Fullness::Roomy | Fullness::FailingWrites => return Ok(space),
             Fullness::WithinReserve => 200 << 20,
-            Fullness::BelowHalfReserve => 100 << 20,
+            Fullness::ReserveUsedUp => 10 << 20,
         };
         let total = 8 << 30;
         Ok(Space { free, total })

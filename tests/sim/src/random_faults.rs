@@ -83,8 +83,8 @@ fn begin(world: &mut World, rng: &mut StdRng, kind: Kind) {
         | Kind::RotRows
         | Kind::RotMessages => {}
         Kind::FullDisk => {
-            use Fullness::{BelowHalfReserve, FailingWrites, WithinReserve};
-            let fullness = [WithinReserve, BelowHalfReserve, FailingWrites][rng.random_range(0..3)];
+            use Fullness::{FailingWrites, ReserveUsedUp, WithinReserve};
+            let fullness = [WithinReserve, ReserveUsedUp, FailingWrites][rng.random_range(0..3)];
             let place = &world.places[one];
             place.disk.set_fullness(fullness);
             world.fault(

@@ -1,7 +1,7 @@
 //! Reads all tables of a checkpoint in one pass, to verify that every retained message is there and
 //! to find the tables that hold something which must be erased.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fanfare_core::extent::Stamp;
@@ -11,12 +11,12 @@ use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::shard::Files as _;
 use fanfare_core::topic::Body;
 use fanfare_rpc::convert::stored::tables as format;
-use fanfare_store::{Access, Listing, Merge, Record};
+use fanfare_store::{Access, Listing, Merge, Record, Table};
 
 use super::job::{Job, STEP_BYTES};
-use super::merge::{Fate, Purpose, fate};
+use super::merge::{Fate, Purpose, fate, stored_bytes};
 use super::read::{Extents, Reader, Stream};
-use super::tables::undecodable;
+use super::tables::{bytes_of, undecodable};
 use super::{Archive, Fault, Tables};
 
 /// The work of passing one row, as a number of bytes.
@@ -29,6 +29,20 @@ pub(super) struct Hole {
     /// The message before them, and the last of them.
     pub(super) before: (Offset, Stamp),
     pub(super) last: (Offset, Stamp),
+}
+
+/// A table of messages that holds something to erase.
+pub(crate) struct Dirty {
+    pub(crate) table: Listing,
+    /// The bytes that stay when it is rewritten.
+    live: u64,
+}
+
+/// What an audit has found in one table of messages.
+#[derive(Default)]
+struct Count {
+    live: u64,
+    is_dirty: bool,
 }
 
 pub(super) struct Audit {
@@ -44,8 +58,8 @@ pub(super) struct Audit {
     seen: (Offset, Stamp, Option<u128>),
     /// The holes so far. If this is `None`, the first one ends the audit as damage.
     pub(super) holes: Option<Vec<Hole>>,
-    /// The first entries of the tables that hold something to erase.
-    dirty: BTreeSet<u64>,
+    /// The counts so far, by the first entry of their table.
+    counts: BTreeMap<u64, Count>,
 }
 
 impl Audit {
@@ -60,7 +74,7 @@ impl Audit {
             row: None,
             seen: Default::default(),
             holes,
-            dirty: BTreeSet::new(),
+            counts: BTreeMap::new(),
         }
     }
 
@@ -112,10 +126,15 @@ impl Audit {
         let topic = topic.filter(|(_, _, extent)| extent.stream == stream);
         let filed = self.decoder.decode(offset, value).map_err(undecodable)?;
         let extent = topic.map(|(_, _, extent)| extent);
-        if !matches!(fate(extent, (stream, offset), value)?, Fate::Keep) {
-            let entries = self.tables.entries_around(filed.stamp.entry);
-            self.dirty.insert(*entries.start());
-        }
+        let entries = self.tables.entries_around(filed.stamp.entry);
+        let count = self.counts.entry(*entries.start()).or_default();
+        let fate = fate(extent, (stream, offset), value)?;
+        count.is_dirty |= !matches!(fate, Fate::Keep);
+        count.live += match &fate {
+            Fate::Keep => stored_bytes(key, value),
+            Fate::Erase(header) => stored_bytes(key, header),
+            Fate::Drop => 0,
+        };
         let Some((name, ..)) = topic else {
             return Ok(());
         };
@@ -172,8 +191,8 @@ impl Job for Audit {
 
 impl Archive {
     /// Verifies all tables. Returns those of messages that hold anything which was trimmed or
-    /// deleted as of the last checkpoint.
-    pub(crate) async fn audit(self: &Arc<Self>) -> Result<Vec<Listing>, Fault> {
+    /// deleted as of the last checkpoint. Those that need the least room for a rewrite come first.
+    pub(crate) async fn audit(self: &Arc<Self>) -> Result<Vec<Dirty>, Fault> {
         // A merge that began before the checkpoint would keep what is to be erased.
         let audited = {
             let _turn = self.storage.merging.lock().await;
@@ -186,31 +205,61 @@ impl Archive {
                 move |_: &Self, _: &_| table.verify().map_err(|error| tables.fault(&error));
             self.write(verify).await?;
         }
-        let dirty = self.run(Audit::new(&audited, None), true).await?.dirty;
+        let counts = self.run(Audit::new(&audited, None), true).await?.counts;
         self.damage.lock().retain(|(is_rows, _), _| !is_rows);
-        let dirty = dirty
-            .into_iter()
-            .filter_map(|entry| audited.covering(entry));
-        Ok(dirty.map(|table| table.listing().clone()).collect())
+        let dirty = counts.into_iter().filter(|(_, count)| count.is_dirty);
+        let dirty = dirty.filter_map(|(entry, Count { live, .. })| {
+            let table = audited.covering(entry)?.listing().clone();
+            Some(Dirty { table, live })
+        });
+        let mut dirty: Vec<_> = dirty.collect();
+        dirty.sort_by_key(|dirty| dirty.live);
+        Ok(dirty)
+    }
+
+    /// Returns true if the disk has room to rewrite a table that an audit has returned.
+    pub(crate) async fn can_erase(self: &Arc<Self>, dirty: &Dirty) -> Result<bool, Fault> {
+        self.has_room_to_free(dirty.live).await
     }
 
     /// Rewrites a table that an audit has returned, unless a merge has done that meanwhile. The
     /// replaced file stays until the next checkpoint.
-    pub(crate) async fn erase_messages(self: &Arc<Self>, dirty: &Listing) -> Result<(), Fault> {
-        let _turn = self.storage.merging.lock().await;
-        let tables = self.tables();
-        let old = tables
-            .messages
-            .iter()
-            .find(|old| old.listing() == dirty)
-            .cloned();
-        self.rewrite(&tables, old.as_slice(), Purpose::Scrub).await
+    pub(crate) async fn erase_messages(self: &Arc<Self>, dirty: &Dirty) -> Result<(), Fault> {
+        self.erase(|tables| {
+            let old = tables
+                .messages
+                .iter()
+                .filter(|old| *old.listing() == dirty.table);
+            (old.cloned().collect(), dirty.live)
+        })
+        .await
     }
 
     /// Merges all tables of rows, which drops the names of removed topics.
     pub(crate) async fn erase_rows(self: &Arc<Self>) -> Result<(), Fault> {
-        let _turn = self.storage.merging.lock().await;
-        let tables = self.tables();
-        self.rewrite(&tables, &tables.rows, Purpose::Scrub).await
+        self.erase(|tables| (tables.rows.clone(), tables.row_bytes()))
+            .await
+    }
+
+    /// Rewrites the tables that `choose` returns with their live bytes. That runs at full speed, and
+    /// the scrub makes up for it once others can have their turn.
+    async fn erase(
+        self: &Arc<Self>,
+        choose: impl FnOnce(&Tables) -> (Vec<Arc<Table>>, u64),
+    ) -> Result<(), Fault> {
+        let (bytes, since) = {
+            let _turn = self.storage.merging.lock().await;
+            let (tables, since) = (self.tables(), self.storage.clock.now());
+            let (inputs, live) = choose(&tables);
+            self.rewrite(&tables, &inputs, Purpose::Reclaim(live))
+                .await?;
+            (bytes_of(&inputs), since)
+        };
+        // A job does not pay for its last step either.
+        (self
+            .storage
+            .pace_scrub(bytes.saturating_sub(STEP_BYTES), since))
+        .await;
+        Ok(())
     }
 }

@@ -80,7 +80,7 @@ impl Archive {
         let topics = flush.rows.iter().filter_map(|(_, topic)| topic.as_ref());
         let bytes = topics.map(|topic| topic.history().bytes()).sum();
         // A flush frees space, because it lets the log shrink.
-        if !self.storage.volume.has_room(bytes, true) {
+        if !self.storage.volume.has_room_to_free(bytes) {
             let why = "the history would use the space that the log reserves";
             return Err(io::Error::new(io::ErrorKind::StorageFull, why));
         }
@@ -129,6 +129,7 @@ impl Archive {
         commit(&mut || *self.tables.write() = Arc::clone(&tables));
         *self.listed.lock() = tables;
         self.damage.lock().retain(|(is_rows, _), _| !is_rows);
+        self.is_blocked.store(false, Ordering::Relaxed);
         self.drop_transfer_through(u64::MAX);
         Ok(())
     }

@@ -43,6 +43,14 @@ impl Archive {
         done.unwrap_or_else(|error| Err(Fault::Unavailable(error.to_string())))
     }
 
+    /// Returns true if work that frees space afterwards may write `bytes`.
+    pub(super) async fn has_room_to_free(self: &Arc<Self>, bytes: u64) -> Result<bool, Fault> {
+        self.write(move |archive, _| {
+            Ok(bytes == 0 || archive.storage.volume.has_room_to_free(bytes))
+        })
+        .await
+    }
+
     /// Runs a job to its end. With `is_paced`, it takes no more than the rate of scrubs.
     pub(super) async fn run<J: Job>(
         self: &Arc<Self>,
@@ -58,7 +66,7 @@ impl Archive {
                 return Ok(job);
             }
             if is_paced {
-                self.storage.scrubs.pace(clock, STEP_BYTES, since).await;
+                self.storage.pace_scrub(STEP_BYTES, since).await;
             }
         }
     }

@@ -51,6 +51,11 @@ pub(super) fn fate(
     })
 }
 
+/// Returns about the bytes that a record takes in a table, with its lengths.
+pub(super) fn stored_bytes(key: &[u8], value: &[u8]) -> u64 {
+    (key.len() + value.len() + 8) as u64
+}
+
 struct Rewrite {
     tables: Arc<Tables>,
     input: Merge,
@@ -113,7 +118,6 @@ pub(super) enum Purpose {
     Merge,
     /// To free space. The result is expected to have this many bytes.
     Reclaim(u64),
-    Scrub,
 }
 
 impl Archive {
@@ -146,13 +150,12 @@ impl Archive {
     }
 
     /// Rewrites the tables of messages of which at least `min_dead` percent seem to be trimmed or
-    /// deleted, and merges the rows if `with_rows` is set. Returns the dead bytes that it could not free.
+    /// deleted, and merges the rows if `with_rows` is set. It skips the tables that do not fit.
     pub(crate) async fn reclaim(
         self: &Arc<Self>,
         min_dead: u64,
         with_rows: bool,
-    ) -> Result<u64, Fault> {
-        let mut unfreed = 0;
+    ) -> Result<(), Fault> {
         let firsts: Vec<u64> = (self.tables().messages.iter())
             .map(|table| *table.listing().entries.start())
             .collect();
@@ -176,9 +179,8 @@ impl Archive {
                 .rewrite(&tables, &[table], Purpose::Reclaim(live))
                 .await
             {
-                Ok(()) => {}
                 // Other tables may be intact, or small enough for the space that is left.
-                Err(Fault::Damaged(_) | Fault::Unavailable(_)) => unfreed += length - live,
+                Ok(()) | Err(Fault::Damaged(_) | Fault::Unavailable(_)) => {}
                 Err(fault) => return Err(fault),
             }
         }
@@ -188,7 +190,7 @@ impl Archive {
             let purpose = Purpose::Reclaim(tables.row_bytes());
             self.rewrite(&tables, &tables.rows, purpose).await?;
         }
-        Ok(unfreed)
+        Ok(())
     }
 
     /// Replaces consecutive tables of `tables` by one. The caller holds the node's turn to merge.
@@ -201,17 +203,18 @@ impl Archive {
         let Some(first) = inputs.first() else {
             return Ok(());
         };
-        let needed = match purpose {
-            Purpose::Merge | Purpose::Scrub => bytes_of(inputs),
-            Purpose::Reclaim(bytes) => bytes,
+        let has_room = match purpose {
+            Purpose::Merge => {
+                let bytes = bytes_of(inputs);
+                self.write(move |archive, _| Ok(archive.storage.volume.has_room(bytes, false)))
+                    .await?
+            }
+            Purpose::Reclaim(bytes) => self.has_room_to_free(bytes).await?,
         };
-        let frees_space = purpose != Purpose::Merge;
-        self.write(move |archive, _| {
-            let has_room = needed == 0 || archive.storage.volume.has_room(needed, frees_space);
-            let why = || Fault::Unavailable("the disk has no room to rewrite a file".to_owned());
-            has_room.then_some(()).ok_or_else(why)
-        })
-        .await?;
+        if !has_room {
+            let why = "the disk has no room to rewrite a file";
+            return Err(Fault::Unavailable(why.to_owned()));
+        }
         let (kind, entries) = (first.listing().kind, entries_of(inputs));
         let rewrite = Rewrite {
             tables: Arc::clone(tables),
@@ -231,7 +234,7 @@ impl Archive {
             output: Output::new(self, kind, entries.clone()),
             result: None,
         };
-        let done = self.run(rewrite, purpose == Purpose::Scrub).await?;
+        let done = self.run(rewrite, false).await?;
         self.replace(kind, (inputs, &entries), done.result);
         Ok(())
     }

@@ -257,6 +257,11 @@ fn continued(mut row: Row, older: Option<Row>) -> Row {
         (row.own, row.head.epoch, row.continues) = (older.own, older.head.epoch, older.continues);
         row.extent.deletions = older.extent.deletions;
         row.extent.last_deletion = older.extent.last_deletion;
+        // No rule may be left that would trim these messages again.
+        let (cuts, older) = (&mut row.extent.cuts, older.extent.cuts);
+        if older.offset > cuts.offset {
+            (cuts.offset, cuts.offset_by) = (older.offset.min(row.head.offset), older.offset_by);
+        }
     }
     row
 }

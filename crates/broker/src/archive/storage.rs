@@ -1,7 +1,7 @@
 //! What the archives of a node share: the disk, the cache, and the limits on reads and memory.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use fanfare_consensus::Volume;
@@ -37,12 +37,19 @@ pub(crate) struct Storage {
     pub(crate) flushes: watch::Sender<usize>,
     /// Notified when the write buffers have reached their limit.
     pub(crate) full: Notify,
-    /// Notified when there may be something to merge or to heal.
+    /// Notified when there may be something to merge.
     pub(crate) work: Notify,
-    /// Held during a merge, so that one runs at a time.
+    /// Notified when damage is found.
+    pub(crate) damaged: Notify,
+    /// Set while the disk is full.
+    pub(crate) is_full: AtomicBool,
+    /// Set when a transfer does not fit on the disk.
+    pub(crate) wants_room: AtomicBool,
+    /// Held during a merge, so that one runs at a time. Nothing that is paced holds it, because the
+    /// disk budget of all shards would wait.
     pub(crate) merging: tokio::sync::Mutex<()>,
     pub(super) transfers: Rate,
-    pub(super) scrubs: Rate,
+    scrubs: Rate,
 }
 
 /// Limits the bytes a second of all that share it.
@@ -90,6 +97,9 @@ impl Storage {
             flushes: watch::Sender::new(0),
             full: Notify::new(),
             work: Notify::new(),
+            damaged: Notify::new(),
+            is_full: AtomicBool::new(false),
+            wants_room: AtomicBool::new(false),
             merging: tokio::sync::Mutex::default(),
             transfers: rate(),
             scrubs: rate(),
@@ -98,6 +108,14 @@ impl Storage {
 
     pub(crate) fn disk(&self) -> &dyn Disk {
         &*self.volume.disk
+    }
+
+    /// Waits for as long as a scrub may take for `bytes`, which it began at `since`. It does not wait
+    /// on a full disk, because a scrub keeps the files that it reads from being deleted.
+    pub(super) async fn pace_scrub(&self, bytes: u64, since: Duration) {
+        if !self.is_full.load(Ordering::Relaxed) {
+            self.scrubs.pace(&*self.clock, bytes, since).await;
+        }
     }
 
     /// Returns the number of unchanged rows that one of `shards` replicas keeps in memory.

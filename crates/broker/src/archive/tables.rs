@@ -24,6 +24,8 @@ pub(crate) struct Tables {
     pub(crate) messages: Vec<Arc<Table>>,
     /// When the last complete scrub began, or else when the first table was written.
     pub(crate) scrubbed_wall_ms: u64,
+    /// They may lack the messages that are gone at this entry, even before the replica has applied it.
+    pub(crate) complete_from: u64,
 }
 
 /// Returns the entries that consecutive tables cover.
@@ -135,6 +137,7 @@ impl Tables {
             rows: self.rows.iter().map(listed).collect(),
             messages: self.messages.iter().map(listed).collect(),
             scrubbed_wall_ms: self.scrubbed_wall_ms,
+            complete_from: Some(self.complete_from).filter(|from| Some(*from) > self.through),
         })
     }
 }
@@ -161,6 +164,7 @@ pub(super) struct Listed {
     pub(super) through: u64,
     pub(super) tables: Vec<Listing>,
     pub(super) scrubbed_wall_ms: u64,
+    complete_from: u64,
 }
 
 impl Listed {
@@ -186,6 +190,7 @@ impl Listed {
             through: raw.through.unwrap_or_default(),
             tables: tables.collect::<io::Result<_>>()?,
             scrubbed_wall_ms: raw.scrubbed_wall_ms,
+            complete_from: raw.complete_from.unwrap_or_default(),
         }))
     }
 
@@ -199,6 +204,7 @@ impl Listed {
             rows,
             messages,
             scrubbed_wall_ms: self.scrubbed_wall_ms,
+            complete_from: self.complete_from,
         }
     }
 }

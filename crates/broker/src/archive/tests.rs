@@ -37,7 +37,7 @@ async fn maintain(node: &mut Node, rng: &SeededRng) {
         0..4 => node.freeze(),
         4..12 => node.checkpoint(),
         12..18 => drop(node.archive().merge().await.unwrap()),
-        18 => drop(node.archive().reclaim(0, rng.below(2) == 0).await.unwrap()),
+        18 => node.archive().reclaim(0, rng.below(2) == 0).await.unwrap(),
         19 => drop(node.archive().collect_garbage().await.unwrap()),
         20 if rng.below(3) == 0 => node.scrub().await,
         _ => {}

@@ -12,17 +12,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_consensus::{OtherReplica, StateFiles};
+use fanfare_core::healing::Rows;
 use fanfare_host::run_blocking;
 use fanfare_rpc::convert::stored::tables::{self as format, RecordsRequest, RecordsResponse};
-use fanfare_store::{Access, Directory, Kind, Merge, Record, Table};
+use fanfare_store::{Directory, Kind, Table};
 use futures_util::future::BoxFuture;
 
 use super::job::Output;
+use super::prune::retained_in;
 use super::tables::{Listed, undecodable};
 use super::{Archive, Fault, Tables};
 
-/// A response ends after this many bytes of records, or after reading eight times as many.
-const RESPONSE_BYTES: usize = 1 << 20;
+/// The pause after a checkpoint that does not fit on the disk, in addition to the time of its count.
+const NO_ROOM_DELAY: Duration = Duration::from_secs(3);
 /// The tables of an interrupted transfer are kept for this long.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(600);
 /// The number of failed requests after which a transfer ends.
@@ -47,6 +49,8 @@ pub(super) struct Pull {
     pub(super) after: Vec<u8>,
     /// The latest checkpoint that records are from.
     pub(super) checkpoint: u64,
+    /// Whether the caller has found room for all records.
+    pub(super) has_room: bool,
 }
 
 impl Pull {
@@ -55,6 +59,7 @@ impl Pull {
             output: Some(output),
             after: Vec::new(),
             checkpoint: 0,
+            has_room: false,
         }
     }
 }
@@ -126,8 +131,10 @@ impl Archive {
                 return Err(undecodable("a response is out of order"));
             }
             let (mut output, bytes) = (pull.output.take(), body.len() as u64);
+            let has_room = pull.has_room;
             let add = move |archive: &Self, _: &Directory| {
-                if !archive.storage.volume.has_room(bytes, true) {
+                if !has_room && !archive.storage.volume.has_room(bytes, true) {
+                    archive.storage.wants_room.store(true, Ordering::Relaxed);
                     return Err(io::Error::from(io::ErrorKind::StorageFull).into());
                 }
                 if let Some(output) = &mut output {
@@ -162,6 +169,47 @@ impl Archive {
         Ok(self.write(finish).await?.flatten())
     }
 
+    /// Fails unless the disk has room for what the checkpoint `listed` has after entry `through`.
+    /// Returns true if it has room only for the messages that are retained.
+    async fn check_room(
+        self: &Arc<Self>,
+        (listed, through): (&Listed, Option<u64>),
+        sender: &OtherReplica,
+    ) -> Result<bool, Fault> {
+        let has_room = |bytes: u64, uses_reserve: bool| {
+            self.write(move |archive, _| Ok(archive.storage.volume.has_room(bytes, uses_reserve)))
+        };
+        let bytes = |kind: Kind, after: Option<u64>| -> u64 {
+            let tables = listed.tables.iter().filter(|one| one.kind == kind);
+            let tables = tables.filter(|one| Some(*one.entries.end()) > after);
+            tables.map(|one| one.length).sum()
+        };
+        let rows = bytes(Kind::Rows, None);
+        if has_room(rows + bytes(Kind::Messages, through), false).await? {
+            return Ok(false);
+        }
+        let began = self.storage.clock.now();
+        if began >= *self.count_again_at.lock() {
+            let entries = through.map_or(0, |through| through + 1)..=listed.through;
+            let request = retained_in(&entries, Some(listed.through));
+            let retained = self.count_at(sender, request).await?;
+            if has_room(rows + retained.map_or(0, |retained| retained.bytes), true).await? {
+                return Ok(true);
+            }
+            // The staged tables keep files that could otherwise be freed.
+            self.drop_transfer_through(u64::MAX);
+            self.storage.wants_room.store(true, Ordering::Relaxed);
+            let now = self.storage.clock.now();
+            *self.count_again_at.lock() = now + NO_ROOM_DELAY + now.saturating_sub(began);
+            // The sender's next checkpoint may retain less.
+            if let Some(applied) = Self::applied_at(sender).await {
+                self.wait_for_checkpoint(sender, applied).await;
+            }
+        }
+        let why = "the disk has no room for the checkpoint: free some space, or retain less";
+        Err(Fault::Unavailable(why.to_owned()))
+    }
+
     /// Fetches what the checkpoint `listed` has and this replica lacks, and stages the result.
     async fn receive(
         self: &Arc<Self>,
@@ -182,6 +230,7 @@ impl Archive {
         let staged = staged.filter(|staged| staged.checkpoint <= listed.through);
         let staged = staged.map(|staged| staged.tables);
         let mut tables = staged.unwrap_or_else(|| Tables::clone(&own));
+        let retained_only = self.check_room((listed, tables.through), &sender).await?;
         tables.rows.clear();
         tables.scrubbed_wall_ms = match tables.messages.is_empty() {
             true => listed.scrubbed_wall_ms,
@@ -207,6 +256,7 @@ impl Archive {
                 rows: kind == Kind::Rows,
                 first_entry,
                 last_entry,
+                retained_only,
                 ..RecordsRequest::default()
             };
             let mut pull = Pull::new(Output::new(self, kind, first_entry..=last_entry));
@@ -218,6 +268,9 @@ impl Archive {
                 Kind::Messages => tables.messages.extend(table),
             }
             tables.through = Some(last_entry);
+            if pull.checkpoint > listed.through {
+                tables.complete_from = tables.complete_from.max(pull.checkpoint);
+            }
             self.stage(&tables, listed.through);
         }
         Ok(tables)
@@ -225,7 +278,7 @@ impl Archive {
 
     /// Asks another replica for a checkpoint that has the entry `index`. Returns false if it has not
     /// written one in time.
-    pub(super) async fn wait_for_checkpoint(&self, other: &OtherReplica, index: u64) -> bool {
+    pub(crate) async fn wait_for_checkpoint(&self, other: &OtherReplica, index: u64) -> bool {
         let no_entries = format::encode(&RecordsRequest {
             first_entry: index + 1,
             last_entry: index,
@@ -242,91 +295,27 @@ impl Archive {
 
     /// Returns the last entry that another replica has applied.
     pub(crate) async fn applied_at(other: &OtherReplica) -> Option<u64> {
+        Some(Self::ask(other).await?.applied)
+    }
+
+    /// Returns the state of another replica's rows.
+    pub(crate) async fn rows_at(other: &OtherReplica) -> Rows {
+        match Self::ask(other).await {
+            Some(response) if response.is_blocked => Rows::Blocking,
+            Some(response) if response.has_damaged_rows => Rows::Damaged,
+            Some(_) => Rows::Sound,
+            None => Rows::Unknown,
+        }
+    }
+
+    /// Returns another replica's response to a request for no records.
+    async fn ask(other: &OtherReplica) -> Option<RecordsResponse> {
         let no_entries = RecordsRequest {
             first_entry: 1,
             ..RecordsRequest::default()
         };
         let body = other.fetch(format::encode(&no_entries)).await.ok()?;
-        Some(format::decode::<RecordsResponse>(&body).ok()?.applied)
-    }
-
-    /// Returns the tables from which a request is served.
-    fn source(&self, request: &RecordsRequest) -> Result<Arc<Tables>, Fault> {
-        let tables = self.tables();
-        let Some(checkpoint) = request.checkpoint else {
-            if tables.through.unwrap_or(0) >= request.last_entry {
-                return Ok(tables);
-            }
-            self.is_flush_wanted.store(true, Ordering::Relaxed);
-            let why = "the other replica has not written these entries to its files yet";
-            return Err(Fault::Unavailable(why.to_owned()));
-        };
-        let pinned = self.pinned.lock().clone();
-        let mut known =
-            std::iter::once(tables).chain(pinned.iter().filter_map(|one| one.upgrade()));
-        let found = known.find(|tables| tables.through == Some(checkpoint));
-        found.ok_or_else(|| Fault::Unavailable("the checkpoint has been replaced".to_owned()))
-    }
-
-    /// Reads the next records that another replica wants. This blocks.
-    pub(super) fn respond(&self, request: &RecordsRequest) -> Result<RecordsResponse, Fault> {
-        let tables = self.source(request)?;
-        let entries = request.first_entry..=request.last_entry;
-        let overlaps = |table: &&Arc<Table>| {
-            let own = &table.listing().entries;
-            own.start().max(entries.start()) <= own.end().min(entries.end())
-        };
-        let inputs = match request.rows {
-            true => tables.rows.clone(),
-            false => tables.messages.iter().filter(overlaps).cloned().collect(),
-        };
-        let mut response = RecordsResponse {
-            checkpoint: tables.through.unwrap_or(0),
-            applied: *self.applied.borrow(),
-            ..RecordsResponse::default()
-        };
-        let from = [&request.after[..], &[0]].concat();
-        let (mut read, mut taken) = (0, 0);
-        let records = match request.skips_damage {
-            true => Merge::readable(&inputs, &from),
-            false => Merge::new(&inputs, &from, Access::Uncached),
-        };
-        for record in records {
-            let Record { key, value } = match record.map_err(|error| tables.fault(&error)) {
-                Ok(record) => record,
-                Err(fault) => {
-                    self.note(&fault);
-                    // The next request fails, and another replica continues from there.
-                    return response
-                        .resume_after
-                        .is_some()
-                        .then_some(response)
-                        .ok_or(fault);
-                }
-            };
-            if !request.through.is_empty() && key[..] > request.through[..] {
-                break;
-            }
-            let is_wanted = match request.rows {
-                true => !value.is_empty(),
-                false => {
-                    entries.contains(&format::decode_stamp(&value).map_err(undecodable)?.entry)
-                }
-            };
-            let (bytes, key) = (key.len() + value.len(), Bytes::from(key));
-            read += bytes;
-            if is_wanted {
-                taken += bytes;
-                response.keys.push(key.clone());
-                response.values.push(value);
-            }
-            response.resume_after = Some(key);
-            if taken >= RESPONSE_BYTES || read >= 8 * RESPONSE_BYTES {
-                return Ok(response);
-            }
-        }
-        response.resume_after = None;
-        Ok(response)
+        format::decode(&body).ok()
     }
 
     fn open_directory(
@@ -354,6 +343,8 @@ impl StateFiles for Archive {
     fn copy_to(&self, dir: &Path) -> io::Result<()> {
         let (directory, _) = self.open_directory(dir, None)?;
         let mut tables = Tables::clone(&self.tables());
+        // The new group has a log of its own, which does not trim what this copy lacks.
+        tables.complete_from = 0;
         for table in tables.rows.iter_mut().chain(&mut tables.messages) {
             *table = directory.import(table)?;
         }
@@ -377,8 +368,9 @@ impl StateFiles for Archive {
     ) -> BoxFuture<'static, Result<Option<Bytes>, String>> {
         Box::pin(async move {
             let listed = Listed::decode(&first_block).map_err(|error| error.to_string())?;
-            // Raft ignores a checkpoint that this replica has already passed.
-            let Some(listed) = listed.filter(|new| Some(new.through) > self.tables().through)
+            // A checkpoint that this replica has passed is never installed. One at the same entry
+            // replaces damaged rows.
+            let Some(listed) = listed.filter(|new| Some(new.through) >= self.tables().through)
             else {
                 return Ok(None);
             };

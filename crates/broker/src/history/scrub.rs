@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use fanfare_core::id::ShardId;
 use fanfare_host::within;
+use fanfare_store::Kind;
 use futures_util::future::join_all;
 
-use super::{checkpoint, heal, others, reach};
+use super::healing::heal_messages;
+use super::{checkpoint, others, reach};
 use crate::archive::{Archive, Fault};
 use crate::directory::LocalReplica;
 use crate::shared::Shared;
@@ -155,13 +157,17 @@ async fn purge(local: &LocalReplica, index: u64) -> Result<(), Fault> {
 /// Verifies the files of a replica, and rewrites those that hold anything trimmed or deleted.
 async fn verify_and_erase(local: &LocalReplica) -> Result<(), Fault> {
     let (archive, mut replaced) = (&local.replica.archive, 0);
-    for table in archive.audit().await? {
-        archive.erase_messages(&table).await?;
-        replaced += table.length;
-        if replaced >= MAX_REPLACED_BYTES {
+    for dirty in archive.audit().await? {
+        if replaced >= MAX_REPLACED_BYTES || (replaced > 0 && !archive.can_erase(&dirty).await?) {
             checkpoint(local).await?;
             replaced = 0;
         }
+        archive.erase_messages(&dirty).await?;
+        replaced += dirty.table.length;
+    }
+    // The rows may need the room of the replaced files.
+    if replaced > 0 {
+        checkpoint(local).await?;
     }
     archive.erase_rows().await
 }
@@ -175,14 +181,21 @@ async fn scrub_files(local: &LocalReplica, began_ms: Option<u64>) -> Result<(), 
             Ok(()) => break,
             Err(Fault::Damaged(damage)) => {
                 // If a record is missing on every replica, healing succeeds without restoring it.
-                let is_back = !healed.insert(damage.entry);
+                let is_rows = damage.kind == Kind::Rows;
+                let is_back = !healed.insert((is_rows, damage.entry));
                 let fault = Fault::Damaged(damage);
-                if is_back || archive.has_damaged_rows() || others(local).is_empty() {
+                if is_back || others(local).is_empty() {
                     return Err(fault);
                 }
                 // The other replicas may first have to write their buffers.
-                let what = format!("{fault}, and no other replica could send that part");
-                retry(local, &what, || async { Ok(heal(local).await.ok()) }).await?;
+                let what = format!("{fault}, and no other replica has sent that part yet");
+                // Another task heals the rows.
+                retry(local, &what, || async {
+                    let is_healed =
+                        heal_messages(local).await.is_ok() && !archive.has_damaged_rows();
+                    Ok(is_healed.then_some(()))
+                })
+                .await?;
             }
             Err(fault) => return Err(fault),
         }

@@ -43,7 +43,9 @@ pub(crate) async fn run(lead: Arc<Leadership>) {
             let has_rested = lead.clock.now() >= walked_at + pause.max(Duration::from_secs(1));
             let may_forget =
                 forgets && has_rested && (version != Some(rules) || lead.running_ms() >= due_ms);
-            if !(may_forget || settled.is_some()) || !lead.serves() || !lead.has_room() {
+            // Further rules wait for the sweep of earlier ones, and may be those that make room.
+            let must_settle = settled.is_some() && lead.group.has_reserve();
+            if !(must_settle || (may_forget && lead.has_room())) || !lead.serves() {
                 continue;
             }
             match walk(&lead, settled).await {

@@ -141,8 +141,8 @@ impl State {
         }
     }
 
-    /// Asks for a successor if a replica cannot read its rows. The shard gets one if it has a
-    /// majority without this replica, whose files are kept until then.
+    /// Asks for a successor if a replica cannot read its rows, and cannot take a checkpoint either.
+    /// The shard gets one if it has a majority without this replica, whose files are kept until then.
     pub(super) fn replace_if_rows_are_damaged(
         &self,
         shard: ShardId,

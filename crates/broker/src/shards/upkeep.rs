@@ -15,11 +15,12 @@ use fanfare_core::view::{Command, NodeState, View};
 
 use super::{Msg, ShardsRef, State};
 use crate::directory::LocalReplica;
+use crate::history;
 use crate::machine::ShardMachine;
 use crate::messages;
 use crate::moves::{CAUGHT_UP, Step, discount_slow_learners, has_left, left, next_step};
 use crate::shared::Shared;
-use crate::successors::Successors;
+use crate::successors::{Successors, is_fit};
 
 /// The maximum number of concurrent move steps for this node's shards.
 const MAX_MOVES: usize = 2;
@@ -41,7 +42,10 @@ impl State {
         self.snapshot(now, me);
         self.report_losses(&view);
         for (shard, local) in self.shared.directory.all() {
-            self.replace_if_rows_are_damaged(shard, local.id, &local.replica);
+            if view.level < level::HEALED_ROWS {
+                self.replace_if_rows_are_damaged(shard, local.id, &local.replica);
+            }
+            history::heal_rows_if_damaged(&self.shared, shard, local);
         }
         self.compare(&view, now);
         self.move_replicas(&view, me);
@@ -143,7 +147,7 @@ impl State {
         }
         let mut status = local.group.status();
         discount_slow_learners(&mut status, self.last_indexes.get(&shard).copied());
-        status.exclude_unready(|id| local.group.could_take_over(id, CAUGHT_UP));
+        status.exclude_unready(|id| is_fit(&self.shared, &local.group, id, CAUGHT_UP));
         let lost = view.given_up.get(&shard).into_iter().flatten();
         let left = left(row.leaving.iter().chain(lost), &status);
         let step = next_step(row, &status, local.id);
@@ -207,7 +211,7 @@ impl State {
             let joint = group.status().joint;
             let near = |id: ReplicaId| {
                 let takes = view.node_of(id).is_some_and(takes);
-                takes && !joint && group.could_take_over(id, MAX_BEHIND)
+                takes && !joint && is_fit(&self.shared, group, id, MAX_BEHIND)
             };
             if let Some(successor) = successors.choose(view, row, node, near) {
                 left -= 1;

@@ -205,11 +205,15 @@ fn report_text(overview: &Overview, report: &Report, shard: Option<ShardId>) -> 
             "{group} has {reachable} of {} replicas: a majority, which will elect a leader by itself",
             findings.voters
         ),
-        Verdict::MayComeBack | Verdict::NoCopy | Verdict::Ready { .. } => format!(
-            "{group} has {} of {} replicas and no majority",
-            findings.copies.len(),
-            findings.voters
-        ),
+        Verdict::MayComeBack | Verdict::NoCopy | Verdict::Ready { .. } => {
+            let (copies, voters) = (findings.voting_copies(), findings.voters);
+            let why = if copies * 2 > voters {
+                ": too many of them are damaged"
+            } else {
+                ""
+            };
+            format!("{group} has {copies} of {voters} replicas and no majority{why}")
+        }
     }];
     lines.extend(findings.copies.iter().map(|row| copy_text(overview, row)));
     let silent: Vec<String> = findings.silent.iter().map(name).collect();

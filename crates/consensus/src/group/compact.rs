@@ -68,6 +68,9 @@ impl<M: StateMachine> Group<M> {
     /// Returns the reason why this replica should write a snapshot now, if there is one.
     #[must_use]
     pub fn due(&self) -> Option<Due> {
+        if self.is_stalled() {
+            return None;
+        }
         let limits = self.0.store.options();
         let replica = self.0.config.replica.0;
         let purging = self.0.purging.load(Ordering::Relaxed);
@@ -162,6 +165,9 @@ impl<M: StateMachine> Group<M> {
         let share = self.0.snapshots.share();
         let turn = Arc::clone(&share.building).acquire_owned().await;
         let turn = turn.map_err(|_| SnapshotError::Stopped)?;
+        if self.0.snapshots.stall().is_sealed() {
+            return Err(SnapshotError::Stopped);
+        }
         let frozen = self
             .0
             .raft

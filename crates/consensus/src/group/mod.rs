@@ -1,12 +1,13 @@
 //! One replica of one Raft group: its configuration, startup and shutdown.
 //!
-//! Its operations are in `propose`, `members`, `compact` and `hand_over`, and its status queries
-//! are in `watch`.
+//! Its operations are in `propose`, `members`, `compact`, `hand_over` and `restore`, and its status
+//! queries are in `watch`.
 
 mod compact;
 mod hand_over;
 mod members;
 mod propose;
+mod restore;
 mod watch;
 
 use std::io;
@@ -27,7 +28,7 @@ use crate::network::{Network, RetentionFloor, Spares};
 use crate::pace::Timer;
 use crate::runtime;
 use crate::server::{RaftHandler, ReplicaHandler as _};
-use crate::snapshot::{Receiver, Sender, Snapshots, Transfers};
+use crate::snapshot::{Receiver, Responder, Sender, Snapshots, Transfers};
 use crate::storage::{Damage, LogStore};
 use crate::{
     Codec, GroupId, Log, OtherReplica, Pace, RaftServer, Role, StateMachine, Store, Transport,
@@ -247,6 +248,16 @@ impl<M: StateMachine> Group<M> {
             spares: Arc::clone(&spares),
             kept: kept.clone(),
         };
+        let responder = Responder {
+            sender: Sender {
+                // A requested snapshot holds back no purge, because its receiver has its own log.
+                transfers: Transfers::default(),
+                ..network.sender.clone()
+            },
+            wire: Arc::clone(&deps.wire),
+            tasks: deps.tasks.clone(),
+            own: (group, replica),
+        };
         let entries = LogStore::<M>::new(log.clone(), replica.0);
         if let Some(reached) = reached {
             let agreed = entries.truncate_conflicts(reached).await;
@@ -269,6 +280,7 @@ impl<M: StateMachine> Group<M> {
             log: log.clone(),
             needs_room: group != GroupId::Meta,
             receiver,
+            responder,
             replica,
             handed_over_in: AtomicU64::new(0),
             gone: CancellationToken::new(),
@@ -279,7 +291,8 @@ impl<M: StateMachine> Group<M> {
         let timer = Arc::new(Timer::new(deps.pace.clone(), replica, config.heartbeat));
         let broken = CancellationToken::new();
         runtime::with_timer(Arc::clone(&timer), broken.clone(), || raft.run());
-        let role = watch::follow(&raft, timer, broken, &deps.tasks);
+        let stalled = snapshots.stall().subscribe();
+        let role = watch::follow((&raft, stalled), timer, broken, &deps.tasks);
         let follower = Arc::clone(&handler);
         deps.tasks.spawn(async move {
             let watching = follower.failover.run();

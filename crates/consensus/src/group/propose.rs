@@ -123,6 +123,9 @@ impl<M: StateMachine> Group<M> {
             let linearizer = requested.map_err(to_confirm_error::<M>)?;
             let ready = linearizer.await_ready(&self.0.raft).await;
             let state = ready.map_err(|_| ConfirmError::Stopped)?;
+            if self.is_stalled() {
+                return Err(ConfirmError::NotLeader { leader: None });
+            }
             Ok(position(state.read_log_id().log_id()))
         };
         let result = with_timeout(self.0.clock.as_ref(), within, confirmed).await;

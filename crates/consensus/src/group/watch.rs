@@ -24,18 +24,18 @@ use crate::{Role, StateMachine, Status};
 /// Spawns a task that publishes the replica's role until Raft stops or `broken` is cancelled. The
 /// task also tells `timer` whether this replica is the leader.
 pub(super) fn follow<M: StateMachine>(
-    raft: &Raft<M>,
+    (raft, mut stalled): (&Raft<M>, watch::Receiver<bool>),
     timer: Arc<Timer>,
     broken: CancellationToken,
     tasks: &Tasks,
 ) -> watch::Receiver<Role> {
     let (mut metrics, mut of_server) = (raft.metrics(), raft.server_metrics());
-    let (tell, role) = watch::channel(role_of::<M>(&metrics.borrow_watched()));
+    let (tell, role) = watch::channel(role_of::<M>(&metrics.borrow_watched(), *stalled.borrow()));
     tasks.spawn(async move {
         // This is true while the role may change without a change in the server metrics.
         let mut unsettled = true;
         loop {
-            let now = role_of::<M>(&metrics.borrow_and_update());
+            let now = role_of::<M>(&metrics.borrow_and_update(), *stalled.borrow_and_update());
             timer.set_leads(now.leads);
             let becomes_serving = now.leads && !now.serves;
             tell.send_if_modified(|known| {
@@ -54,6 +54,7 @@ pub(super) fn follow<M: StateMachine>(
             };
             let went_on = tokio::select! { biased;
                 () = broken.cancelled() => false,
+                Ok(()) = stalled.changed() => continue,
                 went_on = changed => went_on,
             };
             unsettled = !(unsettled || becomes_serving);
@@ -90,7 +91,8 @@ fn elapsed_by_wall_clock(
     Duration::from_millis(now.saturating_sub(known.1))
 }
 
-fn role_of<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> Role {
+/// `is_stalled` must be read after the metrics, in which skipped entries count as applied.
+fn role_of<M: StateMachine>(metrics: &RaftMetrics<Types<M>>, is_stalled: bool) -> Role {
     let term = metrics.current_term;
     let runs = metrics.running_state.is_ok();
     let leads = runs && metrics.state == ServerState::Leader;
@@ -100,7 +102,7 @@ fn role_of<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> Role {
         leader: metrics.current_leader.filter(|_| runs).map(ReplicaId),
         leads,
         // Injected bug: a leader serves before it has applied its predecessor's entries.
-        serves: leads && (applied == Some(term) || bug("B3")),
+        serves: leads && !is_stalled && (applied == Some(term) || bug("B3")),
     }
 }
 
@@ -166,6 +168,12 @@ impl<M: StateMachine> Group<M> {
         self.0.log.has_room()
     }
 
+    /// Returns true if the node's log has space for commands that free space, even if it is full.
+    #[must_use]
+    pub fn has_reserve(&self) -> bool {
+        self.0.log.has_reserve()
+    }
+
     /// Returns true if the replica has never had a log entry, even a purged one, which means that
     /// it was never part of its group.
     #[must_use]
@@ -198,7 +206,7 @@ impl<M: StateMachine> Group<M> {
         let members_at = metrics.membership_config.log_id().map(|id| id.index);
         let members = metrics.membership_config.membership();
         Status {
-            role: role_of::<M>(&metrics),
+            role: role_of::<M>(&metrics, self.is_stalled()),
             last_index,
             committed: index(metrics.local_committed),
             applied: index(metrics.last_applied),

@@ -100,7 +100,7 @@ impl Output {
     /// Creates a file at `path`, replacing any that an earlier failure left there.
     pub(super) fn create(share: &StoreContext, path: &Path, speed: WriteSpeed) -> io::Result<Self> {
         let dir = path.parent().unwrap_or(path).to_path_buf();
-        share.room(&dir)?;
+        share.room(&dir, 0)?;
         Ok(Self {
             share: share.clone(),
             file: create_replacing(&*share.disk, path)?,
@@ -123,7 +123,7 @@ impl Output {
             self.share.check_open()?;
             self.file.sync()?;
             self.synced = self.at;
-            self.share.room(&self.dir)?;
+            self.share.room(&self.dir, self.at)?;
             let now = self.share.clock.now();
             if self.speed == WriteSpeed::Throttled {
                 self.share

@@ -86,7 +86,7 @@ fn a_full_volume_aborts_a_snapshot_and_keeps_the_previous_one() {
         assert_eq!(snapshots.current().unwrap().meta, old.meta, "{operation:?}");
     }
     let total = 1 << 40;
-    let free = Reserve::default().of(total) / 2 - 1;
+    let free = Reserve::default().of(total) / 16 - 1;
     faults.set_space(Some(Space { free, total }));
     assert!(is_full(
         &write(&snapshots, 9).map(|file| file.meta).unwrap_err()

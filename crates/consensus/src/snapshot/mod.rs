@@ -19,11 +19,12 @@ use parking_lot::Mutex;
 
 use crate::context::StoreContext;
 use crate::raft_types::{LogId, SnapshotMeta};
+use crate::stall::Stall;
 use crate::wal::create_dir;
 use crate::{FrozenState, StateFiles};
 pub(crate) use file::{SnapshotFile, WriteSpeed};
 pub(crate) use receive::Receiver;
-pub(crate) use send::{Sender, Transfers};
+pub(crate) use send::{Responder, Sender, Transfers};
 
 /// The error for a snapshot that was abandoned because the in-memory state is corrupt.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -51,6 +52,7 @@ struct Inner {
     /// Held while a file is renamed into place.
     placing: Mutex<()>,
     growth: Growth,
+    stall: Stall,
 }
 
 /// The inputs that decide when the next snapshot is due.
@@ -115,6 +117,7 @@ impl Snapshots {
             prepared: Mutex::default(),
             placing: Mutex::default(),
             growth: Growth::default(),
+            stall: Stall::default(),
         })))
     }
 
@@ -124,6 +127,10 @@ impl Snapshots {
 
     pub(crate) fn growth(&self) -> &Growth {
         &self.0.growth
+    }
+
+    pub(crate) fn stall(&self) -> &Stall {
+        &self.0.stall
     }
 
     fn path(&self, last: Option<&LogId>) -> PathBuf {

@@ -1,19 +1,20 @@
 //! Receives a snapshot into a temporary file, and verifies all of it before passing it to openraft.
 //! An interrupted transfer leaves no file behind and does not change the replica.
 
+mod requested;
+
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::id::ReplicaId;
 use fanfare_host::{begin, within};
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::type_config::async_runtime::watch::WatchReceiver as _;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::file::Output;
@@ -44,7 +45,8 @@ pub(crate) struct Receiver<M: StateMachine> {
     pub(crate) stop: CancellationToken,
     turn: tokio::sync::Mutex<()>,
     running: Mutex<CancellationToken>,
-    count: AtomicU64,
+    /// The number of transfers that have begun.
+    begun: watch::Sender<u64>,
 }
 
 fn failed(why: &(impl ToString + ?Sized)) -> TransportError {
@@ -115,7 +117,7 @@ impl<M: StateMachine> Receiver<M> {
             running: Mutex::new(stop.child_token()),
             stop,
             turn: tokio::sync::Mutex::default(),
-            count: AtomicU64::new(0),
+            begun: watch::Sender::new(0),
         }
     }
 
@@ -131,7 +133,8 @@ impl<M: StateMachine> Receiver<M> {
         std::mem::replace(&mut *self.running.lock(), mine.clone()).cancel();
         let _turn = self.turn.lock().await;
         let share = self.snapshots.share();
-        let nth = self.count.fetch_add(1, Ordering::Relaxed);
+        let nth = *self.begun.borrow();
+        self.begun.send_replace(nth + 1);
         let path = self.snapshots.temporary(&format!("received-{nth}"));
         let temporary = TempFile {
             path: Some(path.clone()),
@@ -149,11 +152,11 @@ impl<M: StateMachine> Receiver<M> {
                         taken = self.take(incoming, &mut bodies, &responses) => taken,
                     };
                     match taken {
+                        Ok((vote, snapshot)) if vote.committed => {
+                            self.install(vote, snapshot, &responses, &mine).await
+                        }
                         Ok((vote, snapshot)) => {
-                            match self.complete(&vote, snapshot, &responses, &mine).await {
-                                Ok(whole) => self.install(vote, whole, &responses, &mine).await,
-                                Err(error) => Err(error),
-                            }
+                            self.replace_state(vote, snapshot, &responses, &mine).await
                         }
                         Err(ended) => ended,
                     }
@@ -310,8 +313,9 @@ impl<M: StateMachine> Receiver<M> {
         OtherReplica::new(Arc::clone(&self.wire), Route { group, from, to })
     }
 
-    /// Hands the snapshot to openraft. That call is never cancelled, even if the sender
-    /// disconnects, because openraft would continue and find the file deleted.
+    /// Completes the snapshot and hands it to openraft, unless the log has its entries. That call is
+    /// never cancelled, even if the sender disconnects, because openraft would continue and find the
+    /// file deleted.
     async fn install(
         &self,
         vote: Vote,
@@ -319,14 +323,28 @@ impl<M: StateMachine> Receiver<M> {
         responses: &Responses,
         mine: &CancellationToken,
     ) -> Result<Reply, TransportError> {
+        let last = snapshot.meta.last_log_id;
+        let is_logged = || {
+            with_keepalives(
+                self.commit_if_logged(vote, last),
+                &self.snapshots,
+                responses,
+            )
+        };
+        let mut whole = None;
+        if !is_logged().await? {
+            let completed = self.complete(&vote, snapshot, responses, mine).await?;
+            // The entries may have arrived during the download.
+            whole = (!is_logged().await?).then_some(completed);
+        }
         let installing = async {
-            self.commit_if_logged(vote, snapshot.meta.last_log_id)
-                .await?;
-            let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-            let vote = installed.map_err(|error| failed(&error))?.vote;
-            // openraft returns immediately if it has already accepted the snapshot's entries, which
-            // may not be durable yet. The sender treats our response as proof of durability and may
-            // purge its log, so wait for the sync.
+            let mut vote = vote;
+            if let Some(whole) = whole {
+                let installed = self.raft.install_full_snapshot(vote, whole).await;
+                vote = installed.map_err(|error| failed(&error))?.vote;
+            }
+            // The entries of a skipped snapshot may not be durable yet. The sender treats our
+            // response as proof of durability and may purge its log, so wait for the sync.
             tokio::select! {
                 biased;
                 () = mine.cancelled() => Err(failed("another one replaced it")),
@@ -339,17 +357,17 @@ impl<M: StateMachine> Receiver<M> {
         with_keepalives(installing, &self.snapshots, responses).await
     }
 
-    /// Commits the entries up to a snapshot's `last` if the log has them and more, which happens when
-    /// acks are lost. openraft then skips the snapshot. Installing it would move openraft's record
-    /// of written entries backwards.
+    /// Commits the entries up to a snapshot's `last` if the log has them, which happens when acks
+    /// are lost. Returns true then, and the snapshot must be skipped. Installing it would move
+    /// openraft's record of written entries backwards.
     async fn commit_if_logged(
         &self,
         vote: Vote,
         last: Option<LogId>,
-    ) -> Result<(), TransportError> {
+    ) -> Result<bool, TransportError> {
         let logged = self.raft.metrics().borrow_watched().last_log_index;
-        if logged <= last.map(|last| last.index) {
-            return Ok(());
+        if logged < last.map(|last| last.index) {
+            return Ok(false);
         }
         let heartbeat = AppendEntriesRequest {
             vote,
@@ -358,7 +376,8 @@ impl<M: StateMachine> Receiver<M> {
             leader_commit: last,
         };
         let response = self.raft.append_entries(heartbeat).await;
-        response.map(drop).map_err(|error| failed(&error))
+        let response = response.map_err(|error| failed(&error))?;
+        Ok(matches!(response, AppendEntriesResponse::Success))
     }
 
     /// Returns this replica's vote if its term is higher than the sender's, which means that the
@@ -366,7 +385,7 @@ impl<M: StateMachine> Receiver<M> {
     fn higher_than(&self, vote: &Vote) -> Option<Vote> {
         let metrics = self.raft.metrics();
         let own = metrics.borrow_watched().vote;
-        (own.leader_id.term > vote.leader_id.term).then_some(own)
+        (vote.committed && own.leader_id.term > vote.leader_id.term).then_some(own)
     }
 
     /// Converts a disk error. A full volume only fails the transfer, but any other error poisons

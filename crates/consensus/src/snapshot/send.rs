@@ -11,15 +11,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_host::within;
+use fanfare_core::id::ReplicaId;
+use fanfare_host::{Tasks, within};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::{SnapshotFile, Snapshots};
 use crate::format::{Reply, chunk, offer, read_reply};
 use crate::machine::reading;
 use crate::raft_types::Vote;
-use crate::{Route, StateFiles, Transport, TransportError};
+use crate::{GroupId, Route, StateFiles, Transport, TransportError};
 
 /// The size of a chunk in bytes.
 pub(crate) const CHUNK: u64 = 512 << 10;
@@ -121,6 +123,41 @@ impl Sender {
         let clock = &*self.snapshots.share().clock;
         let done = within(clock, self.response_timeout, step).await;
         done.ok_or(TransportError::Timeout)
+    }
+}
+
+/// Sends the latest snapshot to the stalled replicas that ask for it.
+#[derive(Clone)]
+pub(crate) struct Responder {
+    pub(crate) sender: Sender,
+    pub(crate) wire: Arc<dyn Transport>,
+    pub(crate) tasks: Tasks,
+    pub(crate) own: (GroupId, ReplicaId),
+}
+
+impl Responder {
+    /// Begins a transfer to the replica that `request` names. It ends early if `stop` is cancelled.
+    pub(crate) fn begin(
+        &self,
+        request: &[u8],
+        stop: CancellationToken,
+    ) -> Result<(), TransportError> {
+        let refused = |why: &str| TransportError::Unreachable(why.to_owned());
+        let to =
+            <[u8; 8]>::try_from(request).map_err(|_| refused("a snapshot must come in pieces"))?;
+        let file = self.sender.snapshots.current();
+        let file = file.ok_or_else(|| refused("the replica has no snapshot"))?;
+        let (this, (group, from)) = (self.clone(), self.own);
+        self.tasks.spawn(async move {
+            let to = ReplicaId(u64::from_le_bytes(to));
+            let (route, vote) = (Route { group, from, to }, Vote::new(0, from.0));
+            let sent = this
+                .sender
+                .send(&*this.wire, route, &vote, file, stop.cancelled());
+            // The result is logged, and the other replica asks again after a failure.
+            drop(sent.await);
+        });
+        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@
 mod bound;
 mod order;
 mod power;
+mod requested;
 
 use std::io;
 use std::sync::atomic::Ordering;

@@ -1,8 +1,10 @@
 //! A minimal state machine that records a list of numbers.
 
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::{Codec, FrozenState, LogPosition, Malformed, StateMachine};
@@ -15,6 +17,7 @@ pub(crate) struct Counter(Arc<Mutex<State>>);
 struct State {
     numbers: Vec<u64>,
     seen: Option<LogPosition>,
+    is_damaged: bool,
 }
 
 impl Counter {
@@ -25,6 +28,11 @@ impl Counter {
             counter.apply(super::at(1, index), Some(&number));
         }
         counter
+    }
+
+    /// Makes every command fail until the state is restored from a snapshot.
+    pub(crate) fn damage(&self) {
+        self.0.lock().is_damaged = true;
     }
 
     /// Returns all applied numbers, in order.
@@ -48,6 +56,15 @@ impl StateMachine for Counter {
         state.seen = Some(at);
         state.numbers.extend(command);
         command.map(|_| state.numbers.len())
+    }
+
+    fn prepare(&mut self, _: &u64) -> Option<BoxFuture<'static, io::Result<()>>> {
+        if !self.0.lock().is_damaged {
+            return None;
+        }
+        Some(Box::pin(async {
+            Err(io::Error::from(io::ErrorKind::InvalidData))
+        }))
     }
 
     fn freeze(&self) -> Box<dyn FrozenState> {
@@ -75,7 +92,7 @@ impl StateMachine for Counter {
         }
         *self.0.lock() = State {
             numbers,
-            seen: None,
+            ..State::default()
         };
         Ok(())
     }

@@ -270,6 +270,18 @@ impl Log {
         self.0.room.is_enough()
     }
 
+    /// Returns true if the log accepts the small entries that free space, even if it is full.
+    #[must_use]
+    pub fn has_reserve(&self) -> bool {
+        self.0.room.has_reserve()
+    }
+
+    /// Returns the size of the log's volume, if it is known.
+    #[must_use]
+    pub fn volume_bytes(&self) -> Option<u64> {
+        self.0.room.volume_bytes()
+    }
+
     /// Returns whether the log accepts messages, and if not, why. This is as cheap as
     /// [`Log::has_room`].
     #[must_use]

@@ -25,6 +25,8 @@ mod value;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use fanfare_host::Space;
+
 pub use corrupt_range::CorruptRange;
 pub use index::Extent;
 pub use log::Log;
@@ -107,6 +109,13 @@ impl Reserve {
     #[must_use]
     pub fn of(self, total: u64) -> u64 {
         self.bytes.max(total / 100 * self.percent)
+    }
+
+    /// Returns true if work that frees space afterwards may write `bytes`. It may use half of the
+    /// reserve. If something else has used that, it may use half of what is left above a sixteenth.
+    pub(crate) fn lends(self, space: Space, bytes: u64) -> bool {
+        let above = |divisor: u64| space.free.checked_sub(self.of(space.total) / divisor);
+        above(2) >= Some(bytes) || above(16).map(|left| left / 2) >= Some(bytes)
     }
 }
 

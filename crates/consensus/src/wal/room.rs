@@ -35,6 +35,10 @@ struct Sample {
     failing: bool,
     /// The number of reserve bytes that followers may still use while the disk is full.
     spare: u64,
+    /// Whether enough of the reserve is left for entries that free space.
+    has_reserve: bool,
+    /// The size of the volume, once it is known.
+    volume: Option<u64>,
 }
 
 impl SpaceMonitor {
@@ -46,6 +50,8 @@ impl SpaceMonitor {
             store: Store::Takes,
             failing: false,
             spare: 0,
+            has_reserve: true,
+            volume: None,
         });
         let room = Self {
             held: context.disk.hold(&dir)?,
@@ -60,6 +66,15 @@ impl SpaceMonitor {
     /// Returns false if the latest check found that nothing should be written.
     pub(super) fn is_enough(self: &Arc<Self>) -> bool {
         self.store() == Store::Takes
+    }
+
+    /// Returns true if entries that free space may be written.
+    pub(super) fn has_reserve(self: &Arc<Self>) -> bool {
+        self.is_enough() || self.known.lock().has_reserve
+    }
+
+    pub(super) fn volume_bytes(&self) -> Option<u64> {
+        self.known.lock().volume
     }
 
     /// Returns how long the current check has been running.
@@ -104,6 +119,8 @@ impl SpaceMonitor {
         known.store = match found {
             Ok(Some(space)) => {
                 let enough = self.has_enough_space(space, before != Store::Full);
+                known.volume = Some(space.total);
+                known.has_reserve = self.context.reserve.lends(space, 0);
                 if before != Store::Full && !enough {
                     known.spare = space.free / 4;
                 }
@@ -113,7 +130,7 @@ impl SpaceMonitor {
                 }
             }
             Ok(None) => {
-                known.spare = 0;
+                (known.spare, known.has_reserve) = (0, false);
                 Store::Gone
             }
             Err(error) => {

@@ -86,11 +86,17 @@ fn a_disk_share_is_unlimited_until_a_node_reports_at_level_9() {
 }
 
 #[test]
+fn the_default_disk_budget_is_at_most_half_of_the_volume() {
+    assert_eq!(default_disk_budget(0, (40, 48), 1_000), 24);
+    assert_eq!(default_disk_budget(24, (2, 48), 1_000), 24);
+}
+
+#[test]
 fn the_default_disk_budget_does_not_follow_the_free_space() {
-    assert_eq!(default_disk_budget(0, 1_000, 100), 500);
-    assert_eq!(default_disk_budget(0, 150, 100), 100);
-    assert_eq!(default_disk_budget(500, 10, 100), 500);
-    assert_eq!(default_disk_budget(500, 9_000, 100), 500);
+    assert_eq!(default_disk_budget(0, (1_000, 10_000), 100), 500);
+    assert_eq!(default_disk_budget(0, (150, 10_000), 100), 100);
+    assert_eq!(default_disk_budget(500, (10, 10_000), 100), 500);
+    assert_eq!(default_disk_budget(500, (9_000, 10_000), 100), 500);
 }
 
 #[test]

@@ -133,6 +133,7 @@ fn checkpoints_and_transfers_keep_their_encoding() {
         rows: vec![table(1)],
         messages: vec![table(2)],
         scrubbed_wall_ms: 1_767_300_000_000,
+        complete_from: None,
     };
     let request = RecordsRequest {
         checkpoint: Some(16),
@@ -141,7 +142,7 @@ fn checkpoints_and_transfers_keep_their_encoding() {
         last_entry: 15,
         after: Bytes::from_static(b"chat"),
         through: Bytes::from_static(b"orders"),
-        skips_damage: false,
+        ..RecordsRequest::default()
     };
     let response = RecordsResponse {
         keys: vec![Bytes::from_static(b"inbox.7")],
@@ -149,6 +150,7 @@ fn checkpoints_and_transfers_keep_their_encoding() {
         resume_after: Some(Bytes::from_static(b"news")),
         checkpoint: 16,
         applied: 17,
+        ..RecordsResponse::default()
     };
     let now = [
         ("listed", tables::encode(&listed)),

@@ -4,37 +4,45 @@ use std::collections::BTreeSet;
 
 use fanfare_broker::ShardStatus;
 use fanfare_core::code::Code;
-use fanfare_core::id::ShardId;
+use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::receipt::Refusal;
 
 use super::storage::StorageAdmin;
 use crate::remarks::Remarks;
 
-/// Sets a remark for each damaged replica, and clears those of the shards in `before` that are
-/// sound again. Returns the damaged shards.
+/// Sets a remark for each damaged replica of this node. `others` are the replicas of other nodes that
+/// report damage.
 pub(crate) fn report_damage(
     remarks: &Remarks,
     held: &[ShardStatus],
     stopped: Vec<(ShardId, String)>,
-    before: &BTreeSet<ShardId>,
-) -> BTreeSet<ShardId> {
-    let subject = |shard: ShardId| format!("damage in shard {shard}");
-    let mut damaged = BTreeSet::new();
-    let running = held
-        .iter()
-        .filter_map(|row| Some((row.shard, row.damage.clone()?)));
-    for (shard, damage) in running.chain(stopped) {
-        let remark = format!(
-            "shard {shard} is damaged: {damage}. Other replicas heal it; if none has a sound copy, \
-             `fanfare cluster repair {shard}` turns it into a `data_loss` gap"
-        );
-        remarks.set(&subject(shard), Some(remark));
-        damaged.insert(shard);
-    }
-    for shard in before.difference(&damaged) {
-        remarks.set(&subject(*shard), None);
-    }
-    damaged
+    others: &BTreeSet<ReplicaId>,
+) {
+    let running = held.iter().filter_map(|row| {
+        let is_sound = |id: &ReplicaId| *id != row.replica && !others.contains(id);
+        let may_heal = row.group.voters.iter().any(is_sound);
+        Some((row.shard, row.damage.clone()?, may_heal))
+    });
+    let stopped = stopped.into_iter().map(|(shard, why)| (shard, why, false));
+    let all = running
+        .chain(stopped)
+        .map(|(shard, why, may_heal)| (shard.to_string(), remark(shard, &why, may_heal)));
+    remarks.replace_all("damage in shard ", all.collect());
+}
+
+/// Names a repair only if nothing else can help, because it gives up data.
+fn remark(shard: ShardId, damage: &str, may_heal: bool) -> String {
+    let next = if may_heal {
+        "This node is fetching a sound copy from another replica. If this remark stays, start the \
+         nodes that are down, and see this node's log for the reason"
+            .to_owned()
+    } else {
+        format!(
+            "No replica is known to have a sound copy. If this remark stays, `fanfare cluster repair \
+             {shard}` shows what is left, and what would become a `data_loss` gap"
+        )
+    };
+    format!("shard {shard} is damaged: {damage}. {next}")
 }
 
 impl StorageAdmin {
@@ -63,4 +71,11 @@ impl StorageAdmin {
         let accepted = self.broker.accept_damage(shard).await;
         accepted.map_err(|why| Refusal::new(Code::NotReady, why))
     }
+}
+
+#[test]
+fn a_repair_is_suggested_only_if_no_replica_can_heal_the_damage() {
+    let text = |may_heal| remark(ShardId(3), "7.rows is corrupt", may_heal);
+    assert!(!text(true).contains("repair"));
+    assert!(text(false).contains("`fanfare cluster repair 3`"));
 }

@@ -164,7 +164,10 @@ impl StorageAdmin {
         storage.disk_budget_bytes = match self.history.disk {
             0 => default_disk_budget(
                 own.map_or(0, |node| node.history_disk),
-                self.metrics.store.free_bytes.get(),
+                (
+                    self.metrics.store.free_bytes.get(),
+                    self.store.log().volume_bytes().unwrap_or(u64::MAX),
+                ),
                 self.history.budget,
             ),
             configured => configured,

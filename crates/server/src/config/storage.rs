@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use fanfare_broker::BrokerOptions;
-use fanfare_consensus::StoreOptions;
+use fanfare_consensus::{Reserve, StoreOptions};
+use fanfare_core::budget::default_disk_budget;
 use fanfare_core::level;
+use fanfare_host::Disk;
 use serde::{Deserialize, Serialize};
 
-use super::size;
+use super::{Config, size};
 
 /// The default of `log.budget` once history is on disk. Checkpoints are cheap then, and a start
 /// reads the whole log.
@@ -46,6 +49,43 @@ impl Log {
             configured => configured,
         }
     }
+
+    pub(crate) fn reserve(&self) -> Reserve {
+        match self.reserve {
+            0 => Reserve::default(),
+            bytes => Reserve { bytes, percent: 0 },
+        }
+    }
+
+    /// Returns a warning if a volume is too small for the log and `history` bytes of files.
+    pub(crate) fn volume_warning(&self, history: u64, volume: u64) -> Option<String> {
+        let spare = self.segment.saturating_mul(2);
+        let log = self.budget_at(level::ON_DISK).saturating_add(spare);
+        let beside = log.saturating_add(self.reserve().of(volume));
+        (history.saturating_add(beside) > volume).then(|| {
+            let [history, beside, volume] = [history, beside, volume].map(ByteSize);
+            format!(
+                "`history.disk` is {history}, and the log and its reserve need {beside}, but the \
+                 volume has only {volume}. It can fill up before anything is trimmed, and the node \
+                 then refuses messages: enlarge the volume, or lower `history.disk` or `log.budget`"
+            )
+        })
+    }
+}
+
+impl Config {
+    /// Returns a warning if the volume of the data directory is too small for this configuration.
+    #[must_use]
+    pub fn volume_warning(&self, disk: &dyn Disk) -> Option<String> {
+        // A directory that does not exist yet will be on the volume of its parent.
+        let data = std::path::absolute(&self.data).ok()?;
+        let space = data.ancestors().find_map(|dir| disk.space(dir).ok())?;
+        let history = match self.history.disk {
+            0 => default_disk_budget(0, (space.free, space.total), self.history.budget),
+            configured => configured,
+        };
+        self.log.volume_warning(history, space.total)
+    }
 }
 
 impl Default for Log {
@@ -69,7 +109,7 @@ pub struct History {
     pub budget: u64,
     /// Bytes of history files, across all replicas on this node. Zero means the value that the
     /// cluster has recorded for this node, which at first is half of the free space, and at least
-    /// `budget`.
+    /// `budget` or half of the volume, whichever is less.
     #[serde(with = "size")]
     pub disk: u64,
     /// The interval at which all files are verified, and deleted and trimmed messages are erased.
@@ -105,4 +145,17 @@ fn the_default_log_budget_falls_at_level_9_and_a_configured_one_stays() {
     assert_eq!(budgets(64 << 20, 0), [2_048, 512]);
     assert_eq!(budgets(256 << 20, 0), [2_048, 1_024]);
     assert_eq!(budgets(64 << 20, 2 << 30), [2_048, 2_048]);
+}
+
+#[test]
+fn the_volume_must_hold_the_history_the_log_and_the_reserve() {
+    let log = Log {
+        reserve: 8 << 20,
+        segment: 2 << 20,
+        budget: 8 << 20,
+        ..Log::default()
+    };
+    assert_eq!(log.volume_warning(100 << 20, 120 << 20), None);
+    let warning = log.volume_warning(101 << 20, 120 << 20).unwrap();
+    assert!(warning.contains("`history.disk` is 101.0 MiB"), "{warning}");
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use fanfare_cluster::{Admission, Cluster, Routes};
 use fanfare_consensus::barrier::Barriers;
-use fanfare_consensus::{GroupDeps, OnPoison, Pace, RaftServer, Reserve, Store, StoreOptions};
+use fanfare_consensus::{GroupDeps, OnPoison, Pace, RaftServer, Store, StoreOptions};
 use fanfare_core::checksums::Reports;
 use fanfare_core::id::NodeId;
 use fanfare_core::readiness::Reach;
@@ -224,12 +224,7 @@ async fn open_store(
     options.metrics = Arc::clone(&base.metrics.store);
     let cache = budgets.log_cache(options.cache_bytes);
     options.cache_bytes = mode.log_cache.unwrap_or(cache);
-    if config.log.reserve > 0 {
-        options.reserve = Reserve {
-            bytes: config.log.reserve,
-            percent: 0,
-        };
-    }
+    options.reserve = config.log.reserve();
     let fatal = base.fatal.clone();
     let on_poison: OnPoison = Arc::new(move |error| {
         if PowerLost::is_cause_of(error) {

@@ -243,14 +243,15 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
     shared.metrics.gauges.history_budget.set(budget);
     let mut rounds = 0_u32;
     let mut known = BTreeMap::new();
-    let mut damaged = BTreeSet::new();
     let mut budget_remarks = BudgetRemarks::default();
     loop {
         let held = broker.status();
         shared.metrics.gauges.update_usage(&held);
         broker.set_memory_short(shared.pressure.is_high());
         let stopped = broker.stopped_by_damage();
-        damaged = report_damage(&shared.metrics.remarks, &held, stopped, &damaged);
+        let reported = Arc::clone(&shared.reports.borrow());
+        let remarks = &shared.metrics.remarks;
+        report_damage(remarks, &held, stopped, &reported.damaged);
         budget_remarks.update(
             &shared.metrics.remarks,
             shared.clock.now(),
@@ -265,6 +266,11 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
             let log_budget = shared.config.log.budget_at(view.level);
             shared.groups.store.set_log_budget(log_budget);
             let own = view.nodes.get(&handle.identity().node);
+            let sizes = own.zip(shared.groups.store.log().volume_bytes());
+            let log = &shared.config.log;
+            let warning =
+                sizes.and_then(|(own, volume)| log.volume_warning(own.history_disk, volume));
+            remarks.set("volume", warning);
             let wall_ms = shared.clock.wall_ms();
             let full = held.iter().filter(|row| row.history_full);
             let full: Vec<_> = full.map(|row| row.shard).collect();
@@ -321,6 +327,7 @@ fn reports(others: &BTreeMap<NodeId, PeerState>, own: &[ReplicaStatus]) -> Repor
         let rows = seen.heartbeat.replicas.iter();
         for row in rows.filter(|row| here.contains(&row.shard)) {
             reports.add(row.replica, seen.heartbeat.rules, row.checksums.clone());
+            reports.damaged.extend(row.damaged.then_some(row.replica));
         }
     }
     reports

@@ -73,23 +73,30 @@ fn damaged_messages_are_healed_without_a_new_replica() {
 }
 
 #[test]
-fn a_replica_with_damaged_rows_is_replaced_by_a_copy() {
-    story(in_files(32), |world| {
+fn damaged_rows_on_two_nodes_are_healed_without_a_new_replica() {
+    let plan = Plan {
+        scrub_every: secs(5),
+        ..in_files(32)
+    };
+    story(plan, |world| {
         until(world, "a large history", |world| {
             world.history().ratio >= 10
         })?;
-        let (victim, others) = leader(world)?;
-        let before = replicas(&world.view(others[0])?);
-        let had = world.places[victim].history_bytes();
-        ensure!(world.rot_tables(victim, ROWS, 1) > 0, "there are no files");
-        world.revive(victim);
-        until(world, "the successors", |world| {
-            let node = world.places[victim].inspector();
-            let now = node.map(|node| node.replicas()).unwrap_or_default();
-            now.iter().any(|one| !before.contains(&one.replica.0))
-                && world.places[victim].history_bytes() >= had
-                && is_sound(world, victim)
-        })
+        let (leader, others) = leader(world)?;
+        let before = replicas(&world.view(others[1])?);
+        let victims = [leader, others[0]];
+        for victim in victims {
+            ensure!(world.rot_tables(victim, ROWS, 1) > 0, "there are no files");
+            world.revive(victim);
+        }
+        // The next scrub finds whatever no entry has needed by then.
+        world.pass(secs(8))?;
+        until(world, "the healing", |world| {
+            victims.iter().all(|victim| is_sound(world, *victim))
+        })?;
+        let after = replicas(&world.view(others[1])?);
+        ensure!(after == before, "a replica was given up");
+        Ok(())
     });
 }
 

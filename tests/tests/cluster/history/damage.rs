@@ -24,7 +24,7 @@ pub(super) async fn filed(cluster: &Cluster) -> Result<Inboxes> {
 }
 
 /// Returns the ID of a node's replica of the first shard.
-async fn replica_on(cluster: &Cluster, at: usize) -> Result<u64> {
+pub(super) async fn replica_on(cluster: &Cluster, at: usize) -> Result<u64> {
     let (node, view) = (cluster.id_of(at).await?, cluster.view().await?);
     let mut replicas = view.shards[0].replicas.iter();
     let own = replicas.find(|replica| replica.node == node);
@@ -114,14 +114,14 @@ fn a_scrub_finds_and_heals_damage_that_no_reader_has_met() -> Result<()> {
     })
 }
 
-/// Corrupts one kind of file on the leader, and expects a new replica in its place.
-fn gets_a_successor(extension: &str) -> Result<()> {
+#[test]
+fn a_replica_with_a_bad_checkpoint_gets_a_successor() -> Result<()> {
     Cluster::run_with(setup(3), async |cluster| {
         let mut inboxes = filed(cluster).await?;
         let victim = cluster.leader_of_shard(0).await?;
         let old = replica_on(cluster, victim).await?;
         cluster.act(victim, Act::Stop).await?;
-        files::corrupt_all(&cluster.data(victim), extension)?;
+        files::corrupt_all(&cluster.data(victim), "snapshot")?;
         cluster.start_node(victim).await?;
         inboxes.verify(cluster.node(victim)).await?;
         inboxes.publish(cluster.node(victim), 1).await?;
@@ -133,14 +133,4 @@ fn gets_a_successor(extension: &str) -> Result<()> {
         inboxes.verify_replicas(cluster, ALL).await?;
         inboxes.publish_until_clean(cluster, victim).await
     })
-}
-
-#[test]
-fn a_replica_with_a_bad_row_file_gets_a_successor() -> Result<()> {
-    gets_a_successor("rows")
-}
-
-#[test]
-fn a_replica_with_a_bad_checkpoint_gets_a_successor() -> Result<()> {
-    gets_a_successor("snapshot")
 }

@@ -21,10 +21,6 @@ use crate::support::{TIMEOUT, succeeds};
 fn a_full_disk_trims_nothing_and_files_can_still_be_shrunk() -> Result<()> {
     with_file_faults(setup(1), async |cluster, faults| {
         let (mut inboxes, node) = (filed(cluster).await?, cluster.node(0));
-        // A full node refuses deletions too, but their space is freed only later.
-        for inbox in 8..TOPICS {
-            cluster.delete_topic(&topic(inbox)).await?;
-        }
         // This is three quarters of the reserve of 256 MiB.
         let (free, total) = (192 << 20, 1 << 30);
         faults[0].messages.set_space(Some(Space { free, total }));
@@ -33,6 +29,9 @@ fn a_full_disk_trims_nothing_and_files_can_still_be_shrunk() -> Result<()> {
         assert_eq!(error["code"], "storage_full");
 
         let before = files::bytes(&cluster.data(0))?;
+        for inbox in 8..TOPICS {
+            cluster.delete_topic(&topic(inbox)).await?;
+        }
         succeeds(node, SCRUB).await?;
         let after = files::bytes(&cluster.data(0))?;
         ensure!(after < before / 2, "{after} of {before} bytes are left");

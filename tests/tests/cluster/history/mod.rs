@@ -8,6 +8,8 @@ mod erasure;
 pub mod files;
 mod inboxes;
 mod limits;
+mod rows;
+mod space;
 mod transfers;
 
 use std::sync::Arc;

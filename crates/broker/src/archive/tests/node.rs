@@ -67,6 +67,15 @@ pub(super) struct Node {
 impl Node {
     /// Starts from the disk's checkpoint. A `budget` of 0 leaves no memory for any cache.
     pub(super) fn start(disk: Arc<dyn Disk>, budget: u64) -> Self {
+        let options = BrokerOptions {
+            history_budget: budget,
+            copy_rate: u64::MAX,
+            ..BrokerOptions::default()
+        };
+        Self::with_options(disk, options)
+    }
+
+    pub(super) fn with_options(disk: Arc<dyn Disk>, options: BrokerOptions) -> Self {
         let volume = Volume {
             disk: Arc::clone(&disk),
             dir: DIR.into(),
@@ -76,11 +85,7 @@ impl Node {
             },
             on_poison: Arc::new(|error| panic!("{error}")),
         };
-        let options = BrokerOptions {
-            history_budget: budget,
-            copy_rate: u64::MAX,
-            ..BrokerOptions::default()
-        };
+        let budget = options.history_budget;
         let (clock, rng) = (Arc::new(RealClock::new()), Arc::new(SeededRng::new(budget)));
         let storage = Storage::new(volume, (clock, rng), Arc::default(), &options);
         let replica = Arc::new(Replica::new(1, 1_000, &Arc::new(storage)));

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use fanfare_consensus::OtherReplica;
 use fanfare_core::budget::disk::Plan;
@@ -20,6 +21,7 @@ use super::logs::Log;
 use super::node::{Node, new_disk};
 use super::patterns::Reader;
 use crate::archive::Fault;
+use crate::options::BrokerOptions;
 
 fn padded(number: u64) -> String {
     format!("message {number};{}", ".".repeat(3_000))
@@ -114,6 +116,96 @@ async fn a_scrub_frees_each_table_before_it_rewrites_the_next() {
         node.checkpoint();
         assert_eq!(node.files("msgs").len(), 3);
     }
+}
+
+#[tokio::test]
+async fn a_scrub_needs_room_only_for_what_stays_and_begins_with_the_least() {
+    let faults = Faults::default();
+    let disk = Arc::new(FaultyDisk::of(new_disk(), ".msgs", faults.clone()));
+    let (mut node, mut log) = (Node::start(disk, 0), Log::at_level(ON_DISK));
+    write_table(&mut node, &mut log, 1..11).await;
+    write_table(&mut node, &mut log, 11..21).await;
+    for offset in 10..20 {
+        log.delete_message(&topic("a"), offset, false);
+    }
+    write_table(&mut node, &mut log, 0..0).await;
+    // This is room for three of a table's ten messages.
+    let free = 10_000;
+    faults.set_space(Some(Space { free, total: free }));
+    let dirty = node.archive().audit().await.unwrap();
+    node.archive().erase_messages(&dirty[0]).await.unwrap();
+    assert!(!node.archive().can_erase(&dirty[1]).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paced_scrub_does_not_keep_other_work_waiting() {
+    let options = BrokerOptions {
+        copy_rate: 1,
+        ..BrokerOptions::default()
+    };
+    let (mut node, mut log) = (
+        Node::with_options(new_disk(), options),
+        Log::at_level(ON_DISK),
+    );
+    write_table(&mut node, &mut log, 1..401).await;
+    log.delete_message(&topic("a"), 7, false);
+    write_table(&mut node, &mut log, 0..0).await;
+    let archive = node.archive();
+    let dirty = archive.audit().await.unwrap();
+    let other_work = async {
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        archive.storage.merging.try_lock().is_ok()
+    };
+    tokio::select! { biased;
+        _ = archive.erase_messages(&dirty[0]) => panic!("the scrub was not paced"),
+        has_turn = other_work => assert!(has_turn),
+    }
+}
+
+#[tokio::test]
+async fn a_replica_that_is_behind_frees_what_another_one_has_trimmed() {
+    let ((mut node, _), (mut ahead, mut log)) = (three_tables().await, three_tables().await);
+    log.set_rules([("a", retain(5).into())]);
+    write_table(&mut ahead, &mut log, 0..0).await;
+    let tables = node.archive().tables();
+    let firsts: Vec<u64> = (tables
+        .messages
+        .iter()
+        .map(|table| *table.listing().entries.start()))
+    .collect();
+    drop(tables);
+    for entry in firsts {
+        assert!(
+            node.archive()
+                .prune(entry, &ahead.as_source())
+                .await
+                .unwrap()
+        );
+    }
+    node.checkpoint();
+    node.restart();
+    assert!(!node.stores("message 25;") && node.stores("message 26;"));
+    // Its own rules still retain those messages, so it sends their readers to another replica.
+    assert!(node.read_all().await.is_err() && node.archive().damage().is_none());
+
+    node.catch_up(&log.entries).await;
+    node.scrub().await;
+    node.assert_equals(&ahead).await;
+}
+
+#[tokio::test]
+async fn a_receiver_that_is_short_of_space_fetches_only_what_is_retained() {
+    let (mut sender, mut log) = three_tables().await;
+    log.set_rules([("a", retain(5).into())]);
+    write_table(&mut sender, &mut log, 0..0).await;
+    let faults = Faults::default();
+    let disk = Arc::new(FaultyDisk::of(new_disk(), ".msgs", faults.clone()));
+    let mut node = Node::start(disk, 0);
+    let free = 20_000;
+    faults.set_space(Some(Space { free, total: free }));
+    node.receive(&sender).await;
+    assert!(!node.stores("message 25;"));
+    node.assert_equals(&sender).await;
 }
 
 #[tokio::test]
@@ -224,7 +316,7 @@ async fn accepting_damage_gives_nothing_up_while_another_replica_cannot_respond(
 }
 
 #[tokio::test]
-async fn trimmed_bytes_are_reported_if_the_disk_has_no_room_to_free_them() {
+async fn a_table_that_does_not_fit_is_reclaimed_once_the_disk_has_room() {
     let faults = Faults::default();
     let disk = Arc::new(FaultyDisk::of(new_disk(), ".msgs", faults.clone()));
     let (mut node, mut log) = (Node::start(disk, 0), Log::at_level(ON_DISK));
@@ -232,10 +324,12 @@ async fn trimmed_bytes_are_reported_if_the_disk_has_no_room_to_free_them() {
     log.set_rules([("a", retain(10).into())]);
     write_table(&mut node, &mut log, 0..0).await;
     faults.set_space(Some(Space { free: 0, total: 1 }));
-    let unfreed = node.archive().reclaim(5, false).await.unwrap();
-    assert!((30_000..32_000).contains(&unfreed), "{unfreed}");
+    let before = node.archive().tables().bytes();
+    node.archive().reclaim(5, false).await.unwrap();
+    assert_eq!(node.archive().tables().bytes(), before);
     faults.set_space(None);
-    assert_eq!(node.archive().reclaim(5, false).await.unwrap(), 0);
+    node.archive().reclaim(5, false).await.unwrap();
+    assert!(node.archive().tables().bytes() < before - 29_000);
 }
 
 #[tokio::test]

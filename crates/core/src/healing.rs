@@ -1,0 +1,80 @@
+//! Decides what a replica does while its rows are damaged: whom it hands its leadership to, whose
+//! checkpoint it takes, and whether it keeps appending. `others` are the other voters of its group.
+
+use crate::id::ReplicaId;
+
+/// The state of a replica's rows, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rows {
+    /// The replica knows of no damage.
+    Sound,
+    /// Some cannot be read, but no entry has needed those.
+    Damaged,
+    /// An entry needs damaged rows, so the replica applies nothing and cannot serve.
+    Blocking,
+    /// The replica does not respond.
+    Unknown,
+}
+
+/// Returns the replica that should lead instead of one whose rows are `own`. Its rows are strictly
+/// better, so the leadership never goes back and forth.
+#[must_use]
+pub fn successor(own: Rows, others: &[(ReplicaId, Rows)]) -> Option<ReplicaId> {
+    let better = others.iter().filter(|(_, rows)| *rows < own);
+    better.min_by_key(|(_, rows)| *rows).map(|(id, _)| *id)
+}
+
+/// Returns the replica to take a checkpoint from. Each attempt tries the next sound one.
+#[must_use]
+pub fn source(others: &[(ReplicaId, Rows)], attempts: usize) -> Option<ReplicaId> {
+    let sound = others.iter().filter(|(_, rows)| *rows == Rows::Sound);
+    let count = sound.clone().count();
+    sound.map(|(id, _)| *id).nth(attempts.checked_rem(count)?)
+}
+
+/// Returns true if a replica that applies nothing should also store nothing more. It waits for a
+/// replica that may be sound only until its log has filled the node's budget.
+#[must_use]
+pub fn refuses_appends(others: &[(ReplicaId, Rows)], is_log_full: bool) -> bool {
+    let has = |wanted: Rows| others.iter().any(|(_, rows)| *rows == wanted);
+    !has(Rows::Sound) && (is_log_full || !has(Rows::Unknown))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Rows::{Blocking, Damaged, Sound, Unknown};
+    use super::*;
+
+    fn others(first: Rows, second: Rows) -> [(ReplicaId, Rows); 2] {
+        [(ReplicaId(1), first), (ReplicaId(2), second)]
+    }
+
+    #[test]
+    fn leadership_goes_only_to_a_replica_with_better_rows() {
+        assert_eq!(
+            successor(Blocking, &others(Damaged, Sound)),
+            Some(ReplicaId(2))
+        );
+        assert_eq!(
+            successor(Blocking, &others(Damaged, Unknown)),
+            Some(ReplicaId(1))
+        );
+        assert_eq!(successor(Damaged, &others(Damaged, Blocking)), None);
+    }
+
+    #[test]
+    fn the_sound_replicas_take_turns_as_the_source() {
+        let sources = [0, 1, 2].map(|attempts| source(&others(Sound, Sound), attempts));
+        assert_eq!(sources, [1, 2, 1].map(|id| Some(ReplicaId(id))));
+        assert_eq!(source(&others(Damaged, Sound), 0), Some(ReplicaId(2)));
+        assert_eq!(source(&others(Damaged, Unknown), 0), None);
+    }
+
+    #[test]
+    fn a_replica_keeps_appending_while_it_can_hope_for_a_sound_copy() {
+        assert!(!refuses_appends(&others(Sound, Blocking), true));
+        assert!(!refuses_appends(&others(Damaged, Unknown), false));
+        assert!(refuses_appends(&others(Damaged, Unknown), true));
+        assert!(refuses_appends(&others(Damaged, Blocking), false));
+    }
+}
