@@ -164,7 +164,7 @@ impl Edge {
         }
         let removed = self.leaders().prune_devices(filter, after).await;
         let devices = removed.as_ref().map_or(&[][..], |page| &page.devices[..]);
-        if after.is_none() || !devices.is_empty() {
+        if !devices.is_empty() {
             let touched = format!("devices: {}", devices.len());
             operator.log_action("push registrations removed", filter, &touched, &removed);
         }

@@ -38,6 +38,12 @@ export function removalTests({ cluster, register, registered, notify, traced }) 
     for (const args of [[], ["--device="], ["--topic=,"], ["--topic="], ["--before=yesterday"]]) await assert.rejects(removed(...args, "--yes"), { code: 2 });
   });
 
+  test("deleting by pattern also ends the registrations of topics without messages", async () => {
+    await register("quiet", ["now.hall.1", "now.quiet"]);
+    await cluster.cli("topic", "delete", "now.hall.*", "--yes");
+    assert.deepEqual(await registered("quiet"), [["now.quiet"]]);
+  });
+
   test("the devices of a deleted topic get nothing from a new topic of that name", async () => {
     const old = await register("former", ["now.room.7", "now.former"]);
     await notify("now.room.7", "old room");

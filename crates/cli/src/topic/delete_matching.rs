@@ -1,6 +1,7 @@
-//! `fanfare topic delete PATTERN`: deletes all topics that match a pattern, with their presence events.
+//! `fanfare topic delete PATTERN`: deletes all topics that match a pattern, with their presence events
+//! and their push registrations.
 
-use fanfare_client::{AdminError, Class, Code, TopicPattern, TopicRow};
+use fanfare_client::{AdminError, Class, Code, DeviceQuery, TopicPattern, TopicRow};
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 
@@ -81,6 +82,7 @@ pub async fn run(
             output::note(&format!("stopped after deleting {done}: run this again"));
         }
         deleted?;
+        end_registrations(client, pattern).await?;
     }
     let json = json!({
         "pattern": pattern.as_str(), "topics": totals.topics, "presence_rooms": totals.rooms,
@@ -136,4 +138,30 @@ async fn delete_matching(
         }
     }
     Ok(())
+}
+
+/// Devices can also follow topics that are in no list, because they are unused or forgotten.
+async fn end_registrations(
+    client: &RetryingAdmin,
+    pattern: &TopicPattern,
+) -> Result<(), AdminError> {
+    let mut query = DeviceQuery::default();
+    query.topics = vec![pattern.clone()];
+    loop {
+        let removed = client.admin.remove_devices(&query).await;
+        query.page_token = match removed {
+            Ok(page) => page.next_page_token,
+            // The node or the feature level is too old, and deleting topics must still work.
+            Err(AdminError::Refused(why))
+                if why.problem.retry_after_ms.is_none()
+                    && matches!(why.problem.code.known(), None | Some(Code::NotReady)) =>
+            {
+                None
+            }
+            Err(error) => return Err(error),
+        };
+        if query.page_token.is_none() {
+            return Ok(());
+        }
+    }
 }

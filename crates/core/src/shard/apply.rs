@@ -275,6 +275,10 @@ impl Shard {
         self.restore_forgotten(name, step);
         match self.topics.get(name) {
             None if self.class_of(name) == Class::Durable => {
+                // Devices can follow a topic that has no row. An epoch names a stream that is over.
+                if epoch.is_none() {
+                    self.end_registrations(name, step);
+                }
                 return Err(Code::TopicNotFound.into());
             }
             Some(topic) if topic.class() == Class::Durable => {

@@ -208,6 +208,19 @@ fn deleting_a_topic_ends_its_registrations_from_level_11() {
 }
 
 #[test]
+fn deleting_a_topic_without_messages_ends_its_registrations_unless_it_names_an_epoch() {
+    let mut world = World::new();
+    world.register(device("anna", 1, &["room.7"]));
+    world.apply(Command::Delete {
+        topic: name("room.7"),
+        epoch: Some(Epoch(FIRST)),
+    });
+    assert_eq!(world.shard.device_count(), 1);
+    assert_eq!(world.delete("room.7"), Err(Code::TopicNotFound.into()));
+    assert_eq!(world.shard.device_count(), 0);
+}
+
+#[test]
 fn a_topic_that_is_forgotten_keeps_its_devices() {
     let mut world = World::new();
     let id = world.register(device("anna", 1, &["inbox"]));
