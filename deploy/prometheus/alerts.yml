@@ -140,7 +140,7 @@ groups:
           section: "Metrics to watch"
 
       - alert: FanfareRefusalsLast
-        expr: fanfare_lasting_refusal_seconds{request="publish",code!~"rate_limited|draining|payload_too_large"} >= 60
+        expr: fanfare_lasting_refusal_seconds{code=~"storage_full|limit_exceeded|no_quorum|not_ready|internal"} >= 60
         for: 2m
         labels: {severity: page}
         annotations:
@@ -149,8 +149,9 @@ groups:
           do: "`fanfare cluster status` names the cause and the remedy."
           section: "Requests are refused"
 
+      # These codes can concern a small part of the requests of a busy node, so they do not page.
       - alert: FanfareClientsRefused
-        expr: fanfare_lasting_refusal_seconds{code=~"rate_limited|draining|payload_too_large"} or fanfare_lasting_refusal_seconds{request="subscribe"}
+        expr: fanfare_lasting_refusal_seconds{code!~"storage_full|limit_exceeded|no_quorum|not_ready|internal"}
         for: 2m
         labels: {severity: ticket}
         annotations:

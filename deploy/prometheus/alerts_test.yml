@@ -255,12 +255,6 @@ tests:
               description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
               do: "`fanfare cluster status` names the cause and the remedy."
               section: "Requests are refused"
-          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: overloaded}
-            exp_annotations:
-              summary: "n1 keeps refusing publishes with overloaded"
-              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
-              do: "`fanfare cluster status` names the cause and the remedy."
-              section: "Requests are refused"
           - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: storage_full}
             exp_annotations:
               summary: "n1 keeps refusing publishes with storage_full"
@@ -273,21 +267,9 @@ tests:
               description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
               do: "`fanfare cluster status` names the cause and the remedy."
               section: "Requests are refused"
-          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: deadline_exceeded}
-            exp_annotations:
-              summary: "n1 keeps refusing publishes with deadline_exceeded"
-              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
-              do: "`fanfare cluster status` names the cause and the remedy."
-              section: "Requests are refused"
           - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: not_ready}
             exp_annotations:
               summary: "n1 keeps refusing publishes with not_ready"
-              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
-              do: "`fanfare cluster status` names the cause and the remedy."
-              section: "Requests are refused"
-          - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: outcome_unknown}
-            exp_annotations:
-              summary: "n1 keeps refusing publishes with outcome_unknown"
               description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
               do: "`fanfare cluster status` names the cause and the remedy."
               section: "Requests are refused"
@@ -304,6 +286,24 @@ tests:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: rate_limited}
             exp_annotations:
               summary: "n1 keeps refusing publish requests with rate_limited"
+              description: "Some clients keep reaching a limit of this node."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: overloaded}
+            exp_annotations:
+              summary: "n1 keeps refusing publish requests with overloaded"
+              description: "Some clients keep reaching a limit of this node."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: deadline_exceeded}
+            exp_annotations:
+              summary: "n1 keeps refusing publish requests with deadline_exceeded"
+              description: "Some clients keep reaching a limit of this node."
+              do: "`fanfare cluster status` names the cause and the remedy."
+              section: "Requests are refused"
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: outcome_unknown}
+            exp_annotations:
+              summary: "n1 keeps refusing publish requests with outcome_unknown"
               description: "Some clients keep reaching a limit of this node."
               do: "`fanfare cluster status` names the cause and the remedy."
               section: "Requests are refused"

@@ -13,6 +13,9 @@ use crate::receipt::Refusal;
 
 /// Refusals are lasting once they have continued for this long.
 pub const LASTS_AFTER: Duration = Duration::from_secs(60);
+/// Users reach a rate limit now and then, as intended. Only one that is reached at least this often
+/// keeps a publisher from making progress.
+const RATE_LIMITED_EVERY: Duration = Duration::from_secs(5);
 
 /// What a client has asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,18 +104,22 @@ struct Series {
     outage: Outage,
     lasted: Duration,
     latest: Refusal,
+    latest_at: Duration,
 }
 
 impl LastingRefusals {
     /// Records that a request was refused.
     pub fn observe(&mut self, now: Duration, request: Request, refusal: Refusal) {
         let key = (request, refusal.code);
-        let known = self.0.get(&key);
+        let known = self.0.get(&key).filter(|series| {
+            refusal.code != Code::RateLimited || now <= series.latest_at + RATE_LIMITED_EVERY
+        });
         let mut outage = known.map_or_else(|| Outage::new(now), |series| series.outage);
         let series = Series {
             lasted: outage.record_failure(now),
             outage,
             latest: refusal,
+            latest_at: now,
         };
         self.0.insert(key, series);
     }
@@ -173,6 +180,16 @@ mod tests {
         assert_eq!(watch.report(SECONDS(61)), []);
         refuse(&mut watch, [70, 71, 72]);
         assert_eq!(watch.report(SECONDS(72)), []);
+    }
+
+    #[test]
+    fn users_who_reach_their_rate_limit_now_and_then_are_not_reported() {
+        let mut watch = LastingRefusals::default();
+        for second in (0..300).step_by(20) {
+            let refusal = Refusal::for_publish(Code::RateLimited, "too many messages");
+            watch.observe(SECONDS(second), Request::Publish, refusal);
+        }
+        assert_eq!(watch.report(SECONDS(300)), []);
     }
 
     #[test]

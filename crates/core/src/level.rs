@@ -15,7 +15,7 @@
 //! | 8 | presence, and API keys that allow it |
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
-//! | 11 | the constants below that have this value |
+//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages |
 
 #[cfg(test)]
 mod tests;

@@ -21,20 +21,20 @@ const LASTING: &[(Code, &str, &str)] = &[
     (Code::PayloadTooLarge, "`log.segment`", TICKET),
     (Code::LimitExceeded, "--forget-after", PAGE),
     (Code::RateLimited, "raise its limit", TICKET),
-    (Code::Overloaded, "add a node", PAGE),
+    (Code::Overloaded, "add a node", TICKET),
     (Code::StorageFull, "add disk space", PAGE),
     (Code::NoQuorum, "without a leader", PAGE),
-    (Code::DeadlineExceeded, "slow", PAGE),
+    (Code::DeadlineExceeded, "slow", TICKET),
     (Code::NotReady, "damaged", PAGE),
     (Code::Draining, "load balancer", TICKET),
-    (Code::OutcomeUnknown, "without a leader", PAGE),
+    (Code::OutcomeUnknown, "without a leader", TICKET),
     (Code::Internal, "report it", PAGE),
 ];
 
-/// Refuses a publish every ten seconds for 70 s. Returns the remarks and a scrape.
+/// Refuses a publish every five seconds for 70 s. Returns the remarks and a scrape.
 fn after_refusing(refusal: &Refusal) -> (String, String) {
     let metrics = Arc::new(Metrics::default());
-    for second in (0..=70).step_by(10) {
+    for second in (0..=70).step_by(5) {
         let (now, recent) = (Duration::from_secs(second), &metrics.edge.recent_refusals);
         recent.note(Request::Publish, refusal);
         metrics.refusals.update(now, recent, &metrics.remarks);
