@@ -51,7 +51,7 @@ impl BudgetRemarks {
         let remark = unconfirmed.map(|unconfirmed| {
             format!(
                 "{}, so it is not in effect. Correct it and restart the node, or accept the loss \
-                 with `fanfare cluster confirm-budget`",
+                 with `fanfare cluster confirm-budget NODE`",
                 describe(unconfirmed)
             )
         });
