@@ -40,9 +40,9 @@ pub(super) fn looks_like_path(text: &str) -> bool {
     if extension.is_some_and(|extension| extension == "p8" || is_word(extension, 4)) {
         return true;
     }
-    // Base64 has slashes too, but no dots, and practically always letters of both cases.
+    // Base64 has slashes too, but no other punctuation of paths, and practically always letters of both cases.
     let has_both_cases = text.contains(char::is_uppercase) && text.contains(char::is_lowercase);
-    let may_be_base64 = has_both_cases && !text.contains('.');
+    let may_be_base64 = has_both_cases && !text.contains(['.', '-', '_']);
     (name != text && !may_be_base64 && name.len() < 32) || is_word(text, "secrets".len())
 }
 
@@ -58,6 +58,7 @@ mod tests {
             "keys/AuthKey_ABC123DEFG.p8",
             "shop-firebase-adminsdk-x1y2z-0123456789.json",
             "C:\\Users\\Anna\\n1.key",
+            "/srv/My-Shop/secrets",
             "secrets",
         ] {
             assert_eq!(shown_path(Path::new(path)), path);
