@@ -1,7 +1,7 @@
 //! Decides which messages of a stream are retained, without reading any of them.
 //!
 //! Retention is a predicate over a message's offset and [`Stamp`]. Its inputs are replicated and
-//! only ever rise, so the retained messages are a suffix of the stream, a message that fails once
+//! only get stricter, so the retained messages are a suffix of the stream, a message that fails once
 //! fails for ever, and replicas agree on every gap, whenever each of them frees the space.
 
 use std::sync::Arc;
@@ -40,6 +40,42 @@ pub struct Cuts {
     pub kept_from: Offset,
 }
 
+/// What the age limit and the disk budget had trimmed when `retain_last` was raised. Without it, a
+/// lower [`Cuts::kept_from`] would bring those messages back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lapse {
+    /// The values of the cuts with these names at that time.
+    pub kept_from: Offset,
+    pub time_ms: u64,
+    pub budget_bytes: u64,
+    pub budget_entry: u64,
+}
+
+impl Cuts {
+    fn lapse(&self) -> Lapse {
+        Lapse {
+            kept_from: self.kept_from,
+            time_ms: self.time_ms,
+            budget_bytes: self.budget_bytes,
+            budget_entry: self.budget_entry,
+        }
+    }
+}
+
+impl Lapse {
+    fn trimmed_by(&self, offset: Offset, stamp: &Stamp) -> Option<TrimmedBy> {
+        if offset >= self.kept_from {
+            None
+        } else if stamp.time_ms < self.time_ms {
+            Some(TrimmedBy::Age)
+        } else if stamp.bytes_before < self.budget_bytes || stamp.entry < self.budget_entry {
+            Some(TrimmedBy::Budget)
+        } else {
+            None
+        }
+    }
+}
+
 /// The mark that hides a deleted message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deletion {
@@ -72,6 +108,9 @@ pub struct Extent {
     pub oldest_offset: Offset,
     pub oldest: Stamp,
     pub cuts: Cuts,
+    /// Their `kept_from` falls from each to the next, and is above that of the cuts. So there are
+    /// no more of them than `retain_last`.
+    pub lapses: Vec<Lapse>,
     /// The entry at which the cuts were last raised. Earlier rule changes are included in them.
     pub settled: u64,
     /// The deleted messages that may not be trimmed yet, sorted by offset.
@@ -107,14 +146,10 @@ impl Extent {
             Some(cuts.offset_by.unwrap_or(TrimmedBy::Count))
         } else if stamp.bytes_before < cuts.bytes {
             Some(TrimmedBy::Bytes)
-        } else if offset >= cuts.kept_from {
-            None
-        } else if stamp.time_ms < cuts.time_ms {
-            Some(TrimmedBy::Age)
-        } else if stamp.bytes_before < cuts.budget_bytes || stamp.entry < cuts.budget_entry {
-            Some(TrimmedBy::Budget)
         } else {
-            None
+            let mut lapses = self.lapses.iter();
+            let earlier = || lapses.find_map(|lapse| lapse.trimmed_by(offset, stamp));
+            cuts.lapse().trimmed_by(offset, stamp).or_else(earlier)
         }
     }
 
@@ -151,13 +186,20 @@ impl Extent {
         cuts.budget_entry = cuts.budget_entry.max(retention.floor);
         let kept_from = Offset(head.next().0.saturating_sub(retention.retain_last));
         cuts.kept_from = cuts.kept_from.max(kept_from);
+        self.lapses.retain(|lapse| lapse.kept_from > cuts.kept_from);
     }
 
-    /// Starts to protect the newest message, unless it is already gone.
-    pub(crate) fn keep_newest(&mut self, head: Offset) {
-        if self.retains(head, &self.newest) {
-            self.cuts.kept_from = self.cuts.kept_from.min(head);
+    /// Starts to protect the newest `count` messages, except those that are already gone.
+    pub(crate) fn keep_newest(&mut self, head: Offset, count: u64) {
+        let first = Offset(head.next().0.saturating_sub(count)).max(self.cuts.offset.next());
+        if first >= self.cuts.kept_from || !self.retains(head, &self.newest) {
+            return;
         }
+        let lapse = self.cuts.lapse();
+        if first < head && lapse.trimmed_by(first, &self.oldest).is_some() {
+            self.lapses.push(lapse);
+        }
+        self.cuts.kept_from = first;
     }
 
     /// Records a message after `head`. The cuts must be raised before and afterwards.

@@ -90,3 +90,7 @@ pub const DEVICE_REMOVAL: u32 = 11;
 /// From this level, every replica sends its checkpoint on request, so one whose rows are damaged is
 /// healed instead of replaced.
 pub const HEALED_ROWS: u32 = 11;
+
+/// From this level, a higher `retain_last` protects that many of the messages that a topic already
+/// retains. Below it, it protects only the newest of them.
+pub const PROTECTS_EXISTING: u32 = 11;

@@ -204,6 +204,7 @@ impl Digest {
                 self.number(earlier.entry);
                 self.number(earlier.running_ms);
                 self.number(earlier.floor);
+                self.number_if_set(earlier.protects_existing.into());
             }
         }
     }

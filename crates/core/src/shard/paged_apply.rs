@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Shard;
 use super::apply::{Step, note_topic};
 use super::command::{Refused, expectation_failed};
-use super::paging::{EarlierRules, Paging};
+use super::paging::{EarlierRules, Paging, newly_protected};
 use crate::code::Code;
 use crate::extent::Retention;
 use crate::history::Limits;
@@ -36,8 +36,12 @@ impl Shard {
                 topic.used_ms = now.max(1);
             }
             topic.page(entry);
-            if let (Some(paged), 1..) = (&mut topic.paged, self.row.rules.retain_last(name)) {
-                paged.extent.keep_newest(topic.history.head().offset);
+            if let Some(paged) = &mut topic.paged {
+                let count = newly_protected(
+                    self.row.rules.retain_last(name),
+                    self.row.protects_existing(),
+                );
+                paged.extent.keep_newest(topic.history.head().offset, count);
             }
             self.residence.mark_changed(topic, entry);
         }
@@ -112,7 +116,7 @@ impl Shard {
 
     /// Remembers the current rules, which `next` is about to replace.
     pub(super) fn retire_rules(&mut self, next: &RuleTable, entry: u64) {
-        let now = self.row.running_ms;
+        let (now, protects_existing) = (self.row.running_ms, self.row.protects_existing());
         let Some(paging) = self.row.paging.as_mut().filter(|all| all.topics > 0) else {
             return;
         };
@@ -121,6 +125,7 @@ impl Shard {
             entry,
             running_ms: now,
             floor: paging.floor,
+            protects_existing,
         });
         let configured = next.rows().iter().map(|(_, rules)| &rules.rules);
         let ages = (configured.chain([&next.defaults])).filter_map(|rules| rules.retain_age);

@@ -6,6 +6,7 @@
 use super::block::Header;
 use crate::extent::{Extent, Retention};
 use crate::history::Limits;
+use crate::level::PROTECTS_EXISTING;
 use crate::millis;
 use crate::name::TopicName;
 use crate::position::Epoch;
@@ -34,6 +35,17 @@ pub struct EarlierRules {
     pub entry: u64,
     pub running_ms: u64,
     pub floor: u64,
+    /// True if the shard had reached [`PROTECTS_EXISTING`].
+    pub protects_existing: bool,
+}
+
+/// Returns how many of a topic's existing messages come under a new `retain_last`.
+pub(super) fn newly_protected(retain_last: u64, protects_existing: bool) -> u64 {
+    if protects_existing {
+        retain_last
+    } else {
+        retain_last.min(1)
+    }
 }
 
 impl Paging {
@@ -68,6 +80,10 @@ pub struct Review {
 }
 
 impl Header {
+    pub(super) fn protects_existing(&self) -> bool {
+        self.level >= PROTECTS_EXISTING
+    }
+
     pub(super) fn retention(&self, name: &TopicName, limits: Limits) -> Retention {
         Retention {
             limits,
@@ -91,9 +107,8 @@ impl Header {
                 floor: earlier.floor,
             };
             extent.raise(head, &retention);
-            if next.retain_last(name) > 0 {
-                extent.keep_newest(head);
-            }
+            let count = newly_protected(next.retain_last(name), earlier.protects_existing);
+            extent.keep_newest(head, count);
         }
     }
 
@@ -138,6 +153,7 @@ impl Header {
             self.raise(name, topic, &mut direct);
             let is_whole = current.retains(current.oldest_offset, &current.oldest);
             current.cuts.kept_from != direct.cuts.kept_from
+                || current.lapses != direct.lapses
                 || (current.cuts != direct.cuts && !is_whole)
         };
         let has_earlier = (self.paging.as_ref()).is_some_and(|all| !all.earlier_rules.is_empty());

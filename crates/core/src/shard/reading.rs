@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Shard;
 use super::command::TopicInfo;
+use super::paging::newly_protected;
 use super::read::with_injected_bug;
 use super::snapshot::TopicDump;
 use super::walk::{Files, Walk};
@@ -28,6 +29,7 @@ pub struct Reading {
     /// The newest message that is not in memory.
     filed: (Offset, Stamp),
     retention: Retention,
+    protects_existing: bool,
     repaired: Epoch,
     /// A reader that has waited for the topic since this epoch has missed no earlier stream (C27).
     waiting_from: Epoch,
@@ -47,7 +49,7 @@ impl Shard {
         let extent = self.row.current_extent(name, topic)?;
         let mut info = self.info(name, topic);
         let mut topic = topic.clone();
-        let filed = topic.apply_cuts(extent.cuts)?;
+        let filed = topic.apply_cuts(&extent)?;
         let head = info.head.offset;
         info.bytes = extent.max_bytes(head);
         info.start.offset = match extent.retains(head, &extent.newest) {
@@ -57,6 +59,7 @@ impl Shard {
         Some(Reading {
             filed,
             retention: self.row.retention(name, Limits::from(&info.rules)),
+            protects_existing: self.row.protects_existing(),
             repaired: self.row.repaired,
             waiting_from: self.row.forgotten.max(self.ended(name)),
             info,
@@ -260,14 +263,13 @@ impl Reading {
             ..self.retention
         };
         let head = self.info.head.offset;
-        if retain_last > 0 {
-            stricter.extent.keep_newest(head);
-        }
+        let count = newly_protected(retain_last, self.protects_existing);
+        stricter.extent.keep_newest(head, count);
         stricter.extent.raise(head, &retention);
         if stricter.extent.cuts == self.extent.cuts {
             return Ok(0);
         }
-        if let Some(filed) = stricter.topic.apply_cuts(stricter.extent.cuts) {
+        if let Some(filed) = stricter.topic.apply_cuts(&stricter.extent) {
             stricter.filed = filed;
         }
         let (new, _) = stricter.begin(files, Offset(1))?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Topic;
 use crate::dedup::Window;
-use crate::extent::{Cuts, Extent, Retention, Stamp};
+use crate::extent::{Extent, Retention, Stamp};
 use crate::gap::{GapReason, TrimmedBy};
 use crate::history::{History, Record, chain_step};
 use crate::message::{Content, Message};
@@ -201,8 +201,10 @@ impl Topic {
     }
 
     /// Trims a reader's copy of a paged topic, and returns the newest message that is not in memory.
-    pub(crate) fn apply_cuts(&mut self, cuts: Cuts) -> Option<(Offset, Stamp)> {
-        self.paged.as_mut()?.extent.cuts = cuts;
+    pub(crate) fn apply_cuts(&mut self, current: &Extent) -> Option<(Offset, Stamp)> {
+        let extent = &mut self.paged.as_mut()?.extent;
+        extent.cuts = current.cuts;
+        extent.lapses.clone_from(&current.lapses);
         self.drop_trimmed();
         let stamp = self.paged.as_ref()?.before_buffer;
         Some((self.history.start().offset.before(), stamp))

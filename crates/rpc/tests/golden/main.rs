@@ -9,6 +9,7 @@ mod v1;
 mod v10;
 mod v11_access;
 mod v11_devices;
+mod v11_retain_last;
 mod v11_trim;
 mod v2;
 mod v4;

@@ -75,7 +75,7 @@ impl Visit {
         files: &F,
     ) -> Result<Vec<Matched>, F::Error> {
         let extent = self.header.current_extent(name, &topic).unwrap_or_default();
-        let Some(filed) = topic.apply_cuts(extent.cuts) else {
+        let Some(filed) = topic.apply_cuts(&extent) else {
             return Ok(Vec::new());
         };
         let walk = Walk::after_entry(files, (name, &extent), filed, page.after())?;

@@ -1,6 +1,7 @@
 //! Tests of retention: what is kept, for how long, and which limit removes it.
 
 use super::*;
+use crate::level::PROTECTS_EXISTING;
 use crate::testing::trimmed;
 
 #[test]
@@ -186,4 +187,44 @@ fn trimming_an_ended_stream_does_nothing() {
         world.resume_from("news", Since::Earliest).start,
         pos(103, 1)
     );
+}
+
+/// Lets `news` retain messages for a minute, and its last `count` for ever.
+fn keep_last(world: &mut World, count: u64) {
+    let mut rules = PatternRules::from(retain_age(60));
+    rules.retain_last = Some(count);
+    world.rules("news", rules);
+}
+
+fn first_retained(world: &World) -> u64 {
+    world.resume_from("news", Since::Earliest).start.offset.0
+}
+
+#[test]
+fn a_higher_retain_last_protects_the_messages_that_exist() {
+    for (level, first) in [(PROTECTS_EXISTING, 3), (PROTECTS_EXISTING - 1, 5)] {
+        let mut world = World::at_level(level);
+        world.publish_many("news", 5);
+        keep_last(&mut world, 3);
+        world.apply(Command::SetLevel(PROTECTS_EXISTING));
+        world.idle(HOUR);
+        assert_eq!(first_retained(&world), first, "level {level}");
+    }
+}
+
+#[test]
+fn a_higher_retain_last_brings_no_message_back() {
+    let mut world = World::new();
+    keep_last(&mut world, 0);
+    world.publish_many("news", 3);
+    world.later(50_000).publish_many("news", 3);
+    for (count, wait_ms) in [(5, 20_000), (6, HOUR), (9, HOUR)] {
+        keep_last(world.later(wait_ms), count);
+        let reading = world.shard.reading(&name("news")).unwrap();
+        assert_eq!(reading.info(&NoFiles).unwrap().start, pos(101, 4));
+        world.idle(HOUR);
+        assert_eq!(first_retained(&world), 4, "retain_last {count}");
+    }
+    keep_last(&mut world, 2);
+    assert_eq!(first_retained(&world), 5);
 }

@@ -37,7 +37,7 @@ wire! {
         window_ms, narrower, retained, records
     }
     Paging = pbb::Paging { topics, floor, earlier_rules, aging, repaired_before }
-    EarlierRules = pbb::EarlierRules { table in Required, entry, running_ms, floor }
+    EarlierRules = pbb::EarlierRules { table in Required, entry, running_ms, floor, protects_existing }
     Narrower = pb::topic_row::Narrower { ms, until_ms }
     Tombstone = pb::Tombstone { topic, counter, time_ms, newest_index }
     End = pbb::End { topics, messages, keys, tombstones, checksum }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use fanfare_core::dedup::Window;
-use fanfare_core::extent::{Cuts, Deletion, Extent, Stamp};
+use fanfare_core::extent::{Cuts, Deletion, Extent, Lapse, Stamp};
 use fanfare_core::message::Content;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Offset, Position};
@@ -25,6 +25,7 @@ const KEY_SUFFIX: usize = 17;
 
 wire! {
     Stamp = pb::Stamp { entry, time_ms, wall_ms, bytes_before }
+    Lapse = pb::row::Lapse { kept_from, time_ms, budget_bytes, budget_entry }
 }
 
 fn delta(from: &Stamp, to: &Stamp) -> pb::StampDelta {
@@ -108,6 +109,7 @@ pub fn encode_row(row: &Row) -> Bytes {
         narrower: row.window.narrower.to_wire(),
         deletions: deletions.collect(),
         last_deletion: extent.last_deletion,
+        lapses: extent.lapses.to_wire(),
     })
 }
 
@@ -140,6 +142,7 @@ pub fn decode_row(value: &Bytes) -> Result<Option<Row>, Malformed> {
             budget_entry: raw.budget_entry,
             kept_from: Offset(raw.kept_from),
         },
+        lapses: Wire::from_field(raw.lapses, "lapses")?,
         settled: raw.settled,
         deletions: (!raw.deletions.is_empty()).then(|| Arc::new(deletions.collect())),
         last_deletion: raw.last_deletion,

@@ -130,7 +130,8 @@ fn paging() -> impl Strategy<Value = Paging> {
         table: table(),
         entry: number(),
         running_ms: number(),
-        floor: number()
+        floor: number(),
+        protects_existing: any::<bool>()
     });
     made!(Paging {
         topics: number(),

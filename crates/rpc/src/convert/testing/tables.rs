@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fanfare_core::dedup::{Narrower, Window};
-use fanfare_core::extent::{Cuts, Deletion, Extent, Stamp};
+use fanfare_core::extent::{Cuts, Deletion, Extent, Lapse, Stamp};
 use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::topic::{Body, Filed, Row};
 use proptest::collection::vec;
@@ -37,6 +37,12 @@ fn extent() -> impl Strategy<Value = Extent> {
         offset: id(Offset),
         bound: stamp()
     });
+    let lapse = made!(Lapse {
+        kept_from: id(Offset),
+        time_ms: number(),
+        budget_bytes: number(),
+        budget_entry: number(),
+    });
     made!(Extent {
         stream: id(Epoch),
         bytes: number(),
@@ -44,6 +50,7 @@ fn extent() -> impl Strategy<Value = Extent> {
         oldest_offset: id(Offset),
         oldest: stamp(),
         cuts: cuts,
+        lapses: vec(lapse, 0..3),
         settled: number(),
         deletions: option::of(vec(deletion, 1..4).prop_map(Arc::new)),
         last_deletion: number(),
