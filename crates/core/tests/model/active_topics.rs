@@ -7,7 +7,7 @@ use std::time::Duration;
 use fanfare_core::attach::{LinkId, Listener, Notice, Pushed};
 use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::leader::{self, Access, Blocked, Feed, Request, Use};
+use fanfare_core::leader::{self, Access, Blocked, Feed, Request, TopicRejection, Use};
 use fanfare_core::link::{Attach, AttachId, Ended, Verdict};
 use fanfare_core::message::Message;
 use fanfare_core::name::TopicName;
@@ -113,6 +113,9 @@ impl World {
         topic: &TopicName,
         to: Use,
     ) -> Result<(), Blocked> {
+        if !self.load(shard, node, topic) {
+            return Err(Blocked::Refused(TopicRejection::Unreadable));
+        }
         let rows = &self.groups[&shard].replicas[&node].rows;
         let Access::NeedsFeed(class) = lead.topics.access(topic, to, true, rows)? else {
             return Ok(());

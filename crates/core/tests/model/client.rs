@@ -1,6 +1,8 @@
 //! Simulated subscribers: their state across sessions, and the contract checks on everything that
 //! they receive.
 
+use std::time::Duration;
+
 use fanfare_checker::{Event, SinceText, hash};
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Answer, Gap, GapReason, Resumed, Since, TrimmedBy};
@@ -12,6 +14,9 @@ use fanfare_core::position::Position;
 use crate::oracle::seen_at;
 use crate::session::SessionEvent;
 use crate::world::World;
+
+/// How long after a deletion a new session may still get the message (C36).
+const DELETION_DELAY: Duration = Duration::from_secs(10);
 
 /// A reader of one topic.
 #[derive(Clone)]
@@ -32,6 +37,7 @@ pub(crate) struct Open {
     pub(crate) node: NodeId,
     pub(crate) id: u64,
     since: Since,
+    opened_at: Duration,
     /// The highest position that a publisher knew to be durable when the session opened.
     floor: Position,
     /// The position up to which this session has delivered, or `None` before the resume response.
@@ -82,6 +88,7 @@ impl World {
             node,
             id,
             since,
+            opened_at: self.now,
             floor,
             delivered: None,
         });
@@ -200,7 +207,7 @@ impl World {
         self.delivered(number, at);
     }
 
-    /// Checks a message (C1, C2, C8, C14, C18, C24).
+    /// Checks a message (C1, C2, C8, C14, C18, C24, C36).
     fn on_message(&mut self, number: usize, open: Open, message: &Message) {
         let Subscriber { name, topic, .. } = self.subscribers[number].clone();
         let at = message.position;
@@ -216,6 +223,11 @@ impl World {
         };
         self.oracle.see(&name, event);
         let id = open.id;
+        let deleted_at = self.oracle.truth(&topic).deleted.get(&at);
+        if deleted_at.is_some_and(|then| *then + DELETION_DELAY <= open.opened_at) {
+            let proof = format!("session {id} gets {at}, which was deleted long before it began");
+            self.oracle.fail("REVIVED", proof);
+        }
         match open.delivered {
             None => {
                 self.oracle.fail(

@@ -7,10 +7,15 @@ use std::time::Duration;
 
 use fanfare_core::id::{NodeId, ShardId, Term};
 use fanfare_core::link::Redirect;
+use fanfare_core::name::TopicName;
 use fanfare_core::shard::{At, Block, Command, Effects, Entry, Outcome, Restore, Shard};
 
+use crate::budget::{BudgetRound, ProposedTrim};
+use crate::files::{Damage, Tables};
 use crate::leadership::Leadership;
+use crate::ledger::Ledger;
 use crate::sabotage::Sabotage;
+use crate::storage::{Checkpoint, Unwritten};
 use crate::world::World;
 
 /// A log entry. One without a command is Raft's own.
@@ -18,6 +23,12 @@ use crate::world::World;
 pub(crate) struct Logged {
     pub(crate) term: Term,
     pub(crate) entry: Option<Entry>,
+}
+
+impl Logged {
+    fn topics(&self) -> impl Iterator<Item = &TopicName> {
+        self.entry.iter().flat_map(|entry| entry.command.topics())
+    }
 }
 
 #[derive(Default)]
@@ -33,6 +44,9 @@ pub(crate) struct Group {
     pub(crate) replicas: BTreeMap<NodeId, Replica>,
     /// The shard's hash chain after each entry, from the first replica that applied it.
     chains: Vec<u128>,
+    pub(crate) ledger: Ledger,
+    /// The proposals of the disk budget, by their index.
+    pub(crate) trims: BTreeMap<u64, ProposedTrim>,
 }
 
 #[derive(Default)]
@@ -41,7 +55,12 @@ pub(crate) struct Replica {
     pub(crate) applied: usize,
     /// A leader that is unaware of being deposed does not know the entries from here on.
     horizon: usize,
-    disk: Option<(usize, Vec<Block>)>,
+    pub(crate) disk: Option<Checkpoint>,
+    pub(crate) unwritten: Option<Unwritten>,
+    /// The tables that reads use. Merges since the last checkpoint are lost in a crash.
+    pub(crate) tables: Tables,
+    pub(crate) damage: Option<Damage>,
+    pub(crate) budget: BudgetRound,
     /// The term in which it was elected, and the index of Raft's first entry in that term.
     elected: Option<(Term, usize)>,
     /// When another leader was elected, if this one does not know yet.
@@ -204,6 +223,7 @@ impl World {
         replica.cut_off = None;
         replica.follows = follows;
         if let Some(lead) = replica.lead.take() {
+            replica.budget = BudgetRound::default();
             self.oracle.reach("reign: ended");
             self.trace(|| format!("{node} leads {shard} no more"));
             self.step_down(shard, node, *lead);
@@ -216,24 +236,28 @@ impl World {
             return;
         }
         let own_clock = self.sabotage == Some(Sabotage::OwnClock);
+        let group = &self.groups[&shard];
+        let mut logged = group.log[group.replicas[&node].applied].clone();
+        for name in logged.topics() {
+            self.load(shard, node, name);
+        }
         let group = self.group(shard);
         let replica = group.replicas.get_mut(&node).expect("a voter");
-        let logged = group.log[replica.applied].clone();
         let place = replica.applied + 1;
         let at = At {
             term: logged.term,
             index: place as u64,
         };
         let mut traced = Ordering::Equal;
-        let (outcome, effects) = match logged.entry {
+        let (outcome, effects) = match &mut logged.entry {
             None => {
                 replica.rows.pass(at);
                 (Outcome::Done, Effects::default())
             }
-            Some(mut entry) => {
+            Some(entry) => {
                 entry.running_ms += if own_clock { node.0 * 2_000 } else { 0 };
                 let before = replica.rows.trace_count();
-                let done = replica.rows.apply(at, &entry);
+                let done = replica.rows.apply(at, entry);
                 traced = replica.rows.trace_count().cmp(&before);
                 done
             }
@@ -263,79 +287,91 @@ impl World {
             Ordering::Less => self.oracle.reach("a forgotten topic is used again"),
             Ordering::Equal => {}
         }
+        if let Some(entry) = logged.entry.as_ref().filter(|_| first) {
+            self.record_entry((shard, node), &entry.command, (&outcome, &effects));
+        }
         self.applied(shard, node, &outcome, &effects, first);
         if let Some((term, _)) = begins.filter(|(term, _)| *term == logged.term) {
             self.begin_leadership(shard, node, term);
         }
         self.on_applied(shard, node, place, logged.term, outcome, &effects);
+        self.evict(shard, node, self.storage.rows);
     }
 
-    /// Returns true if a replica has entries to apply.
+    /// Returns true if a replica has an entry to apply, and can read the rows that it names.
     pub(crate) fn may_apply(&self, shard: ShardId, node: NodeId) -> bool {
         let group = &self.groups[&shard];
         let replica = &group.replicas[&node];
         replica.applied < group.log.len().min(replica.horizon)
-    }
-
-    /// Takes a snapshot of a replica.
-    pub(crate) fn snapshot(&mut self, shard: ShardId, node: NodeId) {
-        if let Some(replica) = self.group(shard).replicas.get_mut(&node) {
-            let blocks = replica.rows.freeze().collect();
-            replica.disk = Some((replica.applied, blocks));
-        }
+            && (replica.damage.is_none()
+                || (group.log[replica.applied].topics()).all(|name| replica.can_load(name)))
     }
 
     /// Installs the state of one replica on a lagging one.
     pub(crate) fn install(&mut self, shard: ShardId, from: NodeId, to: NodeId) {
         let group = &self.groups[&shard];
         let (source, target) = (&group.replicas[&from], &group.replicas[&to]);
-        if target.applied >= source.applied || target.elected.is_some() {
-            return;
+        if target.applied < source.applied && target.elected.is_none() && source.damage.is_none() {
+            self.send_checkpoint(shard, from, to);
         }
-        let snapshot = (source.applied, source.rows.freeze().collect());
-        self.trace(|| format!("{to} installs a snapshot of {from} up to {}", snapshot.0));
-        self.oracle.reach("snapshot: installed");
-        self.restore(shard, to, Some(snapshot));
+    }
+
+    /// Restarts a replica from a new checkpoint of another.
+    pub(crate) fn send_checkpoint(&mut self, shard: ShardId, from: NodeId, to: NodeId) {
+        self.snapshot(shard, from);
+        let sent = self.replica_mut(shard, from).disk.clone();
+        let mut sent = sent.expect("a checkpoint was just written");
+        self.trace(|| format!("{to} installs a snapshot of {from} up to {}", sent.applied));
+        if sent.tables.through.is_some() {
+            let target = self.replica_mut(shard, to);
+            sent.tables = target.tables.receive(&sent.tables);
+            target.damage.take_if(|it| matches!(it, Damage::Row(_)));
+            self.oracle.reach("snapshot: installed with files");
+        } else {
+            self.oracle.reach("snapshot: installed");
+        }
+        self.restore(shard, to, Some(sent));
     }
 
     pub(crate) fn restart_replica(&mut self, shard: ShardId, node: NodeId) {
         let disk = self.groups[&shard].replicas[&node].disk.clone();
-        self.oracle.reach(match disk {
+        self.oracle.reach(match &disk {
+            Some(disk) if disk.tables.through.is_some() => "crash: with files",
             Some(_) => "crash: with a snapshot",
             None => "crash: without one",
         });
         self.restore(shard, node, disk);
     }
 
-    fn restore(&mut self, shard: ShardId, node: NodeId, disk: Option<(usize, Vec<Block>)>) {
+    fn restore(&mut self, shard: ShardId, node: NodeId, disk: Option<Checkpoint>) {
         let keyless = self.sabotage == Some(Sabotage::SnapshotWithoutKeys);
-        let shards = self.shards;
-        let (applied, rows) = match &disk {
-            None => (0, Shard::new(shards)),
-            Some((applied, blocks)) => {
-                let rows = match keyless {
-                    true => without_keys(shards, blocks),
-                    false => Shard::restore(shards, blocks.iter().cloned())
-                        .expect("a snapshot is read as it was written"),
-                };
-                let again: Vec<Block> = rows.freeze().collect();
-                self.oracle
-                    .inside(again == *blocks, "REPLICA_DIVERGED", || {
-                        format!("{shard}: {node} is not what its snapshot says")
-                    });
-                (*applied, rows)
-            }
-        };
-        if let Some(replica) = self.group(shard).replicas.get_mut(&node) {
-            let follows = replica.follows;
-            *replica = Replica {
-                rows,
-                applied,
-                disk,
-                follows,
-                ..Replica::new(shards)
+        let mut restored = Replica::new(self.shards);
+        if let Some(Checkpoint {
+            applied,
+            blocks,
+            tables,
+        }) = &disk
+        {
+            restored.rows = match keyless {
+                true => without_keys(self.shards, blocks),
+                false => Shard::restore(self.shards, blocks.iter().cloned())
+                    .expect("a snapshot is read as it was written"),
             };
+            let again: Vec<Block> = restored.rows.freeze().collect();
+            self.oracle
+                .inside(again == *blocks, "REPLICA_DIVERGED", || {
+                    format!("{shard}: {node} is not what its snapshot says")
+                });
+            (restored.applied, restored.tables) = (*applied, tables.clone());
         }
+        let replica = self.replica_mut(shard, node);
+        *replica = Replica {
+            disk,
+            damage: replica.damage.take(),
+            follows: replica.follows,
+            ..restored
+        };
+        self.inspect(shard, node);
     }
 }
 

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fanfare_checker::{Event, Row};
+use fanfare_core::history::Record;
 use fanfare_core::id::NodeId;
+use fanfare_core::level::ON_DISK;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::{Class, CreatePolicy};
 
@@ -30,6 +32,7 @@ impl World {
                 self.elect(shard, node, usize::MAX, true);
             }
             self.notice(shard, node);
+            self.mend(shard);
         }
         self.subscribers
             .iter_mut()
@@ -37,10 +40,20 @@ impl World {
         self.rules.create = CreatePolicy::OnUse;
         self.rules.version += 1;
         self.converge();
-        let topics = self.topics.clone();
+        if self.level >= ON_DISK {
+            self.check_shares();
+            self.storage.share = u64::MAX;
+            self.converge();
+        }
+        let used = self
+            .quiet
+            .iter()
+            .filter(|it| self.oracle.truths.contains_key(*it));
+        let quiet = used.filter(|topic| !self.topics.contains(topic));
+        let topics: Vec<_> = self.topics.iter().chain(quiet).cloned().collect();
         for topic in &topics {
             // Publish without an expectation, because a forgotten topic would have no dump.
-            self.publish_expecting(0, topic, true, None);
+            self.publish_expecting(0, topic, true, None, 0);
         }
         self.converge();
         if self.oracle.broken.is_none() {
@@ -119,8 +132,11 @@ impl World {
 
     fn class_of(&self, topic: &TopicName) -> Class {
         let group = &self.groups[&self.shard_of(topic)];
-        let rows = group.leader.map(|leader| &group.replicas[&leader].rows);
-        rows.map_or(Class::Durable, |rows| rows.class_of(topic))
+        let leader = group.leader.map(|leader| &group.replicas[&leader]);
+        leader.map_or(Class::Durable, |leader| {
+            let stored = leader.stored_class(topic);
+            stored.unwrap_or_else(|| leader.rows.class_of(topic))
+        })
     }
 
     /// Dumps every replica. The dumps must be equal, since all have applied the whole log.
@@ -128,7 +144,9 @@ impl World {
         let mut chains: BTreeMap<_, (NodeId, u128)> = BTreeMap::new();
         let mut blocks = BTreeMap::new();
         for (shard, node) in self.replicas() {
-            let rows = &self.groups[&shard].replicas[&node].rows;
+            let filed = self.inspect(shard, node);
+            let group = &self.groups[&shard];
+            let (rows, index) = (&group.replicas[&node].rows, group.log.len() as u64);
             let frozen = rows.freeze();
             let chain = rows.chain();
             let whole: Vec<_> = rows.freeze().collect();
@@ -141,11 +159,18 @@ impl World {
                 let proof = format!("{shard}: the chains of {first} and {node} differ");
                 self.oracle.fail("REPLICA_DIVERGED", proof);
             }
-            for dump in frozen.dump() {
+            for mut dump in frozen.dump().chain(filed) {
                 if dump.class != Class::Durable {
                     continue;
                 }
-                let row = |record: &fanfare_core::history::Record| Row {
+                // The checker knows nothing of deletions, and would take them for losses.
+                let retained = group.ledger.retained(&dump.name, index);
+                let stored = retained.iter().flat_map(|retained| retained.messages);
+                let deleted = stored.filter(|stored| stored.is_deleted(index));
+                dump.records
+                    .extend(deleted.map(|it| Record::new(it.message.clone(), 0, 0)));
+                dump.records.sort_by_key(|record| record.message.position);
+                let row = |record: &Record| Row {
                     offset: record.message.position.offset.0,
                     hash: format!("{:032x}", record.hash()),
                     draft: Oracle::draft_of(&record.message)

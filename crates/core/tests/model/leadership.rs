@@ -10,6 +10,7 @@ use fanfare_core::leader::{
     self, ActiveTopics, BatchEnd, BatchId, Decision, Drafts, Handover, Maintenance, NextBatch,
     Response, Standing, refusals,
 };
+use fanfare_core::level::ON_DISK;
 use fanfare_core::link::{Ended, Redirect, Verdict};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Position};
@@ -19,6 +20,7 @@ use fanfare_core::shard::{Batch, Command, DraftOutcome, Effects, EpochBlock, Out
 
 use crate::active_topics::{ActiveTopic, Pending};
 use crate::sabotage::Sabotage;
+use crate::sweep::Sweep;
 use crate::world::World;
 
 /// Where to send a draft's response.
@@ -68,6 +70,7 @@ pub(crate) struct Leadership {
     pub(crate) maintenance: Maintenance,
     /// The log index of the maintenance proposal in flight.
     pub(crate) maintenance_at: Option<usize>,
+    pub(crate) sweep: Option<Sweep>,
     pub(crate) handover: Handover<Pending>,
     pub(crate) drafts: Drafts<Origin>,
     /// The batches by log index, except those that can never be committed.
@@ -90,6 +93,7 @@ impl Leadership {
             retry: false,
             maintenance: Maintenance::default(),
             maintenance_at: None,
+            sweep: None,
             handover: Handover::default(),
             drafts: Drafts::new(term, 64 << 20),
             places: BTreeMap::new(),
@@ -154,8 +158,9 @@ impl World {
     }
 
     fn standing(&self, shard: ShardId, node: NodeId) -> Standing {
+        let is_full = self.groups[&shard].replicas[&node].budget.is_full;
         Standing {
-            history_limit: None,
+            history_limit: is_full.then_some(refusals::history_full as fn() -> Refusal),
             leads: true,
             has_majority: self.has_lease(shard, node),
             replicas_differ: false,
@@ -178,6 +183,13 @@ impl World {
                 world.oracle.reach("handover: a draft is held");
                 lead.handover.hold(Pending::Publish(work)).ok();
                 return;
+            }
+            if !world.load(shard, node, &work.draft.topic) && !work.ticket.closed {
+                let verdict = Verdict::Refused(refusals::row_unreadable());
+                return world.send_verdict(shard, node, &work, verdict);
+            }
+            if world.level >= ON_DISK {
+                lead.drafts.want_rules(&world.rules);
             }
             let rows = &world.groups[&shard].replicas[&node].rows;
             if let Some(decision) = lead.drafts.admit(work, world.now, &standing, rows) {
@@ -306,8 +318,9 @@ impl World {
             }
         }
         let rows = &self.groups[&shard].replicas[&node].rows;
-        // This includes forgotten topics.
-        for info in self.topics.iter().filter_map(|topic| rows.get(topic)) {
+        // This includes forgotten topics. For history on disk, the ledger reports the starts.
+        let in_memory = self.topics.iter().filter(|_| !rows.is_paged());
+        for info in in_memory.filter_map(|topic| rows.get(topic)) {
             let dense = info.start.offset <= info.head.offset.next();
             self.oracle.inside(dense, "HOLE", || format!("{info:?}"));
             if info.rules.class == Class::Durable {
@@ -341,14 +354,19 @@ impl World {
         self.readmit(shard, node);
     }
 
-    /// Admits the queued drafts again once the shard has begun.
+    /// Admits the queued drafts again once the shard has begun, or has the rules that they need.
     fn readmit(&mut self, shard: ShardId, node: NodeId) {
         let group = &self.groups[&shard];
         let rows = &group.replicas[&node].rows;
         let begun = rows.accepts_topics(true);
-        let waiting = self.with_leadership(shard, node, |_, lead| match begun {
-            true => lead.drafts.on_shard_ready(),
-            false => Vec::new(),
+        if !begun {
+            return;
+        }
+        let waiting = self.with_leadership(shard, node, |world, lead| {
+            let mut waiting = lead.drafts.on_shard_ready();
+            let rows = &world.groups[&shard].replicas[&node].rows;
+            waiting.extend(lead.drafts.check_rules(&world.standing(shard, node), rows));
+            waiting
         });
         for work in waiting.unwrap_or_default() {
             self.on_draft(shard, node, work);
@@ -400,6 +418,11 @@ impl Leadership {
             if let Some(active) = self.topics.get_mut(topic) {
                 active.news = true;
                 self.changed.insert(topic.clone());
+            }
+        }
+        for topic in &effects.erased {
+            if let Some(active) = self.topics.get_mut(topic) {
+                active.news = true;
             }
         }
         for (topic, messages) in &effects.placed {

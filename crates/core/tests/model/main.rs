@@ -3,11 +3,14 @@
 //! work.
 
 mod active_topics;
+mod budget;
 mod client;
+mod files;
 mod group;
 mod handover;
 mod heal;
 mod leadership;
+mod ledger;
 mod link;
 mod maintenance;
 mod oracle;
@@ -15,18 +18,22 @@ mod plan;
 mod publish;
 mod reads;
 mod relay;
+mod retention;
 mod rng;
 mod rules;
 mod sabotage;
 mod session;
 mod steps;
+mod storage;
 mod story;
+mod sweep;
 mod truth;
+mod workload;
 mod world;
 
 use std::collections::BTreeMap;
 
-use plan::Plan;
+use plan::{History, Plan};
 use sabotage::Sabotage;
 
 /// Reads a number that an environment variable may override.
@@ -39,7 +46,9 @@ fn setting(name: &str, default: u64) -> u64 {
     set.map_or(default, |text| text.parse().expect("a number"))
 }
 
-/// The situations that 200 seeds must reach, since a run in which little happens proves little.
+const SEEDS: u64 = 280;
+
+/// The situations that the default seeds must reach, since a run in which little happens proves little.
 const PLACES: &[&str] = &[
     "a forgotten topic is used again",
     "a quiet stream goes on",
@@ -54,13 +63,23 @@ const PLACES: &[&str] = &[
     "answer: recovered",
     "answer: recovered, no topic",
     "answer: refused",
+    "budget: files are rewritten",
+    "budget: floor",
+    "budget: full",
+    "budget: shrink",
     "crash: with a snapshot",
+    "crash: with files",
     "crash: without one",
+    "damage: a message is unreadable",
+    "damage: a replica is rebuilt",
+    "damage: a row is unreadable",
     "deadline_exceeded",
     "election: pending entries go",
     "election: pending entries stay",
     "expectation_failed",
+    "flush: entries are applied meanwhile",
     "gap: conflated",
+    "gap: deleted",
     "gap: epoch changed",
     "gap: trimmed by age",
     "gap: trimmed by budget",
@@ -72,10 +91,12 @@ const PLACES: &[&str] = &[
     "idempotency_expired",
     "idempotency_mismatch",
     "link: distrusted",
+    "merge: frees space",
     "no_quorum",
     "outcome_unknown",
     "publish: link lost",
     "publish: rerouted",
+    "read: from files",
     "read: waits for apply",
     "reign: ended",
     "relay: begins at head",
@@ -83,18 +104,24 @@ const PLACES: &[&str] = &[
     "relay: known run",
     "relay: page",
     "relay: stream ended",
+    "rows: found absent",
+    "rows: loaded",
     "session: ahead of its relay",
     "session: page",
     "session: page in vain",
     "session: slow",
     "snapshot: installed",
+    "snapshot: installed with files",
+    "storage_full",
+    "sweep: drops earlier rules",
+    "sweep: names rows",
     "topic_not_found",
 ];
 
 #[test]
 fn seeds_keep_every_guarantee() {
     let first = setting("FANFARE_MODEL_FIRST", 1);
-    let count = setting("FANFARE_MODEL_SEEDS", 200);
+    let count = setting("FANFARE_MODEL_SEEDS", SEEDS);
     let failures = |seeds: Vec<u64>| {
         let mut reached: BTreeMap<&str, u64> = BTreeMap::new();
         for seed in seeds {
@@ -119,7 +146,7 @@ fn seeds_keep_every_guarantee() {
         *reached.entry(place).or_default() += times;
     }
     println!("{reached:#?}");
-    if failed.iter().all(|(_, broken)| broken.is_none()) && first == 1 && count >= 200 {
+    if failed.iter().all(|(_, broken)| broken.is_none()) && first == 1 && count >= SEEDS {
         for place in PLACES {
             assert!(reached.contains_key(place), "no seed reached: {place}");
         }
@@ -135,7 +162,7 @@ fn seeds_keep_every_guarantee() {
 
 #[test]
 fn a_seed_is_deterministic() {
-    for seed in [3, 14, 159] {
+    for seed in [3, 14, 153] {
         let log = || story::play(&Plan::new(seed), None, true).story;
         assert!(log() == log(), "seed {seed}");
     }
@@ -145,7 +172,7 @@ fn a_seed_is_deterministic() {
 /// seed fails with an unlisted verdict.
 fn finds(sabotage: Sabotage, verdicts: &[&str]) {
     for seed in 1..=1_000 {
-        let plan = Plan::new(seed);
+        let plan = Plan::with(seed, History::InMemory);
         let Some(broken) = story::run(&plan, Some(sabotage)) else {
             continue;
         };

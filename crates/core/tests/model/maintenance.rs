@@ -32,6 +32,11 @@ impl World {
         due.is_some()
     }
 
+    /// Returns true if a leader may propose commands of its own.
+    pub(crate) fn may_propose(&self, shard: ShardId, node: NodeId, lead: &Leadership) -> bool {
+        !lead.handover.is_under_way() && self.truly_leads(shard, node)
+    }
+
     fn next_command(
         &self,
         shard: ShardId,
@@ -39,17 +44,17 @@ impl World {
         lead: &Leadership,
         maintenance: &mut Maintenance,
     ) -> Option<Command> {
-        if lead.handover.is_under_way() || !self.truly_leads(shard, node) {
+        if !self.may_propose(shard, node, lead) {
             return None;
         }
         let wanted = Wanted {
             hooks: fanfare_core::hook::Hooks::NONE,
-            // The leader's proposals depend on the level, so the shards use different ones.
-            // The model has no files, so it stays below the level that needs them.
-            level: if shard.0.is_multiple_of(2) {
+            // In memory, the leader's proposals depend on the level, so the shards use different
+            // ones.
+            level: if self.level < ON_DISK && shard.0.is_multiple_of(2) {
                 1
             } else {
-                ON_DISK - 1
+                self.level
             },
             rules: &self.rules,
             share: self.share,

@@ -135,6 +135,7 @@ impl Oracle {
         topic: &TopicName,
         keyed: bool,
         expect: Option<Position>,
+        padding: usize,
         now_ms: u64,
     ) -> u64 {
         let id = self.drafts.len() as u64;
@@ -143,7 +144,7 @@ impl Oracle {
         self.drafts.push(DraftRow {
             topic: topic.clone(),
             key: keyed.then(|| format!("k{id}")),
-            payload: format!("{id}:{topic}"),
+            payload: format!("{id}:{topic}{}", ".".repeat(padding)),
             expect,
             sent_ms: now_ms,
             aged: true,

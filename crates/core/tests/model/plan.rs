@@ -7,8 +7,19 @@ use crate::rng::Rng;
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
+    pub(crate) history: History,
     pub(crate) size: Size,
     pub(crate) steps: Vec<Step>,
+}
+
+/// Where the shards keep their history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum History {
+    /// As below feature level 9. Old logs are replayed in this way.
+    InMemory,
+    /// In memory, until a step raises the feature level.
+    Upgraded,
+    OnDisk,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +87,27 @@ pub(crate) enum Kind {
     Trim,
     /// Idle ephemeral streams are dropped.
     Forget,
+    /// The feature level is raised to the newest.
+    Upgrade,
+    /// Many topics get large messages, and a trickle of tiny ones may follow.
+    Burst,
+    DeleteMessages,
+    /// A topic's own rules change.
+    OwnRules,
+    /// A checkpoint begins, or is finished.
+    Flush,
+    Merge,
+    /// A replica drops all the rows that it can.
+    Evict,
+    /// A leader begins to look for topics to forget.
+    Sweep,
+    /// All topics of a replica are compared with the ledger.
+    Inspect,
+    /// A replica reads a topic from a random position on.
+    Browse,
+    /// A row or a message in a replica's files becomes unreadable, until `Mend`.
+    Damage,
+    Mend,
 }
 
 /// The weight of each kind, and whether it is a fault that a seed may leave out.
@@ -108,8 +140,34 @@ const WEIGHTS: &[(Kind, u64, bool)] = &[
     (Kind::Forget, 2, true),
 ];
 
+/// The additional kinds of a world with history on disk.
+const DISK_WEIGHTS: &[(Kind, u64, bool)] = &[
+    (Kind::Burst, 7, true),
+    (Kind::DeleteMessages, 10, true),
+    (Kind::Rules, 6, true),
+    (Kind::OwnRules, 3, true),
+    (Kind::Flush, 10, true),
+    (Kind::Merge, 10, true),
+    (Kind::Evict, 4, true),
+    (Kind::Sweep, 4, true),
+    (Kind::Inspect, 6, false),
+    (Kind::Browse, 10, false),
+    (Kind::Damage, 6, true),
+    (Kind::Mend, 4, false),
+];
+
 impl Plan {
     pub(crate) fn new(seed: u64) -> Self {
+        // Even and odd seeds run on different threads, and both get the same mix.
+        let history = match seed / 2 % 4 {
+            0 => History::InMemory,
+            1 => History::Upgraded,
+            _ => History::OnDisk,
+        };
+        Self::with(seed, history)
+    }
+
+    pub(crate) fn with(seed: u64, history: History) -> Self {
         let mut rng = Rng::new(seed);
         let size = Size {
             nodes: [1, 3, 3, 3, 4][rng.below(5)],
@@ -119,7 +177,8 @@ impl Plan {
             room: 2 + rng.below(10),
         };
         let mut kinds: Vec<(Kind, u64)> = Vec::new();
-        for (kind, weight, fault) in WEIGHTS {
+        let on_disk = DISK_WEIGHTS.iter().filter(|_| history != History::InMemory);
+        for (kind, weight, fault) in WEIGHTS.iter().chain(on_disk) {
             if !fault || !rng.one_in(3) {
                 kinds.push((*kind, *weight));
             }
@@ -128,7 +187,7 @@ impl Plan {
         let count = 80 + rng.below(120);
         let max_actions = [4, 20, 60][rng.below(3)];
         let wait_one_in = [3, 6, 12][rng.below(3)];
-        let steps = (0..count)
+        let mut steps: Vec<Step> = (0..count)
             .flat_map(|_| {
                 let work = Kind::Run(1 + u32::try_from(rng.below(max_actions)).unwrap_or(0));
                 let kind = if rng.one_in(wait_one_in) {
@@ -142,7 +201,16 @@ impl Plan {
                 })
             })
             .collect();
-        Self { seed, size, steps }
+        if history == History::Upgraded {
+            let kind = Kind::Upgrade;
+            steps.insert(rng.below(steps.len() / 2), Step { kind, rng: 0 });
+        }
+        Self {
+            seed,
+            history,
+            size,
+            steps,
+        }
     }
 }
 

@@ -60,19 +60,21 @@ impl World {
             1 => Some(Position::NONE),
             _ => None,
         };
-        self.publish_expecting(publisher, topic, keyed, expect);
+        let padding = self.padding();
+        self.publish_expecting(publisher, topic, keyed, expect, padding);
     }
 
-    /// Publishes a new draft with an optional expected head.
+    /// Publishes a new draft with an optional expected head, and this many bytes of padding.
     pub(crate) fn publish_expecting(
         &mut self,
         publisher: usize,
         topic: &TopicName,
         keyed: bool,
         expect: Option<Position>,
+        padding: usize,
     ) {
         let now_ms = millis(self.now);
-        let draft = self.oracle.draft(topic, keyed, expect, now_ms);
+        let draft = self.oracle.draft(topic, keyed, expect, padding, now_ms);
         if keyed {
             self.publishers[publisher].keyed.push(draft);
         }
@@ -101,7 +103,7 @@ impl World {
         let Some(row) = self.oracle.draft_row(draft).cloned() else {
             return;
         };
-        let other = self.oracle.draft(&row.topic, false, None, now_ms);
+        let other = self.oracle.draft(&row.topic, false, None, 0, now_ms);
         if let Some(other) = self.oracle.draft_row(other) {
             other.key = row.key;
             other.sent_ms = row.sent_ms;

@@ -195,12 +195,24 @@ impl World {
         if !self.confirm(id, call, node)? {
             return self.reroute_read(call, node);
         }
-        let group = &self.groups[&call.shard];
-        let (rows, term) = (&group.replicas[&node].rows, group.term);
-        let mut read = match rows.resume_from(&call.topic, since, false, term) {
-            Ok(resumed) => Ok(resumed),
+        let (replica, term) = ((call.shard, node), self.groups[&call.shard].term);
+        let Some(read) = self.query(
+            replica,
+            &call.topic,
+            |rows| rows.resume_from(&call.topic, since, false, term),
+            |reading, files| reading.resume_from(files, since, term),
+        ) else {
+            return Some(Err(unreadable()));
+        };
+        let mut read = match read {
+            Ok(resumed) => {
+                self.check_resumed(replica, &call.topic, &resumed);
+                Ok(resumed)
+            }
             Err(Unreadable::TopicNotFound) => Err(not_found()),
-            Err(Unreadable::NotLoaded | Unreadable::OnDisk) => panic!("the model has no files"),
+            Err(Unreadable::NotLoaded | Unreadable::OnDisk) => {
+                unreachable!("a query reads the files")
+            }
             Err(Unreadable::NotBegun) => return None,
             Err(Unreadable::Ephemeral) => {
                 self.read_stream(call, node, |stream| stream.resume_from(since, term))?
@@ -230,10 +242,23 @@ impl World {
             return self.reroute_read(call, node);
         }
         let limit = 1 + u32::try_from(self.rng.below(PAGE as usize)).unwrap_or(0);
-        let mut read = match replica.rows.page(&call.topic, after, limit, Run::MAX_BYTES) {
-            Ok(page) => Ok(page),
+        let Some(read) = self.query(
+            (call.shard, node),
+            &call.topic,
+            |rows| rows.page(&call.topic, after, limit, Run::MAX_BYTES),
+            |reading, files| reading.page(files, after, limit, Run::MAX_BYTES),
+        ) else {
+            return Some(Err(unreadable()));
+        };
+        let mut read = match read {
+            Ok(page) => {
+                self.check_page((call.shard, node), &call.topic, &page);
+                Ok(page)
+            }
             Err(Unreadable::TopicNotFound) => Err(not_found()),
-            Err(Unreadable::NotLoaded | Unreadable::OnDisk) => panic!("the model has no files"),
+            Err(Unreadable::NotLoaded | Unreadable::OnDisk) => {
+                unreachable!("a query reads the files")
+            }
             Err(Unreadable::NotBegun) => return self.reroute_read(call, node),
             Err(Unreadable::Ephemeral) => self.read_stream(call, node, |stream| {
                 stream.page(after, limit, Run::MAX_BYTES)
@@ -343,6 +368,13 @@ fn page_of(result: Result<Reply, Refusal>) -> Result<Page, Refusal> {
         Reply::Page(page) => page,
         Reply::Resumed(_) => unreachable!("a page was asked for"),
     })
+}
+
+fn unreadable() -> ReadError {
+    ReadError::Refused(Refusal::new(
+        Code::NotReady,
+        "the history cannot be read now",
+    ))
 }
 
 fn not_found() -> ReadError {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fanfare_core::level::ON_DISK;
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, RuleTable, Slow};
 
 use crate::rng::Rng;
@@ -11,19 +12,20 @@ use crate::world::World;
 pub(crate) fn first(rng: &mut Rng) -> RuleTable {
     let mut table = RuleTable::default();
     table.version = 1;
-    put(&mut table, "d.>", layer(rng, Class::Durable));
-    put(&mut table, "d.c", layer(rng, Class::Durable));
-    put(&mut table, "e.>", layer(rng, Class::Ephemeral));
+    put(&mut table, "d.>", layer(rng, Class::Durable), None);
+    put(&mut table, "d.c", layer(rng, Class::Durable), None);
+    put(&mut table, "e.>", layer(rng, Class::Ephemeral), None);
     if rng.one_in(10) {
         table.create = CreatePolicy::Explicit;
     }
     table
 }
 
-fn put(table: &mut RuleTable, pattern: &str, layer: RuleLayer) {
+fn put(table: &mut RuleTable, pattern: &str, layer: RuleLayer, retain_last: Option<u64>) {
     let pattern = pattern.parse().expect("a pattern");
     // Forget a topic as soon as it retains nothing.
-    let rules = PatternRules::new(layer, Some(Duration::from_secs(1)));
+    let mut rules = PatternRules::new(layer, Some(Duration::from_secs(1)));
+    rules.retain_last = retain_last;
     assert!(table.put(pattern, rules), "a small table");
 }
 
@@ -48,34 +50,45 @@ pub(crate) fn layer(rng: &mut Rng, class: Class) -> RuleLayer {
 }
 
 impl World {
+    /// Gives a pattern random rules.
+    pub(crate) fn put_rules(&mut self, pattern: &str, class: Class) {
+        let mut layer = layer(&mut self.rng, class);
+        let keeps_last = self.level >= ON_DISK && self.rng.one_in(2);
+        // `retain_last` shows only once messages expire.
+        if self.level >= ON_DISK && pattern != "q.>" && self.rng.one_in(2) {
+            layer.retain_age = Some(Duration::from_secs(self.rng.within(1, 10)));
+        }
+        let retain_last = keeps_last.then(|| self.rng.within(1, 8));
+        self.trace(|| format!("rules of {pattern}: {layer:?}, retain_last {retain_last:?}"));
+        put(&mut self.rules, pattern, layer, retain_last);
+    }
+
     /// Changes the cluster's rules. Shards adopt them when their leaders propose them.
     pub(crate) fn change_rules(&mut self) {
-        let pattern = self
-            .rng
-            .pick(&["d.>", "d.a", "d.c", "e.>", "e.b"])
-            .unwrap_or("d.>");
-        let usual = match pattern.starts_with('d') {
-            true => Class::Durable,
-            false => Class::Ephemeral,
+        let patterns = ["d.>", "d.a", "d.c", "e.>", "e.b", "q.>", "q.>"];
+        let count = if self.quiet.is_empty() { 5 } else { 7 };
+        let pattern = patterns[self.rng.below(count)];
+        let usual = match pattern.starts_with('e') {
+            true => Class::Ephemeral,
+            false => Class::Durable,
         };
         let class = match self.rng.below(6) {
+            _ if pattern == "q.>" => usual,
             0 => Class::Durable,
             1 => Class::Ephemeral,
             _ => usual,
         };
-        let layer = layer(&mut self.rng, class);
-        self.trace(|| format!("rules of {pattern}: {layer:?}"));
         let classes = |world: &Self| -> Vec<Class> {
             let class = |topic| world.rules.resolve(topic, &RuleLayer::default()).class;
             world.topics.iter().map(class).collect()
         };
         let before = classes(self);
-        put(&mut self.rules, pattern, layer);
+        self.put_rules(pattern, class);
         let changed = before.into_iter().zip(classes(self));
         for (topic, (from, to)) in self.topics.clone().iter().zip(changed) {
             let group = &self.groups[&self.shard_of(topic)];
-            let mut rows = group.replicas.values().map(|replica| &replica.rows);
-            let has_row = rows.any(|rows| rows.get(topic).is_some());
+            let mut replicas = group.replicas.values();
+            let has_row = replicas.any(|replica| replica.stored_class(topic).is_some());
             if (from, to) == (Class::Ephemeral, Class::Durable) && !has_row {
                 // Its stream ends, as if the topic were deleted.
                 self.oracle.delete_requested(topic);

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::gap::{Gap, Page, Resumed, Since};
+use fanfare_core::gap::{Gap, LastDeletion, Page, Resumed, Since};
 use fanfare_core::id::NodeId;
 use fanfare_core::link::Run;
 use fanfare_core::message::Message;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::relay::{Block, Span, Tail};
+use fanfare_core::relay::{Block, Follow, Next, Span, Tail};
 use fanfare_core::rule::Class;
 use fanfare_core::subscription::{Drained, PageOutcome, Phase, Sink, Subscription};
 
 use crate::reads::{ReadKind, Requester};
+use crate::relay::Relay;
 use crate::sabotage::Sabotage;
 use crate::world::World;
 
@@ -33,6 +34,8 @@ pub(crate) struct Session {
     pub(crate) wire: Wire,
     ahead_since: Option<Duration>,
     ask_leader: bool,
+    /// The topic's last deletion of a message when the session began.
+    deletion: LastDeletion,
     /// After an empty page, the next one is not requested before this time.
     retry_at: Duration,
     awaits_page: bool,
@@ -93,6 +96,19 @@ impl Sink<Items> for Wire {
     }
 }
 
+/// A relay as one session reads it: without the messages that were deleted before it began.
+struct Current<'a>(&'a Relay, LastDeletion);
+
+impl Follow<Items> for Current<'_> {
+    fn next(&self, at: Position) -> Next<Items> {
+        self.0.topic.next_after(at, self.1)
+    }
+
+    fn last(&self) -> Option<Position> {
+        self.0.topic.last()
+    }
+}
+
 impl World {
     /// Opens a session. The relay gives the resume response if it can, and otherwise the leader
     /// does.
@@ -116,6 +132,7 @@ impl World {
             wire,
             ahead_since: None,
             ask_leader: false,
+            deletion: LastDeletion::NONE,
             retry_at: Duration::ZERO,
             awaits_page: false,
             news: false,
@@ -145,6 +162,7 @@ impl World {
         match result {
             Ok(resumed) => {
                 let at = session.core.begin(&resumed);
+                session.deletion = LastDeletion::from(&resumed);
                 session
                     .wire
                     .queue
@@ -215,7 +233,9 @@ impl World {
         }
         session.news = false;
         let drained = match state.relays.get(&session.topic) {
-            Some(relay) => session.core.drain(&relay.topic, &mut session.wire),
+            Some(relay) => session
+                .core
+                .drain(&Current(relay, session.deletion), &mut session.wire),
             None => session.core.drain(&Tail::default(), &mut session.wire),
         };
         let page = match drained {
@@ -268,11 +288,11 @@ impl World {
             return;
         }
         let page = match result {
-            Ok(page) => page,
+            Ok(page) if !session.deletion.outdates_page(&page) => page,
             Err(refusal) if refusal.code == Code::TopicNotFound => {
                 return self.lose_topic(edge, id);
             }
-            Err(_) => {
+            Ok(_) | Err(_) => {
                 session.ask_leader = true;
                 session.retry_at = now + PAUSE;
                 return;

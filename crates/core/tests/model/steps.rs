@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::level::{KNOWN, ON_DISK, TRIMS_ON_REQUEST};
 use fanfare_core::name::TopicName;
+use fanfare_core::position::Position;
 use fanfare_core::rule::Class;
 use fanfare_core::shard::Command;
 
@@ -18,6 +20,9 @@ enum Act {
     Apply(ShardId, NodeId),
     Propose(ShardId, NodeId),
     Maintenance(ShardId, NodeId),
+    Flush(ShardId, NodeId),
+    Budget(ShardId, NodeId),
+    Sweep(ShardId, NodeId),
     HandOver(ShardId, NodeId),
     News(ShardId, NodeId),
     DeliverToLeader(NodeId, NodeId),
@@ -48,6 +53,15 @@ impl World {
                 }
                 if self.may_apply(*shard, *node) {
                     due.push(Act::Apply(*shard, *node));
+                }
+                if self.flush_due(replica) {
+                    due.push(Act::Flush(*shard, *node));
+                }
+                if self.budget_due(replica) {
+                    due.push(Act::Budget(*shard, *node));
+                }
+                if self.sweep_due(*shard, *node, replica) {
+                    due.push(Act::Sweep(*shard, *node));
                 }
                 let Some(lead) = &replica.lead else {
                     continue;
@@ -146,6 +160,9 @@ impl World {
             }
             Act::Propose(shard, node) => self.propose_batch(shard, node),
             Act::Maintenance(shard, node) => self.maintenance(shard, node),
+            Act::Flush(shard, node) => self.flush(shard, node),
+            Act::Budget(shard, node) => self.enforce_budget(shard, node),
+            Act::Sweep(shard, node) => self.continue_sweep(shard, node),
             Act::HandOver(shard, node) => self.hand_over(shard, node),
             Act::News(shard, node) => self.on_topic_changes(shard, node),
             Act::DeliverToLeader(edge, node) => self.deliver_to_leader(edge, node),
@@ -264,7 +281,9 @@ impl World {
                     self.install(shard, node, to);
                 }
             }
-            Kind::Snapshot => {}
+            Kind::Flush if self.is_up(node) => self.flush(shard, node),
+            Kind::Merge if self.is_up(node) => self.merge(shard, node),
+            Kind::Snapshot | Kind::Flush | Kind::Merge => {}
             Kind::PauseLink => {
                 self.held.insert((one.min(other), one.max(other)));
             }
@@ -288,8 +307,19 @@ impl World {
             }
             Kind::OutboxFull => self.squeeze(shard, node),
             Kind::Rules => self.change_rules(),
-            Kind::Create | Kind::Delete | Kind::Trim => self.command(&topic, step.kind),
+            Kind::Create | Kind::Delete | Kind::Trim | Kind::OwnRules => {
+                self.command(&topic, step.kind)
+            }
             Kind::Forget => self.forget_idle(shard, node),
+            Kind::Upgrade => self.level = KNOWN,
+            Kind::Burst => self.burst(publisher),
+            Kind::DeleteMessages => self.delete_messages(&topic),
+            Kind::Evict => self.evict(shard, node, 0),
+            Kind::Sweep => self.begin_sweep(shard, self.groups[&shard].leader.unwrap_or(node)),
+            Kind::Inspect => drop(self.inspect(shard, node)),
+            Kind::Browse => self.browse(shard, node, &topic),
+            Kind::Damage => self.damage(shard, node),
+            Kind::Mend => self.mend(shard),
         }
     }
 
@@ -307,12 +337,15 @@ impl World {
         }
     }
 
-    /// Creates, deletes or trims a topic, if its shard has a leader.
+    /// Creates, changes, deletes or trims a topic, if its shard has a leader.
     fn command(&mut self, topic: &TopicName, kind: Kind) {
         let shard = self.shard_of(topic);
         let Some(leader) = self.groups[&shard].leader else {
             return;
         };
+        if !self.load(shard, leader, topic) {
+            return;
+        }
         let rows = &self.groups[&shard].replicas[&leader].rows;
         let (begun, info) = (rows.begun(), rows.get(topic));
         // The replica's running time is never above the leader's.
@@ -323,12 +356,23 @@ impl World {
                 self.oracle.delete_requested(&topic);
                 Command::Delete { topic, epoch: None }
             }
+            (Kind::Trim, Some(info)) if rows.level() >= TRIMS_ON_REQUEST => {
+                let offset = self.rng.within(0, info.head.offset.0);
+                let through = Position::new(info.head.epoch.0, offset);
+                Command::TrimThrough { topic, through }
+            }
             (Kind::Trim, Some(info)) => Command::Trim {
                 topic,
                 epoch: info.head.epoch,
                 through: info.start.offset,
             },
-            (Kind::Trim, None) => return,
+            (Kind::OwnRules, Some(info)) if rows.level() >= ON_DISK => {
+                let own = crate::rules::layer(&mut self.rng, info.rules.class);
+                let whole = self.rng.one_in(2);
+                self.oracle.truth(&topic).conflated = true;
+                Command::SetOwn { topic, own, whole }
+            }
+            (Kind::Trim, None) | (Kind::OwnRules, _) => return,
             (_, info) => {
                 let is_forgotten = info.is_some_and(|info| info.forgotten.is_some());
                 let class = match self.rng.one_in(4) {

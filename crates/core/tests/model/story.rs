@@ -57,11 +57,17 @@ pub(crate) fn report(plan: &Plan, sabotage: Option<Sabotage>, broken: &Violation
     let world = play(&short, sabotage, true);
     let proof = &world.oracle.broken.as_ref().unwrap_or(broken).proof;
     let log = world.story.unwrap_or_default().join("\n");
-    let Plan { seed, size, .. } = plan;
+    let Plan {
+        seed,
+        history,
+        size,
+        ..
+    } = plan;
     format!(
-        "seed {seed} breaks {}: {proof}\n{size:?}\n{} of {} steps are enough:\n{log}\n\
+        "seed {seed} breaks {}: {proof}\n{history:?}, {size:?}, {:?}\n{} of {} steps are enough:\n{log}\n\
          repeat: FANFARE_MODEL_FIRST={seed} FANFARE_MODEL_SEEDS=1 cargo test -p fanfare-core --test model",
         broken.verdict,
+        World::new(plan, sabotage).storage,
         short.steps.len(),
         plan.steps.len()
     )

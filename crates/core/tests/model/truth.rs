@@ -2,6 +2,7 @@
 //! It comes from the first replica to apply each entry, or from the leader of an ephemeral stream.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::message::Message;
@@ -21,6 +22,8 @@ pub(crate) struct Truth {
     keys: BTreeMap<(Epoch, String), KeyUses>,
     /// The lowest retained offset of each stream, as far as any replica has trimmed it.
     starts: BTreeMap<Epoch, Offset>,
+    /// When each deleted message was deleted.
+    pub(crate) deleted: BTreeMap<Position, Duration>,
     /// The epoch of the newest stream, and the epochs of all ephemeral streams.
     pub(crate) epoch: Epoch,
     ephemeral: BTreeSet<Epoch>,
@@ -53,6 +56,10 @@ impl Oracle {
         let truth = self.truth(topic);
         let before = truth.epoch.max(truth.delivered_epoch);
         truth.epoch = truth.epoch.max(epoch);
+        if !truth.ephemeral.is_empty() {
+            // Its ephemeral stream ends, as if the topic were deleted.
+            self.delete_requested(topic);
+        }
         self.grows(topic, epoch, before);
     }
 
@@ -207,7 +214,10 @@ impl Oracle {
                 (same || waited)
                     .then(|| ("FALSE_GAP", format!("{description}: nothing ended since")))
             }
-            GapReason::Deleted => Some(("FALSE_GAP", format!("{description}: none was deleted"))),
+            GapReason::Deleted => {
+                let is_deleted = truth.deleted.contains_key(&to) && missed == Some(1);
+                (!is_deleted).then(|| ("FALSE_GAP", format!("{description}: it was not deleted")))
+            }
             GapReason::Conflated => (!truth.conflated)
                 .then(|| ("FALSE_GAP", format!("{description}, and no rule allows it"))),
         }

@@ -5,22 +5,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::level::{KNOWN, ON_DISK};
 use fanfare_core::link::Redirect;
 use fanfare_core::name::TopicName;
 use fanfare_core::publishing::{Publishing, Ticket};
 use fanfare_core::rule::RuleTable;
 
 use crate::client::Subscriber;
-use crate::group::Group;
+use crate::group::{Group, Replica};
 use crate::link::Link;
 use crate::oracle::Oracle;
-use crate::plan::{Plan, Size};
+use crate::plan::{History, Plan, Size};
 use crate::publish::{PublishLink, Publisher};
 use crate::reads::Call;
 use crate::relay::Relay;
 use crate::rng::Rng;
 use crate::sabotage::Sabotage;
 use crate::session::Session;
+use crate::storage::StorageLimits;
 
 #[derive(Default)]
 pub(crate) struct World {
@@ -31,9 +33,15 @@ pub(crate) struct World {
     pub(crate) faulty: bool,
     pub(crate) shards: u32,
     pub(crate) room: usize,
-    /// The bytes that a shard may retain.
+    /// The cluster's feature level.
+    pub(crate) level: u32,
+    /// The bytes that a shard may retain in memory.
     pub(crate) share: u64,
+    pub(crate) storage: StorageLimits,
+    /// The topics that clients use all the time.
     pub(crate) topics: Vec<TopicName>,
+    /// The topics of bursts, which only a world with history on disk has.
+    pub(crate) quiet: Vec<TopicName>,
     pub(crate) rules: RuleTable,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) groups: BTreeMap<ShardId, Group>,
@@ -110,6 +118,7 @@ impl World {
             faulty: true,
             shards,
             room,
+            level: ON_DISK - 1,
             share: rng.within(1_500, 20_000),
             rules: crate::rules::first(&mut rng),
             nodes: ids.iter().map(node).collect(),
@@ -119,6 +128,9 @@ impl World {
             topics,
             ..Self::default()
         };
+        if plan.history != History::InMemory {
+            world.add_disks(plan.history);
+        }
         world.note_rules();
         for number in 0..subscribers {
             let topic = world.rng.pick(&world.topics).expect("some topics");
@@ -136,6 +148,25 @@ impl World {
             world.elect(shard, first, 0, true);
         }
         world
+    }
+
+    fn add_disks(&mut self, history: History) {
+        let rng = &mut self.rng;
+        self.storage = StorageLimits {
+            buffer: [4_000, 20_000, 200_000][rng.below(3)],
+            rows: [0, 2, 50][rng.below(3)],
+            share: rng.within(12_000, 40_000) * [1, 1, 1, 100][rng.below(4)],
+            sweep_at: [1, 3, 8][rng.below(3)],
+        };
+        if history == History::OnDisk {
+            self.level = [ON_DISK, KNOWN, KNOWN][rng.below(3)];
+        }
+        let name = |number| format!("q.{number}").parse().expect("a name");
+        self.quiet = (0..16).map(name).collect();
+        self.topics.push(name(15));
+        for pattern in ["d.>", "q.>"] {
+            self.put_rules(pattern, fanfare_core::rule::Class::Durable);
+        }
     }
 
     pub(crate) fn trace(&mut self, line: impl FnOnce() -> String) {
@@ -180,6 +211,10 @@ impl World {
 
     pub(crate) fn group(&mut self, shard: ShardId) -> &mut Group {
         self.groups.get_mut(&shard).expect("shards are fixed")
+    }
+
+    pub(crate) fn replica_mut(&mut self, shard: ShardId, node: NodeId) -> &mut Replica {
+        self.group(shard).replicas.get_mut(&node).expect("a voter")
     }
 
     pub(crate) fn edge(&mut self, node: NodeId) -> &mut Edge {
