@@ -120,7 +120,7 @@ pub enum PushCommand {
     #[command(after_help = "\
 Examples:
   fanfare push devices anna
-  fanfare push devices ''                # registered without a token, as in `fanfare dev`
+  fanfare push devices ''                # registered without a token
   fanfare push devices --topic room.7    # everyone who is notified of this topic
   fanfare push devices --topic '>' --json
 

@@ -268,7 +268,7 @@ Examples:
   fanfare restore all.jsonl
   zcat orders.jsonl.gz | fanfare restore
   fanfare restore all.jsonl --topic orders.eu --append
-  fanfare restore all.jsonl --except-by anna --except-by ben    # users that were erased since
+  fanfare restore all.jsonl --except-by anna --except-by ben    # erased users
 
 Messages get new positions, which are printed for each topic. Messages that already exist are \
 skipped, so you can rerun an interrupted restore.
