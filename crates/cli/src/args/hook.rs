@@ -121,7 +121,7 @@ pub enum PushCommand {
 Examples:
   fanfare push devices anna
   fanfare push devices ''                # registered without a token
-  fanfare push devices --topic room.7    # everyone who is notified of this topic
+  fanfare push devices --topic room.7    # who is notified of this topic
   fanfare push devices --topic '>' --json
 
 All conditions must hold. `fanfare trace anna` shows which notifications were sent, skipped or failed.")]
@@ -136,7 +136,7 @@ All conditions must hold. `fanfare trace anna` shows which notifications were se
 Examples:
   fanfare push remove anna
   fanfare push remove --device 9f2c4e6a8b0d1f3e5a7c9b1d3f5e7a90
-  fanfare push remove --topic 'room.7.>'    # the devices keep their other topics
+  fanfare push remove --topic 'room.7.>'    # devices keep their other topics
   fanfare push remove --before now --yes    # after a leaked secret is replaced
 
 All conditions must hold, and `fanfare push devices` shows what they select. Tokens stay valid: to keep \
