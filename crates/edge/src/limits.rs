@@ -84,6 +84,15 @@ impl Limiter {
         })
     }
 
+    /// Refuses a request if its address is over the limit, but does not count it.
+    pub fn check(&self, now: Duration, client: &Client) -> Result<(), Refusal> {
+        self.admit(now, client)?;
+        if let (Some(rate), Some(address)) = (self.rate, client.exclusive_address()) {
+            self.buckets.lock().refund(rate, &host(address), 1);
+        }
+        Ok(())
+    }
+
     /// Identifies the client of a request.
     ///
     /// If no proxy is configured, a private peer may be an unlisted proxy for many clients, so it

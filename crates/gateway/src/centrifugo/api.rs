@@ -31,6 +31,9 @@ use crate::problem::{refusal_response, status_of};
 use crate::route::{FailedRequest, Route};
 use crate::router::Routes;
 
+/// A shorter key is refused while its address is over the limit, so that the limit slows guessing.
+const UNGUESSABLE_KEY_BYTES: usize = 16;
+
 /// The result of one command, as JSON.
 type Outcome = Result<Box<RawValue>, reply::Error>;
 
@@ -111,6 +114,9 @@ async fn authenticate(settings: &Settings, call: &Call) -> Result<Principal, Ref
     let (edge, client) = (call.edge(), call.client.clone());
     match (presented_key(call), &settings.api_key) {
         (Some(key), Some(own)) if own.equals(key.as_bytes()) => {
+            if key.len() < UNGUESSABLE_KEY_BYTES {
+                edge.limiter().check(edge.deps().clock.now(), &client)?;
+            }
             edge.access()
                 .principal(None, Grants::open().into(), Validity::default(), client)
         }

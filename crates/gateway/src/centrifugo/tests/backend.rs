@@ -12,15 +12,15 @@ use crate::testing::{Fixture, HttpResponse, call, dialect_router, gateway, post,
 const MODE: &str = "X-Centrifugo-Error-Mode";
 
 #[tokio::test(start_paused = true)]
-async fn only_requests_without_the_key_count_against_their_address() {
+async fn only_wrong_keys_count_against_their_address_and_then_a_short_key_waits_too() {
     let fixture = configure(Fixture::with_low_rate().await, json!({}));
     let (mut statuses, body) = (Vec::new(), r#"{"channel":"a","data":1}"#);
     for key in ["key", "key", "key", "bad", "bad", "bad", "", "key"] {
         let request = remote_post("/api/publish").header("X-API-Key", key);
         statuses.push(fixture.send(request, body).await.status);
     }
-    assert_eq!(statuses, [200, 200, 200, 401, 401, 429, 429, 200]);
-    assert_eq!(fixture.cluster.placed("a").len(), 4);
+    assert_eq!(statuses, [200, 200, 200, 401, 401, 429, 429, 429]);
+    assert_eq!(fixture.cluster.placed("a").len(), 3);
     fixture.close().await;
 }
 
