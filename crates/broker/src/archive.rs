@@ -25,7 +25,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -77,6 +77,8 @@ pub(crate) struct Archive {
     has_garbage: AtomicBool,
     /// Set if another replica is waiting for this one's next checkpoint.
     is_flush_wanted: AtomicBool,
+    /// The last applied entry that may have deleted messages or shortened their retention.
+    freed_at: AtomicU64,
     /// Only an injected bug sets this.
     pub(crate) live_header: Mutex<Option<Arc<fanfare_core::shard::Header>>>,
 }
@@ -101,6 +103,7 @@ impl Archive {
             is_closed: AtomicBool::new(false),
             has_garbage: AtomicBool::new(false),
             is_flush_wanted: AtomicBool::new(false),
+            freed_at: AtomicU64::new(0),
             live_header: Mutex::default(),
         }
     }

@@ -93,6 +93,7 @@ impl StateMachine for ShardMachine {
                 None
             }
             Some(entry) => {
+                self.replica.archive.note_entry(at.index, &entry.command);
                 // Injected bug: each replica advances time by its own clock.
                 let by_own_clock = bug("B14").then(|| Entry {
                     running_ms: fanfare_host::Clock::wall_ms(&fanfare_host::RealClock::new()),

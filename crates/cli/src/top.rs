@@ -108,6 +108,8 @@ struct Totals {
     /// The bytes of history files and write buffers, and their budget, which is 0 below feature level 9.
     disk: u64,
     disk_budget: u64,
+    /// The part of `disk` that is in write buffers.
+    buffers: u64,
     /// The longest time since a replica was scrubbed.
     scrub_age: Duration,
     /// The number of replicas with damage that has not been healed.
@@ -165,6 +167,7 @@ impl Frame {
             behind: sum.behind + one.behind,
             history: sum.history.max(one.history),
             disk: sum.disk + one.disk,
+            buffers: sum.buffers + one.buffers,
             disk_budget: sum.disk_budget.saturating_add(one.disk_budget),
             scrub_age: sum.scrub_age.max(one.scrub_age),
             damaged: sum.damaged + one.damaged,
@@ -224,7 +227,8 @@ impl Frame {
                     "sync_ms": totals.sync.map(millis),
                     "sessions_behind": totals.behind,
                     "history_percent": totals.history,
-                    "history_disk_bytes": totals.disk,
+                    "history_disk_bytes": totals.disk - totals.buffers,
+                    "history_buffer_bytes": totals.buffers,
                     "history_disk_budget_bytes": totals.disk_budget,
                     "scrub_age_s": totals.scrub_age.as_secs(),
                     "damaged_replicas": totals.damaged,
@@ -284,6 +288,7 @@ fn totals(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
                 "history_share_bytes",
             )),
         disk,
+        buffers: value(now, "history_buffer_bytes"),
         disk_budget: value(now, "history_disk_budget_bytes"),
         scrub_age: Duration::from_secs(value(now, "history_scrub_age_seconds")),
         damaged: value(now, "history_damaged_replicas"),

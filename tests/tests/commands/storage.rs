@@ -103,7 +103,7 @@ fn a_disk_budget_below_the_stored_size_trims_only_after_it_is_confirmed() -> Res
         for _ in 0..80 {
             http::publish(&node.node.edge, "news", &"x".repeat(10_000)).await?;
         }
-        let used = history(node).await?["disk_bytes"].as_u64();
+        let used = history(node).await?["buffer_bytes"].as_u64();
         ensure!(used > Some(800_000), "the write buffers are not counted");
         contains(&succeeds(&node.node, CONFIRM).await?, &["has no budget"])?;
 

@@ -3,9 +3,11 @@
 //! What cannot be read is not counted, so damage never causes a trim of other messages.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use fanfare_core::budget::disk::{File, Kept, Plan, Tally};
 use fanfare_core::extent::Extent;
+use fanfare_core::shard::Command;
 use fanfare_rpc::convert::stored::tables as format;
 use fanfare_store::{Access, Kind, Measure, Merge, Record, Table};
 
@@ -115,6 +117,27 @@ impl Archive {
         });
         let files: Vec<File> = files.collect();
         Ok((count.tally.decide(&files), Counted { tables, files }))
+    }
+
+    /// Takes note of an entry that is being applied, for [`Self::is_outdated`].
+    pub(crate) fn note_entry(&self, index: u64, command: &Command) {
+        if matches!(
+            command,
+            Command::Delete { .. }
+                | Command::DeleteMessages { .. }
+                | Command::TrimThrough { .. }
+                | Command::SetOwn { .. }
+                | Command::SetRules(_)
+                | Command::Shrink { .. }
+                | Command::Floor(_)
+        ) {
+            self.freed_at.store(index, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns true if an entry after the counted checkpoint may have made room.
+    pub(crate) fn is_outdated(&self, counted: &Counted) -> bool {
+        self.freed_at.load(Ordering::Relaxed) > counted.tables.through.unwrap_or(0)
     }
 
     /// Rewrites the counted files that a [`Plan::Rewrite`] names.

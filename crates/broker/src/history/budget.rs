@@ -25,6 +25,8 @@ const BACKOFF: Duration = Duration::from_secs(2);
 /// The files may grow by 1/N of the share during that pause. A follower counts only if it exceeds
 /// the share by as much, because below that it usually waits for its leader's trim.
 const SLACK_DIVISOR: u64 = 32;
+/// How many counts in a row may be discarded as outdated. Steady deletions must not stop the trims.
+const MAX_RECOUNTS: u32 = 2;
 
 #[derive(Default)]
 pub(super) struct Schedule {
@@ -34,6 +36,7 @@ pub(super) struct Schedule {
     share: Option<(u64, u64)>,
     /// A floor whose proposal has failed but may still be applied, and the messages that it trims.
     uncertain: Option<(u64, u64)>,
+    recounts: u32,
 }
 
 impl Schedule {
@@ -71,6 +74,7 @@ pub(super) async fn enforce(
         reclaim(local, share).await?;
     }
     if bytes() <= share {
+        schedule.recounts = 0;
         if let Some(lead) = lead {
             lead.set_history_full(false);
         }
@@ -84,6 +88,13 @@ pub(super) async fn enforce(
         if schedule.share(shared, shard) != share {
             return Ok(());
         }
+        let trims = lead.is_some() && matches!(plan, Plan::Trim(_));
+        let is_outdated = trims && local.replica.archive.is_outdated(&counted);
+        if is_outdated && schedule.recounts < MAX_RECOUNTS {
+            schedule.recounts += 1;
+            return Ok(());
+        }
+        schedule.recounts = 0;
         if let Some(lead) = lead {
             lead.set_history_full(plan == Plan::Full);
         }

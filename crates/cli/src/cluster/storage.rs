@@ -45,7 +45,7 @@ pub(super) fn usage_json(storage: &NodeStorage) -> Option<Value> {
     let damage = damage.map(|(shard, detail)| json!({ "shard": shard.0, "detail": detail }));
     (storage.level >= ON_DISK).then(|| {
         json!({
-            "disk_bytes": used_bytes(storage),
+            "disk_bytes": storage.disk_bytes,
             "buffer_bytes": storage.memory_bytes,
             "disk_budget_bytes": storage.disk_budget_bytes,
             "free_bytes": storage.free_bytes,

@@ -1,14 +1,10 @@
-//! Reports what the history budgets have trimmed or would trim, and confirms a lower budget.
+//! Reports what the history budgets have trimmed or would trim.
 
 use std::time::Duration;
 
 use bytesize::ByteSize;
 use fanfare_core::budget::lowering::Unconfirmed;
-use fanfare_core::code::Code;
-use fanfare_core::receipt::Refusal;
-use fanfare_core::view::Outcome;
 
-use super::storage::StorageAdmin;
 use crate::remarks::Remarks;
 
 /// How long the remark stays after the last trim.
@@ -75,29 +71,6 @@ pub(super) fn describe(unconfirmed: Unconfirmed) -> String {
         "its `{setting}` of {bytes}{before} would trim about {excess} of stored messages on all \
          replicas of {shards} of its shards"
     )
-}
-
-impl StorageAdmin {
-    /// Puts this node's unconfirmed budget into effect, if it has this many bytes.
-    pub(super) async fn confirm_budget(&self, bytes: u64) -> Result<(), Refusal> {
-        let unconfirmed = self.handle.unconfirmed_budget();
-        let Some(unconfirmed) = unconfirmed.filter(|own| own.bytes == bytes) else {
-            let why = format!(
-                "no budget of {} waits for confirmation on this node: see `fanfare cluster status`",
-                ByteSize(bytes)
-            );
-            return Err(Refusal::new(Code::InvalidArgument, why).field("bytes"));
-        };
-        match self.handle.confirm_budget(unconfirmed).await {
-            Ok(Outcome::Refused(refusal)) => Err(Refusal::new(Code::NotReady, refusal.to_string())),
-            Ok(_) => Ok(()),
-            Err(error) => {
-                let why =
-                    format!("{error}: `fanfare cluster status` shows if the budget still waits");
-                Err(Refusal::new(Code::OutcomeUnknown, why))
-            }
-        }
-    }
 }
 
 #[test]

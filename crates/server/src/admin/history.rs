@@ -1,13 +1,16 @@
 //! The admin service for the history files: it authorizes scrubs, lower budgets and the repair of
 //! damage.
 
+use bytesize::ByteSize;
 use fanfare_core::code::Code;
 use fanfare_core::id::ShardId;
 use fanfare_core::receipt::Refusal;
+use fanfare_core::view::Outcome;
 use fanfare_rpc::public::{Caller, Reply};
 use fanfare_rpc::storage::{HistoryAdmin, ScrubStatus};
 
 use super::Admin;
+use super::storage::StorageAdmin;
 
 impl HistoryAdmin for Admin {
     fn start_scrub(&self, caller: Caller) -> Reply<ScrubStatus> {
@@ -59,5 +62,28 @@ impl HistoryAdmin for Admin {
                 }
             }
         })
+    }
+}
+
+impl StorageAdmin {
+    /// Puts this node's unconfirmed budget into effect, if it has this many bytes.
+    async fn confirm_budget(&self, bytes: u64) -> Result<(), Refusal> {
+        let unconfirmed = self.handle.unconfirmed_budget();
+        let Some(unconfirmed) = unconfirmed.filter(|own| own.bytes == bytes) else {
+            let why = format!(
+                "no budget of {} waits for confirmation on this node: see `fanfare cluster status`",
+                ByteSize(bytes)
+            );
+            return Err(Refusal::new(Code::InvalidArgument, why).field("bytes"));
+        };
+        match self.handle.confirm_budget(unconfirmed).await {
+            Ok(Outcome::Refused(refusal)) => Err(Refusal::new(Code::NotReady, refusal.to_string())),
+            Ok(_) => Ok(()),
+            Err(error) => {
+                let why =
+                    format!("{error}: `fanfare cluster status` shows if the budget still waits");
+                Err(Refusal::new(Code::OutcomeUnknown, why))
+            }
+        }
     }
 }

@@ -452,6 +452,18 @@ async fn nothing_is_trimmed_for_the_dead_bytes_of_a_damaged_file() {
 }
 
 #[tokio::test]
+async fn a_deletion_outdates_a_count_and_a_new_message_does_not() {
+    let (mut node, mut log) = three_tables().await;
+    let (_, counted) = node.archive().count(70_000).await.unwrap();
+    log.publish("a", "new");
+    node.catch_up(&log.entries).await;
+    assert!(!node.archive().is_outdated(&counted));
+    log.delete_message(&topic("a"), 15, false);
+    node.catch_up(&log.entries).await;
+    assert!(node.archive().is_outdated(&counted));
+}
+
+#[tokio::test]
 async fn a_row_with_many_deletion_marks_counts_as_many_rows_in_the_cache() {
     let (mut node, mut log) = (Node::start(new_disk(), 1 << 20), Log::at_level(ON_DISK));
     log.set_rules([("a", retain(1_000).into())]);
