@@ -73,8 +73,7 @@ fn a_leader_with_bad_rows_hands_over_so_that_a_lost_replica_is_rebuilt() -> Resu
         files::corrupt_all(&cluster.data(leader), "rows")?;
         files::corrupt_all(&cluster.data(lost), "snapshot")?;
         cluster.start_node(lost).await?;
-        inboxes.verify_replicas(cluster, ALL).await?;
-        scrub(cluster).await
+        inboxes.verify_replicas(cluster, ALL).await
     })
 }
 

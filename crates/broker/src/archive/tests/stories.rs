@@ -147,7 +147,9 @@ async fn a_paced_scrub_does_not_keep_other_work_waiting() {
         Node::with_options(new_disk(), options),
         Log::at_level(ON_DISK),
     );
-    write_table(&mut node, &mut log, 1..401).await;
+    // A table of less than one step is not paced, and one topic does not retain as much.
+    (1..201).for_each(|number| log.publish("b.1", &padded(number)));
+    write_table(&mut node, &mut log, 1..201).await;
     log.delete_message(&topic("a"), 7, false);
     write_table(&mut node, &mut log, 0..0).await;
     let archive = node.archive();
