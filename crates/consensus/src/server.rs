@@ -189,7 +189,7 @@ impl<M: StateMachine> RaftHandler<M> {
         let request = format::read_append_request::<M>(body, self.codec.as_ref())?;
         self.failover.on_append();
         if self.receiver.snapshots.stall().refuses_appends() {
-            let why = "the replica is damaged, and has found no sound one";
+            let why = "the replica is damaged, and waits to be healed";
             return Err(TransportError::Unreachable(why.to_owned()));
         }
         let may_use_reserve = |entry: &Entry<M>| match &entry.payload {

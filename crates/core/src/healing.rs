@@ -32,12 +32,16 @@ pub fn source(others: &[(ReplicaId, Rows)], attempts: usize) -> Option<ReplicaId
     sound.map(|(id, _)| *id).nth(attempts.checked_rem(count)?)
 }
 
-/// Returns true if a replica that applies nothing should also store nothing more. It waits for a
-/// replica that may be sound only until its log has filled the node's budget.
+/// Returns true if a replica that applies nothing should also store nothing more. Once its log has
+/// filled the node's budget, it continues only while a sound replica needs its vote.
 #[must_use]
 pub fn refuses_appends(others: &[(ReplicaId, Rows)], is_log_full: bool) -> bool {
     let has = |wanted: Rows| others.iter().any(|(_, rows)| *rows == wanted);
-    !has(Rows::Sound) && (is_log_full || !has(Rows::Unknown))
+    if !has(Rows::Sound) {
+        return is_log_full || !has(Rows::Unknown);
+    }
+    let applying = others.iter().filter(|(_, rows)| *rows <= Rows::Damaged);
+    is_log_full && applying.count() * 2 > others.len() + 1
 }
 
 #[cfg(test)]
@@ -73,6 +77,8 @@ mod tests {
     #[test]
     fn a_replica_keeps_appending_while_it_can_hope_for_a_sound_copy() {
         assert!(!refuses_appends(&others(Sound, Blocking), true));
+        assert!(!refuses_appends(&others(Sound, Sound), false));
+        assert!(refuses_appends(&others(Sound, Sound), true));
         assert!(!refuses_appends(&others(Damaged, Unknown), false));
         assert!(refuses_appends(&others(Damaged, Unknown), true));
         assert!(refuses_appends(&others(Damaged, Blocking), false));

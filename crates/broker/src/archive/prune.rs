@@ -3,7 +3,6 @@
 //! A replica whose disk is full falls behind, and so never applies the deletions and rules that would
 //! free its files. It instead replaces a table by what a replica that is ahead retains of it.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -14,7 +13,7 @@ use fanfare_store::Kind;
 use super::job::Output;
 use super::respond::MAX_READ_BYTES;
 use super::tables::undecodable;
-use super::transfer::Pull;
+use super::transfer::{Pull, retained_in};
 use super::{Archive, Fault};
 
 /// A table is replaced if that frees at least 1/N of it.
@@ -26,20 +25,6 @@ pub(super) struct Retained {
     pub(super) bytes: u64,
     /// The latest checkpoint that they were counted at.
     checkpoint: u64,
-}
-
-/// Returns a request for the messages of `entries` that are retained at a checkpoint.
-pub(super) fn retained_in(
-    entries: &RangeInclusive<u64>,
-    checkpoint: Option<u64>,
-) -> RecordsRequest {
-    RecordsRequest {
-        checkpoint,
-        first_entry: *entries.start(),
-        last_entry: *entries.end(),
-        retained_only: true,
-        ..RecordsRequest::default()
-    }
 }
 
 impl Archive {

@@ -5,6 +5,7 @@
 
 use std::any::Any;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,7 +20,6 @@ use fanfare_store::{Directory, Kind, Table};
 use futures_util::future::BoxFuture;
 
 use super::job::Output;
-use super::prune::retained_in;
 use super::tables::{Listed, undecodable};
 use super::{Archive, Fault, Tables};
 
@@ -61,6 +61,20 @@ impl Pull {
             checkpoint: 0,
             has_room: false,
         }
+    }
+}
+
+/// Returns a request for the messages of `entries` that are retained at a checkpoint.
+pub(super) fn retained_in(
+    entries: &RangeInclusive<u64>,
+    checkpoint: Option<u64>,
+) -> RecordsRequest {
+    RecordsRequest {
+        checkpoint,
+        first_entry: *entries.start(),
+        last_entry: *entries.end(),
+        retained_only: true,
+        ..RecordsRequest::default()
     }
 }
 
