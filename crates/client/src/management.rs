@@ -111,7 +111,7 @@ impl Management {
     }
 
     /// Like [`revoke_topics`](Self::revoke_topics), but refuses tokens without `iat` only for
-    /// `duration`, which must be at least a second.
+    /// `duration`, which must be at least ten seconds.
     pub fn revoke_for(
         &self,
         subject: impl Display,

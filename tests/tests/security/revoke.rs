@@ -137,7 +137,7 @@ fn a_token_without_an_issue_time_is_accepted_after_a_limited_revocation() -> Res
         operate(cluster, 0, "token revoke anna --for 1h").await?;
         ensure!(get(cluster, INBOX, Some(&untimed)).await?.status == 401);
         operate(cluster, 0, "token revocation lift anna").await?;
-        operate(cluster, 0, "token revoke anna --for 1s").await?;
+        operate(cluster, 0, "token revoke anna --for 10s").await?;
         until("the end of the revocation", TIMEOUT, || {
             allowed(cluster, INBOX, Some(&untimed))
         })

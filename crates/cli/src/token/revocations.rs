@@ -17,8 +17,8 @@ use crate::table::{age, millis, sanitize};
 
 /// Runs `fanfare token revoke`.
 pub fn revoke(request: &NewRevocation, common: &CommonArgs) -> Result<(), Failure> {
-    if request.duration.is_some_and(|time| time.as_secs() == 0) {
-        return Err(Failure::Usage("--for: must be at least 1s".to_owned()));
+    if request.duration.is_some_and(|time| time.as_secs() < 10) {
+        return Err(Failure::Usage("--for: must be at least 10s".to_owned()));
     }
     run_admin(&common.connection, async |_, admin| {
         let revocation = admin.revoke(request).await?;

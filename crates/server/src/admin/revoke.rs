@@ -29,8 +29,8 @@ use crate::remarks::Remarks;
 
 /// The interval at which the revocations are checked for problems.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Sessions need this long to notice a revocation.
-const MIN_DURATION: Duration = Duration::from_secs(1);
+/// A revocation must outlast its way to every node, and the next check of each session there.
+const MIN_DURATION: Duration = Duration::from_secs(10);
 
 /// Tells the time as if the wall clock had not been set since this node started.
 #[derive(Clone, Copy)]
@@ -83,7 +83,7 @@ impl SubjectRevoker {
             return Err(invalid("topics", why));
         }
         if request.duration.is_some_and(|time| time < MIN_DURATION) {
-            let why = "the duration of a revocation must be at least 1s";
+            let why = "the duration of a revocation must be at least 10s";
             return Err(invalid("duration", why.to_owned()));
         }
         let views = self.handle.view();

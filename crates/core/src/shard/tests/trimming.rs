@@ -14,8 +14,10 @@ fn trim(world: &mut World, topic: &str, through: Position) -> Result<(), Code> {
 #[test]
 fn a_trimmed_topic_continues_in_its_epoch_and_edges_drop_their_copies() {
     let mut world = World::new();
-    let mut rules = crate::rule::PatternRules::default();
-    rules.retain_last = Some(1);
+    let rules = crate::rule::PatternRules {
+        retain_last: Some(1),
+        ..Default::default()
+    };
     world.rules("a", rules);
     let [first, _, head] = [(); 3].map(|()| world.publish("a"));
     assert_eq!(trim(&mut world, "a", head), Ok(()));
