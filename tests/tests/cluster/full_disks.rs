@@ -185,8 +185,11 @@ fn a_change_of_rules_fails_with_the_shards_that_cannot_apply_it() -> Result<()> 
             let body = format!(r#"{{"retain_count":{count}}}"#);
             send_as(edge, ::http::Method::PUT, path, None, &[], &body).await
         };
-        // A shard takes only a few changes until it has swept its topics, which needs space.
-        faults[1..].iter().for_each(|disk| disk.set_space(full()));
+        // Rules may use the log's reserve, so that is used up, too.
+        let (free, total) = (0, 1 << 40);
+        for disk in &faults[1..] {
+            disk.set_space(Some(Space { free, total }));
+        }
         wait_for_full_nodes(cluster, 2).await?;
         let mut count = 2_000;
         let refused = loop {

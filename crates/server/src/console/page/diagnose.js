@@ -203,7 +203,7 @@ function pushResults(events) {
 function removedDevices(events) {
   const last = events.at(-1);
   if (last?.kind !== "device" || last.code === "registered") return [];
-  const cause = { revoked: "the user's tokens were revoked", pruned: "an operator removed registrations" }[last.code] ?? "a client turned push off";
+  const cause = { revoked: "the user's tokens were revoked", pruned: "an operator removed registrations" }[last.code ?? ""] ?? "a client turned push off";
   const evidence = `At ${dateTime(last.time)}, ${cause}: ${last.detail}.`;
   return [{ tone: "warn", title: "Push registration removed", evidence, advice: "The application must register again. `fanfare push devices` lists what remains." }];
 }
