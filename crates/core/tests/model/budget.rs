@@ -181,7 +181,7 @@ impl World {
         });
     }
 
-    /// Checks that an applied trim has left seven eighths of the share, less one entry at most.
+    /// Checks that an applied trim has left seven eighths of the share, apart from rounding.
     pub(crate) fn check_trim(
         &mut self,
         shard: ShardId,
@@ -189,9 +189,11 @@ impl World {
         trim: ProposedTrim,
         before: Need,
     ) {
-        let after = self.groups[&shard].ledger.need(trim.since).bytes;
+        let ledger = &self.groups[&shard].ledger;
+        let after = ledger.need(trim.since).bytes;
+        let rounding = before.largest_entry + ledger.shrink_rounding(trim.since);
         let (left, share) = (after + self.row_bytes(shard), trim.share);
-        let is_enough = left + before.largest_entry >= share - share / 8;
+        let is_enough = left + rounding >= share - share / 8;
         self.oracle.inside(is_enough || after == before.bytes, "TRIMMED_TOO_MUCH", || {
             format!("{shard}: {command:?} leaves {left} bytes of a share of {share}, after {before:?}")
         });

@@ -56,6 +56,7 @@ pub(crate) struct Stored {
     gone_at: Option<u64>,
     /// True if an entry of the disk budget has removed it.
     is_trimmed_for_budget: bool,
+    is_shrunk: bool,
     /// True if the age limit or the disk budget has passed it, so that only `retain_last` keeps it.
     is_overdue: bool,
     is_protected: bool,
@@ -253,6 +254,7 @@ impl Ledger {
             deleted_at: None,
             gone_at: None,
             is_trimmed_for_budget: false,
+            is_shrunk: false,
             is_overdue: false,
             is_protected,
             released_at: 0,
@@ -301,7 +303,8 @@ impl Ledger {
                 let mut cost = 0;
                 for (newer, stored) in retained.unwrap_or_default().iter_mut().rev().enumerate() {
                     cost += stored.cost;
-                    stored.is_overdue |= cost > *bytes && newer > 0;
+                    stored.is_shrunk |= cost > *bytes && newer > 0;
+                    stored.is_overdue |= stored.is_shrunk;
                 }
             }
         } else {
@@ -354,6 +357,19 @@ impl Ledger {
             start: stream.start(gone),
             messages: &all[gone..placed],
         })
+    }
+
+    /// Returns what `Shrink` may have trimmed beyond a decision that began at entry `since`. It
+    /// names a size, so a topic that has grown meanwhile may lose one message more than it must.
+    pub(crate) fn shrink_rounding(&self, since: u64) -> u64 {
+        let streams = self.topics.values().flat_map(|topic| &topic.streams);
+        let grown = streams.filter(|stream| stream.messages.iter().any(|it| it.placed_at > since));
+        let largest = grown.filter_map(|stream| {
+            let all = stream.messages.iter();
+            let shrunk = all.filter(|it| it.is_shrunk && it.gone_at > Some(since));
+            shrunk.map(|it| it.cost).max()
+        });
+        largest.sum()
     }
 
     /// Returns what the files need for the messages that were retained at any time from entry
