@@ -185,7 +185,7 @@ fn tokens_and_keys_grant_presence_and_a_token_sets_the_data() -> Result<()> {
         let create = &["token", "key", "create", "bot", "--presence=chat"];
         let key = run(operator, create, 0).await?;
         let keys = run(operator, &["token", "key", "list"], 0).await?;
-        ensure!(keys.ends_with("presence chat"), "{keys}");
+        ensure!(keys.ends_with("presence chat  operator"), "{keys}");
         let keys: Value = run(operator, &["token", "key", "list", "--json"], 0)
             .await?
             .parse()?;
