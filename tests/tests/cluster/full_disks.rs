@@ -9,7 +9,7 @@ use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 
-use super::disks::{SHARDS, count_in_log, full, wait_for_full_nodes, with_faults};
+use super::disks::{SHARDS, count_in_log, wait_for_full_nodes, with_faults};
 use crate::support::{TIMEOUT, contains, expect_status, post_text, publish_keyed, send_as};
 
 const TOPIC: &str = "news";
