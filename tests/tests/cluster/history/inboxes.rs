@@ -106,11 +106,19 @@ impl Inboxes {
     }
 
     /// Publishes to each topic. The keys make it safe to repeat what a leader change has refused.
+    /// A leader is `not_ready` until it has handed over, however often it is asked meanwhile.
     pub async fn publish(&mut self, node: &Node, rounds: u64) -> Result<()> {
         let wanted = self.0.map(|count| count + rounds);
-        let mut errors = 0;
+        let (mut errors, mut waited) = (0, Duration::ZERO);
         while self.0.iter().zip(wanted).any(|(count, end)| *count < end) {
-            if let Some(error) = self.try_round(node).await? {
+            let Some(error) = self.try_round(node).await? else {
+                continue;
+            };
+            if error["code"] == "not_ready" && waited < TIMEOUT {
+                let delay = Duration::from_millis(error["retry_after_ms"].as_u64().unwrap_or(100));
+                tokio::time::sleep(delay).await;
+                waited += delay;
+            } else {
                 errors += 1;
                 ensure!(errors < 10, "{error}");
             }
