@@ -12,8 +12,8 @@ use crate::shared::Shared;
 
 /// The pause after a snapshot has failed for lack of disk space.
 const NO_ROOM_BACKOFF: Duration = Duration::from_secs(10);
-/// The pause for one shard after a snapshot that was triggered by a full log. If that snapshot
-/// freed nothing, those of other shards might.
+/// The pause for one shard after a snapshot that was triggered by a full log, unless its own log
+/// grows. If that snapshot freed nothing, those of other shards might.
 const FULL_LOG_BACKOFF: Duration = Duration::from_secs(10);
 /// The longest time for which a change stays in a write buffer, or a merge stays unlisted.
 const FLUSH_AFTER: Duration = Duration::from_secs(300);
@@ -45,7 +45,8 @@ impl Snapshots {
         let due = all.into_iter().filter_map(|(shard, local)| {
             let why = local.group.due().filter(|why| {
                 let waits = self.full.filter(|(_, until)| now < *until);
-                *why != Due::Full || waits.is_none_or(|(waiting, _)| waiting != shard)
+                let waits = waits.is_some_and(|(waiting, _)| waiting == shard);
+                *why != Due::Full || !waits || local.group.has_grown()
             });
             let why = why.max((flush == Some(shard)).then_some(Due::Flush))?;
             Some((shard, local, why))

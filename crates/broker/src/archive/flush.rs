@@ -75,6 +75,25 @@ impl Archive {
         Ok(())
     }
 
+    /// Lists the current tables in the checkpoint of entry `through`, and deletes the files that they
+    /// have replaced. The write buffer stays in memory and in the log. This blocks.
+    pub(crate) fn relist(
+        &self,
+        through: u64,
+        write_checkpoint: &mut dyn FnMut(Bytes) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (_writing, _turn) = (self.writing.read(), self.checkpointing.lock());
+        let (directory, tables) = (self.directory()?, self.tables());
+        if tables.through != Some(through) {
+            let why = "another checkpoint is being installed";
+            return Err(io::Error::new(io::ErrorKind::Interrupted, why));
+        }
+        let all: Vec<_> = tables.all().cloned().collect();
+        directory.checkpoint(&all, |_| write_checkpoint(tables.block()))?;
+        *self.listed.lock() = tables;
+        self.remove_unused(&directory).map(drop)
+    }
+
     /// Writes the changed rows, and the messages from entry `first` on.
     fn write_tables(self: &Arc<Self>, flush: &Flush, first: u64) -> io::Result<NewTables> {
         let topics = flush.rows.iter().filter_map(|(_, topic)| topic.as_ref());

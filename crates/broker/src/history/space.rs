@@ -8,7 +8,7 @@ use fanfare_consensus::OtherReplica;
 use fanfare_core::readiness::Store;
 use fanfare_host::within;
 
-use super::{checkpoint, checkpoint_if_behind};
+use super::checkpoint_if_behind;
 use crate::archive::{Archive, Fault};
 use crate::directory::LocalReplica;
 use crate::shared::Shared;
@@ -75,24 +75,31 @@ async fn leader_of(local: &LocalReplica) -> Option<(OtherReplica, u64)> {
     Some((leader, applied))
 }
 
+/// Deletes the files that have been replaced. Unlike a flush, this needs no room for the write buffer.
+async fn relist(local: &LocalReplica) -> Result<(), Fault> {
+    let archive = Arc::clone(&local.replica.archive);
+    if !archive.has_unlisted_tables() {
+        return Ok(());
+    }
+    let listed = (local.group).relist(move |through, write| archive.relist(through, write));
+    (listed.await).map_err(|error| Fault::Unavailable(error.to_string()))
+}
+
 async fn free(local: &LocalReplica, leader: Option<(OtherReplica, u64)>) -> Result<(), Fault> {
     let archive = &local.replica.archive;
+    let mut flushed = Ok(());
     if !archive.has_damaged_rows() {
-        checkpoint_if_behind(local).await?;
+        // If the write buffer does not fit, an earlier checkpoint may still know of dead messages.
+        flushed = checkpoint_if_behind(local).await;
         archive.reclaim(RECLAIM_PERCENT, false).await?;
     }
-    if archive.has_unlisted_tables() {
-        checkpoint(local).await?;
-    }
+    relist(local).await?;
     let Some((leader, index)) = leader else {
-        return Ok(());
+        return flushed;
     };
     let mut applied = local.replica.applied();
     let has_applied = async { applied.wait_for(|at| *at >= index).await.is_ok() };
-    if within(&*archive.storage.clock, MAX_LAG, has_applied)
-        .await
-        .is_some()
-    {
+    if flushed.is_ok() && (within(&*archive.storage.clock, MAX_LAG, has_applied).await).is_some() {
         return Ok(());
     }
     // An earlier checkpoint may retain messages that a scrub has erased here.
@@ -105,7 +112,7 @@ async fn free(local: &LocalReplica, leader: Option<(OtherReplica, u64)>) -> Resu
         .collect();
     for entry in firsts {
         if archive.prune(entry, &leader).await? {
-            checkpoint(local).await?;
+            relist(local).await?;
         }
     }
     Ok(())

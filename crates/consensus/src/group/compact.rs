@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use fanfare_core::readiness::Store;
 use openraft::type_config::async_runtime::watch::WatchReceiver as _;
 use openraft::{Instant as _, RaftMetrics};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::Group;
 use crate::StateMachine;
@@ -91,10 +93,15 @@ impl<M: StateMachine> Group<M> {
         {
             return Some(Due::Full);
         }
-        // Waiting for as much log as the last snapshot took bounds the write amplification.
-        let size = self.snapshot_bytes();
-        let grown = self.logged();
-        (grown >= limits.snapshot_after.max(size)).then_some(Due::Grown(grown))
+        self.has_grown().then(|| Due::Grown(self.logged()))
+    }
+
+    /// Returns true if the log has grown enough for a snapshot. Waiting for as much log as the last
+    /// snapshot took bounds the write amplification.
+    #[must_use]
+    pub fn has_grown(&self) -> bool {
+        let snapshot_after = self.0.store.options().snapshot_after;
+        self.logged() >= snapshot_after.max(self.snapshot_bytes())
     }
 
     /// Writes a snapshot while entries continue to be applied, then purges the log that it covers,
@@ -121,6 +128,34 @@ impl<M: StateMachine> Group<M> {
     /// the log.
     pub async fn snapshot_for_shutdown(&self) -> Result<u64, SnapshotError> {
         self.write_snapshot(WriteSpeed::Unthrottled, false).await
+    }
+
+    /// Writes the latest checkpoint again with another list of files, which needs no room for the
+    /// entries that were applied since. `list` gets the index of the checkpoint's last entry, and
+    /// a function that writes the checkpoint with a new first block. It may block.
+    pub async fn relist<L>(&self, list: L) -> Result<(), SnapshotError>
+    where
+        L: FnOnce(u64, &mut dyn FnMut(Bytes) -> io::Result<()>) -> io::Result<()> + Send + 'static,
+    {
+        let turn = self.turn_to_write().await?;
+        let snapshots = self.0.snapshots.clone();
+        let Some(old) = snapshots.current() else {
+            return Ok(());
+        };
+        let written = blocking(&*self.0.snapshots.share().disk, move || {
+            let _turn = turn;
+            let index = old.meta.last_log_id.map_or(0, |id| id.index);
+            Ok(list(index, &mut |first| snapshots.relist(&old, first)))
+        });
+        match written.await.map_err(SnapshotError::Disk)? {
+            Ok(()) => Ok(()),
+            // The old file is corrupt, so the next snapshot has to be written from memory.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                self.0.snapshots.growth().damage();
+                Err(SnapshotError::NoRoom)
+            }
+            Err(error) => Err(self.report(error)),
+        }
     }
 
     /// Returns the size of the latest snapshot in bytes.
@@ -161,13 +196,37 @@ impl<M: StateMachine> Group<M> {
         self.0.raft.metrics().borrow_watched().running_state.is_ok()
     }
 
-    async fn write_snapshot(&self, speed: WriteSpeed, force: bool) -> Result<u64, SnapshotError> {
-        let share = self.0.snapshots.share();
-        let turn = Arc::clone(&share.building).acquire_owned().await;
+    /// Waits until no other snapshot of the node is being written.
+    async fn turn_to_write(&self) -> Result<OwnedSemaphorePermit, SnapshotError> {
+        let building = Arc::clone(&self.0.snapshots.share().building);
+        let turn = building.acquire_owned().await;
         let turn = turn.map_err(|_| SnapshotError::Stopped)?;
         if self.0.snapshots.stall().is_sealed() {
             return Err(SnapshotError::Stopped);
         }
+        Ok(turn)
+    }
+
+    /// Counts a snapshot that could not be written, and tells the node if its disk has failed.
+    fn report(&self, error: io::Error) -> SnapshotError {
+        if error.kind() == io::ErrorKind::Interrupted {
+            return SnapshotError::Stopped;
+        }
+        let share = self.0.snapshots.share();
+        share.metrics.snapshots_failed.inc();
+        if is_full(&error) {
+            return SnapshotError::NoRoom;
+        }
+        if error.get_ref().is_some_and(|why| why.is::<CorruptState>()) {
+            return SnapshotError::CorruptState;
+        }
+        (share.on_poison)(&error);
+        SnapshotError::Disk(error)
+    }
+
+    async fn write_snapshot(&self, speed: WriteSpeed, force: bool) -> Result<u64, SnapshotError> {
+        let share = self.0.snapshots.share();
+        let turn = self.turn_to_write().await?;
         let frozen = self
             .0
             .raft
@@ -202,20 +261,7 @@ impl<M: StateMachine> Group<M> {
             share.metrics.snapshots_failed.inc();
             SnapshotError::Disk(error)
         })?;
-        let file = written.map_err(|error| {
-            if error.kind() == io::ErrorKind::Interrupted {
-                return SnapshotError::Stopped;
-            }
-            share.metrics.snapshots_failed.inc();
-            if is_full(&error) {
-                return SnapshotError::NoRoom;
-            }
-            if error.get_ref().is_some_and(|why| why.is::<CorruptState>()) {
-                return SnapshotError::CorruptState;
-            }
-            (share.on_poison)(&error);
-            SnapshotError::Disk(error)
-        })?;
+        let file = written.map_err(|error| self.report(error))?;
         self.0.snapshots.growth().taken(frozen.logged);
         let index = file.meta.last_log_id.map_or(0, |id| id.index);
         let (group, bytes) = (self.0.config.group, file.length);

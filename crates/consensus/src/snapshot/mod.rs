@@ -195,6 +195,13 @@ impl Snapshots {
         Ok(written)
     }
 
+    /// Durably replaces the checkpoint `old` by a copy that has another first block. This blocks.
+    pub(crate) fn relist(&self, old: &SnapshotFile, first: Bytes) -> io::Result<()> {
+        let mut blocks = std::iter::once(Ok(first)).chain(old.blocks()?.skip(1));
+        self.keep(&old.meta, &mut blocks, WriteSpeed::Unthrottled)
+            .map(drop)
+    }
+
     /// Returns true if the file is already at its final path in this directory.
     pub(crate) fn has(&self, file: &SnapshotFile) -> bool {
         file.path == self.path(file.meta.last_log_id.as_ref())

@@ -6,7 +6,7 @@ use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 
 use super::damage::filed;
-use super::inboxes::{TOPICS, topic};
+use super::inboxes::{TOPICS, dump, topic};
 use super::{files, scrub, setup, with_file_faults};
 use crate::cluster::disks::wait_for_full_nodes;
 use crate::support::{TIMEOUT, succeeds};
@@ -64,5 +64,31 @@ fn a_full_follower_frees_space_without_the_entries_that_it_has_missed() -> Resul
 
         faults[2].messages.set_space(None);
         scrub(cluster).await
+    })
+}
+
+#[test]
+fn a_full_follower_frees_space_although_its_write_buffer_does_not_fit() -> Result<()> {
+    with_file_faults(setup(3), async |cluster, faults| {
+        let mut inboxes = filed(cluster).await?;
+        let before = files::bytes(&cluster.data(2))?;
+        cluster.transfer(0, 0).await?;
+        // It may write 4 KiB to free space, and a round has 32.
+        let (free, total) = ((16 << 20) + (8 << 10), NEARLY_NONE.total);
+        faults[2].messages.set_space(Some(Space { free, total }));
+        wait_for_full_nodes(cluster, 1).await?;
+        inboxes.publish(cluster.node(0), 1).await?;
+        succeeds(cluster.node(0), RETAIN_ONE).await?;
+        wait_until_halved(cluster, 2, before).await?;
+
+        cluster.kill(2).await?;
+        faults[2].messages.set_space(None);
+        cluster.start_node(2).await?;
+        scrub(cluster).await?;
+        until("equal replicas", TIMEOUT, || async {
+            ensure!(dump(cluster, 2).await? == dump(cluster, 0).await?);
+            Ok(())
+        })
+        .await
     })
 }
