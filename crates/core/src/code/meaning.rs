@@ -131,7 +131,7 @@ impl Code {
             ),
             Self::RateLimited => (
                 "An address, a subject (the `sub` of tokens) or a WebSocket exceeds its limit of requests, \
-                 messages or frames per second, or of open sessions. `detail` says which.",
+                 messages, bytes or frames per second, or of open sessions. `detail` says which.",
                 "Slow down; keep one stream open instead of polling. The limits are `edge.per_ip` and \
                  `edge.per_subject`. If all clients seem to come from one proxy, the operator can add it to \
                  `edge.trusted_proxies`.",

@@ -77,13 +77,14 @@ impl Subjects {
             (&self.of_tokens, "subject")
         };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let taken = messages.take(now, subject, 1).and_then(|()| {
-            let bytes = sizes.take(now, subject, bytes);
-            bytes.inspect_err(|_| messages.refund(subject))
-        });
-        taken.map_err(|wait| {
-            let why = format!("this {who} exceeds its limit of messages per second");
+        let refusal = |unit: &str, wait| {
+            let why = format!("this {who} exceeds its limit of {unit} per second");
             Refusal::for_publish(Code::RateLimited, why).retry_after(wait_ms(wait))
+        };
+        (messages.take(now, subject, 1)).map_err(|wait| refusal("messages", wait))?;
+        sizes.take(now, subject, bytes).map_err(|wait| {
+            messages.refund(subject);
+            refusal("bytes", wait)
         })
     }
 }
@@ -167,4 +168,25 @@ fn each_api_key_has_only_the_limits_for_keys() {
     assert_eq!(accepted(0, 0), [2, 20, 20]);
     assert_eq!(accepted(3, 0), [2, 6, 6]);
     assert_eq!(accepted(0, 20), [2, 4, 4]);
+}
+
+#[test]
+fn a_refusal_names_the_limit_that_is_exceeded() {
+    let subjects = Subjects::new(&PublishLimits {
+        per_subject: Rate::of(1),
+        bytes_per_subject: Rate::of(10),
+        per_key: Rate::of(1),
+        bytes_per_key: Rate::of(10),
+        ..PublishLimits::default()
+    });
+    for (name, bytes, detail) in [
+        ("anna", 1, "subject exceeds its limit of messages"),
+        ("ben", 20, "subject exceeds its limit of bytes"),
+        ("$key.shop", 1, "API key exceeds its limit of messages"),
+        ("$key.mail", 20, "API key exceeds its limit of bytes"),
+    ] {
+        let publish = |_| subjects.publish(Duration::ZERO, Some(&name.into()), bytes);
+        let refusal = (0..3).try_for_each(publish).unwrap_err();
+        assert_eq!(refusal.detail, format!("this {detail} per second"));
+    }
 }
