@@ -79,7 +79,7 @@ _CODES: Final[dict[str, tuple[str, Advice]]] = {
     "method_not_allowed": ("The route does not support this method", "give_up"),
     "rate_limited": ("Too many requests", "retry_later"),
     "overloaded": ("The node has no room for this now", "retry_later"),
-    "storage_full": ("The leader's disk is full", "retry_later"),
+    "storage_full": ("There is no storage space for this", "retry_later"),
     "no_quorum": ("There is no leader, or it has no majority", "retry_later"),
     "deadline_exceeded": ("Timed out before anything was stored", "retry_later"),
     "not_ready": ("This node cannot give a reliable answer now", "reroute"),

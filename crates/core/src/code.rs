@@ -129,7 +129,7 @@ codes! {
     MethodNotAllowed "method_not_allowed" 405 Unimplemented 0 NotPlaced GiveUp "The route does not support this method";
     RateLimited "rate_limited" 429 ResourceExhausted 4000 NotPlaced RetryLater "Too many requests";
     Overloaded "overloaded" 503 Unavailable 1013 NotPlaced RetryLater "The node has no room for this now";
-    StorageFull "storage_full" 507 ResourceExhausted 0 NotPlaced RetryLater "The leader's disk is full";
+    StorageFull "storage_full" 507 ResourceExhausted 0 NotPlaced RetryLater "There is no storage space for this";
     NoQuorum "no_quorum" 503 Unavailable 0 NotPlaced RetryLater "There is no leader, or it has no majority";
     DeadlineExceeded "deadline_exceeded" 503 DeadlineExceeded 0 NotPlaced RetryLater "Timed out before anything was stored";
     NotReady "not_ready" 503 Unavailable 4100 NotPlaced Reroute "This node cannot give a reliable answer now";

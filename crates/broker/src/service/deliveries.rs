@@ -140,7 +140,8 @@ async fn register(
         }
         fits?;
         if needs_entry && !shrinks && !lead.has_room() {
-            return Err(Refusal::new(Code::StorageFull, Code::StorageFull.title()));
+            let why = "the shard's leader or most of its replicas have too little free disk space";
+            return Err(Refusal::new(Code::StorageFull, why));
         }
         Ok(())
     };
