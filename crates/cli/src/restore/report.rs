@@ -104,8 +104,7 @@ impl Report {
             ));
         }
         for (subject, messages) in &self.excepted {
-            let messages = count(*messages, "message");
-            output::note(&format!("left out {messages} by {subject}"));
+            output::note(&excepted_note(subject, *messages));
         }
         let why = match (self.left, self.failed, self.mixed) {
             (0, 0, 0) => return Ok(()),
@@ -115,6 +114,19 @@ impl Report {
         };
         Err(Failure::Unsuccessful(why))
     }
+}
+
+/// Says what `--except-by` has left out for a subject.
+fn excepted_note(subject: &str, messages: u64) -> String {
+    if messages > 0 {
+        return format!("left out {} by {subject}", count(messages, "message"));
+    }
+    let advice = if subject.contains(',') {
+        "Repeat the flag for each subject, because a comma does not separate them"
+    } else {
+        "Compare it with `by` in the backup"
+    };
+    format!("warning: --except-by {subject} matched no message, and left out nothing. {advice}")
 }
 
 /// Explains why messages were skipped, and what to do about it.
@@ -132,5 +144,17 @@ fn skipped_note(name: &TopicName, row: &Row, missing: u64) -> String {
         | None => format!(
             "{messages} skipped: the topic has other messages. `--append --topic {name}` adds the backup after them"
         ),
+    }
+}
+
+#[test]
+fn an_exception_that_matches_no_message_is_a_warning() {
+    assert_eq!(excepted_note("a,b", 2), "left out 2 messages by a,b");
+    for (subject, advice) in [("anna", "`by` in the backup"), ("a,b", "Repeat the flag")] {
+        let note = excepted_note(subject, 0);
+        assert!(
+            note.starts_with("warning: ") && note.contains(advice),
+            "{note}"
+        );
     }
 }
