@@ -1,5 +1,7 @@
 //! `fanfare push`: lists and removes the devices that receive push notifications.
 
+use std::time::Duration;
+
 use fanfare_client::{Admin, DeviceQuery, DeviceRow, TopicName, parse_start};
 use fanfare_core::device::DeviceId;
 use fanfare_core::seek::StartAt;
@@ -11,7 +13,7 @@ use crate::args::{DeviceSelection, PushCommand, duration};
 use crate::ask::{self, count};
 use crate::connection::run_admin;
 use crate::failure::{Failure, or_usage_error};
-use crate::table::{millis, optional, or_dash, sanitize};
+use crate::table::{age, millis, optional, or_dash, sanitize};
 use crate::{output, token};
 
 pub fn run(command: &PushCommand) -> Result<(), Failure> {
@@ -28,6 +30,9 @@ pub fn run(command: &PushCommand) -> Result<(), Failure> {
             common,
         } => {
             let query = query(selection)?;
+            if let Some(warning) = future_warning(query.before_ms, RealClock::new().wall_ms()) {
+                output::note(&warning);
+            }
             run_admin(&common.connection, async |_, admin| {
                 confirm(&admin, &query, *yes).await?;
                 remove(&admin, query, common.json).await
@@ -66,6 +71,15 @@ fn parse_before(text: &str, now_ms: u64) -> Result<u64, &'static str> {
         "must be `now`, an age such as 90d, or a time with its offset such as 2026-03-01T10:15:00Z"
     })?;
     Ok(now_ms.saturating_sub(millis(age)))
+}
+
+/// Returns a warning if `--before` is in the future, which is usually a wrong year or offset.
+fn future_warning(before_ms: Option<u64>, now_ms: u64) -> Option<String> {
+    let ahead_ms = before_ms?.checked_sub(now_ms).filter(|ms| *ms >= 1_000)?;
+    Some(format!(
+        "warning: --before is {} in the future, so it also selects the newest registrations",
+        age(Duration::from_millis(ahead_ms))
+    ))
 }
 
 /// Returns the subject of a query that has no other condition.
@@ -193,4 +207,18 @@ fn a_time_is_now_an_age_or_a_date_with_an_offset() {
     assert_eq!(parse("90d"), Some(0));
     assert_eq!(parse("1970-01-01T01:00:07+01:00"), Some(7_000));
     assert_eq!(["", "2026", "2026-03-01", "soon"].map(parse), [None; 4]);
+}
+
+#[test]
+fn only_a_time_in_the_future_is_a_warning() {
+    let warning = |before_ms| future_warning(before_ms, 100_000);
+    assert_eq!(
+        [None, Some(0), Some(100_000)].map(warning),
+        [None, None, None]
+    );
+    assert!(
+        warning(Some(700_000))
+            .unwrap()
+            .contains("10m in the future")
+    );
 }
