@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fanfare_client::{
-    HookList, HookRetention, HookRow, HookSecret, HookStamp, HookUpdate, NewHook,
+    BlockedTopic, HookList, HookRetention, HookRow, HookSecret, HookStamp, HookUpdate, NewHook,
 };
 use fanfare_core::rule;
 use fanfare_server::admin_json;
@@ -13,7 +13,7 @@ use crate::args::{CommonArgs, CreateHook, HookCommand, NamedHook};
 use crate::ask::{self, count};
 use crate::connection::run_admin;
 use crate::failure::Failure;
-use crate::table::{age, author, optional, or_dash};
+use crate::table::{age, author, or_dash, sanitize};
 use crate::{output, token};
 
 /// The number of retention rules that `create` prints.
@@ -139,10 +139,8 @@ fn print_list(list: &HookList, is_json: bool) -> Result<(), Failure> {
         output::note("there are no hooks yet: `fanfare hook create --help`");
     } else {
         let rows: Vec<_> = list.hooks.iter().map(cells).collect();
-        output::table(
-            "NAME|STATE|LAG|OLDEST|MISSED|BATCH|PARALLEL|RECEIVES|URL|LAST ERROR|BLOCKED AT|CREATED|CHANGED",
-            &rows,
-        )?;
+        output::table("NAME|STATE|LAG|OLDEST|MISSED|BATCH|PARALLEL", &rows)?;
+        output::lines(list.hooks.iter().flat_map(details))?;
     }
     match list.missing_shards.len() as u64 {
         0 => Ok(()),
@@ -153,11 +151,7 @@ fn print_list(list: &HookList, is_json: bool) -> Result<(), Failure> {
     }
 }
 
-fn cells(hook: &HookRow) -> [String; 13] {
-    let blocked = hook.blocked.iter();
-    let blocked = Vec::from_iter(blocked.map(|one| format!("{} {}", one.topic, one.position)));
-    let rooms = hook.presence.iter().map(|room| format!("presence {room}"));
-    let patterns = Vec::from_iter(hook.topics.iter().map(ToString::to_string).chain(rooms));
+fn cells(hook: &HookRow) -> [String; 7] {
     [
         hook.name.clone(),
         hook.state.as_str().to_owned(),
@@ -166,15 +160,57 @@ fn cells(hook: &HookRow) -> [String; 13] {
         hook.missed.to_string(),
         hook.batch.to_string(),
         hook.parallel.to_string(),
-        patterns.join(", "),
-        optional(Some(&*hook.url).filter(|url| !url.is_empty()), 80),
-        optional(hook.last_error.as_deref(), 200),
-        or_dash((!blocked.is_empty()).then(|| blocked.join(", "))),
-        or_dash(hook.made.as_ref().map(describe_stamp)),
-        or_dash(hook.changed.as_ref().map(describe_stamp)),
     ]
+}
+
+/// Returns the lines below the table, with the values that are too long for a column.
+fn details(hook: &HookRow) -> Vec<String> {
+    let rooms = hook.presence.iter().map(|room| format!("presence {room}"));
+    let patterns = Vec::from_iter(hook.topics.iter().map(ToString::to_string).chain(rooms));
+    let url = Some(&hook.url).filter(|url| !url.is_empty());
+    let error = hook.last_error.as_ref();
+    let blocked = BlockedTopic::describe(&hook.blocked, hook.blocked_topics);
+    let values = [
+        ("receives", Some(patterns.join(", "))),
+        ("URL", url.map(|url| sanitize(url, 200))),
+        ("last error", error.map(|error| sanitize(error, 200))),
+        ("blocked at", blocked),
+        ("created", hook.made.as_ref().map(describe_stamp)),
+        ("changed", hook.changed.as_ref().map(describe_stamp)),
+    ];
+    let line = |(name, value): (&str, Option<String>)| Some(format!("  {name:<10}  {}", value?));
+    let mut lines = vec![String::new(), hook.name.clone()];
+    lines.extend(values.into_iter().filter_map(line));
+    lines
 }
 
 fn describe_stamp(HookStamp { wall_ms, by }: &HookStamp) -> String {
     format!("{} by {}", admin_json::time(*wall_ms), author(Some(by)))
+}
+
+#[test]
+fn the_details_omit_absent_values_and_count_the_topics_that_they_do_not_name() {
+    use fanfare_core::hook::{Hook, HookFilter};
+    use fanfare_core::secret::Secret;
+
+    let filter = HookFilter {
+        topics: vec!["orders.>".parse().unwrap()],
+        presence: vec!["hall".parse().unwrap()],
+    };
+    let url = "https://shop.example/hook".to_owned();
+    let hook = Hook::new("shop".to_owned(), url, filter, Secret::default());
+    let mut row = HookRow::from((&hook, None));
+    row.blocked_topics = 5;
+    row.blocked.push(BlockedTopic {
+        topic: "orders.7".parse().unwrap(),
+        position: fanfare_client::Position::new(9, 42),
+        failing_ms: 1,
+        error: "400".to_owned(),
+    });
+    let text = "
+shop
+  receives    orders.>, presence hall
+  URL         https://shop.example/hook
+  blocked at  orders.7 9-42 and 4 more";
+    assert_eq!(details(&row).join("\n"), text);
 }

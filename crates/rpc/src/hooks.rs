@@ -163,6 +163,8 @@ pub struct HookRow {
     pub last_error: Option<String>,
     /// Up to three topics whose last request failed, the longest failure first.
     pub blocked: Vec<BlockedTopic>,
+    /// The number of all such topics.
+    pub blocked_topics: u64,
     /// Its creation, and the last change of its URL or secret. They are recorded from feature level 11.
     pub made: Option<Stamp>,
     pub changed: Option<Stamp>,
@@ -187,6 +189,7 @@ impl From<(&Hook, Option<&HookStatus>)> for HookRow {
             missed: status.map_or(0, |status| status.missed),
             last_error: status.and_then(|status| status.last_error.clone()),
             blocked: status.map_or_else(Vec::new, |status| status.blocked.clone()),
+            blocked_topics: status.map_or(0, |status| status.blocked_topics),
             made: hook.made.clone(),
             changed: hook.changed.clone(),
         }

@@ -22,7 +22,7 @@ export function retries(cluster) {
     assert.match(await until("a remark", async () => (await remark()) ?? sleep(3000), 240_000), /failing for \d min, with a lag of 3 .*blocked at down \d+-1\..*503/);
 
     assert.ok((await hook.status()).oldest_ms >= 60_000);
-    assert.match(await cluster.cli("hook", "list"), /^down +failing +3 .*503/m);
+    assert.match(await cluster.cli("hook", "list"), /^down +failing +3 .*^ +last error +503/ms);
     assert.equal(await total("fanfare_hook_lag", '{hook="down"}'), 3);
     assert.ok((await total("fanfare_hook_oldest_seconds", '{hook="down"}')) >= 60);
     assert.ok((await total("fanfare_hook_requests_total", '{hook="down",result="failed"}')) > 1);

@@ -140,6 +140,8 @@ pub struct HookStatus {
     pub last_error: Option<String>,
     /// The topics that have been failing for the longest time, at most [`BlockedTopic::SHOWN`].
     pub blocked: Vec<BlockedTopic>,
+    /// The number of all topics that are failing.
+    pub blocked_topics: u64,
     pub loss: Option<HookLoss>,
 }
 
@@ -156,6 +158,20 @@ pub struct BlockedTopic {
 impl BlockedTopic {
     /// The most that a status lists for one hook.
     pub const SHOWN: usize = 3;
+
+    /// Lists some topics with their positions, and counts the others of `total`. Returns `None` if
+    /// there are none to list.
+    pub fn describe(shown: &[Self], total: u64) -> Option<String> {
+        let named = shown
+            .iter()
+            .map(|one| format!("{} {}", one.topic, one.position));
+        let mut text = Vec::from_iter(named).join(", ");
+        let more = total.saturating_sub(shown.len() as u64);
+        if more > 0 {
+            text.push_str(&format!(" and {more} more"));
+        }
+        (!shown.is_empty()).then_some(text)
+    }
 }
 
 /// The messages that were trimmed before one node could send them to a hook. The node reports
@@ -192,6 +208,7 @@ impl DeliveryStatus {
             if row.failing_ms > all.failing_ms {
                 (all.failing_ms, all.last_error) = (row.failing_ms, row.last_error);
             }
+            all.blocked_topics += row.blocked_topics;
             all.blocked.extend(row.blocked);
             all.blocked
                 .sort_by_key(|one| std::cmp::Reverse(one.failing_ms));

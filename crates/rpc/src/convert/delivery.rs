@@ -16,7 +16,7 @@ wire! {
     Reply = pb::DeliveryReply { devices, status, superseded_by, previous_owner, is_gone, through }
     DeviceStatus = delivery_reply::Device { id, provider, topics, last_error, subject, registered_ms }
     DeliveryStatus = delivery_reply::Status { hooks_version, hooks, providers }
-    HookStatus = delivery_reply::Hook { id, lag, missed, oldest_ms, failing_ms, last_error, blocked, loss }
+    HookStatus = delivery_reply::Hook { id, lag, missed, oldest_ms, failing_ms, last_error, blocked, blocked_topics, loss }
     BlockedTopic = delivery_reply::BlockedTopic { topic, position, failing_ms, error }
     HookLoss = delivery_reply::HookLoss { missed, topic }
     ProviderFailure = delivery_reply::ProviderFailure { provider, failing_ms, last_error }

@@ -19,7 +19,7 @@ wire! {
         pattern, presence, ephemeral, age_ms in Millis, count, bytes
     }
     HookList = pb::ListHooksResponse { hooks, missing_shards }
-    HookRow = pb::Hook { name, url, topics, presence, batch, parallel, state, lag, oldest_ms, missed, last_error, blocked, made, changed }
+    HookRow = pb::Hook { name, url, topics, presence, batch, parallel, state, lag, oldest_ms, missed, last_error, blocked, blocked_topics, made, changed }
     Stamp = pb::HookStamp { wall_ms, by }
     BlockedTopic = pb::BlockedTopic { topic, position, failing_ms, error }
     DeviceRow = pb::PushDevice { id, kind, topics, last_error, subject, registered_ms }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fanfare_broker::Broker;
-use fanfare_core::delivery::call::{DeliveryStatus, HookLoss, HookStatus};
+use fanfare_core::delivery::call::{BlockedTopic, DeliveryStatus, HookLoss, HookStatus};
 use fanfare_core::hook::{Hook, Hooks};
 use fanfare_host::Gauge;
 use parking_lot::Mutex;
@@ -143,10 +143,8 @@ fn hook_remark(hook: &Hook, status: &HookStatus) -> Option<String> {
         return None;
     };
     let mut sentences = vec![format!("the hook {name} {state}")];
-    let blocked = status.blocked.iter();
-    let blocked = Vec::from_iter(blocked.map(|one| format!("{} {}", one.topic, one.position)));
-    if !blocked.is_empty() {
-        sentences.push(format!("It is blocked at {}", blocked.join(", ")));
+    if let Some(blocked) = BlockedTopic::describe(&status.blocked, status.blocked_topics) {
+        sentences.push(format!("It is blocked at {blocked}"));
     }
     sentences.extend(
         status
@@ -178,7 +176,7 @@ fn loss_remark(hook: &Hook, HookLoss { missed, topic }: &HookLoss) -> String {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::delivery::call::{BlockedTopic, ProviderFailure};
+    use fanfare_core::delivery::call::ProviderFailure;
     use fanfare_core::device::Provider;
     use fanfare_core::hook::{HookFilter, HookId};
     use fanfare_core::position::Position;
@@ -198,6 +196,7 @@ mod tests {
             failing_ms: None,
             last_error: None,
             blocked: Vec::new(),
+            blocked_topics: 0,
             loss: None,
         };
         change(&mut hook, &mut row);

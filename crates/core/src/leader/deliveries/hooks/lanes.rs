@@ -71,6 +71,11 @@ impl ShardLanes {
         (!self.failing.is_empty()).then(|| millis(now.saturating_sub(self.failing_since)))
     }
 
+    /// Returns the number of topics whose last attempt failed.
+    pub(super) fn blocked_topics(&self) -> u64 {
+        (self.failing.len() - usize::from(self.failing.contains_key(&None))) as u64
+    }
+
     /// Returns the topics that have been failing for the longest time.
     pub(super) fn blocked(&self, now: Duration) -> Vec<BlockedTopic> {
         let all = self.failures.iter().filter_map(|((since, lane), failure)| {

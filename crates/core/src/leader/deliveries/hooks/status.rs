@@ -35,6 +35,7 @@ impl HookLanes {
             failing_ms,
             last_error: failing.map(|endpoint| endpoint.last_error.clone()),
             blocked: lanes.map_or_else(Vec::new, |lanes| lanes.blocked(cx.now)),
+            blocked_topics: lanes.map_or(0, |lanes| lanes.blocked_topics()),
             loss: endpoint.and_then(|endpoint| endpoint.recent_loss(cx.now).cloned()),
         }
     }

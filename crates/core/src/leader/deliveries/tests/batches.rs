@@ -59,7 +59,7 @@ fn a_bad_message_is_isolated_and_named_until_it_is_accepted() {
     let blocked = status.blocked.iter();
     let blocked = blocked.map(|one| (one.topic.as_str(), one.position.offset.0));
     assert_eq!(Vec::from_iter(blocked), [("a", 70), ("b", 1), ("c", 1)]);
-    assert_eq!(status.lag, 34);
+    assert_eq!((status.lag, status.blocked_topics), (34, 4));
 
     let log = node.run_hook(70_000, |_| Some(OK));
     assert!(log.iter().any(|(_, request)| offsets(request).len() == 30));
