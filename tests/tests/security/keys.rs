@@ -158,6 +158,21 @@ fn an_unusable_key_is_not_created() -> Result<()> {
     })
 }
 
+#[test]
+fn revoking_the_tokens_of_a_key_name_says_how_to_revoke_the_key() -> Result<()> {
+    closed(1, async |cluster| {
+        operate(cluster, 0, "token key create billing --admin").await?;
+        let env = [("FANFARE_TOKEN", cluster.operator().unwrap_or_default())];
+        for (subject, is_key) in [("billing", true), ("anna", false)] {
+            let args = ["token", "revoke", subject];
+            let output = piped_with(cluster.node(0), &args, &env).await?.done()?;
+            let advice = format!("`fanfare token key revoke {subject}`");
+            ensure!(output.stderr.contains(&advice) == is_key, "{output}");
+        }
+        Ok(())
+    })
+}
+
 async fn revoke(cluster: &Cluster, at: usize, subject: &str) -> Result<()> {
     let request = pb::RevokeSubjectRequest {
         subject: subject.to_owned(),

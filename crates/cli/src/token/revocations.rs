@@ -36,6 +36,14 @@ pub fn revoke(request: &NewRevocation, common: &CommonArgs) -> Result<(), Failur
             ));
         }
         output::result(common.json, json, text)?;
+        // The tokens are revoked, so a failure to list the keys must not fail the command.
+        let keys = admin.keys().await.unwrap_or_default();
+        if keys.iter().any(|key| key.name == request.subject) {
+            output::note(&format!(
+                "warning: the API key {subject} is still valid, because this revokes only tokens. To \
+                 revoke the key, run `fanfare token key revoke {subject}`"
+            ));
+        }
         let offset = revoked_ms.abs_diff(local_ms);
         if offset > CLOCK_TOLERANCE_MS {
             output::note(&format!(

@@ -173,6 +173,22 @@ pub(super) async fn record(handle: &dyn MetadataAccess, command: Command) -> Res
     }
 }
 
+/// Like [`record`], for a revocation or its end. Fails if this node has not received the change in
+/// time, because it then still judges credentials as before.
+pub(super) async fn record_revocation(
+    handle: &dyn MetadataAccess,
+    command: Command,
+) -> Result<(), Refusal> {
+    let version = record(handle, command).await?;
+    if handle.view().borrow().version >= version {
+        return Ok(());
+    }
+    let why = "the change is recorded, but not in effect on this node yet, which is behind the cluster. \
+               It takes effect once the node catches up: check `fanfare cluster status`";
+    // Clients repeat a call after `not_ready`, and would then be told that the API key does not exist.
+    Err(Refusal::new(Code::OutcomeUnknown, why))
+}
+
 /// Rejects a command that needs a higher feature level than the cluster has. A leader of an older
 /// release could not decode it, and its error would not help the operator.
 fn check_level(view: &View, command: &Command) -> Result<(), view::Refusal> {

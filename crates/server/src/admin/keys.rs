@@ -16,7 +16,7 @@ use fanfare_rpc::keys::{
 use fanfare_rpc::public::{Caller, Reply};
 use futures_util::future::FutureExt as _;
 
-use super::changes::record;
+use super::changes::{record, record_revocation};
 use super::millis;
 use super::revoke::check_argument;
 use super::{Admin, checked_wall_ms};
@@ -104,7 +104,7 @@ impl KeyAdmin for Admin {
     fn revoke_key(&self, caller: Caller, name: String) -> Reply<()> {
         self.as_operator(&caller, |admin, operator| async move {
             let delete = Command::DeleteKey { name: name.clone() };
-            let revoked = record(&*admin.handle, delete).await.map(drop);
+            let revoked = record_revocation(&*admin.handle, delete).await;
             operator.log_action("API key revoked", &name, &"its sessions end", &revoked);
             revoked
         })
@@ -136,10 +136,10 @@ impl KeyAdmin for Admin {
             let lift = Command::LiftRevocation {
                 subject: subject.as_str().into(),
             };
-            let lifted = record(&*admin.handle, lift).await;
+            let lifted = record_revocation(&*admin.handle, lift).await;
             let touched = before.map_or("it had none", |_| "its tokens are valid again");
             operator.log_action("revocation lifted", &subject, &touched, &lifted);
-            lifted.map(|_| before.is_some())
+            lifted.map(|()| before.is_some())
         })
     }
 }

@@ -58,6 +58,7 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Waits until this node's view has reached `version`, so that the caller's next request sees its
 /// change. A timeout is not an error, because the change is recorded even if this node is cut off.
+/// A caller that promises an effect on this node compares the versions afterwards.
 async fn wait_for_version(mut views: watch::Receiver<Arc<View>>, version: u64) {
     let seen = views.wait_for(|view| view.version >= version);
     if tokio::time::timeout(VIEW_TIMEOUT, seen).await.is_err() {

@@ -20,7 +20,7 @@ use fanfare_rpc::public::Reply;
 use futures_util::future::FutureExt as _;
 use tokio::sync::watch;
 
-use super::changes::record;
+use super::changes::record_revocation;
 use super::metadata::MetadataAccess;
 use super::millis;
 use super::{MAX_CLOCK_OFFSET_MS, checked_wall_ms, require_cluster};
@@ -100,7 +100,7 @@ impl SubjectRevoker {
             other_ms: other_ms.filter(|_| views.borrow().level >= ACCESS_RECORDS),
         };
         let subject = request.subject.as_str().into();
-        record(&*self.handle, Command::Revoke { subject, row }).await?;
+        record_revocation(&*self.handle, Command::Revoke { subject, row }).await?;
         // An earlier revocation may last longer.
         let stored = views.borrow().credentials.revoked.get(&request.subject);
         let stored_end = stored.map_or(0, |stored| stored.as_of(at_ms).end_ms());

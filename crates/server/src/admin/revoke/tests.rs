@@ -1,4 +1,4 @@
-//! Revocations on a node whose wall clock is set while it runs.
+//! Revocations on a node whose wall clock is set while it runs, or whose view is behind.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,6 +17,8 @@ const NOW: u64 = 20_000 * DAY;
 struct Node {
     view: watch::Sender<Arc<View>>,
     wall_ms: AtomicU64,
+    /// If true, recorded changes do not reach its view.
+    is_behind: bool,
 }
 
 impl Clock for Node {
@@ -56,7 +58,9 @@ impl MetadataAccess for Node {
     ) -> BoxFuture<'a, Result<Outcome, ProposeFailed>> {
         let mut view = View::clone(&self.view.borrow());
         let outcome = view.apply(command);
-        self.view.send_replace(Arc::new(view));
+        if !self.is_behind {
+            self.view.send_replace(Arc::new(view));
+        }
         std::future::ready(Ok(outcome)).boxed()
     }
 }
@@ -70,6 +74,7 @@ async fn revoked(
     let node = Arc::new(Node {
         view: watch::Sender::new(Arc::new(cluster_at(level, 1, 1))),
         wall_ms: AtomicU64::new(started_ms),
+        is_behind: false,
     });
     let revoker = SubjectRevoker::new(node.clone(), node.clone(), &Auth::default());
     node.wall_ms.store(wall_ms, Ordering::Relaxed);
@@ -111,4 +116,18 @@ async fn before_the_upgrade_a_revocation_from_the_future_becomes_a_remark() {
         matches!(&found[..], [one] if one.contains("in the future")),
         "{found:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revocation_fails_while_this_node_still_accepts_the_tokens() {
+    let node = Arc::new(Node {
+        view: watch::Sender::new(Arc::new(cluster_at(ACCESS_RECORDS, 1, 1))),
+        wall_ms: AtomicU64::new(NOW),
+        is_behind: true,
+    });
+    let revoker = SubjectRevoker::new(node.clone(), node, &Auth::default());
+    let request = NewRevocation::new("anna");
+    let refusal = revoker.record(&request).await.unwrap_err();
+    assert_eq!(refusal.code, Code::OutcomeUnknown);
+    assert!(refusal.detail.contains("recorded, but not in effect"));
 }
