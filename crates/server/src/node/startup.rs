@@ -278,12 +278,9 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
             refusals.set_full_shards(&full, &shared.metrics.remarks);
             shared.metrics.files.update(view.level, own, &held, wall_ms);
             let node = handle.identity().node;
-            shared.metrics.capacity.update(&view, node, &held, budget);
-            shared
-                .metrics
-                .capacity
-                .duplicate_names
-                .set(handle.duplicate_names());
+            let capacity = &shared.metrics.capacity;
+            capacity.update(&view, node, &held, budget, remarks);
+            capacity.duplicate_names.set(handle.duplicate_names());
             let (connected, refused) = handle.edge_node_counts();
             shared.metrics.edge_nodes.connected.set(connected as u64);
             shared.metrics.edge_nodes.refused.set(refused);
