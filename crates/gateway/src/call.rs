@@ -18,7 +18,6 @@ use crate::Gateway;
 use crate::console::ConsoleRequest;
 use crate::middleware::context::RequestContext;
 use crate::middleware::guard;
-use crate::path;
 use crate::route::FailedRequest;
 
 /// A request that has passed the middleware, without its body.
@@ -72,7 +71,8 @@ impl Call {
     /// Like [`param`](Self::param), without decoding.
     pub(crate) fn raw_param(&self, name: &str) -> &str {
         let template = self.template.as_deref().unwrap_or_default();
-        path::parameter(template, self.path(), name).unwrap_or_default()
+        let found = path_params(template, self.path()).find(|(key, _)| *key == name);
+        found.map_or("", |(_, value)| value)
     }
 
     /// Returns what is needed to render an error for this request.
@@ -175,4 +175,18 @@ impl Call {
     pub(crate) fn header(&self, name: &HeaderName) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
+}
+
+/// Returns the names and values of the parameters in a path that axum has matched with `template`.
+/// axum offers them only decoded, which loses the difference between `/` and `%2F`.
+pub(crate) fn path_params<'a>(
+    template: &'a str,
+    path: &'a str,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let parts = template.split('/');
+    let values = path.splitn(parts.clone().count(), '/');
+    parts.zip(values).filter_map(|(part, value)| {
+        let name = part.strip_prefix('{')?.trim_matches(['*', '}']);
+        Some((name, value))
+    })
 }

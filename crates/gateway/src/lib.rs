@@ -15,7 +15,6 @@ mod encoded;
 mod grpc;
 pub mod mercure;
 mod middleware;
-mod path;
 mod problem;
 pub mod pusher;
 mod queue;
@@ -143,12 +142,12 @@ impl Gateway {
         &self,
         dialects: impl IntoIterator<Item = &'a dyn Dialect>,
     ) -> HttpRouter {
-        let mut routes = Routes::default();
+        let mut routes = Routes::new(self);
         v1::add_routes(&mut routes);
         for dialect in dialects {
             dialect.add_routes(&mut routes, self);
         }
-        HttpRouter::new(self.clone(), routes)
+        HttpRouter::new(routes)
     }
 
     /// Adds the host check, CORS and the common response headers to additional pages, such as those

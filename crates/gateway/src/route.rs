@@ -21,6 +21,9 @@ pub(crate) struct Route {
     pub(crate) streaming: bool,
     /// True if requests count against `edge.per_ip.requests`.
     pub(crate) rate_limited: bool,
+    /// True if the path is compared before axum is asked, which saves four allocations for each
+    /// request. The path must have no parameters.
+    pub(crate) frequent: bool,
     /// Renders the refusals of the handler, the rate limit and the readiness check.
     pub(crate) render_error: RenderError,
     /// True if `render_error` also renders the refusal of a host, a method or an origin.
@@ -91,6 +94,7 @@ impl Route {
             public: false,
             streaming: false,
             rate_limited: true,
+            frequent: false,
             render_error: |request, refusal| problem(refusal, request.id),
             renders_all_errors: false,
             refuse_upgraded: None,

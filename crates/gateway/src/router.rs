@@ -1,15 +1,15 @@
-//! Finds the route of a request, and calls its handler if the middleware admits the request.
+//! Finds the route of a request with axum, and calls its handler if the middleware admits it.
 //!
-//! Most paths are constants, for which one table lookup is enough. A general router would allocate
-//! and clone for each of its layers and extractors, on every request.
+//! axum only matches paths. Its layers and extractors would allocate and clone on every request,
+//! and its responses to an unknown method would bypass the middleware.
 
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::future::ready;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
@@ -18,36 +18,50 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use http::header::{ACCEPT, CONTENT_LENGTH};
 use http::{HeaderValue, Method, Uri, Version};
 use http_body::Body as _;
-use tower::Service;
+use tower::{Service, service_fn};
 
-use crate::Gateway;
-use crate::call::Call;
+use crate::call::{Call, path_params};
 use crate::middleware::context::RequestContext;
 use crate::route::{FailedRequest, OriginRule, Rejection, RenderError, Route};
-use crate::{middleware, path};
+use crate::{Gateway, middleware};
 
 type ResponseFuture = BoxFuture<'static, Result<Response, Infallible>>;
 type Handler = Box<dyn Fn(Call, Body, Reply) -> ResponseFuture + Send + Sync>;
 
-/// The routes of the client listener, by path.
-#[derive(Default)]
+/// The routes of the client listener.
 pub struct Routes {
-    exact: HashMap<String, (Route, Handler)>,
-    /// The paths with parameters. The first one that matches is used.
-    templates: Vec<(Arc<str>, Route, Handler)>,
+    gateway: Gateway,
+    router: Router,
+    /// The [frequent](Route::frequent) routes, which `router` has too.
+    frequent: Vec<Arc<Endpoint>>,
+    /// Each path with its methods, as listed in `Allow`.
+    #[cfg(test)]
+    pub(crate) list: Vec<(String, &'static str)>,
 }
 
 impl Routes {
-    /// Returns each path with its methods, as listed in `Allow`.
-    #[cfg(test)]
-    pub(crate) fn list(&self) -> impl Iterator<Item = (&str, &'static str)> {
-        self.exact
-            .iter()
-            .map(|(path, (route, _))| (path.as_str(), route.allow))
+    pub(crate) fn new(gateway: &Gateway) -> Self {
+        let fallback = {
+            let gateway = gateway.clone();
+            service_fn(move |request| no_route(&gateway, &request))
+        };
+        Self {
+            gateway: gateway.clone(),
+            // A segment of a configured path may start with `:` or `*`, at which axum would panic.
+            router: Router::new()
+                .without_v07_checks()
+                .fallback_service(fallback),
+            frequent: Vec::new(),
+            #[cfg(test)]
+            list: Vec::new(),
+        }
     }
 
-    /// Serves one path behind the middleware, which also decides about methods. The path may have
-    /// [parameters](crate::path).
+    /// Serves one path behind the middleware, which also decides about methods. In the path,
+    /// `{name}` is one segment, and a final `{*name}` is the rest. Neither can be empty.
+    ///
+    /// This panics if two paths conflict. A path from the configuration must therefore have a
+    /// prefix of its own, and its braces must be percent-encoded.
     pub(crate) fn add<F>(
         &mut self,
         path: &str,
@@ -64,58 +78,80 @@ impl Routes {
             };
             handler(call, body).map(respond).boxed()
         });
-        if path.contains('{') {
-            return self.templates.push((path.into(), route, handler));
-        }
-        let replaced = self.exact.insert(path.to_owned(), (route, handler));
-        assert!(replaced.is_none(), "two routes have the path {path}");
+        self.insert(path, route, handler);
     }
 
-    /// Returns the route of a path, with its template if it has parameters.
-    fn find(&self, path: &str) -> Option<(&Route, &Handler, Option<&Arc<str>>)> {
-        if let Some((route, handler)) = self.exact.get(path) {
-            return Some((route, handler, None));
+    /// This is not generic, so that axum's code is compiled once for all handlers.
+    fn insert(&mut self, path: &str, route: Route, handler: Handler) {
+        #[cfg(test)]
+        self.list.push((path.to_owned(), route.allow));
+        let endpoint = Arc::new(Endpoint {
+            gateway: self.gateway.clone(),
+            path: path.into(),
+            has_params: path.contains('{'),
+            route,
+            handler,
+        });
+        if endpoint.route.frequent {
+            self.frequent.push(Arc::clone(&endpoint));
         }
-        let mut all = self.templates.iter();
-        let (template, route, handler) =
-            all.find(|(template, ..)| path::matches(template, path))?;
-        Some((route, handler, Some(template)))
+        let service = service_fn(move |request| endpoint.respond(request));
+        self.router = std::mem::take(&mut self.router).route_service(path, service);
     }
+}
+
+/// A route with its handler.
+struct Endpoint {
+    gateway: Gateway,
+    path: Arc<str>,
+    has_params: bool,
+    route: Route,
+    handler: Handler,
+}
+
+impl Endpoint {
+    fn respond(&self, request: Request) -> ResponseFuture {
+        let template = self.has_params.then(|| Arc::clone(&self.path));
+        // axum accepts an empty parameter in the middle of a path.
+        if let Some(template) = &template
+            && path_params(template, request.uri().path()).any(|(_, value)| value.is_empty())
+        {
+            return no_route(&self.gateway, &request);
+        }
+        let reply = Reply::to(&self.gateway, &request, self.route.origins);
+        match middleware::check(&reply.context, &self.route, &request) {
+            ControlFlow::Break(response) => ready(Ok(reply.finish(response))).boxed(),
+            ControlFlow::Continue(client) => {
+                let (parts, body) = request.into_parts();
+                let call = Call::new(Arc::clone(&reply.context), client, parts, template);
+                (self.handler)(call, body, reply)
+            }
+        }
+    }
+}
+
+fn no_route(gateway: &Gateway, request: &Request) -> ResponseFuture {
+    let reply = Reply::to(gateway, request, OriginRule::Edge);
+    let response = middleware::no_route(&reply.context, request);
+    ready(Ok(reply.finish(response))).boxed()
 }
 
 /// The tower service for every path of the client listener. Clones share their routes.
 #[derive(Clone)]
-pub struct HttpRouter {
-    gateway: Gateway,
-    routes: Arc<Routes>,
-}
+pub struct HttpRouter(Arc<Routes>);
 
 impl HttpRouter {
-    pub(crate) fn new(gateway: Gateway, routes: Routes) -> Self {
-        let routes = Arc::new(routes);
-        Self { gateway, routes }
+    pub(crate) fn new(routes: Routes) -> Self {
+        Self(Arc::new(routes))
     }
 
     /// Handles a request. Unlike [`Service::call`], this needs no mutable reference.
     pub fn respond(&self, request: Request) -> ResponseFuture {
-        let found = self.routes.find(request.uri().path());
-        let origins = found.map_or(OriginRule::Edge, |(route, ..)| route.origins);
-        let reply = Reply::to(&self.gateway, &request, origins);
-        let response = match found {
-            None => middleware::no_route(&reply.context, &request),
-            Some((route, handler, template)) => {
-                match middleware::check(&reply.context, route, &request) {
-                    ControlFlow::Break(response) => response,
-                    ControlFlow::Continue(client) => {
-                        let (parts, body) = request.into_parts();
-                        let call =
-                            Call::new(Arc::clone(&reply.context), client, parts, template.cloned());
-                        return handler(call, body, reply);
-                    }
-                }
-            }
-        };
-        ready(Ok(reply.finish(response))).boxed()
+        let path = request.uri().path();
+        match self.0.frequent.iter().find(|one| *one.path == *path) {
+            Some(endpoint) => endpoint.respond(request),
+            None => self.0.router.clone().call(request).boxed(),
+        }
     }
 }
 

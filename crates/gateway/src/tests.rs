@@ -26,6 +26,7 @@ mod pulse;
 mod refresh;
 mod relay;
 mod repeated;
+mod routing;
 mod short;
 mod signed_in;
 mod sse;

@@ -101,13 +101,13 @@ impl Wire for EchoWire {
 }
 
 /// Serves the dialect at `/words`, and returns how each of its connections ends.
-fn serve(fixture: &mut Fixture, gateway: Gateway) -> mpsc::Receiver<Closed> {
+fn serve(fixture: &mut Fixture, gateway: &Gateway) -> mpsc::Receiver<Closed> {
     let (sender, endings) = mpsc::channel(8);
-    let mut routes = Routes::default();
+    let mut routes = Routes::new(gateway);
     routes.add("/words", ENDPOINT.route(), move |call, _| {
         ready(Ok(ENDPOINT.accept(&call, Echo(sender.clone()), EchoWire)))
     });
-    fixture.router = HttpRouter::new(gateway, routes);
+    fixture.router = HttpRouter::new(routes);
     fixture.allow_waiting(5);
     endings
 }
@@ -115,7 +115,7 @@ fn serve(fixture: &mut Fixture, gateway: Gateway) -> mpsc::Receiver<Closed> {
 async fn start(change: impl FnOnce(&mut Config)) -> (Fixture, mpsc::Receiver<Closed>) {
     let mut fixture = Fixture::with(change).await;
     let gateway = fixture.gateway.clone();
-    let endings = serve(&mut fixture, gateway);
+    let endings = serve(&mut fixture, &gateway);
     (fixture, endings)
 }
 
@@ -170,7 +170,7 @@ async fn a_node_that_cannot_take_a_client_says_so_after_the_upgrade() {
     let Config { http, edge } = Config::default();
     serve(
         &mut fixture,
-        crate::testing::gateway(http, &edge, || Ok(())),
+        &crate::testing::gateway(http, &edge, || Ok(())),
     );
     assert_eq!(refusal(&fixture).await, "4100 not_ready");
     assert_eq!(get(&fixture, "/words").await.status, 503);

@@ -53,16 +53,16 @@ mod tests {
     use super::*;
     use crate::testing::Fixture;
 
-    #[test]
-    fn the_document_has_every_route_method_and_error_code() {
-        let mut routes = Routes::default();
+    #[tokio::test(start_paused = true)]
+    async fn the_document_has_every_route_method_and_error_code() {
+        let mut routes = Routes::new(&Fixture::start().await.gateway);
         crate::v1::add_routes(&mut routes);
         let mut served = BTreeSet::new();
-        for (path, allow) in routes.list() {
+        for (path, allow) in &routes.list {
             let path = match path.split('/').nth(2) {
                 Some("errors") => "/v1/errors/{code}",
                 Some("client") => "/v1/client/{file}",
-                _ => path,
+                _ => path.as_str(),
             };
             let methods = allow
                 .split(", ")

@@ -28,6 +28,7 @@ pub use shortcut::PollShortcut;
 
 pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route {
+        frequent: true,
         render_error,
         ..Route::get()
     };

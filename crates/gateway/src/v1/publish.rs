@@ -28,7 +28,11 @@ use crate::router::Routes;
 use shortcut::NextPublish;
 
 pub(super) fn add_routes(routes: &mut Routes) {
-    routes.add("/v1/publish", route(), publish);
+    let route = Route {
+        frequent: true,
+        ..route()
+    };
+    routes.add("/v1/publish", route, publish);
 }
 
 /// Returns the policy of the routes that publish. Their errors always state an outcome.

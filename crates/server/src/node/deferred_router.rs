@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
-use fanfare_gateway::HttpRouter;
+use fanfare_http::HttpService;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::SetOnce;
 use tower::Service;
@@ -21,30 +21,12 @@ struct Interim {
     condition: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-/// The router that a port has from the start.
-#[derive(Clone)]
-pub(crate) enum Startup {
-    Axum(Router),
-    /// The gateway has its own readiness check, so only `fanfare dev` replaces it, to add pages.
-    Gateway(HttpRouter),
-}
-
-impl From<Router> for Startup {
-    fn from(router: Router) -> Self {
-        Self::Axum(router)
-    }
-}
-
-impl From<HttpRouter> for Startup {
-    fn from(router: HttpRouter) -> Self {
-        Self::Gateway(router)
-    }
-}
+type ResponseFuture = BoxFuture<'static, Result<Response, Infallible>>;
 
 /// Sends requests to a startup router until the real one is set. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct DeferredRouter {
-    early: Startup,
+    early: Arc<dyn Fn(Request) -> ResponseFuture + Send + Sync>,
     interim: Arc<SetOnce<Interim>>,
     services: Arc<SetOnce<Router>>,
 }
@@ -52,10 +34,11 @@ pub(crate) struct DeferredRouter {
 impl DeferredRouter {
     /// Builds the startup router with `early`, which receives the cell for the real router and may
     /// wait for it.
-    pub(crate) fn new<S: Into<Startup>>(early: impl FnOnce(Arc<SetOnce<Router>>) -> S) -> Self {
+    pub(crate) fn new<S: HttpService>(early: impl FnOnce(Arc<SetOnce<Router>>) -> S) -> Self {
         let services = Arc::new(SetOnce::new());
+        let early = early(Arc::clone(&services));
         Self {
-            early: early(Arc::clone(&services)).into(),
+            early: Arc::new(move |request| early.clone().call(request).boxed()),
             interim: Arc::default(),
             services,
         }
@@ -86,7 +69,7 @@ impl DeferredRouter {
 impl Service<Request> for DeferredRouter {
     type Response = Response;
     type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response, Infallible>>;
+    type Future = ResponseFuture;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         // A router is always ready.
@@ -99,11 +82,9 @@ impl Service<Request> for DeferredRouter {
             let applies = request.uri().path().starts_with(interim.path) && (interim.condition)();
             applies.then_some(&interim.services)
         };
-        match (self.services.get().or_else(interim), &self.early) {
-            (Some(router), _) | (None, Startup::Axum(router)) => {
-                router.clone().call(request).boxed()
-            }
-            (None, Startup::Gateway(router)) => router.respond(request),
+        match self.services.get().or_else(interim) {
+            Some(router) => router.clone().call(request).boxed(),
+            None => (self.early)(request),
         }
     }
 }

@@ -75,6 +75,7 @@ impl Public {
         let gateway = Gateway::new(settings::gateway(config, mode), &settings, deps);
         let router = gateway.router_with(config.dialects());
         let public = Self {
+            // The gateway checks readiness itself, so only `fanfare dev` replaces it, to add pages.
             edge: DeferredRouter::new(|_| router.clone()),
             router,
             grpc: DeferredRouter::new(|_| {
