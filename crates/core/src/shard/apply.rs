@@ -7,10 +7,10 @@ use super::Shard;
 use super::block::Tombstone;
 use super::classes::may_end_streams;
 use super::command::{
-    At, Command, Effects, Entry, EpochBlock, Outcome, Refused, TopicInfo, expectation_failed,
+    At, Command, Effects, Entry, EpochBlock, Outcome, Reader, Refused, TopicInfo,
+    expectation_failed,
 };
 use super::digest::Digest;
-use super::offline::Reader;
 use crate::code::Code;
 use crate::injected::bug;
 use crate::level::{FORGETS, FORGETS_BEFORE_BEGIN, INDEXES};

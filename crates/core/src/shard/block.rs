@@ -10,7 +10,7 @@ use crate::history::Record;
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset};
 use crate::rule::{Class, RuleLayer, RuleTable};
-use crate::shard::{At, OfflineRow, Paging, Secret};
+use crate::shard::{At, OfflineRow, Secret};
 use crate::trace::{Trace, TraceKey};
 
 /// One block of a snapshot.
@@ -74,6 +74,32 @@ pub struct Header {
     pub sweep: Option<TopicName>,
     /// Set from feature level 9. The snapshot then has no topics, because files have them.
     pub paging: Option<Paging>,
+}
+
+/// The part of a shard's header that exists from the feature level that keeps history on disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Paging {
+    /// The number of topics that have a row.
+    pub topics: u64,
+    /// Messages of lower entries are trimmed for the disk budget.
+    pub floor: u64,
+    /// The rules that some rows have not been settled with yet, oldest first.
+    pub earlier_rules: Vec<EarlierRules>,
+    /// For each `n`, the running time until which messages expire that need a tick every 2^n seconds.
+    pub aging: [u64; Self::TICK_CLASSES],
+    /// The value of `Header::repaired` before the last repair.
+    pub repaired_before: Epoch,
+}
+
+/// Rules that have been replaced, and the state of the shard at that moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EarlierRules {
+    pub table: RuleTable,
+    pub entry: u64,
+    pub running_ms: u64,
+    pub floor: u64,
+    /// True if the shard had reached [`PROTECTS_EXISTING`](crate::level::PROTECTS_EXISTING).
+    pub protects_existing: bool,
 }
 
 /// The stored state of a topic.

@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::offline::{Advance, Announcement, Reader};
+use super::offline::Losses;
 use crate::code::Code;
-use crate::device::DeviceChange;
-use crate::hook::HookTable;
+use crate::device::{DeviceChange, DeviceId};
+use crate::hook::{HookId, HookTable};
 use crate::id::Term;
 use crate::message::{Draft, Message};
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
+use crate::presence::{Member, MemberId};
 use crate::rule::{RuleLayer, RuleTable, Rules};
 use crate::secret::Secret;
 
@@ -117,6 +118,66 @@ pub enum Command {
     /// Trims a durable topic up to and including a position, whatever its rules retain. Requires
     /// feature level 11.
     TrimThrough { topic: TopicName, through: Position },
+}
+
+/// The owner of a cursor that a message creates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Reader {
+    Hook(HookId),
+    Push,
+}
+
+/// Progress of a delivery. A cursor never moves backwards, so a repeated or late step is harmless.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Advance {
+    /// Moves a hook's cursor, and removes it at the head.
+    Hook {
+        hook: HookId,
+        topic: TopicName,
+        to: Position,
+        /// The number of messages that were reported in gaps since the stored position.
+        missed: u64,
+        /// The time of the next message if it is known, or of the last delivered one, or 0.
+        wall_ms: u64,
+    },
+    /// Records that a hook has accepted the gaps for this value of [`lost`](super::HookBacklog::lost).
+    Reported { hook: HookId, losses: Losses },
+    /// Moves a topic's push cursor, and removes it at the head.
+    Push {
+        topic: TopicName,
+        to: Position,
+        served: Option<DeviceId>,
+    },
+    /// Creates or moves the cursor of a device that is behind the others. It must be created
+    /// before the cursor of the topic moves past it.
+    Device {
+        topic: TopicName,
+        device: DeviceId,
+        to: Position,
+        /// A request has failed since the device fell behind (P2).
+        is_retried: bool,
+    },
+    /// Removes the cursor of a device that has caught up.
+    Rejoin { topic: TopicName, device: DeviceId },
+}
+
+/// Changes to one room, in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Announcement {
+    /// The topic `$events.ROOM`.
+    pub events: TopicName,
+    pub changes: Vec<RoomChange>,
+}
+
+/// A change to a room. One that is already in effect is ignored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RoomChange {
+    Occupied,
+    /// It implies `Occupied`.
+    Joined(Member),
+    Left(MemberId),
+    /// It implies `Left` for the remaining members.
+    Vacated,
 }
 
 impl Command {

@@ -6,11 +6,15 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::block::{Block, Header, TopicRow};
 use super::command::At;
+use super::offline::OfflineRow;
 use crate::dedup::Narrower;
 use crate::extent::Cuts;
 use crate::gap::TrimmedBy;
 use crate::history::Record;
+use crate::hook::HookTable;
+use crate::name::TopicName;
 use crate::position::Position;
+use crate::presence::MemberId;
 use crate::rule::{Class, CreatePolicy, Html, RuleLayer, RuleTable, Slow};
 use crate::trace::TraceKey;
 
@@ -244,6 +248,98 @@ impl Digest {
         self.number(record.message.content.hash64());
         self.number(record.time_ms);
         self.number_if_set(record.index);
+    }
+
+    fn offline_row(&mut self, row: &OfflineRow) {
+        match row {
+            OfflineRow::Hooks(table) => {
+                self.number(1);
+                self.hooks(table);
+            }
+            OfflineRow::HookCounts {
+                hook,
+                missed,
+                lost,
+                reported,
+            } => {
+                self.numbers([2, hook.0, *missed, lost.ended, lost.over_limit]);
+                self.numbers([reported.ended, reported.over_limit]);
+            }
+            OfflineRow::HookCursor {
+                hook,
+                topic,
+                cursor,
+            } => {
+                self.cursor(3, topic, cursor.after);
+                self.position(cursor.head);
+                self.numbers([hook.0, cursor.oldest_wall_ms]);
+            }
+            OfflineRow::Device {
+                device,
+                renewed_ms,
+                since,
+            } => {
+                let (kind, parts) = device.address.parts();
+                self.numbers([4, *renewed_ms, kind.into(), device.topics.len() as u64]);
+                self.text(&device.subject);
+                parts.iter().for_each(|part| self.bytes(part));
+                (device.topics.iter()).for_each(|topic| self.text(topic.as_str()));
+                since.iter().for_each(|since| self.position(*since));
+                // A device of feature level 10 has no time, and keeps its hash.
+                if device.registered_ms > 0 {
+                    self.number(device.registered_ms);
+                }
+            }
+            OfflineRow::PushCursor { topic, cursor } => {
+                self.cursor(5, topic, cursor.after);
+                self.position(cursor.head);
+                self.bytes(cursor.served.as_ref().map_or(&[], |id| &id.0[..]));
+            }
+            OfflineRow::DeviceCursor {
+                topic,
+                device,
+                after,
+                is_retried,
+            } => {
+                self.cursor(6, topic, *after);
+                self.number((*is_retried).into());
+                self.bytes(&device.0);
+            }
+            OfflineRow::Room { room, member } => {
+                self.number(7);
+                self.text(room.as_str());
+                self.text(member.as_ref().map_or("", MemberId::as_str));
+            }
+            OfflineRow::Fence(fence) => self.numbers([8, fence.term.0, fence.round]),
+            OfflineRow::OutboxKey { key, position } => {
+                self.number(9);
+                self.bytes(key);
+                self.position(*position);
+            }
+            OfflineRow::GoneAddress(device) => {
+                self.number(10);
+                self.bytes(&device.0);
+            }
+        }
+    }
+
+    pub(super) fn hooks(&mut self, table: &HookTable) {
+        self.numbers([table.version, table.rows.len() as u64]);
+        for (id, filter) in &table.rows {
+            let (topics, presence) = (&filter.topics, &filter.presence);
+            self.numbers([id.0, topics.len() as u64, presence.len() as u64]);
+            (topics.iter().chain(presence)).for_each(|pattern| self.text(pattern.as_str()));
+        }
+    }
+
+    fn cursor(&mut self, kind: u64, topic: &TopicName, after: Position) {
+        self.number(kind);
+        self.text(topic.as_str());
+        self.position(after);
+    }
+
+    fn numbers<const N: usize>(&mut self, numbers: [u64; N]) {
+        numbers.into_iter().for_each(|number| self.number(number));
     }
 }
 

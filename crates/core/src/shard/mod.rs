@@ -33,17 +33,15 @@ pub(crate) mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use block::{BadSnapshot, Block, End, Header, Tombstone, TopicRow};
+pub use block::{BadSnapshot, Block, EarlierRules, End, Header, Paging, Tombstone, TopicRow};
 pub(crate) use command::expectation_failed;
 pub use command::{
-    At, Batch, Command, DraftOutcome, Effects, Entry, EpochBlock, Outcome, Refused, TopicInfo,
+    Advance, Announcement, At, Batch, Command, DraftOutcome, Effects, Entry, EpochBlock, Outcome,
+    Reader, Refused, RoomChange, TopicInfo,
 };
-pub use offline::{
-    Advance, Announcement, HookBacklog, HookCursor, Losses, OfflineRow, PushCursor, Reader,
-    RoomChange,
-};
+pub use offline::{HookBacklog, HookCursor, Losses, OfflineRow, PushCursor};
 pub use own::{RuleChange, Toll};
-pub use paging::{EarlierRules, Paging, Review};
+pub use paging::Review;
 pub(crate) use place::check_key;
 pub use read::Unreadable;
 pub use reading::Reading;

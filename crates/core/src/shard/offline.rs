@@ -14,57 +14,14 @@ mod rooms;
 mod rows;
 
 pub use hooks::HookBacklog;
-pub use rooms::{Announcement, RoomChange};
 pub use rows::{HookCursor, Losses, OfflineRow, PushCursor};
 
-use super::{Shard, Step};
-use crate::device::DeviceId;
-use crate::hook::{HookId, HookTable};
+use super::{Advance, Shard, Step};
+use crate::hook::HookTable;
 use crate::injected::bug;
 use crate::message::Message;
 use crate::name::TopicName;
-use crate::position::{Epoch, Position};
-
-/// The owner of a cursor that a message creates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Reader {
-    Hook(HookId),
-    Push,
-}
-
-/// Progress of a delivery. A cursor never moves backwards, so a repeated or late step is harmless.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Advance {
-    /// Moves a hook's cursor, and removes it at the head.
-    Hook {
-        hook: HookId,
-        topic: TopicName,
-        to: Position,
-        /// The number of messages that were reported in gaps since the stored position.
-        missed: u64,
-        /// The time of the next message if it is known, or of the last delivered one, or 0.
-        wall_ms: u64,
-    },
-    /// Records that a hook has accepted the gaps for this value of [`HookBacklog::lost`].
-    Reported { hook: HookId, losses: Losses },
-    /// Moves a topic's push cursor, and removes it at the head.
-    Push {
-        topic: TopicName,
-        to: Position,
-        served: Option<DeviceId>,
-    },
-    /// Creates or moves the cursor of a device that is behind the others. It must be created
-    /// before the cursor of the topic moves past it.
-    Device {
-        topic: TopicName,
-        device: DeviceId,
-        to: Position,
-        /// A request has failed since the device fell behind (P2).
-        is_retried: bool,
-    },
-    /// Removes the cursor of a device that has caught up.
-    Rejoin { topic: TopicName, device: DeviceId },
-}
+use crate::position::Epoch;
 
 #[derive(Debug, Default)]
 pub(super) struct Offline {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use super::Shard;
 use super::apply::{Step, note_topic};
+use super::block::{EarlierRules, Paging};
 use super::command::{Refused, expectation_failed};
-use super::paging::{EarlierRules, Paging, newly_protected};
+use super::paging::newly_protected;
 use crate::code::Code;
 use crate::extent::Retention;
 use crate::history::Limits;

@@ -1,9 +1,9 @@
-//! The replicated state of a shard that keeps its topics in files, and the rules that follow from it.
+//! The rules that follow from the replicated state of a shard that keeps its topics in files.
 //!
 //! A change of rules or a repair touches no row. Its effect on a row is computed whenever that row
 //! is used, and a [`Sweep`](super::Command::Sweep) stores it only where it matters.
 
-use super::block::Header;
+use super::block::{Header, Paging};
 use crate::extent::{Extent, Retention};
 use crate::history::Limits;
 use crate::level::PROTECTS_EXISTING;
@@ -12,32 +12,6 @@ use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::rule::RuleTable;
 use crate::topic::Topic;
-
-/// The part of a shard's header that exists from the feature level that keeps history on disk.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Paging {
-    /// The number of topics that have a row.
-    pub topics: u64,
-    /// Messages of lower entries are trimmed for the disk budget.
-    pub floor: u64,
-    /// The rules that some rows have not been settled with yet, oldest first.
-    pub earlier_rules: Vec<EarlierRules>,
-    /// For each `n`, the running time until which messages expire that need a tick every 2^n seconds.
-    pub aging: [u64; Self::TICK_CLASSES],
-    /// The value of `Header::repaired` before the last repair.
-    pub repaired_before: Epoch,
-}
-
-/// Rules that have been replaced, and the state of the shard at that moment.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EarlierRules {
-    pub table: RuleTable,
-    pub entry: u64,
-    pub running_ms: u64,
-    pub floor: u64,
-    /// True if the shard had reached [`PROTECTS_EXISTING`].
-    pub protects_existing: bool,
-}
 
 /// Returns how many of a topic's existing messages come under a new `retain_last`.
 pub(super) fn newly_protected(retain_last: u64, protects_existing: bool) -> u64 {

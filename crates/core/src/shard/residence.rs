@@ -8,8 +8,8 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use super::Shard;
-use super::block::Header;
-use super::paging::{Paging, Review};
+use super::block::{Header, Paging};
+use super::paging::Review;
 use crate::extent::Extent;
 use crate::name::TopicName;
 use crate::topic::{Row, Topic};

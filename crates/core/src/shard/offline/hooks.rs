@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::Reader;
 use super::rows::{HookCursor, Losses, OfflineRow};
 use crate::chunk_map::ChunkMap;
 use crate::hook::{HookId, HookTable};
 use crate::message::Message;
 use crate::name::TopicName;
 use crate::position::{Epoch, Position};
-use crate::shard::{Shard, Step};
+use crate::shard::{Reader, Shard, Step};
 
 /// Maximum number of cursors of one hook, which is divided among the shards.
 const MAX_CURSORS: u32 = 1_000_000;

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use super::Reader;
 use super::registry::Registry;
 use super::rows::{OfflineRow, PushCursor};
 use crate::chunk_map::ChunkMap;
 use crate::device::DeviceId;
 use crate::name::TopicName;
 use crate::position::{Epoch, Position};
-use crate::shard::{Shard, Step};
+use crate::shard::{Reader, Shard, Step};
 
 type ByDevice<T> = ChunkMap<(TopicName, DeviceId), T>;
 

@@ -7,27 +7,8 @@ use crate::message::{Content, EventName};
 use crate::name::TopicName;
 use crate::presence::{Member, MemberId, event_json};
 use crate::rule::{Class, RuleLayer};
-use crate::shard::{Shard, Step};
+use crate::shard::{Announcement, RoomChange, Shard, Step};
 use crate::topic::Topic;
-
-/// Changes to one room, in order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Announcement {
-    /// The topic `$events.ROOM`.
-    pub events: TopicName,
-    pub changes: Vec<RoomChange>,
-}
-
-/// A change to a room. One that is already in effect is ignored.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RoomChange {
-    Occupied,
-    /// It implies `Occupied`.
-    Joined(Member),
-    Left(MemberId),
-    /// It implies `Left` for the remaining members.
-    Vacated,
-}
 
 /// Each occupied room has a row without a member, followed by those of its announced members.
 #[derive(Debug, Default)]
