@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fanfare_consensus::LogPosition;
-use fanfare_core::id::ShardId;
+use fanfare_consensus::{Group, LogPosition};
+use fanfare_core::id::{ShardId, Term};
 use fanfare_core::injected::bug;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::MemberId;
@@ -16,17 +16,22 @@ use fanfare_core::rule::Class;
 use fanfare_core::shard::{Command, DraftOutcome, Entry, Outcome};
 use parking_lot::Mutex;
 
-use crate::leadership::Leadership;
+use crate::machine::ShardMachine;
+use crate::replica::Replica;
 
 /// A key that was first sent this long ago may already have been recorded.
 const MAX_NEW_KEY_AGE_MS: u64 = 500;
 
 /// Predicts the result of a batch, if it contains only new drafts for existing topics.
-pub(crate) fn predict(lead: &Leadership, entry: &Entry) -> Option<(LogPosition, Outcome)> {
+pub(crate) fn predict(
+    replica: &Replica,
+    term: Term,
+    entry: &Entry,
+) -> Option<(LogPosition, Outcome)> {
     let Command::Place(batch) = &entry.command else {
         return None;
     };
-    let shard = lead.replica.read();
+    let shard = replica.read();
     let mut heads = BTreeMap::new();
     let outcomes = batch.drafts.iter().map(|draft| {
         let durable = shard.class_of(&draft.topic) == Class::Durable;
@@ -40,14 +45,20 @@ pub(crate) fn predict(lead: &Leadership, entry: &Entry) -> Option<(LogPosition, 
         })
     });
     let outcomes = outcomes.collect::<Option<Vec<_>>>()?;
-    let (term, index) = (lead.term, shard.applied().index);
+    let index = shard.applied().index;
     Some((LogPosition { term, index }, Outcome::Placed(outcomes)))
 }
 
 /// Submits the batch, acknowledges it, and waits until it is applied, which the next prediction
 /// relies on.
-pub(crate) async fn place(lead: &Leadership, entry: Entry, within: Duration, ack: impl FnOnce()) {
-    if let Ok(proposal) = lead.group.submit(lead.term, entry).await {
+pub(crate) async fn place(
+    group: &Group<ShardMachine>,
+    term: Term,
+    entry: Entry,
+    within: Duration,
+    ack: impl FnOnce(),
+) {
+    if let Ok(proposal) = group.submit(term, entry).await {
         ack();
         drop(proposal.outcome(within).await);
     }

@@ -16,6 +16,7 @@ mod clocks;
 mod cluster;
 mod controller;
 mod detector;
+mod diagnostics;
 mod duplicates;
 mod edge_host;
 mod edge_member;

@@ -61,9 +61,9 @@ pub(super) async fn propose_in_order(
             command,
         };
         if bug("B2")
-            && let Some(predicted) = crate::injected::predict(&lead, &entry)
+            && let Some(predicted) = crate::injected::predict(&lead.replica, lead.term, &entry)
         {
-            crate::injected::place(&lead, entry, within, || {
+            crate::injected::place(&lead.group, lead.term, entry, within, || {
                 shard.cast(Msg::Settled(id, Ok(predicted))).ok();
             })
             .await;

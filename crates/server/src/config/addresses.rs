@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::validate::Problem;
+use super::problem::Problem;
 use super::{Config, Role};
 
 impl Config {

@@ -7,7 +7,7 @@ use std::path::Path;
 use toml::{Table, Value};
 
 use super::file_names::{looks_like_path, may_be_secret, names_file};
-use super::validate::{Problem, Problems, Source};
+use super::problem::{Problem, Problems, Source};
 use super::{Auth, Config, Logs, Outbound, entries, lines, messages, validate};
 
 /// The effective value of one key, and its source.

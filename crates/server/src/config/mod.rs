@@ -14,6 +14,7 @@ mod messages;
 pub(crate) mod origins;
 mod outbound;
 mod outbox;
+mod problem;
 mod push;
 mod role;
 mod size;
@@ -36,12 +37,13 @@ pub use file_names::shown_path;
 pub use layers::{Layers, Setting};
 pub use outbound::Outbound;
 pub use outbox::Outbox;
+pub use problem::{Problem, Problems, Source};
 pub use push::{Apns, Fcm, Push, WebPush};
 pub use role::Role;
 pub use size::bytes;
 pub use storage::{History, Log};
 pub use tls::{PeerTls, Tls};
-pub use validate::{Problem, Problems, Source, check_data};
+pub use validate::check_data;
 
 /// The default port for HTTP clients.
 pub const EDGE_PORT: u16 = 8080;
