@@ -12,7 +12,7 @@ For code without asyncio, use the blocking `Publisher`.
 from ._pending import Pending
 from .admin import Admin
 from .bulk import BulkFailure
-from .client import Fanfare, Subscription, connect
+from .client import Fanfare, connect
 from .failure import Failure
 from .join import Join
 from .member import Change, Member, MemberPage
@@ -21,6 +21,7 @@ from .message import Ack, Gap, HistoryPage, Message, Page, Status
 from .position import above, distance
 from .publisher import BlockingWriter, Publisher
 from .stream import Writer
+from .subscription import Subscription
 from .token import grant, segment
 
 __all__ = [

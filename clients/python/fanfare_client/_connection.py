@@ -2,24 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from collections.abc import Coroutine
 from time import time
-from typing import TYPE_CHECKING, Literal
+from typing import Literal, Protocol
 
 from ._clock import chance, now
 from ._credentials import Credential
+from ._http import AsyncHttp, Params
+from ._joining import Joins
 from ._ladder import Ladder
 from ._poll import PollLink
 from ._reading import Topics
+from ._sender import Sender
 from ._session import Session
+from ._state import Settings, State
 from ._ws import Link, WsLink
 from .course import ReconnectPolicy
 from .failure import Ending, Failure, Json, cut, no_presence, server_error
 from .member import MEMBERS
 from .message import Status, Via
-
-if TYPE_CHECKING:
-    from ._engine import Engine
 
 _log = logging.getLogger("fanfare_client")
 # How long a connection without topics, joins and drafts is kept open.
@@ -32,6 +35,23 @@ _MOVE_INTERVAL = 30_000
 _REFRESH_RETRY_DELAY = 1_000
 
 
+class Owner(Protocol):
+    """What a connection uses of the engine that runs it."""
+
+    settings: Settings
+    state: State
+    http: AsyncHttp
+    topics: Topics
+    joins: Joins
+    sender: Sender
+    is_retired: bool
+
+    async def read(self, params: Params) -> Json: ...
+    def run(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]: ...
+    def schedule_step(self) -> None: ...
+    def end(self, ending: Ending) -> None: ...
+
+
 class Connection:
     """The current session, and the state for reconnects and upgrades. Times are milliseconds."""
 
@@ -39,7 +59,7 @@ class Connection:
     # Whether the client's messages are published over this connection.
     _publishes = True
 
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: Owner) -> None:
         self._engine = engine
         self._settings, self._credentials = engine.settings, engine.state.credentials
         self._topics, self._joins, self._sender = engine.topics, engine.joins, engine.sender

@@ -7,9 +7,7 @@ position, so that reconnects, tokens and backpressure work as they do for topics
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from ._connection import Connection
+from ._connection import Connection, Owner
 from ._joining import Joins
 from ._poll import GRACE, PollLink
 from ._progress import Progress
@@ -17,9 +15,6 @@ from ._reading import Topics
 from ._session import Session
 from ._topics import Reader, Topic
 from .failure import Json, server_error
-
-if TYPE_CHECKING:
-    from ._engine import Engine
 
 # The number of items in a poll, which also limits the length of their cursors.
 _POLL_LIMIT = 250
@@ -103,7 +98,7 @@ class PatternConnection(Connection):
     _poll_link = _PatternPolls
     _publishes = False
 
-    def __init__(self, engine: Engine, reader: Reader) -> None:
+    def __init__(self, engine: Owner, reader: Reader) -> None:
         super().__init__(engine)
         topics = _OnePattern(self._credentials, engine.read, engine.run, engine.schedule_step)
         topics.join(reader)

@@ -5,16 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from types import MappingProxyType, TracebackType
-from typing import TYPE_CHECKING
 
 from ._roster import Roster
 from .failure import Failure
 from .member import MEMBERS, Change, Member
 from .message import Gap
 from .position import above
-
-if TYPE_CHECKING:
-    from .client import Subscription
+from .subscription import Subscription
 
 
 class Members:
