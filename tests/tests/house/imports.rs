@@ -1,5 +1,8 @@
-//! Checks that a crate's modules have no import cycles, so that each can be read after its
-//! dependencies. A parent and its own children may use each other.
+//! Checks that the files of a crate, and of the Python client, have no import cycles, so that each
+//! can be read after its dependencies.
+//!
+//! A name counts for the file that defines it, whichever module re-exports it. A child may use what
+//! its ancestors define. Every other use counts, also that of a child by its parent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,6 +12,11 @@ use super::{LAYERS, root, walk};
 
 /// A module path, which identifies a file.
 type Module = Vec<String>;
+/// The files that each file uses.
+type Graph = BTreeMap<Module, BTreeSet<Module>>;
+
+/// The crates that still have cycles through re-exports. In them, a re-export is not followed.
+const TANGLED: &[&str] = &["consensus"];
 
 fn module(src: &Path, file: &Path) -> Module {
     let inside = file.strip_prefix(src).unwrap().with_extension("");
@@ -32,7 +40,8 @@ fn leaves(tree: &str, before: &[String], out: &mut Vec<Module>) {
     let names = |path: &str| -> Module {
         let names = path
             .split("::")
-            .filter_map(|name| name.split_whitespace().next());
+            .filter_map(|name| name.split_whitespace().next())
+            .filter(|name| *name != "self");
         before
             .iter()
             .cloned()
@@ -60,100 +69,181 @@ fn leaves(tree: &str, before: &[String], out: &mut Vec<Module>) {
     }
 }
 
-/// Returns the crate-local paths in imports and in code.
-fn paths(text: &str) -> Vec<Module> {
-    let mut out = Vec::new();
-    for begin in ["crate::", "super::"] {
-        for (at, _) in text.match_indices(begin) {
-            let inside = text[..at].ends_with("::") || text[..at].ends_with(char::is_alphanumeric);
-            let line = text[..at].rsplit('\n').next().unwrap().trim();
-            let imports = line.ends_with("use");
-            let ends = |letter: char| match imports {
-                true => letter == ';',
-                false => !letter.is_alphanumeric() && letter != '_' && letter != ':',
-            };
-            let end = text[at..].find(ends).map_or(text.len(), |end| at + end);
-            if !inside {
-                leaves(&text[at..end], &[], &mut out);
+/// The paths in a Rust file.
+#[derive(Default)]
+struct Paths {
+    /// Those of its `use` declarations, through which other files may reach a name.
+    imported: Vec<Module>,
+    /// Those that it needs itself, which excludes what it only re-exports.
+    used: Vec<Module>,
+}
+
+fn paths(text: &str) -> Paths {
+    let mut paths = Paths::default();
+    let mut lines = text.lines().map(str::trim);
+    while let Some(line) = lines.next() {
+        let is_public = line.starts_with("pub");
+        let declaration = if is_public {
+            let found = line.strip_prefix("pub use ");
+            found.or_else(|| Some(line.split_once(") use ")?.1))
+        } else {
+            line.strip_prefix("use ")
+        };
+        let Some(tree) = declaration else {
+            let words = line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
+            // A single word in lower case may be a variable with the name of a module.
+            let is_path = |word: &&str| word.contains("::") || word.starts_with(char::is_uppercase);
+            for word in words.filter(is_path) {
+                leaves(word, &[], &mut paths.used);
             }
+            continue;
+        };
+        let mut tree = tree.to_owned();
+        while !tree.ends_with(';') {
+            tree.push_str(lines.next().unwrap());
+        }
+        tree.pop();
+        leaves(&tree, &[], &mut paths.imported);
+        if !is_public {
+            leaves(&tree, &[], &mut paths.used);
         }
     }
-    out
+    paths
 }
 
-/// Resolves a path used in `from` to the file that it refers to.
-fn target(from: &Module, path: &[String], files: &BTreeMap<Module, PathBuf>) -> Module {
-    let mut at = from.clone();
-    let mut rest = path;
-    while let Some((first, others)) = rest.split_first() {
-        match first.as_str() {
-            "crate" => at.clear(),
-            "super" => drop(at.pop()),
-            _ => break,
-        }
-        rest = others;
+/// Returns the file that defines what `path` means in the module `at`. A name of another crate
+/// counts for the last file on the way.
+fn resolve(at: &[String], path: &[String], files: &BTreeMap<Module, Paths>) -> Module {
+    let Some((first, rest)) = path.split_first() else {
+        return at.to_vec();
+    };
+    match first.as_str() {
+        "crate" => return resolve(&[], rest, files),
+        "super" => return resolve(&at[..at.len().saturating_sub(1)], rest, files),
+        _ => {}
     }
-    at.extend_from_slice(rest);
-    while !files.contains_key(&at) && at.pop().is_some() {}
-    at
+    let imported = files.get(at).map_or(&[][..], |file| &file.imported);
+    // `use folder::*` makes the modules of a folder look like children.
+    let folders = imported.iter().filter_map(|source| {
+        let (last, folder) = source.split_last()?;
+        (last == "*").then_some(folder)
+    });
+    let mut children =
+        (std::iter::once(&[][..]).chain(folders)).map(|folder| [at, folder, &path[..1]].concat());
+    if let Some(child) = children.find(|child| files.contains_key(child)) {
+        return resolve(&child, rest, files);
+    }
+    let is_source = |source: &&Module| source.last() == Some(first) && source[0] != *first;
+    match imported.iter().find(is_source) {
+        Some(source) => resolve(at, &[source, rest].concat(), files),
+        None => at.to_vec(),
+    }
 }
 
-/// Returns the files of a crate that are in a cycle or between two cycles, with their imports.
-fn cycles(krate: &str) -> BTreeMap<Module, BTreeSet<Module>> {
-    let src = root().join("crates").join(krate).join("src");
+fn graph(files: &BTreeMap<Module, Paths>) -> Graph {
+    let uses = files.iter().map(|(module, paths)| {
+        let targets = paths.used.iter().map(|path| resolve(module, path, files));
+        let others = targets.filter(|other| !module.starts_with(other));
+        (module.clone(), others.collect())
+    });
+    uses.collect()
+}
+
+/// Returns the module and the text of each file below `src` that is not a test.
+fn sources(src: &Path, extension: &str) -> Vec<(Module, String)> {
     let mut all = Vec::new();
-    walk(&src, &mut all);
-    all.retain(|file| file.extension().is_some_and(|kind| kind == "rs"));
-    let files: BTreeMap<Module, PathBuf> = all
-        .into_iter()
-        .map(|file| (module(&src, &file), file))
-        .filter(|(module, _)| !module.iter().any(|name| name.contains("test")))
-        .collect();
-    let mut imports: BTreeMap<Module, BTreeSet<Module>> = BTreeMap::new();
-    for (module, file) in &files {
-        let text = product(&fs::read_to_string(file).unwrap());
-        let found = paths(&text);
-        let targets = found.iter().map(|path| target(module, path, &files));
-        let others =
-            targets.filter(|other| !other.starts_with(module) && !module.starts_with(other));
-        imports.insert(module.clone(), others.collect());
-    }
+    walk(src, &mut all);
+    all.retain(|file| file.extension().is_some_and(|kind| kind == extension));
+    let read = |file: &PathBuf| (module(src, file), fs::read_to_string(file).unwrap());
+    let is_test = |module: &Module| module.iter().any(|name| name.contains("test"));
+    let sources = all.iter().map(read);
+    sources.filter(|(module, _)| !is_test(module)).collect()
+}
+
+/// Lists the files that are in a cycle or between two cycles, with their imports.
+fn cycles(mut graph: Graph) -> Vec<String> {
     // A file that imports nothing, or that nothing imports, is not in a cycle.
     loop {
-        let wanted: BTreeSet<Module> = imports.values().flatten().cloned().collect();
-        let before = imports.len();
-        imports.retain(|module, others| !others.is_empty() && wanted.contains(module));
-        let left: BTreeSet<Module> = imports.keys().cloned().collect();
-        for others in imports.values_mut() {
+        let wanted: BTreeSet<Module> = graph.values().flatten().cloned().collect();
+        let before = graph.len();
+        graph.retain(|module, others| !others.is_empty() && wanted.contains(module));
+        let left: BTreeSet<Module> = graph.keys().cloned().collect();
+        for others in graph.values_mut() {
             others.retain(|other| left.contains(other));
         }
-        if imports.len() == before {
-            return imports;
+        if graph.len() == before {
+            break;
         }
     }
+    let lines = graph.iter().map(|(module, others)| {
+        let others: Vec<String> = others.iter().map(|other| other.join("::")).collect();
+        format!("{} imports {}", module.join("::"), others.join(", "))
+    });
+    lines.collect()
 }
 
 #[test]
 fn files_of_a_crate_import_each_other_one_way() {
-    let mut report = String::new();
+    let mut report = Vec::new();
     for (krate, _) in LAYERS {
-        for (module, others) in cycles(krate) {
-            let others: Vec<String> = others.iter().map(|other| other.join("::")).collect();
-            let line = format!(
-                "{krate}::{} imports {}\n",
-                module.join("::"),
-                others.join(", ")
-            );
-            report.push_str(&line);
+        let mut files = BTreeMap::new();
+        for (module, text) in sources(&root().join("crates").join(krate).join("src"), "rs") {
+            let mut paths = paths(&product(&text));
+            if TANGLED.contains(krate) {
+                paths.imported.clear();
+            }
+            files.insert(module, paths);
         }
+        let lines = cycles(graph(&files)).into_iter();
+        report.extend(lines.map(|line| format!("{krate}::{line}")));
     }
-    assert!(report.is_empty(), "import cycle:\n{report}");
+    assert!(report.is_empty(), "import cycle:\n{}", report.join("\n"));
+}
+
+/// An import counts even if it is only for type checking.
+#[test]
+fn files_of_the_python_client_import_each_other_one_way() {
+    let mut graph = Graph::new();
+    for (module, text) in sources(&root().join("clients/python/fanfare_client"), "py") {
+        let imports = text.lines().filter_map(|line| {
+            let (name, _) = line.trim().strip_prefix("from .")?.split_once(' ')?;
+            Some(vec![name.to_owned()])
+        });
+        graph.insert(module, imports.collect());
+    }
+    assert!(graph.values().flatten().count() > 100, "too few imports");
+    let report = cycles(graph);
+    assert!(report.is_empty(), "import cycle:\n{}", report.join("\n"));
 }
 
 #[test]
 fn imports_are_parsed_correctly() {
-    let text = "use crate::{a::{B, c}, d::e as f};\nfn x() -> super::g::H { fanfare::crate::i() }";
-    let mut found: Vec<String> = paths(text).iter().map(|path| path.join("/")).collect();
-    found.sort();
-    assert_eq!(found, ["crate/a/B", "crate/a/c", "crate/d/e", "super/g/H"]);
+    let text = "use crate::{\na::{B, c},\nd::e as f};\npub use i::J;\nfn x(y: K) -> super::g::H {}";
+    let joined = |paths: &[Module]| Vec::from_iter(paths.iter().map(|path| path.join("/")));
+    let Paths { imported, used } = paths(text);
+    let private = ["crate/a/B", "crate/a/c", "crate/d/e"];
+    assert_eq!(joined(&imported), [&private[..], &["i/J"]].concat());
+    assert_eq!(joined(&used), [&private[..], &["K", "super/g/H"]].concat());
+}
+
+#[test]
+fn a_cycle_is_found_through_a_child_or_a_re_export() {
+    let count = |parent: &str, child: &str, other: &str| {
+        let files = [
+            ("lib.rs", "pub use a::*;"),
+            ("a.rs", parent),
+            ("a/b.rs", child),
+            ("c.rs", other),
+        ];
+        let files = files.map(|(file, text)| (module("".as_ref(), file.as_ref()), paths(text)));
+        cycles(graph(&files.into())).len()
+    };
+    assert_eq!(
+        count("use b::B;", "use crate::c::C;", "use crate::a::A;"),
+        3
+    );
+    assert_eq!(count("pub use b::B;", "crate::c::C", "crate::a::B"), 2);
+    assert_eq!(count("pub use b::B;", "crate::c::C", "crate::a::A"), 0);
+    assert_eq!(count("pub use b::B;", "crate::c::C", "crate::b::B"), 2);
+    assert_eq!(count("use b::B;", "use super::A;", "use crate::a::A;"), 0);
 }
