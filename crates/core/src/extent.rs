@@ -224,6 +224,15 @@ impl Extent {
         self.cuts.budget_bytes = self.cuts.budget_bytes.max(cut);
     }
 
+    /// Cuts the messages up to and including an offset for the disk budget, unless they are exempt.
+    pub(crate) fn shrink_through(&mut self, through: Offset) {
+        let cuts = &mut self.cuts;
+        let through = through.min(Offset(cuts.kept_from.0.saturating_sub(1)));
+        if through > cuts.offset {
+            (cuts.offset, cuts.offset_by) = (through, Some(TrimmedBy::Budget));
+        }
+    }
+
     /// Returns an upper bound of the retained bytes of a stream whose newest message is at `head`.
     pub(crate) fn max_bytes(&self, head: Offset) -> u64 {
         if !self.retains(head, &self.newest) {

@@ -95,7 +95,7 @@ impl Archive {
     /// Reads all tables, and decides what brings them within `share`.
     pub(crate) async fn count(self: &Arc<Self>, share: u64) -> Result<(Plan, Counted), Fault> {
         let tables = self.tables();
-        let paging = tables.header.paging.as_ref();
+        let floor = tables.header.paging.as_ref().map_or(0, |all| all.floor);
         let measures = tables.messages.iter().map(|_| Measure::new(Kind::Messages));
         let count = Count {
             tables: Arc::clone(&tables),
@@ -105,7 +105,7 @@ impl Archive {
             live_messages: measures.collect(),
             extents: Extents::new(Arc::clone(&tables)),
             topic: (Vec::new(), None),
-            tally: Tally::new(share, paging.map_or(0, |paging| paging.floor)),
+            tally: Tally::new(share, floor, tables.header.level),
         };
         let count = self.run(count, false).await?;
         let lengths = tables.messages.iter().map(|table| table.listing().length);
@@ -129,6 +129,7 @@ impl Archive {
                 | Command::SetOwn { .. }
                 | Command::SetRules(_)
                 | Command::Shrink { .. }
+                | Command::ShrinkThrough { .. }
                 | Command::Floor(_)
         ) {
             self.freed_at.store(index, Ordering::Relaxed);

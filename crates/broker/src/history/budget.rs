@@ -135,19 +135,18 @@ async fn reclaim(local: &LocalReplica, share: u64) -> Result<(), Fault> {
 
 async fn trim(lead: &Leadership, trim: Trim, schedule: &mut Schedule) -> Result<(), Fault> {
     let Trim { command, messages } = trim;
-    let messages = if let Command::Shrink { topics, .. } = &command {
-        // What was published since the count pushes out more than was counted.
-        let before = trimmed_so_far(lead, topics).await;
-        propose(lead, command.clone()).await?;
-        let measured = trimmed_so_far(lead, topics).await.zip(before);
-        measured.map_or(messages, |(after, before)| after.saturating_sub(before))
-    } else {
-        if let Command::Floor(floor) = command {
-            schedule.uncertain = Some((floor, messages));
-        }
+    let messages = if let Command::Floor(floor) = command {
+        schedule.uncertain = Some((floor, messages));
         propose(lead, command).await?;
         schedule.uncertain = None;
         messages
+    } else {
+        // The topic has changed since the count, so it may lose another number of messages.
+        let topics: Vec<TopicName> = command.topics().cloned().collect();
+        let before = trimmed_so_far(lead, &topics).await;
+        propose(lead, command).await?;
+        let measured = trimmed_so_far(lead, &topics).await.zip(before);
+        measured.map_or(messages, |(after, before)| after.saturating_sub(before))
     };
     report(&lead.deps.metrics, lead.shard, messages, lead.may_log());
     Ok(())

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 
 use crate::extent::{Extent, Stamp};
 use crate::injected::bug;
+use crate::level::SHRINKS_BY_OFFSET;
 use crate::name::TopicName;
-use crate::position::Offset;
+use crate::position::{Epoch, Offset};
 use crate::shard::Command;
 
 #[cfg(test)]
@@ -84,15 +85,22 @@ impl Amount {
     }
 }
 
+/// The point up to which a large topic is trimmed.
+#[derive(Clone, Copy, Debug)]
+struct Cut {
+    through: Offset,
+    /// The size that the topic has afterwards, for [`Command::Shrink`].
+    bytes: u64,
+}
+
 /// Consecutive messages of one topic.
 #[derive(Clone, Copy, Debug)]
 struct Run {
     amount: Amount,
     /// The rounded distance of their entries from the floor.
     distance: u64,
-    /// The size to which [`Command::Shrink`] trims the topic to take them, or `None` for the
-    /// newest message, which it never takes.
-    shrink_to: Option<u64>,
+    /// The cut that takes them, or `None` for the newest message, which only the floor takes.
+    cut: Option<Cut>,
 }
 
 /// The oldest messages that are left of a large topic.
@@ -102,13 +110,14 @@ struct Step {
     /// The topic's bytes before this step.
     size: u64,
     amount: Amount,
-    shrink_to: u64,
+    cut: Cut,
 }
 
 /// The topic whose messages are being added.
 #[derive(Debug)]
 struct Current {
     name: TopicName,
+    stream: Epoch,
     head: Offset,
     kept_from: Offset,
     /// The total cost of its messages so far, which is the unit of [`Command::Shrink`].
@@ -122,11 +131,12 @@ struct Current {
 pub struct Tally {
     share: u64,
     floor: u64,
+    level: u32,
     counted: u64,
     /// The counted bytes that `retain_last` does not protect.
     trimmable: u64,
     current: Option<Current>,
-    large_topics: Vec<TopicName>,
+    large_topics: Vec<(TopicName, Epoch)>,
     steps: Vec<Step>,
     /// The trimmable messages that are in no step, by their rounded distance from the floor.
     by_age: BTreeMap<u64, Amount>,
@@ -161,11 +171,12 @@ fn width(distance: u64) -> u64 {
 }
 
 impl Tally {
-    /// Starts the count of a checkpoint whose header has this floor.
-    pub fn new(share: u64, floor: u64) -> Self {
+    /// Starts the count of a checkpoint whose header has this floor and feature level.
+    pub fn new(share: u64, floor: u64, level: u32) -> Self {
         Self {
             share,
             floor,
+            level,
             counted: 0,
             trimmable: 0,
             current: None,
@@ -180,6 +191,7 @@ impl Tally {
         self.end_topic();
         self.current = Some(Current {
             name: name.clone(),
+            stream: extent.stream,
             head,
             kept_from: extent.cuts.kept_from,
             cost: extent.bytes,
@@ -201,7 +213,10 @@ impl Tally {
         }
         self.trimmable += kept.bytes;
         let distance = kept.stamp.entry.saturating_sub(self.floor);
-        let shrink_to = topic.cost.saturating_sub(kept.stamp.bytes_before + 1);
+        let cut = Cut {
+            through: kept.offset,
+            bytes: topic.cost.saturating_sub(kept.stamp.bytes_before + 1),
+        };
         let run = Run {
             amount: Amount {
                 bytes: kept.bytes,
@@ -209,16 +224,16 @@ impl Tally {
                 messages: u64::from(!kept.is_deleted),
             },
             distance: distance - distance % width(distance),
-            shrink_to: (kept.offset < topic.head).then_some(shrink_to),
+            cut: (kept.offset < topic.head).then_some(cut),
         };
         let continued = topic.runs.last_mut().filter(|last| {
             last.distance == run.distance
-                && run.shrink_to.is_some()
+                && run.cut.is_some()
                 && last.amount.bytes + kept.bytes <= step_bytes
         });
         if let Some(last) = continued {
             last.amount.add(run.amount);
-            last.shrink_to = run.shrink_to;
+            last.cut = run.cut;
         } else {
             topic.runs.push(run);
         }
@@ -238,7 +253,7 @@ impl Tally {
         let mut size = current.bytes;
         for run in current.runs {
             let amount = run.amount;
-            let Some(shrink_to) = run.shrink_to.filter(|_| size > large) else {
+            let Some(cut) = run.cut.filter(|_| size > large) else {
                 self.by_age.entry(run.distance).or_default().add(amount);
                 continue;
             };
@@ -247,19 +262,19 @@ impl Tally {
                     if last.topic == topic && last.amount.bytes + amount.bytes <= step_bytes =>
                 {
                     last.amount.add(amount);
-                    last.shrink_to = shrink_to;
+                    last.cut = cut;
                 }
                 Some(_) | None => self.steps.push(Step {
                     topic,
                     size,
                     amount,
-                    shrink_to,
+                    cut,
                 }),
             }
             size -= amount.bytes;
         }
         if size < current.bytes {
-            self.large_topics.push(current.name);
+            self.large_topics.push((current.name, current.stream));
         }
     }
 
@@ -290,26 +305,37 @@ impl Tally {
     /// Takes from whichever topic is the largest. Also returns true if none is large any longer.
     fn shrink_large_topics(&mut self, goal: &mut Goal) -> (Vec<Trim>, bool) {
         self.steps.sort_by_key(|step| Reverse(step.size));
-        let mut taken: BTreeMap<usize, (u64, u64)> = BTreeMap::new();
+        let mut taken: BTreeMap<usize, (Cut, u64)> = BTreeMap::new();
         let is_exhausted = self.steps.iter().all(|step| {
             // The first step would be the same in the next tally.
             let is_divisible = step.amount.records > 1 && goal.freed > 0;
             let is_taken = goal.take(step.amount.bytes, is_divisible);
             if is_taken {
-                let (bytes, messages) = taken.entry(step.topic).or_default();
-                *bytes = step.shrink_to;
+                let (cut, messages) = taken.entry(step.topic).or_insert((step.cut, 0));
+                *cut = step.cut;
                 *messages += step.amount.messages;
             }
             is_taken
         });
-        let trims = taken.into_iter().map(|(topic, (bytes, messages))| Trim {
-            command: Command::Shrink {
-                topics: vec![self.large_topics[topic].clone()],
-                bytes,
-            },
+        let trims = taken.into_iter().map(|(topic, (cut, messages))| Trim {
+            command: self.shrink_command(topic, cut),
             messages,
         });
         (trims.collect(), is_exhausted)
+    }
+
+    fn shrink_command(&self, topic: usize, Cut { through, bytes }: Cut) -> Command {
+        let (topic, stream) = self.large_topics[topic].clone();
+        if self.level >= SHRINKS_BY_OFFSET {
+            Command::ShrinkThrough {
+                topic,
+                stream,
+                through,
+            }
+        } else {
+            let topics = vec![topic];
+            Command::Shrink { topics, bytes }
+        }
     }
 
     /// Takes the oldest messages of all topics.

@@ -187,6 +187,11 @@ impl Shard {
             Command::Repair => self.repair(step),
             Command::Sweep { topics, settled } => self.sweep_rows(topics, *settled, step),
             Command::Shrink { topics, bytes } => self.shrink(topics, *bytes, step),
+            Command::ShrinkThrough {
+                topic,
+                stream,
+                through,
+            } => self.shrink_through(topic, *stream, *through, step),
             Command::Floor(entry) => self.raise_floor(*entry, step),
             Command::DeleteMessages {
                 topic,

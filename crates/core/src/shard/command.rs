@@ -118,6 +118,14 @@ pub enum Command {
     /// Trims a durable topic up to and including a position, whatever its rules retain. Requires
     /// feature level 11.
     TrimThrough { topic: TopicName, through: Position },
+    /// Trims one stream of a topic up to and including an offset, for the disk budget. What
+    /// `retain_last` protects stays. Requires feature level 11.
+    ShrinkThrough {
+        topic: TopicName,
+        /// The value of [`Extent::stream`](crate::extent::Extent::stream).
+        stream: Epoch,
+        through: Offset,
+    },
 }
 
 /// The owner of a cursor that a message creates.
@@ -190,6 +198,7 @@ impl Command {
             | Self::SetOwn { topic, .. }
             | Self::Delete { topic, .. }
             | Self::TrimThrough { topic, .. }
+            | Self::ShrinkThrough { topic, .. }
             | Self::DeleteMessages { topic, .. } => (std::slice::from_ref(topic), &[]),
             Self::Sweep { topics, .. } | Self::Shrink { topics, .. } => (topics, &[]),
             Self::Announce { rooms, .. } => {

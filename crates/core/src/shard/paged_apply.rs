@@ -184,6 +184,23 @@ impl Shard {
         }
     }
 
+    /// Applies [`Command::ShrinkThrough`](super::Command::ShrinkThrough).
+    pub(super) fn shrink_through(
+        &mut self,
+        name: &TopicName,
+        stream: Epoch,
+        through: Offset,
+        step: &mut Step,
+    ) {
+        self.edit(name, step, |topic, _| {
+            if let Some(paged) = &mut topic.paged
+                && paged.extent.stream == stream
+            {
+                paged.extent.shrink_through(through);
+            }
+        });
+    }
+
     /// Applies [`Command::Floor`](super::Command::Floor).
     pub(super) fn raise_floor(&mut self, entry: u64, step: &mut Step) {
         if let Some(paging) = &mut self.row.paging {

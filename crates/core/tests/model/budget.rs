@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::budget::disk::{File, Kept, Plan, Tally};
 use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::level::SHRINKS_BY_OFFSET;
 use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::shard::Command;
 
@@ -30,15 +31,16 @@ pub(crate) struct BudgetRound {
 /// What a leader knew when it decided to trim.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ProposedTrim {
-    /// The entry of the checkpoint that it counted.
+    /// The entry and the feature level of the checkpoint that it counted.
     pub(crate) since: u64,
+    level: u32,
     share: u64,
 }
 
 /// Counts what a checkpoint retains and can be read. The last file of the plan stands for all rows.
 fn count(Reader { tables, damage }: Reader<'_>, share: u64) -> Plan {
     let floor = tables.header.paging.as_ref().map_or(0, |it| it.floor);
-    let mut tally = Tally::new(share, floor);
+    let mut tally = Tally::new(share, floor, tables.header.level);
     let file = |length| File { length, live: 0 };
     let mut files: Vec<File> = tables.messages.iter().map(|it| file(it.length)).collect();
     let mut rows = file(tables.row_bytes());
@@ -132,7 +134,12 @@ impl World {
                 self.oracle.reach("budget: files are rewritten");
             }
             Plan::Trim(trims) if leads => {
-                let decided = ProposedTrim { since, share };
+                let level = replica.tables.header.level;
+                let decided = ProposedTrim {
+                    since,
+                    level,
+                    share,
+                };
                 let commands = trims.iter().map(|trim| (trim.command.clone(), decided));
                 replica.budget.trims = commands.collect();
             }
@@ -181,7 +188,8 @@ impl World {
         });
     }
 
-    /// Checks that an applied trim has left seven eighths of the share, apart from rounding.
+    /// Checks that an applied trim has left seven eighths of the share, less one entry at most.
+    /// Only the older command that names a size may take more.
     pub(crate) fn check_trim(
         &mut self,
         shard: ShardId,
@@ -191,7 +199,10 @@ impl World {
     ) {
         let ledger = &self.groups[&shard].ledger;
         let after = ledger.need(trim.since).bytes;
-        let rounding = before.largest_entry + ledger.shrink_rounding(trim.since);
+        let mut rounding = before.largest_entry;
+        if trim.level < SHRINKS_BY_OFFSET {
+            rounding += ledger.shrink_rounding(trim.since);
+        }
         let (left, share) = (after + self.row_bytes(shard), trim.share);
         let is_enough = left + rounding >= share - share / 8;
         self.oracle.inside(is_enough || after == before.bytes, "TRIMMED_TOO_MUCH", || {

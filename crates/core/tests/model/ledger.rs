@@ -307,6 +307,17 @@ impl Ledger {
                     stored.is_overdue |= stored.is_shrunk;
                 }
             }
+        } else if let Command::ShrinkThrough {
+            topic,
+            stream,
+            through,
+        } = command
+        {
+            let open = self.topic(topic).open().filter(|it| it.epoch == *stream);
+            for stored in open.map(Stream::retained).unwrap_or_default() {
+                stored.is_overdue |=
+                    stored.message.position.offset <= *through && !stored.is_protected;
+            }
         } else {
             return false;
         }

@@ -27,7 +27,10 @@ impl World {
         let group = self.groups.get_mut(&shard).expect("shards are fixed");
         let rows = &group.replicas[&node].rows;
         let (index, is_paged) = (rows.applied().index, rows.is_paged());
-        let is_trim = matches!(command, Command::Shrink { .. } | Command::Floor(_));
+        let is_trim = matches!(
+            command,
+            Command::Shrink { .. } | Command::ShrinkThrough { .. } | Command::Floor(_)
+        );
         let trim = group.trims.get(&index).copied().filter(|_| is_trim);
         let before = trim.map(|trim| group.ledger.need(trim.since));
         if let Some(wrong) = group.ledger.apply(rows, command, done) {

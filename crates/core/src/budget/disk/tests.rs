@@ -11,6 +11,7 @@ struct Stored {
     topics: BTreeMap<TopicName, (Extent, Vec<Kept>)>,
     entry: u64,
     floor: u64,
+    is_below_level_11: bool,
     dead: u64,
     /// The messages that the plans said they would take.
     reported: u64,
@@ -64,7 +65,8 @@ impl Stored {
     }
 
     fn plan(&self) -> Plan {
-        let mut tally = Tally::new(SHARE, self.floor);
+        let level = SHRINKS_BY_OFFSET - u32::from(self.is_below_level_11);
+        let mut tally = Tally::new(SHARE, self.floor, level);
         for (name, (extent, messages)) in &self.topics {
             tally.begin_topic(name, Offset(messages.len() as u64), extent);
             for kept in retained(extent, messages) {
@@ -92,7 +94,12 @@ impl Stored {
     fn apply(&mut self, Trim { command, messages }: Trim) {
         self.reported += messages;
         if let Command::Shrink { topics, bytes } = command {
+            assert!(self.is_below_level_11);
             self.topics.get_mut(&topics[0]).unwrap().0.shrink(bytes);
+        } else if let Command::ShrinkThrough { topic, through, .. } = command {
+            assert!(!self.is_below_level_11);
+            let (extent, _) = self.topics.get_mut(&topic).unwrap();
+            extent.shrink_through(through);
         } else if let Command::Floor(floor) = command {
             self.floor = floor;
             for (extent, _) in self.topics.values_mut() {
@@ -122,7 +129,7 @@ fn deleted_messages_are_freed_and_nothing_is_trimmed_for_them() {
 fn the_files_with_the_most_dead_bytes_for_their_size_are_rewritten_until_all_fit() {
     let files = [(1_000, 990), (1_000, 1_000), (100, 10), (1_000, 800)];
     let files = files.map(|(length, live)| File { length, live });
-    let plan = |share| Tally::new(share, 0).decide(&files);
+    let plan = |share| Tally::new(share, 0, SHRINKS_BY_OFFSET).decide(&files);
     assert_eq!(plan(3_100), Plan::Rewrite(vec![]));
     assert_eq!(plan(3_000), Plan::Rewrite(vec![2, 3]));
     assert_eq!(plan(2_800), Plan::Rewrite(vec![2, 3, 0]));
@@ -145,15 +152,32 @@ fn a_burst_that_a_trickle_follows_loses_only_its_oldest_part() {
 
 #[test]
 fn the_largest_topics_are_trimmed_to_a_common_size_and_the_others_stay() {
-    let mut shard = Stored::default();
-    shard.publish_many("small", 100, 10_000);
-    for (name, messages) in [("huge", 12_000), ("big", 7_000), ("medium", 1_000)] {
-        (0..messages).for_each(|_| shard.publish(name, 1_000));
+    for is_below_level_11 in [false, true] {
+        let mut shard = Stored {
+            is_below_level_11,
+            ..Stored::default()
+        };
+        shard.publish_many("small", 100, 10_000);
+        for (name, messages) in [("huge", 12_000), ("big", 7_000), ("medium", 1_000)] {
+            (0..messages).for_each(|_| shard.publish(name, 1_000));
+        }
+        shard.trim();
+        let left = ["small", "medium", "big", "huge"].map(|name| shard.retained(name).len());
+        assert_eq!(left[..2], [100, 1_000]);
+        assert!(left[2].abs_diff(left[3]) <= 6, "{left:?}");
     }
-    shard.trim();
-    let left = ["small", "medium", "big", "huge"].map(|name| shard.retained(name).len());
-    assert_eq!(left[..2], [100, 1_000]);
-    assert!(left[2].abs_diff(left[3]) <= 6, "{left:?}");
+}
+
+#[test]
+fn a_topic_that_grows_after_the_count_loses_only_the_counted_messages() {
+    let mut shard = Stored::default();
+    (0..17).for_each(|_| shard.publish("log", 1_000_000));
+    let Plan::Trim(trims) = shard.plan() else {
+        panic!("everything fits");
+    };
+    shard.publish("log", 1_000_000);
+    trims.into_iter().for_each(|trim| shard.apply(trim));
+    assert_eq!((shard.reported, shard.retained("log").len()), (3, 15));
 }
 
 #[test]

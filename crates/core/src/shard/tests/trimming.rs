@@ -1,4 +1,4 @@
-//! Trimming a topic through a position.
+//! Trimming a topic through a position, and through an offset for the disk budget.
 
 use super::*;
 
@@ -48,4 +48,39 @@ fn only_a_position_that_the_topic_has_can_be_trimmed() {
     let mut older = World::at_level(crate::level::TRIMS_ON_REQUEST - 1);
     let head = older.publish("a");
     assert_eq!(trim(&mut older, "a", head), Err(Code::NotReady));
+}
+
+fn shrink(world: &mut World, topic: &str, through: Position) {
+    world.apply(Command::ShrinkThrough {
+        topic: name(topic),
+        stream: through.epoch,
+        through: through.offset,
+    });
+}
+
+#[test]
+fn the_budget_trims_through_an_offset_except_what_retain_last_protects_by_then() {
+    let mut world = World::new();
+    let [first, second, _, fourth, _] = [(); 5].map(|()| world.publish("a"));
+    shrink(&mut world, "a", second);
+    let by_budget = |to| crate::testing::trimmed(crate::gap::TrimmedBy::Budget, first, to);
+    assert_eq!(world.gap("a", first), by_budget(second));
+
+    let rules = crate::rule::PatternRules {
+        retain_last: Some(2),
+        ..Default::default()
+    };
+    world.rules("a", rules);
+    shrink(&mut world, "a", fourth);
+    assert_eq!(world.gap("a", first), by_budget(second.next()));
+}
+
+#[test]
+fn the_budget_spares_a_topic_that_was_created_again_after_the_count() {
+    let mut world = World::new();
+    let [counted, _] = [(); 2].map(|()| world.publish("a"));
+    world.delete("a").unwrap();
+    let [first, _] = [(); 2].map(|()| world.publish("a"));
+    shrink(&mut world, "a", counted);
+    assert_eq!(world.page("a", first.before()).messages.len(), 2);
 }

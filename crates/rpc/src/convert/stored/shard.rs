@@ -21,6 +21,7 @@ wire_oneof! {
             repair: Repair {}
             sweep: Sweep { topics, settled }
             shrink: Shrink { topics, bytes }
+            shrink_through: ShrinkThrough { topic, stream, through }
             delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms }
             announce: Announce { wall_ms, rooms }
         }

@@ -78,6 +78,11 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
             topics: vec(topic(), 0..3),
             bytes: number()
         }),
+        made!(Command::ShrinkThrough {
+            topic: topic(),
+            stream: id(Epoch),
+            through: id(Offset)
+        }),
         id(Command::Floor),
         made!(Command::DeleteMessages {
             topic: topic(),
