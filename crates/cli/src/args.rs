@@ -9,6 +9,7 @@ mod message;
 mod monitoring;
 mod outbox;
 mod presence;
+mod rules;
 mod token;
 mod topic;
 
@@ -29,6 +30,7 @@ pub use message::*;
 pub use monitoring::*;
 pub use outbox::*;
 pub use presence::*;
+pub use rules::*;
 pub use token::*;
 pub use topic::*;
 

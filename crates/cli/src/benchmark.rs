@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::args::Bench;
 use crate::failure::{Failure, or_usage_error};
-use crate::{connection, output, paint, runtime, topic};
+use crate::{connection, output, paint, runtime};
 
 /// File descriptors needed in addition to the clients' sockets.
 const EXTRA_FILES: u64 = 64;
@@ -97,7 +97,7 @@ fn plan(args: &Bench) -> Result<Plan, Failure> {
     if args.subscribers > 0 && u32::from(args.topics_each) > args.topics {
         return wrong("--topics-each: must not be above --topics");
     }
-    let rules = topic::layer(&args.rules);
+    let rules = args.rules.0.rules.clone();
     Ok(Plan {
         publishers: usize::from(args.publishers),
         via: via.collect(),

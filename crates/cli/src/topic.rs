@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use fanfare_client::{Admin, Code, PatternRules, Spelled as _, TopicInfo, TopicRow};
 use fanfare_core::name::{BadTopicName, TopicName, TopicPattern};
-use fanfare_core::rule::{Class, CreatePolicy, Html, RuleLayer, Slow};
+use fanfare_core::rule::{self, CreatePolicy, Definition, RuleLayer};
 use serde_json::{Value, json};
 
-use crate::args::{Rules, TopicCommand};
+use crate::args::{RuleFlags, TopicCommand};
 use crate::ask::count;
 use crate::failure::{Failure, is_refusal, or_usage_error};
 use crate::table::millis;
@@ -53,29 +53,22 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
                 // Creating a topic that exists with the same rules succeeds with the same response,
                 // so check first.
                 let there = admin.topic(&name).await.is_ok();
-                let made = admin.create(&name, &layer(&rules)).await;
+                let made = admin.create(&name, &rules.0.rules).await;
                 if matches!(&made, Err(error) if is_refusal(error, Code::TopicExists)) {
                     output::note(&format!("to change its rules: fanfare topic set {name} …"));
                 }
                 let made = made?;
-                retention::warn(&layer(&rules), &made.rules);
+                retention::warn(&rules.0.rules, &made.rules);
                 output::line(&self::made(made, !there, common.json))
             })
         }
         TopicCommand::Set {
             pattern,
-            rules,
-            forget_after,
-            retain_last,
-            max_payload,
-            push_after,
+            rules: RuleFlags(rules),
             yes,
             common,
         } => {
             let pattern = self::pattern(&pattern)?;
-            let mut rules = PatternRules::new(layer(&rules), forget_after);
-            (rules.retain_last, rules.max_payload) = (retain_last, max_payload);
-            rules.push_after = push_after;
             if rules == PatternRules::default() {
                 let why = "name at least one rule, such as --retain-age 24h; `fanfare topic rules --forget` deletes \
                            rules";
@@ -110,7 +103,7 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
         }
         TopicCommand::Defaults { rules, yes, common } => {
             connection::run_admin(&common.connection, async |_, admin| {
-                defaults::run(&admin, &layer(&rules), yes, common.json).await
+                defaults::run(&admin, &rules.0.rules, yes, common.json).await
             })
         }
         TopicCommand::Rules {
@@ -147,39 +140,6 @@ pub fn name(raw: &str) -> Result<TopicName, Failure> {
 
 pub fn pattern(raw: &str) -> Result<TopicPattern, Failure> {
     or_usage_error(&format!("PATTERN `{raw}`"), raw.parse())
-}
-
-const SLOW: [(&str, Slow); 2] = [("catch_up", Slow::CatchUp), ("conflate", Slow::Conflate)];
-const HTML: [(&str, Html); 2] = [("escape", Html::Escape), ("verbatim", Html::Verbatim)];
-
-fn from_keyword<T>(word: &str, words: [(&str, T); 2]) -> Option<T> {
-    let mut words = words.into_iter();
-    words.find(|row| row.0 == word).map(|row| row.1)
-}
-
-fn to_keyword<T: PartialEq>(value: &T, words: [(&'static str, T); 2]) -> Option<&'static str> {
-    let mut words = words.into_iter();
-    words.find(|row| row.1 == *value).map(|row| row.0)
-}
-
-/// Converts the rule flags into a rule layer. Clap has already validated the keywords.
-pub fn layer(rules: &Rules) -> RuleLayer {
-    RuleLayer {
-        class: rules.class.as_deref().and_then(Class::spelled),
-        retain_count: rules.retain_count,
-        retain_bytes: rules.retain_bytes,
-        retain_age: rules.retain_age,
-        slow: rules
-            .slow
-            .as_deref()
-            .and_then(|word| from_keyword(word, SLOW)),
-        slow_lag: rules.slow_lag,
-        dedup_age: rules.dedup_age,
-        html: rules
-            .html
-            .as_deref()
-            .and_then(|word| from_keyword(word, HTML)),
-    }
 }
 
 /// Calls `visit` with each topic that matches the pattern, in the order of their names.
@@ -304,41 +264,30 @@ fn info_json(row: &TopicRow) -> Value {
 
 /// Converts rules to a JSON object.
 pub fn rules_json(pattern: &PatternRules) -> Value {
-    let rules = &pattern.rules;
-    let mut all = json!({
-        "class": rules.class.map(Class::spelling),
-        "retain_count": rules.retain_count,
-        "retain_bytes": rules.retain_bytes,
-        "retain_age_ms": rules.retain_age.map(millis),
-        "slow": rules.slow.as_ref().and_then(|slow| to_keyword(slow, SLOW)),
-        "slow_lag": rules.slow_lag,
-        "dedup_age_ms": rules.dedup_age.map(millis),
-        "html": rules.html.as_ref().and_then(|html| to_keyword(html, HTML)),
-        "forget_after_ms": pattern.forget_after.map(millis),
-        "retain_last": pattern.retain_last,
-        "max_payload": pattern.max_payload,
-        "push_after_ms": pattern.push_delay().map(millis),
+    let members = Definition::set_in(pattern).filter_map(|(rule, value)| {
+        Some(match value {
+            rule::Value::Word(word) => (rule.name.to_owned(), json!(word)),
+            rule::Value::Number(number) => (rule.name.to_owned(), json!(number)),
+            rule::Value::Age(_) | rule::Value::Delay(_) => {
+                (format!("{}_ms", rule.name), json!(millis(value.time()?)))
+            }
+        })
     });
-    if let Some(members) = all.as_object_mut() {
-        members.retain(|_, value| !value.is_null());
-    }
-    all
+    members.collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use clap::{Args as _, Command, FromArgMatches as _};
+
     use super::*;
 
     #[test]
     fn rules_are_shown_as_they_are_typed() {
-        let typed = Rules {
-            class: Some("ephemeral".to_owned()),
-            retain_age: Some(Duration::from_secs(86_400)),
-            slow: Some("conflate".to_owned()),
-            html: Some("verbatim".to_owned()),
-            ..Rules::default()
-        };
-        let rules = PatternRules::new(layer(&typed), Some(Duration::from_secs(604_800)));
+        let line = "set --class ephemeral --retain-age 1d --slow conflate --html verbatim --forget-after 7d";
+        let command = RuleFlags::<true>::augment_args(Command::new("set"));
+        let matches = command.get_matches_from(line.split(' '));
+        let RuleFlags(rules) = RuleFlags::<true>::from_arg_matches(&matches).unwrap();
         assert_eq!(
             rules_json(&rules).to_string(),
             r#"{"class":"ephemeral","forget_after_ms":604800000,"html":"verbatim","retain_age_ms":86400000,"slow":"conflate"}"#

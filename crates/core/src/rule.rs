@@ -5,12 +5,13 @@
 
 use std::time::Duration;
 
-use crate::level;
 use crate::name::{TopicName, TopicPattern};
 
+mod definitions;
 mod ranges;
 mod text;
 
+pub use definitions::{DEFINITIONS, Definition, Kind, PatternRules, Value};
 pub use text::{age, parse_age, parse_duration, size};
 
 /// Where a topic's messages are stored, and what an ack guarantees (docs/contract.md).
@@ -184,22 +185,6 @@ impl RuleLayer {
 /// A day, in seconds.
 const DAY: u64 = 86_400;
 
-/// The rules of a pattern: a layer for matching topics, plus settings that only a pattern can have.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct PatternRules {
-    pub rules: RuleLayer,
-    /// The running time without a publish after which an automatically created topic is removed,
-    /// once it retains nothing.
-    pub forget_after: Option<Duration>,
-    /// The number of newest messages that outlive `retain_age` and the disk budget.
-    pub retain_last: Option<u64>,
-    /// The maximum size of a payload, in bytes.
-    pub max_payload: Option<u64>,
-    /// How long a notification may stay unseen before it is pushed to devices.
-    pub push_after: Option<PushAfter>,
-}
-
 /// The value of the rule `push_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PushAfter {
@@ -214,9 +199,7 @@ impl PatternRules {
         Self {
             rules,
             forget_after,
-            retain_last: None,
-            max_payload: None,
-            push_after: None,
+            ..Self::default()
         }
     }
 
@@ -236,13 +219,10 @@ impl PatternRules {
         let Some((from, before)) = own.or_else(wider) else {
             return (self.clone().normalized(), None);
         };
-        let whole = Self {
-            rules: self.rules.with(&before.rules),
-            forget_after: self.forget_after.or(before.forget_after),
-            retain_last: self.retain_last.or(before.retain_last),
-            max_payload: self.max_payload.or(before.max_payload),
-            push_after: self.push_after.or(before.push_after),
-        };
+        let mut whole = before.clone();
+        for (rule, value) in Definition::set_in(self) {
+            rule.set(&mut whole, value);
+        }
         (
             whole.normalized(),
             Some(from).filter(|from| *from != pattern),
@@ -257,6 +237,11 @@ impl PatternRules {
         }
     }
 
+    /// Returns the name of a rule that is set, and that neither a topic nor the defaults can have.
+    pub fn pattern_only_rule(&self) -> Option<&'static str> {
+        Definition::set_in(self).find_map(|(rule, _)| rule.is_pattern_only().then_some(rule.name))
+    }
+
     fn normalized(mut self) -> Self {
         self.push_after = self.push_delay().map(PushAfter::Delay);
         self
@@ -264,15 +249,9 @@ impl PatternRules {
 
     /// Returns the lowest feature level whose binaries know all the rules that are set.
     pub fn level(&self) -> u32 {
-        if self.push_delay().is_some() {
-            level::OFFLINE
-        } else if self.retain_last.is_some() || self.max_payload.is_some() {
-            level::ON_DISK
-        } else if self.forget_after.is_some() {
-            level::FORGETS
-        } else {
-            1
-        }
+        let rules = self.clone().normalized();
+        let levels = Definition::set_in(&rules).map(|(rule, _)| rule.level);
+        levels.max().unwrap_or(1)
     }
 }
 
@@ -362,21 +341,19 @@ impl RuleTable {
     /// Returns the idle running time after which the topic is removed, if it was created
     /// automatically.
     pub fn forget_after(&self, topic: &TopicName) -> Duration {
-        let configured = self
-            .row(topic)
-            .and_then(|(_, configured)| configured.forget_after);
+        let configured = self.rules_of(topic).and_then(|rules| rules.forget_after);
         configured.unwrap_or(Self::FORGET_AFTER)
     }
 
     /// Returns how many of the topic's newest messages outlive its age limit and the disk budget.
     pub fn retain_last(&self, topic: &TopicName) -> u64 {
-        let configured = self.row(topic).and_then(|(_, rules)| rules.retain_last);
+        let configured = self.rules_of(topic).and_then(|rules| rules.retain_last);
         configured.unwrap_or(0)
     }
 
     /// Returns the topic's maximum payload size, if its pattern overrides the cluster's.
     pub fn max_payload(&self, topic: &TopicName) -> Option<u64> {
-        self.row(topic).and_then(|(_, rules)| rules.max_payload)
+        self.rules_of(topic)?.max_payload
     }
 
     /// Returns the delay of the topic's notifications, or `None` if they are not pushed.
@@ -401,6 +378,11 @@ impl RuleTable {
     /// Returns the most specific pattern that matches the topic.
     pub fn pattern_of(&self, topic: &TopicName) -> Option<&TopicPattern> {
         self.row(topic).map(|(pattern, _)| pattern)
+    }
+
+    /// Returns the rules of the most specific pattern that matches the topic.
+    pub fn rules_of(&self, topic: &TopicName) -> Option<&PatternRules> {
+        self.row(topic).map(|(_, rules)| rules)
     }
 
     /// Returns the row of the most specific matching pattern.

@@ -12,7 +12,7 @@ use fanfare_rpc::roster::SessionInfo;
 use fanfare_rpc::trace::TraceEntry;
 use serde_json::{Value, json};
 
-pub use rules::{pattern_only_rule, rules, set_rule};
+pub use rules::{rules, set_rule};
 
 /// Formats Unix milliseconds as in RFC 3339.
 pub fn time(wall_ms: u64) -> String {

@@ -4,10 +4,11 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
+use fanfare_core::level::OFFLINE;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::{Class, PatternRules, PushAfter, RuleLayer, Rules};
+use fanfare_core::rule::{Class, Definition, PatternRules, PushAfter, RuleLayer, Rules};
 use fanfare_core::shard::RuleChange;
 
 /// A change whose impact on existing topics is to be estimated.
@@ -122,12 +123,26 @@ pub struct TopicRow {
     pub max_payload: Option<u64>,
     /// The delay of push notifications, if the topic's pattern sets one.
     pub push_after: Option<Duration>,
+    /// The pattern's rules that have no field above. Read them with `effective_rules`.
+    #[doc(hidden)]
+    pub newer_rules: PatternRules,
 }
 
 impl TopicRow {
+    /// Returns the part of a pattern's rules that belongs in `newer_rules`.
+    #[doc(hidden)]
+    pub fn newer_rules_in(pattern: &PatternRules) -> PatternRules {
+        let mut newer = PatternRules::default();
+        for (rule, value) in Definition::set_in(pattern).filter(|(rule, _)| rule.level > OFFLINE) {
+            rule.set(&mut newer, value);
+        }
+        newer
+    }
+
     /// Returns all rules that apply to the topic.
     pub fn effective_rules(&self) -> PatternRules {
-        let mut rules = PatternRules::new(self.info.rules.to_layer(), self.forget_after);
+        let mut rules = self.newer_rules.clone();
+        (rules.rules, rules.forget_after) = (self.info.rules.to_layer(), self.forget_after);
         (rules.retain_last, rules.max_payload) = (self.retain_last, self.max_payload);
         rules.push_after = self.push_after.map(PushAfter::Delay);
         rules
@@ -158,6 +173,7 @@ impl From<TopicInfo> for TopicRow {
             retain_last: None,
             max_payload: None,
             push_after: None,
+            newer_rules: PatternRules::default(),
         }
     }
 }

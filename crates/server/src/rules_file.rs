@@ -5,7 +5,7 @@ use std::ops::Range;
 use fanfare_core::limit::PAYLOAD;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, RuleTable};
-use fanfare_gateway::admin_json::{pattern_only_rule, set_rule};
+use fanfare_gateway::admin_json::set_rule;
 use serde_json::Value;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -150,7 +150,7 @@ impl Parser<'_> {
     fn defaults(&mut self, table: &DeTable<'_>, line: usize) {
         let mut section = self.section(table, line);
         let is_ephemeral = section.rules.rules.class.take() == Some(Class::Ephemeral);
-        let misplaced = pattern_only_rule(&section.rules)
+        let misplaced = (section.rules.pattern_only_rule())
             .or(is_ephemeral.then_some("class"))
             .or(table.contains_key("pattern").then_some("pattern"));
         if let Some(key) = misplaced {

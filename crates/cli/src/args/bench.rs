@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args as Group;
 
-use super::{ConnectionArgs, Rules, duration};
+use super::{ConnectionArgs, RuleFlags, duration};
 
 /// Run a load test and verify every delivery.
 #[derive(Debug, Group)]
@@ -107,7 +107,7 @@ pub struct Bench {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub rules: Rules,
+    pub rules: RuleFlags,
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args as Group, Subcommand};
 
-use super::{CommonArgs, ConnectionArgs, age};
+use super::{CommonArgs, ConnectionArgs, RuleFlags, age};
 
 /// Create, list and delete topics, and set their rules.
 #[derive(Debug, Group)]
@@ -56,7 +56,7 @@ after `fanfare topic policy explicit`.")]
         /// Name of the topic.
         topic: String,
         #[command(flatten)]
-        rules: Rules,
+        rules: RuleFlags,
         #[command(flatten)]
         common: CommonArgs,
     },
@@ -78,22 +78,7 @@ applied to its topics before.")]
         /// Name of a topic, or a pattern such as `chat.>`.
         pattern: String,
         #[command(flatten)]
-        rules: Rules,
-        /// Remove empty topics that have been idle for this long [default: 7d]. The next message
-        /// recreates the topic.
-        #[arg(long, value_parser = age)]
-        forget_after: Option<Duration>,
-        /// Keep the newest N messages of each durable topic however old they are, up to 1000
-        /// [default: 0]. --retain-count and --retain-bytes still apply.
-        #[arg(long, value_name = "N")]
-        retain_last: Option<u64>,
-        /// Maximum size of a payload, from 64KiB to 1MiB [default: 64KiB].
-        #[arg(long, value_name = "SIZE", value_parser = size)]
-        max_payload: Option<u64>,
-        /// Push a message's `notification` to registered devices if it is still unseen after this
-        /// time, from 0s to 1h, or `off` [default: off]. For durable topics only.
-        #[arg(long, value_name = "TIME")]
-        push_after: Option<fanfare_core::rule::PushAfter>,
+        rules: RuleFlags<true>,
         /// Do not ask for confirmation before messages are dropped.
         #[arg(long)]
         yes: bool,
@@ -150,7 +135,7 @@ Rules that you omit are unchanged. If the change would drop messages, the comman
 and, in a terminal, asks for confirmation.")]
     Defaults {
         #[command(flatten)]
-        rules: Rules,
+        rules: RuleFlags,
         /// Do not ask for confirmation before messages are dropped.
         #[arg(long)]
         yes: bool,
@@ -204,43 +189,6 @@ pub struct ApplyOptions {
     /// Do not ask for confirmation before messages are dropped.
     #[arg(long)]
     pub yes: bool,
-}
-
-/// Parses a size in the syntax of a node's configuration file.
-fn size(raw: &str) -> Result<u64, String> {
-    fanfare_server::config::bytes(raw)
-        .map_err(|_| "expected a number of bytes, or a size such as 4MiB".to_owned())
-}
-
-/// Flags for topic rules. An omitted rule keeps its current or default value.
-#[derive(Clone, Debug, Default, Group)]
-pub struct Rules {
-    /// Storage class: replicated on disk (`durable`), or in the memory of one node (`ephemeral`).
-    #[arg(long, value_parser = ["durable", "ephemeral"])]
-    pub class: Option<String>,
-    /// Maximum number of messages to retain.
-    #[arg(long)]
-    pub retain_count: Option<u64>,
-    /// Maximum total size of the retained messages, such as 4MiB.
-    #[arg(long, value_parser = size)]
-    pub retain_bytes: Option<u64>,
-    /// How long to retain messages, such as 90s or 24h.
-    #[arg(long, value_parser = age)]
-    pub retain_age: Option<Duration>,
-    /// Policy for slow subscribers: deliver every message (`catch_up`), or skip to recent messages
-    /// (`conflate`).
-    #[arg(long, value_parser = ["catch_up", "conflate"])]
-    pub slow: Option<String>,
-    /// With `conflate`: skip ahead once a subscriber is this many messages behind.
-    #[arg(long)]
-    pub slow_lag: Option<u64>,
-    /// Deduplication window: how long idempotency keys are kept, such as 2m.
-    #[arg(long, value_parser = age)]
-    pub dedup_age: Option<Duration>,
-    /// How `text/html` messages are rendered in HTML fragments: escaped (`escape`) or unchanged
-    /// (`verbatim`).
-    #[arg(long, value_parser = ["escape", "verbatim"])]
-    pub html: Option<String>,
 }
 
 /// Export topics, with their messages and rules, as JSON Lines.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use fanfare_client::{AdminError, PatternRules, PushAfter, RuleChange, RuleLayer, TopicName};
-use fanfare_server::admin_json::{pattern_only_rule, set_rule};
+use fanfare_core::rule::{Definition, Kind};
+use fanfare_server::admin_json::set_rule;
 use serde_json::Value;
 
 use super::{Run, policy};
@@ -123,11 +124,9 @@ fn rules_of(line: &Value, member: &str) -> Result<PatternRules, Failure> {
             return Err(Failure::Usage(why));
         }
         let time = || milliseconds(name, value);
-        match name.as_str() {
-            "retain_age_ms" => rules.rules.retain_age = time()?,
-            "dedup_age_ms" => rules.rules.dedup_age = time()?,
-            "forget_after_ms" => rules.forget_after = time()?,
-            "push_after_ms" => rules.push_after = time()?.map(PushAfter::Delay),
+        match with_unit.and_then(Definition::named).map(|rule| rule.kind) {
+            Some(Kind::Age(field)) => *field(&mut rules) = time()?,
+            Some(Kind::Delay(field)) => *field(&mut rules) = time()?.map(PushAfter::Delay),
             // This also accepts the times of a rules file, which have units.
             _ => set_rule(&mut rules, name, value).map_err(Failure::Usage)?,
         }
@@ -138,7 +137,7 @@ fn rules_of(line: &Value, member: &str) -> Result<PatternRules, Failure> {
 /// Like [`rules_of`], for the defaults or for the rules of one topic.
 fn layer_of(line: &Value, member: &str) -> Result<RuleLayer, Failure> {
     let rules = rules_of(line, member)?;
-    match pattern_only_rule(&rules) {
+    match rules.pattern_only_rule() {
         Some(name) => Err(Failure::Usage(format!(
             "only a pattern can have `{name}`: move it to a line of the type `rules`"
         ))),

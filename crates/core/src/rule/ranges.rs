@@ -1,16 +1,11 @@
-//! The values that rules may have. The ranges depend on the feature level, because history in
-//! memory allows less than history on disk, and every replica must refuse the same rules.
+//! Checks the ranges of rules. They depend on the feature level, because history in memory allows
+//! less than history on disk, and every replica must refuse the same rules.
 
 use std::time::Duration;
 
-use super::{BadRule, Class, DAY, PatternRules, RuleLayer};
+use super::definitions::Scope;
+use super::{BadRule, Class, Definition, PatternRules, RuleLayer, Value};
 use crate::level::{KNOWN, ON_DISK};
-use crate::limit::MAX_PAYLOAD;
-
-/// The largest `retain_bytes` of a topic in memory.
-const MAX_MEMORY_BYTES: u64 = 1 << 30;
-/// The largest `retain_bytes` of a topic on disk. The shard's share is the limit in practice.
-const MAX_DISK_BYTES: u64 = 64 << 40;
 
 impl RuleLayer {
     /// Checks that every rule is in range at the highest feature level. `payload_limit` is the
@@ -21,19 +16,7 @@ impl RuleLayer {
 
     /// Like [`check`](Self::check), for a cluster at feature level `level`.
     pub fn check_at(&self, level: u32, payload_limit: u64) -> Result<(), BadRule> {
-        let (count, days) = match level >= ON_DISK {
-            true => (1_000_000_000, 3_650),
-            false => (1_000_000, 30),
-        };
-        let bytes = match level >= ON_DISK && self.class != Some(Class::Ephemeral) {
-            true => MAX_DISK_BYTES,
-            false => MAX_MEMORY_BYTES,
-        };
-        check_number(self.retain_count, 1, count, "retain_count")?;
-        check_number(self.retain_bytes, payload_limit, bytes, "retain_bytes")?;
-        check_duration(self.retain_age, days * DAY, "retain_age")?;
-        check_number(self.slow_lag, 1, 1_000_000, "slow_lag")?;
-        check_duration(self.dedup_age, DAY, "dedup_age")
+        PatternRules::from(self.clone()).check_at(level, payload_limit)
     }
 }
 
@@ -46,42 +29,30 @@ impl PatternRules {
 
     /// Like [`check`](Self::check), for a cluster at feature level `level`.
     pub fn check_at(&self, level: u32, payload_limit: u64) -> Result<(), BadRule> {
-        self.rules.check_at(level, payload_limit)?;
-        check_duration(self.forget_after, 3_650 * DAY, "forget_after")?;
-        check_number(self.retain_last, 0, 1_000, "retain_last")?;
-        if self.push_delay() > Some(Duration::from_secs(3_600)) {
-            let (rule, low, high) = ("push_after", 0, 3_600);
-            return Err(BadRule { rule, low, high });
-        }
-        let largest = MAX_PAYLOAD as u64;
-        check_number(self.max_payload, payload_limit, largest, "max_payload")
-    }
-}
-
-fn check_number(
-    value: Option<u64>,
-    low: u64,
-    high: u64,
-    rule: &'static str,
-) -> Result<(), BadRule> {
-    match value {
-        Some(value) if !(low..=high).contains(&value) => Err(BadRule { rule, low, high }),
-        _ => Ok(()),
-    }
-}
-
-/// Rejects a duration below one second or above `high` seconds.
-fn check_duration(age: Option<Duration>, high: u64, rule: &'static str) -> Result<(), BadRule> {
-    let range = Duration::from_secs(1)..=Duration::from_secs(high);
-    match age {
-        Some(age) if !range.contains(&age) => Err(BadRule { rule, low: 1, high }),
-        _ => Ok(()),
+        let scope = Scope {
+            has_disk: level >= ON_DISK,
+            is_on_disk: level >= ON_DISK && self.rules.class != Some(Class::Ephemeral),
+            payload_limit,
+        };
+        let bad = Definition::set_in(self).filter_map(|(rule, value)| {
+            let (rule, (low, high)) = (rule.name, rule.range?(scope).into_inner());
+            let is_within = if let Value::Number(number) = value {
+                (low..=high).contains(&number)
+            } else {
+                (Duration::from_secs(low)..=Duration::from_secs(high)).contains(&value.time()?)
+            };
+            (!is_within).then_some(BadRule { rule, low, high })
+        });
+        // Of several mistakes, every release reports that in `max_payload` last.
+        let first = bad.min_by_key(|bad| bad.rule == "max_payload");
+        first.map_or(Ok(()), Err)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rule::DAY;
     use crate::testing::{retain, retain_age, retain_bytes};
 
     #[test]

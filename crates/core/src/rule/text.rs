@@ -3,48 +3,30 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{BadRule, Class, Html, PatternRules, PushAfter, RuleLayer, Slow};
+use super::{BadRule, Definition, Kind, PatternRules, PushAfter, Value};
+
+impl Definition {
+    /// Returns the name of the rule's flag.
+    pub fn flag(&self) -> String {
+        self.name.replace('_', "-")
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Word(word) => f.write_str(word),
+            Self::Number(number) => write!(f, "{number}"),
+            Self::Age(time) => f.write_str(&age(*time)),
+            Self::Delay(delay) => write!(f, "{delay}"),
+        }
+    }
+}
 
 impl fmt::Display for PatternRules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RuleLayer {
-            class,
-            retain_count,
-            retain_bytes,
-            retain_age,
-            slow,
-            slow_lag,
-            dedup_age,
-            html,
-        } = &self.rules;
-        let class = class.map(|class| match class {
-            Class::Durable => "durable",
-            Class::Ephemeral => "ephemeral",
-        });
-        let slow = slow.map(|slow| match slow {
-            Slow::CatchUp => "catch_up",
-            Slow::Conflate => "conflate",
-        });
-        let html = html.map(|html| match html {
-            Html::Escape => "escape",
-            Html::Verbatim => "verbatim",
-        });
-        let rows = [
-            ("class", class.map(str::to_owned)),
-            ("retain-count", retain_count.map(|n| n.to_string())),
-            ("retain-bytes", retain_bytes.map(|n| n.to_string())),
-            ("retain-age", retain_age.map(age)),
-            ("slow", slow.map(str::to_owned)),
-            ("slow-lag", slow_lag.map(|n| n.to_string())),
-            ("dedup-age", dedup_age.map(age)),
-            ("html", html.map(str::to_owned)),
-            ("forget-after", self.forget_after.map(age)),
-            ("retain-last", self.retain_last.map(|n| n.to_string())),
-            ("max-payload", self.max_payload.map(|n| n.to_string())),
-            ("push-after", self.push_after.map(|after| after.to_string())),
-        ];
-        let configured = rows.into_iter();
-        let configured = configured.filter_map(|(name, value)| Some(format!("{name} {}", value?)));
+        let configured = Definition::set_in(self);
+        let configured = configured.map(|(rule, value)| format!("{} {value}", rule.flag()));
         match configured.collect::<Vec<_>>().as_slice() {
             [] => f.write_str("the defaults"),
             configured => f.write_str(&configured.join(", ")),
@@ -77,15 +59,15 @@ impl std::str::FromStr for PushAfter {
 impl fmt::Display for BadRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { rule, low, high } = *self;
-        let shown = |limit: u64| match rule {
-            "retain_bytes" | "max_payload" => size(limit),
-            "push_after" if limit == 0 => "0 s".to_owned(),
-            "retain_age" | "dedup_age" | "forget_after" | "push_after" => {
+        let shown = |limit: u64| match Definition::named(rule).map(|rule| rule.kind) {
+            Some(Kind::Size(_)) => size(limit),
+            Some(Kind::Delay(_)) if limit == 0 => "0 s".to_owned(),
+            Some(Kind::Age(_) | Kind::Delay(_)) => {
                 let age = age(Duration::from_secs(limit));
                 let unit = age.trim_start_matches(|c: char| c.is_ascii_digit());
                 format!("{} {unit}", age.trim_end_matches(unit))
             }
-            _ => limit.to_string(),
+            Some(Kind::Word { .. } | Kind::Count(_)) | None => limit.to_string(),
         };
         let (low, high) = (shown(low), shown(high));
         write!(f, "`{rule}` must be from {low} to {high}")
@@ -171,6 +153,7 @@ pub fn parse_duration(raw: &str) -> Result<Duration, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rule::{Class, Html, RuleLayer, Slow};
     use crate::testing::{dedup_age, retain, retain_age, retain_bytes};
 
     #[test]

@@ -12,10 +12,11 @@ use crate::extent::Cuts;
 use crate::gap::TrimmedBy;
 use crate::history::Record;
 use crate::hook::HookTable;
+use crate::level::OFFLINE;
 use crate::name::TopicName;
 use crate::position::Position;
 use crate::presence::MemberId;
-use crate::rule::{Class, CreatePolicy, Html, RuleLayer, RuleTable, Slow};
+use crate::rule::{Class, CreatePolicy, DEFINITIONS, Html, RuleLayer, RuleTable, Slow, Value};
 use crate::trace::TraceKey;
 
 /// An xxh3-128 hasher that writes numbers big endian, and text and bytes after their length.
@@ -137,11 +138,18 @@ impl Digest {
         if table.defaults != RuleLayer::default() {
             self.layer(&table.defaults);
         }
-        for (pattern, configured) in table.rows() {
-            if configured.push_after.is_some() {
-                self.text("push_after");
+        for rule in DEFINITIONS.iter().filter(|rule| rule.level >= OFFLINE) {
+            for (pattern, configured) in table.rows() {
+                let Some(value) = rule.get(configured) else {
+                    continue;
+                };
+                self.text(rule.name);
                 self.text(pattern.as_str());
-                self.age(configured.push_delay());
+                match value {
+                    Value::Word(word) => self.text(&word),
+                    Value::Number(number) => self.number(number),
+                    Value::Age(_) | Value::Delay(_) => self.age(value.time()),
+                }
             }
         }
     }

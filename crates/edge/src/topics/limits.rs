@@ -2,10 +2,10 @@
 
 use fanfare_core::budget;
 use fanfare_core::code::Code;
-use fanfare_core::level::{OFFLINE, ON_DISK};
+use fanfare_core::level::ON_DISK;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::{Class, PatternRules, RuleLayer, size};
+use fanfare_core::rule::{Class, Definition, PatternRules, RuleLayer, size};
 use fanfare_core::view::View;
 
 use crate::directory::no_shards;
@@ -23,26 +23,21 @@ pub(super) fn check(
     }
     let mut rules = rules.clone();
     rules.rules.class = Some(class);
-    if rules.push_delay().is_some() {
-        if view.level < OFFLINE {
-            let why = needs_upgrade(view, OFFLINE, "`push_after`");
-            return Err(Refusal::new(Code::NotReady, why).field("push_after"));
+    // The metadata group refuses the rules of levels below `ON_DISK`.
+    let needs = rules.level();
+    if needs > view.level
+        && needs >= ON_DISK
+        && let Some((rule, _)) = Definition::set_in(&rules).find(|(rule, _)| rule.level == needs)
+    {
+        let why = needs_upgrade(view, needs, &format!("`{}`", rule.name));
+        if needs == ON_DISK {
+            return Err(invalid(rule.name, why));
         }
-        if class == Class::Ephemeral {
-            let why =
-                "only durable topics are pushed: change `class`, or set `push_after` to `off`";
-            return Err(invalid("push_after", why.to_owned()));
-        }
+        return Err(Refusal::new(Code::NotReady, why).field(rule.name));
     }
-    if view.level < ON_DISK && rules.level() >= ON_DISK {
-        let rule = match rules.retain_last {
-            Some(_) => "retain_last",
-            None => "max_payload",
-        };
-        return Err(invalid(
-            rule,
-            needs_upgrade(view, ON_DISK, &format!("`{rule}`")),
-        ));
+    if rules.push_delay().is_some() && class == Class::Ephemeral {
+        let why = "only durable topics are pushed: change `class`, or set `push_after` to `off`";
+        return Err(invalid("push_after", why.to_owned()));
     }
     if let Err(bad) = rules.check_at(view.level, view.payload_limit) {
         let why = match rules.check_at(ON_DISK, view.payload_limit) {
@@ -98,6 +93,7 @@ fn needs_upgrade(view: &View, level: u32, what: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use fanfare_core::level::OFFLINE;
     use fanfare_core::testing::{cluster_at, retain, retain_age, retain_bytes};
 
     use super::*;

@@ -48,13 +48,14 @@ mod tests {
     use std::collections::BTreeSet;
 
     use fanfare_core::code::Code;
+    use fanfare_core::rule::DEFINITIONS;
     use http::Request;
 
     use super::*;
     use crate::testing::Fixture;
 
     #[tokio::test(start_paused = true)]
-    async fn the_document_has_every_route_method_and_error_code() {
+    async fn the_document_has_every_route_method_error_code_and_rule() {
         let mut routes = Routes::new(&Fixture::start().await.gateway);
         crate::v1::add_routes(&mut routes);
         let mut served = BTreeSet::new();
@@ -81,6 +82,10 @@ mod tests {
         let codes: Value = Code::ALL.iter().map(|code| code.as_str()).collect();
         assert_eq!(page["parameters"][0]["schema"]["enum"], codes);
         assert_eq!(document["info"]["version"], "1");
+        for schema in ["Rules", "RuleInput"] {
+            let rules = &document["components"]["schemas"][schema]["properties"];
+            assert!(DEFINITIONS.iter().all(|rule| rules[rule.name].is_object()));
+        }
     }
 
     #[tokio::test(start_paused = true)]

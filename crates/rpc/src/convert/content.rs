@@ -2,21 +2,18 @@
 //! their metadata, and rules. Decoded payloads are slices of the input buffer.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::gap::TrimmedBy;
 use fanfare_core::message::{
     Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
 };
-use fanfare_core::name::TopicPattern;
 use fanfare_core::position::Position;
-use fanfare_core::rule::{
-    Class, CreatePolicy, Html, PatternRules, PushAfter, RuleLayer, RuleTable, Slow,
-};
+use fanfare_core::rule::{Class, CreatePolicy, Html, RuleLayer, RuleTable, Slow};
 
+use super::rules::{rule, rule_to_pb};
 use super::wire::{Nanos, Wire, wire};
-use super::{Malformed, pattern, topic};
+use super::{Malformed, topic};
 use crate::pb::stored as pb;
 
 impl From<&Meta> for pb::Meta {
@@ -314,36 +311,6 @@ impl Wire<pb::RuleTable> for RuleTable {
         }
         Ok(table)
     }
-}
-
-pub(crate) fn rule_to_pb(pattern: &TopicPattern, rules: &PatternRules) -> pb::Rule {
-    let Nanos(forget_after_ns) = rules.forget_after.to_wire();
-    let Nanos(push_after_ns) = rules.push_delay().to_wire();
-    pb::Rule {
-        pattern: pattern.as_str().to_owned(),
-        rules: Some((&rules.rules).into()),
-        forget_after_ns,
-        retain_last: rules.retain_last,
-        max_payload: rules.max_payload,
-        push_after_ns,
-    }
-}
-
-pub(crate) fn rule(raw: pb::Rule) -> Result<(TopicPattern, PatternRules), Malformed> {
-    let pb::Rule {
-        pattern: which,
-        rules,
-        forget_after_ns,
-        retain_last,
-        max_payload,
-        push_after_ns,
-    } = raw;
-    let after = forget_after_ns.map(Duration::from_nanos);
-    let mut rules = PatternRules::new(rules.unwrap_or_default().try_into()?, after);
-    rules.retain_last = retain_last;
-    rules.max_payload = max_payload;
-    rules.push_after = push_after_ns.map(|ns| PushAfter::Delay(Duration::from_nanos(ns)));
-    Ok((pattern(&which, "pattern")?, rules))
 }
 
 #[cfg(test)]

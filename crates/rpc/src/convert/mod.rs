@@ -26,6 +26,7 @@ pub(crate) mod received;
 pub(crate) mod refusal;
 pub(crate) mod repair;
 pub(crate) mod roster;
+mod rules;
 pub(crate) mod session;
 pub(crate) mod shard_topics;
 mod storage;

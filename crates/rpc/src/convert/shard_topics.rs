@@ -2,17 +2,17 @@
 
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
-use fanfare_core::rule::{RuleLayer, Rules};
+use fanfare_core::rule::{PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{RuleChange, Toll};
 
-use super::content::{rule, rule_to_pb};
+use super::rules::{rule, rule_to_pb};
 use super::wire::{Nanos, Required, Unindexed, Wire, wire, wire_oneof};
 use super::{Malformed, pattern, required, topic};
 use crate::pb::peer as pb;
 use crate::pb::peer::topics_request::SetOwn;
 use crate::pb::peer::weigh_request::Change;
 use crate::pb::peer::{deletion_answer, topics_answer, topics_request, weigh_answer};
-use crate::pb::stored::RuleLayer as RawLayer;
+use crate::pb::stored::{Rule as RawRule, RuleLayer as RawLayer};
 use crate::topics::{Deletion, Preview, TopicCommand, TopicInfo, TopicRow};
 
 wire! {
@@ -27,10 +27,10 @@ wire! {
     Result<Vec<TopicRow>, ReadError> as result = pb::TopicsAnswer { result in Required }
     TopicRow as {
         info: TopicInfo { name, class, epoch, start, head, bytes, rules }, forget_after: forget_after_ns, own, forgotten: forgotten_ns,
-        retain_last, max_payload, push_after: push_after_ns
+        retain_last, max_payload, push_after: push_after_ns, newer_rules
     } = pb::TopicInfo {
         rules in Required, name, class, epoch, start, head, bytes, forget_after_ns in Nanos, own in Own, forgotten_ns in Nanos,
-        retain_last, max_payload, push_after_ns in Nanos
+        retain_last, max_payload, push_after_ns in Nanos, newer_rules
     }
 }
 
@@ -69,6 +69,16 @@ impl Wire<RawLayer> for Rules {
 
     fn from_wire(raw: RawLayer) -> Result<Self, Malformed> {
         Ok(RuleLayer::from_wire(raw)?.over(&Self::default()))
+    }
+}
+
+impl Wire<Option<RawRule>> for PatternRules {
+    fn to_wire(&self) -> Option<RawRule> {
+        (*self != Self::default()).then(|| self.into())
+    }
+
+    fn from_wire(raw: Option<RawRule>) -> Result<Self, Malformed> {
+        raw.unwrap_or_default().try_into()
     }
 }
 

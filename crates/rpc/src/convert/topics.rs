@@ -7,7 +7,7 @@ use fanfare_core::message::Ack;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::position::Epoch;
 use fanfare_core::receipt::Reached;
-use fanfare_core::rule::{Class, Html, PatternRules, PushAfter, RuleLayer, Rules, Slow};
+use fanfare_core::rule::{Class, Html, PatternRules, RuleLayer, Rules, Slow};
 use fanfare_core::view::{NodeState, StoreState};
 
 use super::history::page_limit;
@@ -17,24 +17,8 @@ use crate::pb::v1 as pb;
 use crate::public::ListTopics;
 use crate::topics::{TopicInfo, TopicRow};
 
-/// The fields of [`PatternRules`], which cannot be destructured outside its crate.
-type PatternFields = (
-    RuleLayer,
-    Option<Duration>,
-    Option<u64>,
-    Option<u64>,
-    Option<Duration>,
-);
-
 wire! {
     fanfare_core::rule::CreatePolicy as explicit = pb::CreatePolicy { explicit }
-    PatternFields as (
-        RuleLayer { class, retain_count, retain_bytes, retain_age, slow, slow_lag, dedup_age, html },
-        forget_after, retain_last, max_payload, push_after
-    ) = pb::Rules {
-        forget_after, slow, html, class, retain_count, retain_bytes, retain_age, slow_lag, dedup_age,
-        retain_last, max_payload, push_after
-    }
     (TopicPattern, PatternRules) as (pattern, rules) = pb::Rule { pattern, rules }
     Vec<(TopicPattern, PatternRules)> as rules = pb::ListRulesResponse { rules }
 }
@@ -78,45 +62,15 @@ public_enums! {
 impl TryFrom<pb::Rules> for RuleLayer {
     type Error = Malformed;
 
-    fn try_from(rules: pb::Rules) -> Result<Self, Malformed> {
-        let (layer, ..): PatternFields = Wire::from_wire(pb::Rules {
-            forget_after: None,
-            ..rules
-        })?;
-        Ok(layer)
+    fn try_from(mut rules: pb::Rules) -> Result<Self, Malformed> {
+        rules.forget_after = None;
+        Ok(PatternRules::try_from(rules)?.rules)
     }
 }
 
 impl From<RuleLayer> for pb::Rules {
     fn from(layer: RuleLayer) -> Self {
-        (layer, None, None, None, None).into()
-    }
-}
-
-impl TryFrom<pb::Rules> for PatternRules {
-    type Error = Malformed;
-
-    fn try_from(rules: pb::Rules) -> Result<Self, Malformed> {
-        let (layer, after, retain_last, max_payload, push_after): PatternFields =
-            Wire::from_wire(rules)?;
-        let mut rules = Self::new(layer, after);
-        (rules.retain_last, rules.max_payload) = (retain_last, max_payload);
-        rules.push_after = push_after.map(PushAfter::Delay);
-        Ok(rules)
-    }
-}
-
-impl From<&PatternRules> for pb::Rules {
-    fn from(rules: &PatternRules) -> Self {
-        let (layer, after) = (rules.rules.clone(), rules.forget_after);
-        (
-            layer,
-            after,
-            rules.retain_last,
-            rules.max_payload,
-            rules.push_delay(),
-        )
-            .into()
+        (&PatternRules::from(layer)).into()
     }
 }
 
@@ -159,42 +113,16 @@ impl Wire<prost_types::Duration> for Duration {
 
 impl From<TopicRow> for pb::Topic {
     fn from(row: TopicRow) -> Self {
-        let TopicRow {
-            info,
-            forget_after,
-            own,
-            forgotten,
-            retain_last,
-            max_payload,
-            push_after,
-        } = row;
-        let TopicInfo {
-            name,
-            class,
-            epoch,
-            start,
-            head,
-            bytes,
-            rules,
-        } = info;
-        let rules = (
-            rules.to_layer(),
-            forget_after,
-            retain_last,
-            max_payload,
-            push_after,
-        );
-        let Epoch(epoch) = epoch;
         Self {
-            name: name.as_str().to_owned(),
-            class: Some(class).to_wire(),
-            epoch,
-            start: Some(start.into()),
-            head: Some(head.into()),
-            bytes,
-            rules: Some(rules.into()),
-            own: Some(own.into()),
-            forgotten: forgotten.to_wire(),
+            name: row.name.to_wire(),
+            class: Some(row.class).to_wire(),
+            epoch: row.epoch.0,
+            start: Some(row.start.into()),
+            head: Some(row.head.into()),
+            bytes: row.bytes,
+            rules: Some((&row.effective_rules()).into()),
+            forgotten: row.forgotten.to_wire(),
+            own: Some(row.own.into()),
         }
     }
 }
@@ -203,34 +131,24 @@ impl TryFrom<pb::Topic> for TopicRow {
     type Error = Malformed;
 
     fn try_from(raw: pb::Topic) -> Result<Self, Malformed> {
-        let pb::Topic {
-            name,
-            class: of,
-            epoch,
-            start,
-            head,
-            bytes,
-            rules,
-            own,
-            forgotten,
-        } = raw;
-        let rules: PatternRules = rules.unwrap_or_default().try_into()?;
+        let rules: PatternRules = raw.rules.unwrap_or_default().try_into()?;
         Ok(Self {
             info: TopicInfo {
-                name: topic(&name, "name")?,
-                class: required(Wire::from_field(of, "class")?, "class")?,
-                epoch: Epoch(epoch),
-                start: required(start, "start")?.into(),
-                head: required(head, "head")?.into(),
-                bytes,
+                name: topic(&raw.name, "name")?,
+                class: required(Wire::from_field(raw.class, "class")?, "class")?,
+                epoch: Epoch(raw.epoch),
+                start: required(raw.start, "start")?.into(),
+                head: required(raw.head, "head")?.into(),
+                bytes: raw.bytes,
                 rules: rules.rules.over(&Rules::default()),
             },
             forget_after: rules.forget_after,
             retain_last: rules.retain_last,
             max_payload: rules.max_payload,
             push_after: rules.push_delay(),
-            own: own.unwrap_or_default().try_into()?,
-            forgotten: Wire::from_field(forgotten, "forgotten")?,
+            newer_rules: TopicRow::newer_rules_in(&rules),
+            own: raw.own.unwrap_or_default().try_into()?,
+            forgotten: Wire::from_field(raw.forgotten, "forgotten")?,
         })
     }
 }

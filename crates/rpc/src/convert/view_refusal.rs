@@ -1,26 +1,13 @@
 //! Conversions for the reasons why the metadata group rejects a command.
 
 use fanfare_core::id::ShardId;
-use fanfare_core::rule::BadRule;
+use fanfare_core::rule::{BadRule, Definition};
 use fanfare_core::view::Refusal;
 
 use super::wire::Wire;
 use super::{Malformed, required};
 use crate::pb::peer as pb;
 use crate::pb::peer::view_refusal::Kind;
-
-/// The rules that have a valid range, by their names in `BadRule`.
-const RULES: [&str; 9] = [
-    "retain_count",
-    "retain_bytes",
-    "retain_age",
-    "slow_lag",
-    "dedup_age",
-    "forget_after",
-    "retain_last",
-    "max_payload",
-    "push_after",
-];
 
 impl Wire<Option<u32>> for ShardId {
     fn to_wire(&self) -> Option<u32> {
@@ -60,7 +47,7 @@ macro_rules! refusals {
                         $($field: Wire::from_field(raw.$part, concat!("refused.", stringify!($part)))?),*
                     },)*
                     Ok(Kind::BadRule) => {
-                        let rule = RULES.into_iter().find(|name| *name == raw.rule);
+                        let rule = Definition::named(&raw.rule).map(|rule| rule.name);
                         let (rule, low, high) = (rule.unwrap_or("rules"), raw.low, raw.high);
                         Self::BadRule(BadRule { rule, low, high })
                     }

@@ -18,20 +18,14 @@ use super::call::{Handler, Rpc};
 /// Decodes a topic's own rules, or the defaults.
 fn layer(rules: Option<pb::Rules>) -> Result<RuleLayer, Malformed> {
     let parsed = pattern_rules(rules)?;
-    if parsed.forget_after.is_some() {
-        let why = "only applies to patterns: a topic created with its own rules is never forgotten";
-        return Err(Malformed::new("forget_after", why).within("rules"));
-    }
-    let others = [
-        ("retain_last", parsed.retain_last.is_some()),
-        ("max_payload", parsed.max_payload.is_some()),
-        ("push_after", parsed.push_after.is_some()),
-    ];
-    if let Some((rule, _)) = others.into_iter().find(|(_, is_set)| *is_set) {
-        let why = "only applies to patterns: use `PutRule`, which also accepts a topic's name";
-        return Err(Malformed::new(rule, why).within("rules"));
-    }
-    Ok(parsed.rules)
+    let Some(rule) = parsed.pattern_only_rule() else {
+        return Ok(parsed.rules);
+    };
+    let why = match rule {
+        "forget_after" => "a topic created with its own rules is never forgotten",
+        _ => "use `PutRule`, which also accepts a topic's name",
+    };
+    Err(Malformed::new(rule, format!("only applies to patterns: {why}")).within("rules"))
 }
 
 /// Decodes the rules of a pattern.

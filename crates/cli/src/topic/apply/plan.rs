@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use fanfare_core::name::TopicPattern;
-use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer, RuleTable};
+use fanfare_core::rule::{CreatePolicy, Definition, Kind, PatternRules, RuleLayer, RuleTable};
 use fanfare_server::admin_json;
 use fanfare_server::rules_file::{RulesFile, Section};
 use serde_json::{Value, json};
@@ -212,8 +212,8 @@ impl Change<'_> {
 }
 
 fn show(key: &str, value: &Value) -> String {
-    match (key, value.as_u64()) {
-        ("retain_bytes" | "max_payload", Some(bytes)) => fanfare_core::rule::size(bytes),
+    match (Definition::named(key).map(|rule| rule.kind), value.as_u64()) {
+        (Some(Kind::Size(_)), Some(bytes)) => fanfare_core::rule::size(bytes),
         (_, Some(number)) => number.to_string(),
         (_, None) => value.as_str().unwrap_or("default").to_owned(),
     }

@@ -74,7 +74,7 @@ pub(super) async fn create(call: AdminCall) -> Result<Value, Refusal> {
         true => PatternRules::default(),
         false => rules::parse(&call.body, ("topic", name.as_str()))?,
     };
-    if let Some(rule) = admin_json::pattern_only_rule(&rules) {
+    if let Some(rule) = rules.pattern_only_rule() {
         let why = "only a pattern can have this rule: use PUT /v1/rules, with the topic's name";
         return Err(invalid(rule, why));
     }

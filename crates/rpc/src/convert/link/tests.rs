@@ -106,7 +106,8 @@ fn topic_info() -> impl Strategy<Value = TopicRow> {
         forgotten: any_of::age(),
         retain_last: proptest::option::of(number()),
         push_after: proptest::option::of(number().prop_map(Duration::from_nanos)),
-        max_payload: proptest::option::of(number())
+        max_payload: proptest::option::of(number()),
+        newer_rules: any_of::pattern_rules()
     })
 }
 

@@ -4,7 +4,7 @@ use fanfare_core::name::TopicPattern;
 use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer};
 use fanfare_core::view::{Bootstrap, Command, NewNode, Placement};
 
-use crate::convert::content::{rule, rule_to_pb};
+use crate::convert::rules::{rule, rule_to_pb};
 use crate::convert::wire::{Wire, wire, wire_inner};
 use crate::convert::{Malformed, required};
 use crate::pb::stored as pb;
