@@ -32,6 +32,7 @@ pub mod holds;
 pub mod hook;
 pub mod id;
 pub mod injected;
+pub mod keeper;
 pub mod lasting;
 pub mod leader;
 pub mod level;

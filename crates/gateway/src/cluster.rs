@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::id::NodeId;
+use fanfare_core::keeper::Keeper;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
 use fanfare_host::Clock;
@@ -69,7 +70,7 @@ struct Shared {
     observers: observer::Observers,
     announcer: OnceLock<Box<dyn Announcer>>,
     announced: Mutex<announcements::Announced>,
-    copies: keeper::Copies,
+    keeper: Mutex<Keeper>,
 }
 
 /// This node, once it serves clients.

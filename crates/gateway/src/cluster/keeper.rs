@@ -1,17 +1,13 @@
-//! Keeps copies of other nodes' announcements, and publishes their ends when such a node dies.
-//!
-//! Every storage node is a keeper. All use the same idempotency keys, so an end is stored once
-//! without an election.
+//! The shell of `fanfare_core::keeper::Keeper`: its requests, its timers, and the publishing of
+//! announcements.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
+use fanfare_core::keeper::{RETRY_DELAY, Records, Step, Update};
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{Cluster, encode};
@@ -19,11 +15,6 @@ use super::{Cluster, encode};
 pub(super) const UPDATE: &str = "announcements.update";
 pub(super) const PUBLISH: &str = "announcements.publish";
 const IS_ALIVE: &str = "announcements.is_alive";
-
-/// An owner updates its copies at least this often, and is presumed dead after `SILENCE`.
-pub(super) const HEARTBEAT: Duration = Duration::from_secs(4);
-const SILENCE: Duration = Duration::from_secs(20);
-pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
 const CONCURRENT_PUBLISHES: usize = 256;
 
 /// Turns announcements into messages.
@@ -49,31 +40,29 @@ pub(super) struct Event {
     pub(super) active: bool,
 }
 
-/// A change to a copy.
+/// An update as it travels between nodes.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Update {
-    pub(super) owner: u64,
-    /// The number of updates that precede this one. 0 replaces the copy.
-    pub(super) sequence: u64,
-    pub(super) added: Vec<(u64, Arc<str>)>,
-    pub(super) removed: Vec<u64>,
-}
+pub(super) struct UpdateRequest(#[serde(with = "UpdateFields")] pub(super) Update);
 
-/// The copy of each owner. Each has one task, which alone removes it.
-pub(super) type Copies = Mutex<BTreeMap<u64, OwnerCopy>>;
-
-#[derive(Default)]
-pub(super) struct OwnerCopy {
-    records: BTreeMap<u64, Arc<str>>,
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Update")]
+struct UpdateFields {
+    owner: u64,
     sequence: u64,
-    updated: Duration,
+    added: Vec<(u64, Arc<str>)>,
+    removed: Vec<u64>,
 }
 
 impl Cluster {
     pub(crate) fn set_announcer(&self, announcer: impl Announcer) {
         self.0.announcer.get_or_init(|| Box::new(announcer));
-        self.serve(UPDATE, |cluster, update| async move {
-            cluster.update_copy(update)
+        self.serve(UPDATE, |cluster, UpdateRequest(update)| async move {
+            let (owner, now) = (update.owner, cluster.clock().now());
+            let updated = cluster.0.keeper.lock().on_update(update, now);
+            if updated.is_new {
+                cluster.spawn(cluster.clone().keep_copy(owner));
+            }
+            updated.is_accepted
         });
         self.serve(PUBLISH, Self::try_publish);
     }
@@ -81,9 +70,8 @@ impl Cluster {
     /// A node without an announcer keeps no copies, but counts towards a keeper's majority.
     pub(super) fn serve_keepers(&self) {
         self.serve(IS_ALIVE, |cluster, owner: u64| async move {
-            let is_recent = |copy: &OwnerCopy| cluster.clock().now() < copy.updated + SILENCE / 2;
-            owner == cluster.node().run
-                || cluster.0.copies.lock().get(&owner).is_some_and(is_recent)
+            let now = cluster.clock().now();
+            owner == cluster.node().run || cluster.0.keeper.lock().has_heard_from(owner, now)
         });
     }
 
@@ -113,67 +101,37 @@ impl Cluster {
         }
     }
 
-    /// Returns false if an earlier update is missing, so that the owner must start again.
-    fn update_copy(&self, update: Update) -> bool {
-        let mut copies = self.0.copies.lock();
-        let copy = copies.entry(update.owner).or_insert_with(|| {
-            self.spawn(self.clone().keep_copy(update.owner));
-            OwnerCopy::default()
-        });
-        copy.updated = self.clock().now();
-        if update.sequence == 0 {
-            copy.records.clear();
-        } else if update.sequence != copy.sequence {
-            return false;
-        }
-        copy.sequence = update.sequence + 1;
-        copy.records.extend(update.added);
-        for id in update.removed {
-            copy.records.remove(&id);
-        }
-        true
-    }
-
     async fn keep_copy(self, owner: u64) {
+        let check = || self.0.keeper.lock().check(owner, self.clock().now());
+        let mut step = check();
         loop {
-            let (deadline, is_empty) = self.with_copy(owner, |copy| {
-                (copy.updated + SILENCE, copy.records.is_empty())
-            });
-            if self.clock().now() < deadline {
-                self.clock().sleep_until(deadline).await;
-                continue;
-            }
-            if is_empty {
-                break;
-            }
-            match self.is_alive(owner).await {
-                // The copy is outdated. The owner replaces it when it reaches this node again.
-                Some(true) => break,
-                Some(false) => self.publish_ends(owner).await,
-                None => {}
-            }
-            self.clock().sleep(RETRY_DELAY).await;
+            step = match step {
+                Step::CheckAt(time) => {
+                    self.clock().sleep_until(time).await;
+                    check()
+                }
+                Step::Ask => self.ask_about(owner).await,
+                Step::PublishEnds(records) => {
+                    self.publish_ends(owner, records).await;
+                    Step::CheckAt(self.clock().now() + RETRY_DELAY)
+                }
+                Step::Stop => return,
+            };
         }
-        self.0.copies.lock().remove(&owner);
     }
 
-    /// Asks all nodes about an owner. Returns `None` if this node may be the one that is cut off.
-    async fn is_alive(&self, owner: u64) -> Option<bool> {
-        let responses = self.call_all::<bool>(encode(IS_ALIVE, &owner)).await.ok()?;
+    async fn ask_about(&self, owner: u64) -> Step {
+        let responses = self.call_all::<bool>(encode(IS_ALIVE, &owner)).await;
+        let responses = responses.into_iter().flatten();
+        let responses = responses.map(|(id, _, is_alive)| (id, is_alive)).collect();
         let storage = self.node().nodes.direct();
-        let reached = storage
-            .iter()
-            .filter(|node| responses.iter().any(|(id, ..)| *id == node.id));
-        let is_alive = responses.iter().any(|(_, _, is_alive)| *is_alive);
-        (is_alive || reached.count() * 2 > storage.len()).then_some(is_alive)
+        let storage: Vec<_> = storage.iter().map(|node| node.id).collect();
+        let mut keeper = self.0.keeper.lock();
+        keeper.on_responses(owner, &responses, &storage, self.clock().now())
     }
 
     /// Stops at the first failure, so that the owner is checked again before the next attempt.
-    async fn publish_ends(&self, owner: u64) {
-        let records = self.with_copy(owner, |copy| {
-            copy.sequence = 0;
-            copy.records.clone()
-        });
+    async fn publish_ends(&self, owner: u64, records: Records) {
         let publish = |(id, record)| {
             let published = self.clone().try_publish(Event {
                 owner,
@@ -188,11 +146,7 @@ impl Cluster {
             .buffer_unordered(CONCURRENT_PUBLISHES)
             .boxed();
         while let Some(Some(id)) = results.next().await {
-            self.with_copy(owner, |copy| copy.records.remove(&id));
+            self.0.keeper.lock().on_end_published(owner, id);
         }
-    }
-
-    fn with_copy<T>(&self, owner: u64, act: impl FnOnce(&mut OwnerCopy) -> T) -> T {
-        act(self.0.copies.lock().entry(owner).or_default())
     }
 }

@@ -173,7 +173,7 @@ async fn the_announcements_of_a_dead_node_end_once() {
         world
             .nodes
             .iter()
-            .all(|node| node.0.copies.lock().is_empty())
+            .all(|node| node.0.keeper.lock().is_empty())
     );
 }
 
@@ -197,6 +197,13 @@ async fn a_draining_node_publishes_through_another_and_then_makes_no_more_calls(
     let calls = *world.calls.lock();
     sleep(Duration::from_secs(60)).await;
     assert_eq!(*world.calls.lock(), calls);
+}
+
+#[test]
+fn an_update_has_the_json_of_earlier_releases() {
+    let json = r#"{"owner":7,"sequence":1,"added":[[2,"a"]],"removed":[0]}"#;
+    let update: keeper::UpdateRequest = serde_json::from_str(json).unwrap();
+    assert_eq!(&*encode("", &update).body, json);
 }
 
 #[test]
