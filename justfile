@@ -8,6 +8,7 @@ check:
     cargo clippy --workspace --all-targets -- -D warnings
     cargo clippy --workspace --test determinism --test scenarios -- -D warnings
     cargo test --workspace
+    cargo test --workspace --bin fanfare-chaos --bin fanfare-conform --bin fanfare-load --bin fanfare-measure
     -cargo deny check bans licenses sources
     .ci/lint
 
@@ -68,12 +69,12 @@ dev *ARGS:
 
 # Put load on three processes, kill one of them, and run the checker.
 load *ARGS:
-    cargo build --release -p fanfare-cli -p fanfare-tests
+    cargo build --release -p fanfare-cli -p fanfare-tools
     target/release/fanfare-load {{ARGS}}
 
 # Run a chaos tier (smoke, standard, standard:MIX, power or soak). Needs root and Docker; see docs/chaos.md.
 chaos TIER="smoke" SEED="1" *ARGS:
-    cargo build --release -p fanfare-cli -p fanfare-tests
+    cargo build --release -p fanfare-cli -p fanfare-tools
     FANFARE_BIN=target/release/fanfare target/release/fanfare-chaos {{TIER}} {{SEED}} {{ARGS}}
 
 # Measure one node and three on this machine, and write the figures to docs/figures.md or the named files.

@@ -40,7 +40,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
-      - run: cargo test --locked --workspace --exclude fanfare-tests
+      - run: cargo test --locked --workspace --exclude fanfare-tests --exclude fanfare-tools
 
   clusters:
     needs: [lint, unit]
@@ -54,6 +54,7 @@ jobs:
       - run: cargo test --locked -p fanfare-tests
         env:
           PROXIES: required
+      - run: cargo test --locked --workspace --bin fanfare-chaos --bin fanfare-conform --bin fanfare-load --bin fanfare-measure
 
   scripts:
     name: ${{ matrix.script }}
@@ -88,6 +89,8 @@ jobs:
         run: .ci/${{ matrix.script }}
       - name: Build as the runner's user, so that the cache stays readable
         if: matrix.root
-        run: echo "FANFARE_BIN=$(.ci/binary)" >>"$GITHUB_ENV"
+        run: |
+          .ci/binary fanfare-chaos
+          echo "FANFARE_BIN=$(.ci/binary)" >>"$GITHUB_ENV"
       - if: matrix.root
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" "BUILT=$PWD/target/debug" .ci/${{ matrix.script }}

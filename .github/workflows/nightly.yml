@@ -63,7 +63,7 @@ jobs:
         with:
           cache: release
           packages: iptables tc:iproute2 mkfs.ext4:e2fsprogs gcc
-      - run: cargo build --locked --release -p fanfare-cli -p fanfare-tests
+      - run: cargo build --locked --release -p fanfare-cli -p fanfare-tools
       - run: sudo FANFARE_BIN=target/release/fanfare target/release/fanfare-chaos standard "$SEED"
       - if: failure()
         run: sudo chown -R "$USER" target/chaos

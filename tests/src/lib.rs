@@ -2,11 +2,8 @@
 //! that wait for conditions.
 
 pub mod certificates;
-pub mod chaos;
 pub mod cluster;
-pub mod conform;
 pub mod load;
-pub mod measure;
 pub mod operator;
 pub mod peer_proxy;
 pub mod port;

@@ -4,7 +4,6 @@
 //! nodes dumped, and reports each violation as a [`Verdict`]. A *slot* is a position in a topic,
 //! and a *draft* is a message that a client tries to publish.
 
-pub mod application;
 mod contract;
 mod delivery;
 mod drafts;

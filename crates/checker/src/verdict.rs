@@ -6,6 +6,8 @@ use std::fmt;
 
 use serde::{Serialize, Serializer};
 
+/// Defines an enum `Verdict` from its documented variants and their names in reports.
+#[macro_export]
 macro_rules! verdicts {
     ($($(#[doc = $doc:literal])+ $variant:ident $name:literal;)*) => {
         /// A kind of contract violation (docs/contract.md).
@@ -27,8 +29,6 @@ macro_rules! verdicts {
         }
     };
 }
-
-pub(crate) use verdicts;
 
 verdicts! {
     /// C1, C6: a slot has two different values.

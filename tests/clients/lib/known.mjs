@@ -20,7 +20,7 @@ export async function known(block, run) {
   }
   for (const recipe of all(/^just ([a-z]+)/g)) if (!new RegExp(`^${recipe}\\b.*:`, "m").test(read("justfile"))) strange.push(`just ${recipe}`);
   for (const path of all(/(?:^|\s)((?:\.ci|deploy|tests|clients|crates)\/[\w./-]+)/g)) if (!existsSync(`${root}/${path}`)) strange.push(path);
-  const crates = ["tests", ...readdirSync(`${root}/crates`).map((crate) => `crates/${crate}`)].map((crate) => read(`${crate}/Cargo.toml`));
+  const crates = ["tests", "tests/tools", ...readdirSync(`${root}/crates`).map((crate) => `crates/${crate}`)].map((crate) => read(`${crate}/Cargo.toml`));
   for (const name of all(/cargo .*?-p ([\w-]+)/g)) if (!crates.some((crate) => crate.includes(`name = "${name}"`))) strange.push(`-p ${name}`);
   if (strange.length) throw new Error(`there is no ${strange.join(", no ")}`);
 }

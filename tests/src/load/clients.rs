@@ -17,18 +17,18 @@ use super::users::Users;
 use crate::wait;
 
 /// The duration, one day, of a load that is stopped explicitly.
-pub(crate) const ENDLESS: Duration = Duration::from_secs(86_400);
+pub const ENDLESS: Duration = Duration::from_secs(86_400);
 /// How long replicas have to apply what was acked, and the interval between attempts to read them.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(300);
 const DUMP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Publishers, subscribers and presence users. Dropping this aborts them.
-pub(crate) struct Clients {
-    pub(crate) env: Environment,
-    pub(crate) users: Users,
-    pub(crate) offline: Option<OfflineReaders>,
-    pub(crate) publishers: JoinSet<Result<()>>,
-    pub(crate) stop_publishing: CancellationToken,
+pub struct Clients {
+    pub env: Environment,
+    pub users: Users,
+    pub offline: Option<OfflineReaders>,
+    pub publishers: JoinSet<Result<()>>,
+    pub stop_publishing: CancellationToken,
     subscribers: JoinSet<Result<()>>,
     stop_reading: CancellationToken,
     _timer: AbortOnDropHandle<()>,
@@ -37,12 +37,7 @@ pub(crate) struct Clients {
 impl Clients {
     /// Starts the run's clock, without any clients yet. Publishing ends after `length` at the
     /// latest, and clients then have `settle` to finish.
-    pub(crate) fn new(
-        machine: Machine,
-        nodes: &[Node],
-        length: Duration,
-        settle: Duration,
-    ) -> Self {
+    pub fn new(machine: Machine, nodes: &[Node], length: Duration, settle: Duration) -> Self {
         let (stop, deadline) = (CancellationToken::new(), CancellationToken::new());
         let timer = {
             let (stop, deadline) = (stop.clone(), deadline.clone());
@@ -71,7 +66,7 @@ impl Clients {
     }
 
     /// Starts another gRPC publisher.
-    pub(crate) fn publish(&mut self, topics: Vec<String>, options: PublisherOptions) {
+    pub fn publish(&mut self, topics: Vec<String>, options: PublisherOptions) {
         let n = self.publishers.len();
         let publisher = Publisher {
             name: format!("p{n}"),
@@ -85,7 +80,7 @@ impl Clients {
     }
 
     /// Starts another subscriber. Subscribers begin on different transports and nodes.
-    pub(crate) fn subscribe(&mut self, topic: &str, options: &SubscriberOptions) -> Result<()> {
+    pub fn subscribe(&mut self, topic: &str, options: &SubscriberOptions) -> Result<()> {
         let n = self.subscribers.len();
         let subscriber = Subscriber {
             name: format!("s{n}"),
@@ -100,7 +95,7 @@ impl Clients {
     }
 
     /// Starts another subscriber of a pattern, which has short sessions and is absent between them.
-    pub(crate) fn follow(&mut self, pattern: &str, options: &SubscriberOptions) -> Result<()> {
+    pub fn follow(&mut self, pattern: &str, options: &SubscriberOptions) -> Result<()> {
         let n = self.subscribers.len();
         let reader = PatternReader {
             name: format!("w{n}"),
@@ -120,7 +115,7 @@ impl Clients {
 
     /// Stops publishing, and waits for all responses and deliveries. Returns what the subscribers
     /// that never reached the head are missing.
-    pub(crate) async fn finish(&mut self) -> Result<Vec<String>> {
+    pub async fn finish(&mut self) -> Result<Vec<String>> {
         self.users.finish().await;
         self.stop_publishing.cancel();
         while let Some(ended) = self.publishers.join_next().await {
@@ -140,11 +135,7 @@ impl Clients {
 
 /// Waits until every replica has applied what was acked in the `durable` topics, and records what
 /// the nodes hold. Returns the number of replicas per shard.
-pub(crate) async fn record_replicas(
-    events: &EventLog,
-    node: &Node,
-    durable: &[String],
-) -> Result<usize> {
+pub async fn record_replicas(events: &EventLog, node: &Node, durable: &[String]) -> Result<usize> {
     let connector = Machine::real().connector;
     let dump = || async {
         let replicas = Replicas::dump(&connector, &node.grpc).await?;

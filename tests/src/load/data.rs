@@ -20,7 +20,7 @@ use crate::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use crate::wire::grpc::{self, pb};
 
 /// Converts bytes to MiB.
-pub(crate) fn mib(bytes: u64) -> f64 {
+pub fn mib(bytes: u64) -> f64 {
     bytes as f64 / 1_048_576.0
 }
 

@@ -96,7 +96,7 @@ impl Pauses {
 }
 
 /// Computes the pauses of each window from lines that are sorted by time.
-pub(crate) fn pauses(lines: &[Line], windows: &[Window], shards: u32) -> Vec<Pauses> {
+pub fn pauses(lines: &[Line], windows: &[Window], shards: u32) -> Vec<Pauses> {
     let mut waits = waits(lines, |topic| shard_of(topic, shards));
     waits.retain(|_, waits| !waits.spans.is_empty());
     let of = |window: &Window| {

@@ -8,7 +8,7 @@ use crate::process::Process;
 
 /// Restarts a node. Returns the time from SIGTERM to its exit, which must be within `limit`, and
 /// the time from its start until it is ready.
-pub(crate) async fn restart(node: &mut Process, limit: Duration) -> Result<(Duration, Duration)> {
+pub async fn restart(node: &mut Process, limit: Duration) -> Result<(Duration, Duration)> {
     let begun = Instant::now();
     node.stop(limit).await?;
     let stop = begun.elapsed();

@@ -17,19 +17,19 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A combined view that has, for each shard, the leader of the highest term that any node knows.
 #[derive(Clone, Debug)]
-pub(crate) struct ClusterStatus {
+pub struct ClusterStatus {
     nodes: BTreeMap<u64, pb::Node>,
-    pub(crate) shards: Vec<pb::Shard>,
+    pub shards: Vec<pb::Shard>,
 }
 
 /// The gRPC endpoints of the nodes that run.
-pub(crate) fn endpoints(cluster: &Processes) -> Vec<String> {
+pub fn endpoints(cluster: &Processes) -> Vec<String> {
     let running = cluster.nodes.iter().filter(|node| node.pid().is_some());
     running.map(|process| process.node.grpc.clone()).collect()
 }
 
 /// Queries every endpoint. All must report the same version of the view.
-pub(crate) async fn fetch(endpoints: &[String]) -> Result<ClusterStatus> {
+pub async fn fetch(endpoints: &[String]) -> Result<ClusterStatus> {
     let mut views = Vec::new();
     for endpoint in endpoints {
         views.push(grpc::view(endpoint).await?);
@@ -38,7 +38,7 @@ pub(crate) async fn fetch(endpoints: &[String]) -> Result<ClusterStatus> {
 }
 
 /// Waits until `check` succeeds on the combined view of these endpoints, and returns its result.
-pub(crate) async fn until<T>(
+pub async fn until<T>(
     name: &str,
     limit: Duration,
     endpoints: &[String],
@@ -71,33 +71,33 @@ impl ClusterStatus {
     }
 
     /// Returns the name of a node, or its id if the name is unknown.
-    pub(crate) fn name(&self, id: u64) -> String {
+    pub fn name(&self, id: u64) -> String {
         let node = self.nodes.get(&id);
         node.map_or_else(|| id.to_string(), |node| node.name.clone())
     }
 
     /// The state of the node of this name.
-    pub(crate) fn state(&self, name: &str) -> pb::NodeState {
+    pub fn state(&self, name: &str) -> pb::NodeState {
         let named = self.nodes.values().filter(|node| node.name == name);
         let newest = named.max_by_key(|node| node.id);
         newest.map_or(pb::NodeState::Unspecified, pb::Node::state)
     }
 
     /// Returns true if every node considers the named node alive.
-    pub(crate) fn is_alive(&self, name: &str) -> bool {
+    pub fn is_alive(&self, name: &str) -> bool {
         let mut named = self.nodes.values().filter(|node| node.name == name);
         named.any(|node| node.alive)
     }
 
     /// Returns true if a node reports that its disk is full.
-    pub(crate) fn is_full(&self, name: &str) -> bool {
+    pub fn is_full(&self, name: &str) -> bool {
         self.nodes
             .values()
             .any(|node| node.name == name && node.full)
     }
 
     /// Fails unless every node that was not removed is considered alive by all others.
-    pub(crate) fn ensure_alive(&self) -> Result<()> {
+    pub fn ensure_alive(&self) -> Result<()> {
         let mut here = self.nodes.values();
         let silent = here.find(|node| node.state() != pb::NodeState::Gone && !node.alive);
         ensure!(silent.is_none(), "unreachable: {silent:?}");
@@ -105,28 +105,28 @@ impl ClusterStatus {
     }
 
     /// The shards that a node leads.
-    pub(crate) fn led_by(&self, name: &str) -> BTreeSet<u32> {
+    pub fn led_by(&self, name: &str) -> BTreeSet<u32> {
         let led = (0_u32..).zip(&self.shards);
         let led = led.filter(|(_, shard)| shard.leader.is_some_and(|id| self.name(id) == name));
         led.map(|(id, _)| id).collect()
     }
 
     /// The shards that are led in a later term than they were.
-    pub(crate) fn reelected_since(&self, before: &Self) -> BTreeSet<u32> {
+    pub fn reelected_since(&self, before: &Self) -> BTreeSet<u32> {
         let pairs = (0_u32..).zip(self.shards.iter().zip(&before.shards));
         let reelected = pairs.filter(|(_, (now, then))| now.term > then.term);
         reelected.map(|(id, _)| id).collect()
     }
 
     /// The shards with a replica on a node.
-    pub(crate) fn held_by(&self, name: &str) -> BTreeSet<u32> {
+    pub fn held_by(&self, name: &str) -> BTreeSet<u32> {
         let on = |shard: &pb::Shard| shard.replicas.iter().any(|r| self.name(r.node) == name);
         let held = (0_u32..).zip(&self.shards).filter(|(_, shard)| on(shard));
         held.map(|(id, _)| id).collect()
     }
 
     /// Returns the minimum number of replicas per node once they are spread evenly.
-    pub(crate) fn share(&self) -> usize {
+    pub fn share(&self) -> usize {
         let replicas: usize = self.shards.iter().map(|shard| shard.replicas.len()).sum();
         let active = self.nodes.values();
         let active = active.filter(|node| node.state() == pb::NodeState::Active);
@@ -135,7 +135,7 @@ impl ClusterStatus {
 
     /// Fails with the first reason why the cluster is not stable: a shard without a leader, with
     /// missing replicas, or with a replica that lags or has no node.
-    pub(crate) fn ensure_stable(&self) -> Result<()> {
+    pub fn ensure_stable(&self) -> Result<()> {
         let is = |id: u64, states: &[pb::NodeState]| {
             let node = self.nodes.get(&id);
             node.is_some_and(|node| states.contains(&node.state()))
@@ -168,7 +168,7 @@ impl ClusterStatus {
     }
 
     /// The shards that look different afterwards: another leader, or another replica.
-    pub(crate) fn changed(&self, after: &Self) -> BTreeSet<u32> {
+    pub fn changed(&self, after: &Self) -> BTreeSet<u32> {
         let both = (0_u32..).zip(self.shards.iter().zip(&after.shards));
         let ids = |shard: &pb::Shard| shard.replicas.iter().map(|r| r.id).collect::<BTreeSet<_>>();
         let differs = |a: &pb::Shard, b: &pb::Shard| {

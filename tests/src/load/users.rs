@@ -22,7 +22,7 @@ const FOLLOWER_LIFETIME: Duration = Duration::from_secs(40);
 /// How long a subscriber stays with a node, on average.
 const STAY: Duration = Duration::from_secs(20);
 /// The idle timeout after which a client switches nodes.
-pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The interval between member queries to one node.
 const QUERY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -54,7 +54,7 @@ const USER: UserOptions = UserOptions {
 
 /// All simulated users and observers.
 #[derive(Default)]
-pub(crate) struct Users {
+pub struct Users {
     frozen: CancellationToken,
     users: JoinSet<()>,
     observers: JoinSet<()>,
@@ -62,7 +62,7 @@ pub(crate) struct Users {
 
 impl Users {
     /// Starts `count` users who join and leave. With no users there are no observers either.
-    pub(crate) fn start(&mut self, count: usize, env: &Environment) {
+    pub fn start(&mut self, count: usize, env: &Environment) {
         for n in 0..count {
             // Every fifth is in two topics, and every seventh is a guest.
             let user = User {
@@ -88,12 +88,12 @@ impl Users {
 
     /// Stops joins and leaves, so that the counts can be checked exactly. Users still reconnect
     /// after losing a connection.
-    pub(crate) fn freeze(&self) {
+    pub fn freeze(&self) {
         self.frozen.cancel();
     }
 
     /// Stops all tasks, observers first, because the users disconnect without recording it.
-    pub(crate) async fn finish(&mut self) {
+    pub async fn finish(&mut self) {
         self.observers.shutdown().await;
         self.users.shutdown().await;
     }
@@ -101,7 +101,7 @@ impl Users {
 
 /// Returns the options of a subscriber that switches nodes from time to time, and when its node is
 /// silent.
-pub(crate) fn roaming(start: Start) -> SubscriberOptions {
+pub fn roaming(start: Start) -> SubscriberOptions {
     SubscriberOptions {
         start,
         idle_timeout: Some(IDLE_TIMEOUT),
@@ -112,7 +112,7 @@ pub(crate) fn roaming(start: Start) -> SubscriberOptions {
 
 /// Adjusts the checker's settings for nodes with an election timeout of seconds, which can stall
 /// for that long while they are alive.
-pub(crate) fn with_slow_nodes(run: Run) -> Run {
+pub fn with_slow_nodes(run: Run) -> Run {
     Run {
         lag_ms: 3_000,
         relink_ms: 10_000,

@@ -1,0 +1,131 @@
+//! What a node uses, according to Linux: memory, I/O, and the files of its data directory.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use fanfare_tests::process::Process;
+use rustix::fs::Advice;
+
+use crate::testbed::mib;
+
+/// The counters of a process since its start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Usage {
+    pub(super) peak_resident: u64,
+    /// The bytes passed to all kinds of `write`, which includes most of what is sent to sockets.
+    pub(super) written: u64,
+    /// The bytes of the pages of files that were changed.
+    pub(super) stored: u64,
+    /// The bytes written to history files.
+    pub(super) history: u64,
+    pub(super) cpu: Duration,
+}
+
+impl Usage {
+    pub(super) async fn of(node: &Process) -> Result<Self> {
+        Ok(Self {
+            peak_resident: field(node, "status", "VmHWM:")? * 1_024,
+            written: field(node, "io", "wchar:")?,
+            stored: field(node, "io", "write_bytes:")?,
+            history: node.metric("fanfare_history_written_bytes_total").await? as u64,
+            cpu: node.cpu()?,
+        })
+    }
+
+    /// Adds the usage of the same node after a restart.
+    pub(super) fn then(self, later: Self) -> Self {
+        Self {
+            peak_resident: self.peak_resident.max(later.peak_resident),
+            written: self.written + later.written,
+            stored: self.stored + later.stored,
+            history: self.history + later.history,
+            cpu: self.cpu + later.cpu,
+        }
+    }
+
+    /// Describes this usage and the node's files, relative to the bytes of all payloads.
+    pub(super) fn describe(&self, node: &Process, payload: u64) -> Result<String> {
+        let times = |bytes: u64| bytes as f64 / payload as f64;
+        let (messages, rows) = (sizes(node, "msgs")?, sizes(node, "rows")?);
+        let history = messages.iter().chain(&rows).sum();
+        let all = files(&node.data())?.iter().map(|(_, bytes)| bytes).sum();
+        Ok(format!(
+            "peak RSS {:.0} MiB, {:.0} CPU seconds; {} history files of {:.0} MiB ({:.2} times the \
+             payload), data directory {:.0} MiB ({:.2} times); passed to write {:.2} times the \
+             payload (including sockets), to the disk {:.2} times, to history files {:.2} times",
+            mib(self.peak_resident),
+            self.cpu.as_secs_f64(),
+            messages.len() + rows.len(),
+            mib(history),
+            times(history),
+            mib(all),
+            times(all),
+            times(self.written),
+            times(self.stored),
+            times(self.history),
+        ))
+    }
+}
+
+/// Returns the number of `read` calls of a process. Sockets are read with other calls.
+pub(super) fn reads(node: &Process) -> Result<u64> {
+    field(node, "io", "syscr:")
+}
+
+/// Returns the bytes that those calls have read.
+pub(super) fn bytes_read(node: &Process) -> Result<u64> {
+    field(node, "io", "rchar:")
+}
+
+/// Returns the number after `name` in a file of `/proc/PID`.
+fn field(node: &Process, file: &str, name: &str) -> Result<u64> {
+    let path = format!("/proc/{}/{file}", node.pid().context("not running")?);
+    let text = fs::read_to_string(&path).with_context(|| node.tail())?;
+    let value = text.lines().find_map(|line| line.strip_prefix(name));
+    let value = value.and_then(|value| value.split_whitespace().next()?.parse().ok());
+    value.with_context(|| format!("{path} has no {name}\n{}", node.tail()))
+}
+
+/// Returns `None` for a file that a running node has deleted meanwhile.
+pub(super) fn unless_deleted<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// Returns the path and length of every file below a directory.
+pub(super) fn files(dir: &Path) -> Result<Vec<(PathBuf, u64)>> {
+    let mut all = Vec::new();
+    for entry in unless_deleted(fs::read_dir(dir))?.into_iter().flatten() {
+        let entry = entry?;
+        match unless_deleted(entry.metadata())? {
+            Some(about) if about.is_dir() => all.extend(files(&entry.path())?),
+            Some(about) => all.push((entry.path(), about.len())),
+            None => {}
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the lengths of a node's files with this extension.
+pub(super) fn sizes(node: &Process, extension: &str) -> Result<Vec<u64>> {
+    let all = files(&node.data())?.into_iter();
+    let wanted = all.filter(|(path, _)| path.extension().is_some_and(|own| own == extension));
+    Ok(wanted.map(|(_, bytes)| bytes).collect())
+}
+
+/// Removes a node's files from the page cache. This needs no privileges, and affects no other file.
+pub(super) fn drop_page_cache(node: &Process) -> Result<()> {
+    for (path, _) in files(&node.data())? {
+        if let Some(file) = unless_deleted(fs::File::open(path))? {
+            // Only pages that have been written to the disk can be dropped.
+            file.sync_data()?;
+            rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?;
+        }
+    }
+    Ok(())
+}

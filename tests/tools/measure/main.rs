@@ -1,0 +1,99 @@
+//! `fanfare-measure`: measures memory, latency and recovery times of nodes that it starts.
+//!
+//! Where a measurement needs well-behaved load, it runs the engine of `fanfare bench` or the
+//! recording clients of the load test.
+
+mod abuse;
+mod acks;
+mod dialects;
+mod edges;
+mod headers;
+mod idle;
+mod inboxes;
+mod members;
+mod patterns;
+mod positions;
+mod returns;
+mod scale;
+mod stalled;
+mod testbed;
+
+use std::io::Write as _;
+
+use clap::Parser;
+
+use abuse::{AbusePlan, abuse};
+use acks::{AckPlan, acks};
+use dialects::{DialectsPlan, dialects};
+use edges::{EdgesPlan, edges};
+use headers::{HeadersPlan, headers};
+use idle::{IdlePlan, idle};
+use inboxes::{
+    CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, capacity, catch_up, inboxes, move_shard,
+};
+use members::{MembersPlan, members};
+use patterns::{PatternsPlan, patterns};
+use positions::{PositionsPlan, positions};
+use returns::{ReturnsPlan, returns};
+use scale::{FailoverPlan, IdleClusterPlan, TopicsPlan, failover, idle_cluster, topics};
+use stalled::{StalledPlan, stalled};
+
+/// Measure performance on this machine. Only a --release build gives meaningful figures.
+///
+/// Examples:
+///
+///     fanfare-measure idle --subscribers 10000
+///     fanfare-measure returns --tls
+///     fanfare-measure acks --rate 1000
+///     fanfare-measure capacity --scale 0.1
+#[derive(Parser)]
+#[command(name = "fanfare-measure", verbatim_doc_comment)]
+enum Command {
+    Idle(IdlePlan),
+    Stalled(StalledPlan),
+    Headers(HeadersPlan),
+    Abuse(AbusePlan),
+    Returns(ReturnsPlan),
+    Acks(AckPlan),
+    Patterns(PatternsPlan),
+    Dialects(DialectsPlan),
+    IdleCluster(IdleClusterPlan),
+    Topics(TopicsPlan),
+    Failover(FailoverPlan),
+    Positions(PositionsPlan),
+    Members(MembersPlan),
+    Edges(EdgesPlan),
+    Inboxes(InboxesPlan),
+    Capacity(CapacityPlan),
+    Move(MovePlan),
+    CatchUp(CatchUpPlan),
+}
+
+fn main() -> anyhow::Result<()> {
+    let command = Command::parse();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()?;
+    let text = match command {
+        Command::Idle(plan) => runtime.block_on(idle(&plan))?,
+        Command::Stalled(plan) => runtime.block_on(stalled(&plan))?,
+        Command::Headers(plan) => runtime.block_on(headers(&plan))?,
+        Command::Abuse(plan) => runtime.block_on(abuse(&plan))?,
+        Command::Returns(plan) => runtime.block_on(returns(&plan))?,
+        Command::Acks(plan) => runtime.block_on(acks(&plan))?,
+        Command::Patterns(plan) => runtime.block_on(patterns(&plan))?,
+        Command::Dialects(plan) => runtime.block_on(dialects(&plan))?,
+        Command::IdleCluster(plan) => runtime.block_on(idle_cluster(&plan))?,
+        Command::Topics(plan) => runtime.block_on(topics(&plan))?,
+        Command::Failover(plan) => runtime.block_on(failover(&plan))?,
+        Command::Members(plan) => runtime.block_on(members(&plan))?,
+        Command::Edges(plan) => runtime.block_on(edges(&plan))?,
+        Command::Inboxes(plan) => runtime.block_on(inboxes(&plan))?,
+        Command::Capacity(plan) => runtime.block_on(capacity(&plan))?,
+        Command::Move(plan) => runtime.block_on(move_shard(&plan))?,
+        Command::CatchUp(plan) => runtime.block_on(catch_up(&plan))?,
+        Command::Positions(plan) => positions(&plan)?,
+    };
+    writeln!(std::io::stdout(), "{text}")?;
+    Ok(())
+}

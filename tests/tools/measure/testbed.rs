@@ -1,0 +1,114 @@
+//! What the measurements share: TLS for the nodes, load from the engine of `fanfare bench`, and units.
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use fanfare_bench::{self as bench, Outcome, Pace, Progress};
+use fanfare_client::{Draft, Endpoints, Key, Machine, Pending, PublishOptions, Publisher, Via};
+use fanfare_host::descriptor_limit;
+use fanfare_tests::certificates::Certificates;
+pub(super) use fanfare_tests::load::mib;
+use fanfare_tests::process::Process;
+use tokio::sync::watch;
+
+/// Fails early if the descriptor limit is too low for this many connections, including the reserve
+/// that a node keeps.
+pub(super) fn ensure_descriptors(connections: usize) -> Result<()> {
+    let wanted = (connections + 4_096).min(connections * 4 / 3) + 256;
+    let most = descriptor_limit().and_then(|most| usize::try_from(most).ok());
+    ensure!(
+        most.is_none_or(|most| most >= wanted),
+        "{connections} connections need {wanted} open files, and the system allows {}: run `ulimit -n {wanted}` in \
+         this shell first; if that is refused, raise the hard limit (`ulimit -Hn`), or use fewer connections",
+        most.unwrap_or(0)
+    );
+    Ok(())
+}
+
+/// With `tls`, makes the edges of nodes that are not started yet accept TLS. Returns a machine that
+/// trusts their certificates, and the scheme of their URLs.
+pub(super) fn configure_tls(
+    tls: bool,
+    dir: &Path,
+    nodes: &mut [Process],
+) -> Result<(Machine, &'static str)> {
+    if !tls {
+        return Ok((Machine::real(), "http"));
+    }
+    let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+    let certificates = Certificates::make(&dir.join("certs"), &names)?;
+    for node in nodes {
+        for (name, path) in certificates.port("EDGE", &node.name) {
+            node.env(&name, &path);
+        }
+        // The publishers use cleartext.
+        node.env("FANFARE_EDGE__CLEARTEXT", Path::new("true"));
+    }
+    let authority = std::fs::read_to_string(certificates.ca())?;
+    Ok((Machine::real().trusting(&authority)?, "https"))
+}
+
+/// Returns a plan for `fanfare bench` that publishes to these nodes at a fixed rate.
+pub(super) fn bench_plan(nodes: &[Process], rate: f64, seconds: u64) -> bench::Plan {
+    let mut endpoints = Endpoints::default();
+    for process in nodes {
+        let Endpoints { edges, grpc } = process.node.endpoints("http");
+        endpoints.edges.extend(edges);
+        endpoints.grpc.extend(grpc);
+    }
+    bench::Plan {
+        pace: Pace::Rate(rate),
+        time: Duration::from_secs(seconds),
+        ..bench::Plan::new(endpoints)
+    }
+}
+
+/// Returns a plan with well-behaved WebSocket clients of one topic, whose latency is measured while
+/// other clients misbehave.
+pub(super) fn healthy(node: &Process, subscribers: usize, rate: u32, seconds: u64) -> bench::Plan {
+    bench::Plan {
+        topics: 1,
+        publishers: 1,
+        via: vec![Via::Ws],
+        subscribers,
+        warmup: Duration::from_secs(2),
+        ..bench_plan(std::slice::from_ref(node), rate.into(), seconds)
+    }
+}
+
+/// Runs `fanfare bench`. Fails unless every message was acked and reached every subscriber.
+pub(super) async fn run_bench(plan: bench::Plan, tick: impl FnMut(&Progress)) -> Result<Outcome> {
+    let (_interrupt, interrupts) = watch::channel(0);
+    let outcome = Box::pin(bench::run(plan, Machine::real(), interrupts, tick)).await?;
+    let (published, delivered) = (&outcome.published, &outcome.delivered);
+    let all_arrived = delivered.behind == 0 && delivered.gaps.is_empty();
+    let complete = published.acked.count == published.sent && all_arrived;
+    ensure!(outcome.is_clean() && complete, "{outcome}");
+    Ok(outcome)
+}
+
+/// Publishes one message to each topic, in order, and waits for all acks.
+pub(super) async fn publish_to_each(node: &Process, topics: &[String], text: &str) -> Result<()> {
+    let options = PublishOptions::default();
+    let mut in_flight: VecDeque<Pending> = VecDeque::new();
+    let publisher = Publisher::start(Machine::real(), node.node.endpoints("http"), options);
+    for (n, topic) in topics.iter().enumerate() {
+        let mut draft = Draft::new(topic.parse()?, "text/plain".parse()?, text.to_owned());
+        // The library's own keys are longer, and would count towards the memory of a topic.
+        draft.key = Some(Key::new(n.to_string().into())?);
+        in_flight.push_back(publisher.submit(draft).await?);
+        // Check the outcomes of the oldest drafts, and of all drafts after the last.
+        let keep = if n + 1 == topics.len() { 0 } else { 1_024 };
+        for mut pending in in_flight.drain(..in_flight.len().saturating_sub(keep)) {
+            pending.outcome().await?;
+        }
+    }
+    Ok(())
+}
+
+/// Converts µs to ms.
+pub(super) fn ms(micros: u64) -> f64 {
+    micros as f64 / 1_000.0
+}
