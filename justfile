@@ -79,7 +79,7 @@ chaos TIER="smoke" SEED="1" *ARGS:
 
 # Measure one node and three on this machine, and write the figures to docs/figures.md or the named files.
 figures *ARGS:
-    cargo build --release -p fanfare-cli
+    cargo build --profile dist -p fanfare-cli
     .ci/figures {{ARGS}}
 
 # Build all release artifacts into target/release-VERSION. Takes an hour on two cores.

@@ -18,7 +18,7 @@ use crate::wire::session::Node;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const INSECURE: &str = "--insecure-open";
 
-/// Returns the path in `FANFARE_BIN`, or builds `fanfare` with the profile of the tests.
+/// Returns the path in `FANFARE_BIN`, or builds `fanfare` with the profile of this program.
 pub fn binary() -> Result<PathBuf> {
     static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     if let Ok(path) = std::env::var("FANFARE_BIN") {
@@ -32,11 +32,13 @@ fn build() -> Result<PathBuf> {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .context("no workspace")?;
-    let profile = if cfg!(debug_assertions) {
-        "debug"
-    } else {
-        "release"
-    };
+    // This executable is in TARGET/PROFILE, or in TARGET/PROFILE/deps if it is a test.
+    let own = std::env::current_exe()?;
+    let mut parents = own.ancestors().skip(1);
+    let target = parents
+        .find(|dir| !dir.ends_with("deps"))
+        .context("no target dir")?;
+    let profile = target.file_name().context("no profile")?;
     let mut cargo = Command::new(env!("CARGO"));
     cargo
         .current_dir(manifest)
@@ -44,16 +46,10 @@ fn build() -> Result<PathBuf> {
         // dependencies are not rebuilt.
         .args(["build", "--quiet", "--workspace", "--bin", "fanfare"])
         .args(["--test", "house"]);
-    if profile == "release" {
-        cargo.arg("--release");
+    if profile != "debug" {
+        cargo.arg("--profile").arg(profile);
     }
     ensure!(cargo.status()?.success(), "the binary does not build");
-    // The test executable is in TARGET/PROFILE/deps.
-    let own = std::env::current_exe()?;
-    let target = own
-        .ancestors()
-        .find(|dir| dir.ends_with(profile))
-        .context("no target dir")?;
     Ok(target.join("fanfare"))
 }
 

@@ -1,6 +1,6 @@
 // Measures what a dead hook with a backlog in many topics costs, in acks and in memory. Two clusters get the same
 // messages in turns, so that they age alike and share the machine's noise. Only one has the hook.
-// Usage: FANFARE_BIN=target/release/fanfare node tests/offline/measure/dead-hook.js [TOPICS=100000] [ROUNDS=7]
+// Usage: FANFARE_BIN=target/dist/fanfare node tests/offline/measure/dead-hook.js [TOPICS=100000] [ROUNDS=7]
 
 import assert from "node:assert/strict";
 import { once } from "node:events";

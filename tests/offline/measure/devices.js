@@ -1,6 +1,6 @@
 // Measures the memory of many devices with one topic each, and the longest ack while every shard writes a snapshot.
 // Registering a million devices takes about seven minutes on two cores.
-// Usage: FANFARE_BIN=target/release/fanfare node tests/offline/measure/devices.js [DEVICES=1000000] [SECONDS=10]
+// Usage: FANFARE_BIN=target/dist/fanfare node tests/offline/measure/devices.js [DEVICES=1000000] [SECONDS=10]
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { startBrowsers } from "./browsers.js";

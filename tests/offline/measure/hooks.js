@@ -1,5 +1,5 @@
 // Measures webhooks: requests per second, the time from an ack to its POST, and the pause after `kill -9`.
-// Usage: FANFARE_BIN=target/release/fanfare node tests/offline/measure/hooks.js [MESSAGES=60000] [SECONDS=15] [RATE=500]
+// Usage: FANFARE_BIN=target/dist/fanfare node tests/offline/measure/hooks.js [MESSAGES=60000] [SECONDS=15] [RATE=500]
 
 import { once } from "node:events";
 import { createServer } from "node:http";

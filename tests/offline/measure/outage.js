@@ -1,6 +1,6 @@
 // Verifies that a hook that is down for ten minutes gets everything afterwards, in order, and that `cluster status` and
 // the alert show it. Prints the latency of a publisher, a subscriber and another hook before, during and after.
-// Usage: FANFARE_BIN=target/release/fanfare node tests/offline/measure/outage.js [SECONDS=600]
+// Usage: FANFARE_BIN=target/dist/fanfare node tests/offline/measure/outage.js [SECONDS=600]
 // It needs `prometheus` in PATH, or its path in PROMETHEUS. Remarks need an outage of 90 s, and the alert one of 420 s.
 
 import assert from "node:assert/strict";

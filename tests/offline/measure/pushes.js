@@ -1,5 +1,5 @@
 // Measures Web Push requests per second, with encryption and TLS: to the inbox of each user, and to one topic of all.
-// Usage: FANFARE_BIN=target/release/fanfare node tests/offline/measure/pushes.js [DEVICES=10000] [ROUNDS=3]
+// Usage: FANFARE_BIN=target/dist/fanfare node tests/offline/measure/pushes.js [DEVICES=10000] [ROUNDS=3]
 
 import { startBrowsers } from "./browsers.js";
 import { report, until } from "./support.js";

@@ -11,7 +11,7 @@ Needs two CPUs, a quiet machine, and Debian's packages of the other servers, whi
 Three nodes of NATS need version 2.10 or later.
 
 environment:
-  FANFARE_BIN  the binary to measure (default: a release build is made)
+  FANFARE_BIN  the binary to measure (default: one is built with the profile `dist`)
   NATS_SERVER  the binary of NATS (default: nats-server on PATH)
   TMPDIR       where the servers keep their data; it should be on a disk"""
 
@@ -133,7 +133,8 @@ def main() -> None:
     cells = available(chosen, nats)
     if args.guard:
         subprocess.run(["cargo", "test", "--quiet", "--locked"], cwd=TOOL, check=True, stdout=sys.stderr)
-    setup = Setup(fanfare=fanfare or build(ROOT, "fanfare", "-p", "fanfare-cli"), tool=build(TOOL, "fanfare-peers"),
+    setup = Setup(fanfare=fanfare or build(ROOT, "dist", "fanfare", "-p", "fanfare-cli"),
+                  tool=build(TOOL, "release", "fanfare-peers"),
                   nats=nats or "nats-server", server_cpu=cpus[0], client_cpu=cpus[1])
     results = measure_all(setup, cells, args.repetitions)
     if args.guard:

@@ -52,9 +52,9 @@ def run_tool(setup: Setup, arguments: str, pids: list[int]) -> Result:
     return dict(json.loads(output))
 
 
-def build(workspace: pathlib.Path, binary: str, *flags: str) -> str:
-    subprocess.run(["cargo", "build", "--quiet", "--release", "--locked", *flags], cwd=workspace, check=True)
-    return str((workspace / os.environ.get("CARGO_TARGET_DIR", "target") / "release" / binary).resolve())
+def build(workspace: pathlib.Path, profile: str, binary: str, *flags: str) -> str:
+    subprocess.run(["cargo", "build", "--quiet", "--profile", profile, "--locked", *flags], cwd=workspace, check=True)
+    return str((workspace / os.environ.get("CARGO_TARGET_DIR", "target") / profile / binary).resolve())
 
 
 def find_program(variable: str) -> str | None:

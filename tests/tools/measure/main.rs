@@ -38,7 +38,7 @@ use returns::{ReturnsPlan, returns};
 use scale::{FailoverPlan, IdleClusterPlan, TopicsPlan, failover, idle_cluster, topics};
 use stalled::{StalledPlan, stalled};
 
-/// Measure performance on this machine. Only a --release build gives meaningful figures.
+/// Measure performance on this machine. Build it with --profile dist for meaningful figures.
 ///
 /// Examples:
 ///
