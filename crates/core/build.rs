@@ -5,12 +5,14 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::io;
 use std::path::{Path, PathBuf};
 
-const SOURCES: &str = "src";
+const SOURCES: [&str; 2] = ["src", "../types/src"];
 
 fn main() -> io::Result<()> {
-    println!("cargo:rerun-if-changed={SOURCES}");
     let mut files = Vec::new();
-    find(Path::new(SOURCES), &mut files)?;
+    for dir in SOURCES {
+        println!("cargo:rerun-if-changed={dir}");
+        find(Path::new(dir), &mut files)?;
+    }
     files.sort();
     let mut hasher = DefaultHasher::new();
     for file in files {

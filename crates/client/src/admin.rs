@@ -6,13 +6,6 @@ mod revocations;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fanfare_core::code::Code;
-use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::level::ON_DISK;
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::{Epoch, Position};
-use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
-use fanfare_core::shard::{RuleChange, Toll};
 use fanfare_protocol::json::Received;
 use fanfare_rpc::client::{Overviews, PublicClient};
 use fanfare_rpc::edges::SHARED_CERTIFICATE_NAME;
@@ -24,6 +17,13 @@ use fanfare_rpc::public::{
 use fanfare_rpc::received::{CallError, NodeOverview, Overview};
 use fanfare_rpc::topics::{TopicInfo, TopicRow};
 use fanfare_rpc::trace::{ClusterTrace, TraceQuery};
+use fanfare_types::code::Code;
+use fanfare_types::id::{NodeId, ShardId};
+use fanfare_types::level::ON_DISK;
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::position::{Epoch, Position};
+use fanfare_types::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
+use fanfare_types::rule_change::{RuleChange, Toll};
 use parking_lot::Mutex;
 
 use crate::endpoint::{Address, Endpoints, grpc};

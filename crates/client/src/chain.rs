@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use fanfare_core::name::TopicName;
+use fanfare_types::name::TopicName;
 use parking_lot::Mutex;
 
 use crate::operations::Operations;

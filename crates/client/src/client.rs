@@ -14,9 +14,9 @@ use std::future::IntoFuture;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use fanfare_core::gap::Since;
-use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_protocol::secret::Secret;
+use fanfare_types::gap::Since;
+use fanfare_types::name::{TopicName, TopicPattern};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use fanfare_core::code::{Advice, Code};
 use fanfare_host::Clock;
 use fanfare_protocol::json::client_frame::ClientFrame;
 use fanfare_protocol::json::server_frame::ServerFrame;
+use fanfare_types::code::{Advice, Code};
 
 use crate::server_error::{Ending, ServerError, Status};
 use crate::tokens::{Interest, Store, Token, Usage};

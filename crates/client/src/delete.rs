@@ -2,10 +2,10 @@
 
 use std::future::IntoFuture;
 
-use fanfare_core::code::Code;
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
 use fanfare_protocol::query::{DeleteMessageQuery, DeleteTopicQuery};
+use fanfare_types::code::Code;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 

@@ -1,9 +1,9 @@
 //! The error type of [`Client`](crate::Client), with its codes and outcomes.
 
-use fanfare_core::code::Outcome;
-use fanfare_core::message::BadField;
-use fanfare_core::name::BadTopicName;
 use fanfare_protocol::spelling::Named;
+use fanfare_types::code::Outcome;
+use fanfare_types::message::BadField;
+use fanfare_types::name::BadTopicName;
 
 use crate::endpoint::BadEndpoint;
 use crate::outbox::PublishError;

@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::Code;
-use fanfare_core::receipt::Refusal;
-use fanfare_core::view::NodeState;
 use fanfare_rpc::client::PublicClient;
 use fanfare_rpc::received::{CallError, Overview};
 use fanfare_rpc::roster::{
     ClientOrder, ClientsPage, DisconnectWish, NodeCounts, SessionInfo, SessionsAsked, SessionsPage,
     SessionsWish, Target,
 };
+use fanfare_types::code::Code;
+use fanfare_types::node::NodeState;
+use fanfare_types::receipt::Refusal;
 use futures_util::future::join_all;
 
 use crate::admin::Admin;

@@ -4,10 +4,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use fanfare_core::code::Advice;
 use fanfare_host::{Clock, within};
 use fanfare_rpc::client::PublicClient;
 use fanfare_rpc::received::CallError;
+use fanfare_types::code::Advice;
 use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::FuturesUnordered;

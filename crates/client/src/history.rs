@@ -3,12 +3,12 @@
 use std::future::IntoFuture;
 use std::time::SystemTime;
 
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
-use fanfare_core::seek::Before;
 use fanfare_protocol::history::HistoryBody;
 use fanfare_protocol::json::Received;
 use fanfare_protocol::query::{HistoryQuery, ReadQuery};
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
+use fanfare_types::seek::Before;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 

@@ -3,12 +3,12 @@
 use std::fmt;
 
 use bytes::Bytes;
-use fanfare_core::message::Content;
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
 use fanfare_protocol::json::{Reason, ReceivedGap, ReceivedMessage};
 use fanfare_protocol::pattern::PatternGap;
 use fanfare_protocol::spelling::Spelled as _;
+use fanfare_types::message::Content;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
 use serde::de::DeserializeOwned;
 
 use crate::error::Error;

@@ -130,26 +130,6 @@ pub use deprecated::{Course, OpsAnswer, Patience, Said, Told};
 pub use endpoint::{Address, BadEndpoint, Endpoints};
 pub use error::Error;
 pub use everywhere::{Everywhere, NodeResult};
-pub use fanfare_core::code::{Advice, Code, Outcome};
-pub use fanfare_core::delivery::call::BlockedTopic;
-pub use fanfare_core::gap::{BadSince, Since, TrimmedBy};
-pub use fanfare_core::hook::Stamp as HookStamp;
-pub use fanfare_core::hook::retention::HookRetention;
-pub use fanfare_core::id::{Generation, NodeId, ReplicaId, ShardId, Term};
-pub use fanfare_core::message::{
-    Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
-};
-pub use fanfare_core::name::{BadTopicName, TopicName, TopicPattern};
-pub use fanfare_core::network::{BadNetwork, Network};
-pub use fanfare_core::pace::Pace;
-pub use fanfare_core::position::{BadPosition, Epoch, Offset, Position};
-pub use fanfare_core::presence::MemberData;
-pub use fanfare_core::repair::{Copy, Verdict};
-pub use fanfare_core::rule::{
-    Class, CreatePolicy, Html, PatternRules, PushAfter, RuleLayer, Rules, Slow,
-};
-pub use fanfare_core::shard::{RuleChange, Toll};
-pub use fanfare_core::view::{Addresses, NodeState, StoreState};
 pub use fanfare_host::{BadCertificate, Clock, Connector, Rng};
 pub use fanfare_protocol::json::ack::Acked;
 pub use fanfare_protocol::json::is_json;
@@ -184,6 +164,26 @@ pub use fanfare_rpc::roster::{
 pub use fanfare_rpc::storage::{NodeStorage, ScrubStatus};
 pub use fanfare_rpc::topics::{TopicInfo, TopicRow};
 pub use fanfare_rpc::trace::{ClusterTrace, TraceCoverage, TraceCursor, TraceEntry, TraceQuery};
+pub use fanfare_types::code::{Advice, Code, Outcome};
+pub use fanfare_types::delivery::call::BlockedTopic;
+pub use fanfare_types::gap::{BadSince, Since, TrimmedBy};
+pub use fanfare_types::hook::Stamp as HookStamp;
+pub use fanfare_types::hook::retention::HookRetention;
+pub use fanfare_types::id::{Generation, NodeId, ReplicaId, ShardId, Term};
+pub use fanfare_types::message::{
+    Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
+};
+pub use fanfare_types::name::{BadTopicName, TopicName, TopicPattern};
+pub use fanfare_types::network::{BadNetwork, Network};
+pub use fanfare_types::node::{Addresses, NodeState, StoreState};
+pub use fanfare_types::pace::Pace;
+pub use fanfare_types::position::{BadPosition, Epoch, Offset, Position};
+pub use fanfare_types::presence::MemberData;
+pub use fanfare_types::replica::{Copy, Verdict};
+pub use fanfare_types::rule::{
+    Class, CreatePolicy, Html, PatternRules, PushAfter, RuleLayer, Rules, Slow,
+};
+pub use fanfare_types::rule_change::{RuleChange, Toll};
 pub use history::{History, ReadHistory};
 pub use item::{Delivery, Item, PatternItem, distance};
 pub use line::Via;

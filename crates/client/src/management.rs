@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::code::Code;
 use fanfare_protocol::query::put_encoded;
+use fanfare_types::code::Code;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http::{Method, header};

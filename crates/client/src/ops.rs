@@ -129,7 +129,7 @@ pub async fn begin_cluster(
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::code::Code;
+    use fanfare_types::code::Code;
 
     use super::*;
     use crate::testing::{FakeEdge, machine, nowhere, respond};

@@ -7,11 +7,11 @@ mod steering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fanfare_core::code::{Advice, Code, Outcome};
-use fanfare_core::message::Draft;
-use fanfare_core::name::TopicName;
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::spelling::Named;
+use fanfare_types::code::{Advice, Code, Outcome};
+use fanfare_types::message::Draft;
+use fanfare_types::name::TopicName;
 
 use crate::reconnect::{OFFLINE_RETRY, back_off};
 use crate::server_error::{Ending, ServerError, Status};

@@ -2,12 +2,12 @@
 
 use std::future::IntoFuture;
 
-use fanfare_core::gap::Since;
-use fanfare_core::name::TopicName;
-use fanfare_core::position::{Offset, Position};
 use fanfare_protocol::json::Received;
 use fanfare_protocol::poll::PollBody;
 use fanfare_protocol::query::put_encoded;
+use fanfare_types::gap::Since;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::{Offset, Position};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 

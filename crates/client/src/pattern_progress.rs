@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use fanfare_core::name::TopicName;
-use fanfare_core::position::{Epoch, Position};
 use fanfare_protocol::json::Reason;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::{Epoch, Position};
 
 use crate::item::PatternItem;
 

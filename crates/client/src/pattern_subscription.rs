@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fanfare_core::name::TopicPattern;
+use fanfare_types::name::TopicPattern;
 use futures_util::{Stream, StreamExt as _};
 
 use crate::error::Error;

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use fanfare_core::message::ContentType;
+use fanfare_types::message::ContentType;
 use serde::Serialize;
 use serde_json::Value;
 

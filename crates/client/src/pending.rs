@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use fanfare_core::message::Key;
+use fanfare_types::message::Key;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 

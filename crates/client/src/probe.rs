@@ -9,10 +9,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::name::TopicName;
 use fanfare_host::{PeerCertificate, within as timeout};
 use fanfare_protocol::json::problem::Problem;
 use fanfare_protocol::query::put_encoded;
+use fanfare_types::name::TopicName;
 use http::{HeaderMap, Method, Request, Response, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;

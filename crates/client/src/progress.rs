@@ -6,13 +6,13 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::SystemTime;
 
-use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::Since;
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
-use fanfare_core::seek::StartAt;
 use fanfare_protocol::json::{Reason, Received};
 use fanfare_protocol::start;
+use fanfare_types::cursor::Cursor;
+use fanfare_types::gap::Since;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
+use fanfare_types::seek::StartAt;
 
 /// Converts a time to milliseconds since 1970. No message is older than that.
 pub(crate) fn wall_ms(time: SystemTime) -> u64 {

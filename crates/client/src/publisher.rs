@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::message::{Draft, Key};
 use fanfare_protocol::json::ack::Acked;
+use fanfare_types::message::{Draft, Key};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::Advice;
+use fanfare_types::code::Advice;
 
 use crate::server_error::{Ending, ServerError};
 

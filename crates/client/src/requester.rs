@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use fanfare_core::code::Code;
-use fanfare_core::name::TopicName;
+use fanfare_types::code::Code;
+use fanfare_types::name::TopicName;
 
 use crate::credential::{Cause, Credential};
 use crate::endpoint::{Address, Endpoints};

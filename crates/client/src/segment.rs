@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use fanfare_core::name::escape_segment;
+use fanfare_types::name::escape_segment;
 
 use crate::error::Error;
 

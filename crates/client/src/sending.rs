@@ -5,13 +5,13 @@ mod batch;
 use std::fmt;
 
 use bytes::Bytes;
-use fanfare_core::code::{Advice, Code};
-use fanfare_core::message::{Ack, Content, Draft, Meta};
 use fanfare_host::within;
 use fanfare_protocol::header::{KEY, KEY_AGE};
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::ndjson;
 use fanfare_protocol::query::put_encoded;
+use fanfare_types::code::{Advice, Code};
+use fanfare_types::message::{Ack, Content, Draft, Meta};
 use http::{HeaderValue, Request, header};
 use http_body_util::Full;
 

@@ -4,12 +4,12 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use fanfare_core::code::{Advice, Code, Outcome};
 use fanfare_protocol::json::problem::Problem;
 use fanfare_protocol::json::server_frame::Disconnect;
 use fanfare_protocol::spelling::Named;
 use fanfare_protocol::ws::{AfterClose, after_close};
 use fanfare_rpc::received::{CallError, GrpcDisconnect, OtherRefusal};
+use fanfare_types::code::{Advice, Code, Outcome};
 use http::{HeaderMap, Response, header};
 
 /// The error text while there is no token yet.

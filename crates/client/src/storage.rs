@@ -1,9 +1,9 @@
 //! Admin requests about the history files. Each goes to one particular storage node.
 
-use fanfare_core::id::ShardId;
 use fanfare_rpc::client::PublicClient;
 use fanfare_rpc::received::NodeOverview;
 use fanfare_rpc::storage::ScrubStatus;
+use fanfare_types::id::ShardId;
 
 use crate::admin::Admin;
 use crate::server_error::AdminError;

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::name::TopicName;
 use fanfare_protocol::json::Received;
 use fanfare_rpc::client::PublicClient;
+use fanfare_types::name::TopicName;
 
 use crate::credential::{Cause, Credential};
 use crate::endpoint::Endpoints;

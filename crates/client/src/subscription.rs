@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::Position;
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::position::Position;
 use futures_util::{Stream, StreamExt as _};
 use tokio::sync::watch;
 

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fanfare_core::id::NodeId;
-use fanfare_core::view::NodeState;
 use fanfare_host::within;
 use fanfare_rpc::received::{Metadata, Overview, ReplicaOverview, ShardOverview, Survey};
+use fanfare_types::id::NodeId;
+use fanfare_types::node::NodeState;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -245,7 +245,7 @@ fn replicas(row: &ShardOverview) -> impl Iterator<Item = &ReplicaOverview> {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::id::{ReplicaId, Term};
+    use fanfare_types::id::{ReplicaId, Term};
 
     use super::*;
 

@@ -5,12 +5,12 @@ mod server;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_core::message::{Draft, Key, Message};
-use fanfare_core::position::Position;
 use fanfare_host::{FastClock, SeededRng};
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::{Received, ReceivedMessage};
 use fanfare_protocol::secret::Secret;
+use fanfare_types::message::{Draft, Key, Message};
+use fanfare_types::position::Position;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http::{Request, Response};

@@ -1,6 +1,6 @@
 //! The argument of a token function: the reason for the call, and the topics that are needed.
 
-use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_types::name::{TopicName, TopicPattern};
 
 /// Why the client asks for a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

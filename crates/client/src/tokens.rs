@@ -11,8 +11,8 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::name::TopicName;
 use fanfare_protocol::secret::Secret;
+use fanfare_types::name::TopicName;
 use futures_util::future::{BoxFuture, FutureExt as _};
 
 use crate::machine::{Tokens, bearer};

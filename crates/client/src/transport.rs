@@ -15,15 +15,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::code::Advice;
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::presence::Join;
-use fanfare_core::seek::StartAt;
 use fanfare_host::Clock;
 use fanfare_protocol::json::Received;
 use fanfare_protocol::json::server_frame::{ServerFrame, Unsubscribed};
 use fanfare_protocol::spelling::Named;
 use fanfare_rpc::client::PublicClient;
+use fanfare_types::code::Advice;
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::presence::Join;
+use fanfare_types::seek::StartAt;
 use futures_util::future::try_join_all;
 
 use crate::credential::{Credential, Refreshed, Switch};

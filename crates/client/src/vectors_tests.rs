@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use fanfare_core::position::Position;
 use fanfare_protocol::json::problem::Problem;
 use fanfare_protocol::pattern::PatternFrame;
+use fanfare_types::position::Position;
 use serde_json::{Value, json};
 
 use crate::item::{PatternItem, distance};

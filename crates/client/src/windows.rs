@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
 use fanfare_protocol::json::ack::Acked;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
 
 /// The window grows by one with each ack, so it doubles every round trip. At this size it is no
 /// longer enforced.

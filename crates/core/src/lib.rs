@@ -2,75 +2,25 @@
 //!
 //! This crate uses no runtime, clock, randomness or I/O, and takes time as an argument. It can be
 //! read on its own to learn how the system works.
+//!
+//! The sources are in four folders: `shards`, `edge`, `metadata` and `presence`. The values that
+//! they share with clients are in `fanfare_types`. The modules of all of them have flat paths, such
+//! as [`shard`] and [`name`].
 
-pub mod activity;
-pub mod address;
-pub mod attach;
-pub mod bookmark;
-pub mod budget;
-pub mod checksums;
-mod chunk_map;
-pub mod clocks;
-pub mod coalescing;
-pub mod code;
-pub mod credential;
-pub mod cursor;
-pub mod dedup;
-pub mod deferral;
-pub mod delivery;
-pub mod device;
-pub mod edge_nodes;
-pub mod ephemeral;
-pub mod extent;
-pub mod failures;
-pub mod fence;
-pub mod gap;
-pub mod grant;
-pub mod healing;
-pub mod history;
-pub mod holds;
-pub mod hook;
-pub mod id;
-pub mod injected;
-pub mod keeper;
-pub mod lasting;
-pub mod leader;
-pub mod level;
-pub mod limit;
-pub mod link;
-pub mod long_tag;
-pub mod matching;
-pub mod membership;
-pub mod message;
-pub mod name;
-pub mod network;
-pub mod notification;
-pub mod outbox;
-pub mod pace;
-pub mod pause;
-pub mod placement;
-pub mod position;
+mod edge;
+mod metadata;
 pub mod presence;
-pub mod publishing;
-pub mod readiness;
-pub mod receipt;
-pub mod relay;
-pub mod repair;
-mod ring;
-pub mod rule;
-pub mod secret;
-pub mod seek;
-pub mod session;
-pub mod shard;
-pub mod slow_disks;
-pub mod subscription;
+mod shards;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-pub mod topic;
-pub mod trace;
-pub mod validity;
-pub mod view;
-pub mod wildcard;
+
+pub use edge::*;
+pub use fanfare_types::{
+    address, code, cursor, delivery, device, fence, gap, hook, id, injected, level, limit, message,
+    name, network, notification, pace, position, receipt, rule, rule_change, secret, seek,
+};
+pub use metadata::*;
+pub use shards::*;
 
 /// Returns a duration in whole milliseconds, saturating at the largest value.
 pub(crate) fn millis(time: std::time::Duration) -> u64 {

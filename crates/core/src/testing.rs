@@ -4,24 +4,18 @@
 //! update syntax. The functions panic on invalid input.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
+pub use fanfare_types::testing::*;
 
 use crate::device::{Device, PushAddress, WebAddress};
 use crate::fence::Fence;
-use crate::gap::{Answer, Gap, GapReason, Policy, Resumed, Since, TrimmedBy};
+use crate::gap::Since;
 use crate::hook::{Hook, HookFilter};
 use crate::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use crate::level::KNOWN;
 use crate::link::{PublishRequest, ResumeRequest};
-use crate::message::{Content, ContentType, Draft, Key, Message};
-use crate::name::TopicName;
+use crate::message::{Draft, Key};
 use crate::placement;
-use crate::position::Position;
-use crate::receipt::{Reached, Receipt};
-use crate::rule::{Class, RuleLayer};
 use crate::secret::Secret;
 use crate::view::{
     Addresses, Bootstrap, Command, NewNode, Node, NodeState, Outcome, Placement, Refusal, Replica,
@@ -30,55 +24,6 @@ use crate::view::{
 
 /// The ID of the cluster that [`bootstrap`] creates.
 pub const CLUSTER: ClusterId = ClusterId(7);
-
-pub fn topic(name: &str) -> TopicName {
-    name.parse().expect("a valid topic name")
-}
-
-pub fn content(payload: impl AsRef<[u8]>) -> Content {
-    Content {
-        payload: Bytes::copy_from_slice(payload.as_ref()),
-        meta: Arc::default(),
-    }
-}
-
-pub fn draft(name: &str, payload: impl AsRef<[u8]>) -> Draft {
-    let payload = Bytes::copy_from_slice(payload.as_ref());
-    Draft::new(topic(name), ContentType::default(), payload)
-}
-
-/// Returns a draft with an idempotency key.
-pub fn keyed(name: &str, payload: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Draft {
-    let key = Key::new(Bytes::copy_from_slice(key.as_ref()));
-    Draft {
-        key: Some(key.expect("a valid key")),
-        ..draft(name, payload)
-    }
-}
-
-/// Returns the draft as it is resent `key_age_ms` after its first attempt.
-pub fn aged(key_age_ms: u64, draft: Draft) -> Draft {
-    Draft {
-        key_age_ms,
-        ..draft
-    }
-}
-
-/// Returns the draft with the condition that `head` is the topic's head.
-pub fn expecting(head: Position, draft: Draft) -> Draft {
-    Draft {
-        expect: Some(head),
-        ..draft
-    }
-}
-
-pub fn message(position: Position, payload: impl AsRef<[u8]>) -> Arc<Message> {
-    Arc::new(Message {
-        position,
-        wall_ms: 1_500,
-        content: content(payload),
-    })
-}
 
 /// Returns a request to shard 0, in run 1 of stream 1.
 pub fn publish_request(seq: u64, draft: Draft) -> PublishRequest {
@@ -93,95 +38,12 @@ pub fn publish_request(seq: u64, draft: Draft) -> PublishRequest {
     }
 }
 
-/// Returns the receipt of a durable message without a key.
-pub fn receipt(topic: &TopicName, position: Position) -> Receipt {
-    Receipt {
-        topic: topic.clone(),
-        position: Some(position),
-        class: Class::Durable,
-        reached: Reached::Durable,
-        duplicate: false,
-        dedup_remaining_ms: None,
-    }
-}
-
 pub fn resume_request(name: &str, since: Since) -> ResumeRequest {
     ResumeRequest {
         topic: topic(name),
         since,
         poll: false,
         min_position: None,
-    }
-}
-
-/// Returns the response for a topic that retains all messages up to `head`.
-pub fn resumed(answer: Answer, head: Position) -> Resumed {
-    Resumed {
-        answer,
-        start: Position::new(head.epoch.0, 1),
-        head,
-        exists: true,
-        policy: Policy::default(),
-        term: Term(1),
-        last_deletion: 0,
-    }
-}
-
-/// Returns the gap that retention leaves between two positions of one stream.
-pub fn trimmed(by: TrimmedBy, from: Position, to: Position) -> Gap {
-    Gap {
-        reason: GapReason::Trimmed(by),
-        from,
-        to,
-        missed: Some(to.offset.0 - from.offset.0),
-    }
-}
-
-/// Returns rules that retain `count` messages.
-pub fn retain(count: u64) -> RuleLayer {
-    RuleLayer {
-        retain_count: Some(count),
-        ..RuleLayer::default()
-    }
-}
-
-/// Returns rules that retain `bytes` bytes.
-pub fn retain_bytes(bytes: u64) -> RuleLayer {
-    RuleLayer {
-        retain_bytes: Some(bytes),
-        ..RuleLayer::default()
-    }
-}
-
-/// Returns rules that retain messages for `secs` seconds.
-pub fn retain_age(secs: u64) -> RuleLayer {
-    RuleLayer {
-        retain_age: Some(Duration::from_secs(secs)),
-        ..RuleLayer::default()
-    }
-}
-
-/// Returns rules that remember keys for `secs` seconds.
-pub fn dedup_age(secs: u64) -> RuleLayer {
-    RuleLayer {
-        dedup_age: Some(Duration::from_secs(secs)),
-        ..RuleLayer::default()
-    }
-}
-
-/// Returns rules that make a topic durable.
-pub fn durable() -> RuleLayer {
-    RuleLayer {
-        class: Some(Class::Durable),
-        ..RuleLayer::default()
-    }
-}
-
-/// Returns rules that make a topic ephemeral.
-pub fn ephemeral() -> RuleLayer {
-    RuleLayer {
-        class: Some(Class::Ephemeral),
-        ..RuleLayer::default()
     }
 }
 

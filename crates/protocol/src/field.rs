@@ -3,12 +3,12 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
-use fanfare_core::code::Code;
-use fanfare_core::cursor::{BadCursor, Cursor};
-use fanfare_core::message::{Ack, Key};
-use fanfare_core::name::{BadTopicName, TopicName};
-use fanfare_core::position::{Epoch, Position};
-use fanfare_core::receipt::Refusal;
+use fanfare_types::code::Code;
+use fanfare_types::cursor::{BadCursor, Cursor};
+use fanfare_types::message::{Ack, Key};
+use fanfare_types::name::{BadTopicName, TopicName};
+use fanfare_types::position::{Epoch, Position};
+use fanfare_types::receipt::Refusal;
 
 use crate::spelling::Spelled as _;
 
@@ -32,7 +32,7 @@ pub(crate) fn reader_topic(text: &str) -> Result<TopicName, Refusal> {
 /// Like [`reader_topic`], for a request that also accepts patterns.
 pub(crate) fn subscribed_topic(text: &str) -> Result<TopicName, Refusal> {
     reader_topic(text).map_err(|mut refusal| {
-        if fanfare_core::wildcard::parse(text).is_ok() {
+        if fanfare_types::wildcard::parse(text).is_ok() {
             refusal.detail = "patterns are not supported in `topic`: use `pattern` instead".into();
         }
         refusal

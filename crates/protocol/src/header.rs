@@ -1,10 +1,10 @@
 //! Parses request headers: idempotency keys, credentials, `Accept` and the WebSocket subprotocol.
 //! Refusals never repeat a header's value.
 
-use fanfare_core::code::Code;
-use fanfare_core::cursor::Cursor;
-use fanfare_core::message::Key;
-use fanfare_core::receipt::Refusal;
+use fanfare_types::code::Code;
+use fanfare_types::cursor::Cursor;
+use fanfare_types::message::Key;
+use fanfare_types::receipt::Refusal;
 
 use crate::field::{read_cursor, refused, text_key};
 use crate::secret::Secret;

@@ -1,8 +1,8 @@
 //! The JSON body of a response to `GET /v1/history`.
 
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
-use fanfare_core::seek::BackwardPage;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
+use fanfare_types::seek::BackwardPage;
 
 use crate::json::server_frame::read_items;
 use crate::json::{

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use fanfare_core::gap::{Gap, GapReason, Item};
-use fanfare_core::message::{Content, Message};
-use fanfare_core::name::TopicName;
-use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::Html;
+use fanfare_types::gap::{Gap, GapReason, Item};
+use fanfare_types::message::{Content, Message};
+use fanfare_types::name::TopicName;
+use fanfare_types::receipt::Refusal;
+use fanfare_types::rule::Html;
 
 use crate::json::{Reason, is_json, put_plain, put_time, utf8};
 
@@ -142,8 +142,8 @@ pub fn put_error(out: &mut Vec<u8>, refusal: &Refusal) {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::code::Code;
-    use fanfare_core::position::Position;
+    use fanfare_types::code::Code;
+    use fanfare_types::position::Position;
     use proptest::prelude::*;
 
     use super::*;

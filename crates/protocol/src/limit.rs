@@ -1,6 +1,6 @@
 //! The limits of protocol section 2 on what clients send, and those on what servers send.
 
-use fanfare_core::limit;
+use fanfare_types::limit;
 
 /// The limits on what clients may send. A node takes them from its configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

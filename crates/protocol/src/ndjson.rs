@@ -1,7 +1,7 @@
 //! NDJSON: splits a stream into lines for clients (protocol section 8), and encodes the results of
 //! a batch (section 3). The lines of a batch request are in `json::draft`.
 
-use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_types::receipt::{Receipt, Refusal};
 
 use crate::json::ack::Acked;
 use crate::json::problem::{put_problem, status};
@@ -84,10 +84,10 @@ pub fn put_batch_error(
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::code::Code;
-    use fanfare_core::position::Position;
-    use fanfare_core::receipt::Reached;
-    use fanfare_core::rule::Class;
+    use fanfare_types::code::Code;
+    use fanfare_types::position::Position;
+    use fanfare_types::receipt::Reached;
+    use fanfare_types::rule::Class;
     use proptest::prelude::*;
 
     use super::*;

@@ -1,10 +1,10 @@
 //! The frames and items of wildcard subscriptions (docs/wildcards.md). A server sends them only to
 //! a client that has asked for a pattern.
 
-use fanfare_core::code::{Advice, Code};
-use fanfare_core::gap::Item;
-use fanfare_core::name::TopicPattern;
-use fanfare_core::receipt::Refusal;
+use fanfare_types::code::{Advice, Code};
+use fanfare_types::gap::Item;
+use fanfare_types::name::TopicPattern;
+use fanfare_types::receipt::Refusal;
 
 use crate::json::server_frame::{ServerFrame, Subscribed};
 use crate::json::{

@@ -1,9 +1,9 @@
 //! The JSON body of a poll, its `ETag`, and the URL of the next one (protocol section 6).
 
-use fanfare_core::gap::Item;
-use fanfare_core::limit::MAX_TOPICS;
-use fanfare_core::name::{BadTopicName, TopicName};
-use fanfare_core::seek::StartAt;
+use fanfare_types::gap::Item;
+use fanfare_types::limit::MAX_TOPICS;
+use fanfare_types::name::{BadTopicName, TopicName};
+use fanfare_types::seek::StartAt;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::json::server_frame::{Subscribed, read_items};

@@ -1,10 +1,10 @@
 //! Validates member data, renders member lists as HTML, and decodes them for clients. The URL
 //! parameters for presence are in `query`, and its frames are in `json`.
 
-use fanfare_core::limit::MAX_DATA_DEPTH;
-use fanfare_core::name::TopicName;
-use fanfare_core::presence::{Counts, Member, MemberData, MemberId, MemberList};
-use fanfare_core::receipt::Refusal;
+use fanfare_types::limit::MAX_DATA_DEPTH;
+use fanfare_types::name::TopicName;
+use fanfare_types::presence::{Counts, Member, MemberData, MemberId, MemberList};
+use fanfare_types::receipt::Refusal;
 use serde_json::Value;
 
 use crate::field::refused;

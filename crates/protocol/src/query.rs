@@ -5,14 +5,14 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use fanfare_core::code::Code;
-use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::Since;
-use fanfare_core::message::{Ack, EventName, Tags};
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::{Epoch, Position};
-use fanfare_core::receipt::Refusal;
-use fanfare_core::seek::StartAt;
+use fanfare_types::code::Code;
+use fanfare_types::cursor::Cursor;
+use fanfare_types::gap::Since;
+use fanfare_types::message::{Ack, EventName, Tags};
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::position::{Epoch, Position};
+use fanfare_types::receipt::Refusal;
+use fanfare_types::seek::StartAt;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::field::{
@@ -125,7 +125,7 @@ impl ReadQuery {
     /// Default of `limit`.
     pub const LIMIT: usize = 100;
     /// Default of `heartbeat`.
-    pub const HEARTBEAT: Duration = fanfare_core::limit::DEFAULT_HEARTBEAT;
+    pub const HEARTBEAT: Duration = fanfare_types::limit::DEFAULT_HEARTBEAT;
 
     /// Returns the default start of a poll: the last 20 messages for a short one, and the latest
     /// for a long one.

@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_core::cursor::Cursor;
-use fanfare_core::message::{EventName, Message};
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
-use fanfare_core::rule::Html;
+use fanfare_types::cursor::Cursor;
+use fanfare_types::message::{EventName, Message};
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
+use fanfare_types::rule::Html;
 
 use crate::json::{put_message, put_name, put_string};
 use crate::limit::FRAME_BYTES;

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use fanfare_core::code::{Advice, Code, Outcome};
-use fanfare_core::gap::TrimmedBy;
-use fanfare_core::message::Ack;
-use fanfare_core::receipt::Reached;
-use fanfare_core::rule::Class;
+use fanfare_types::code::{Advice, Code, Outcome};
+use fanfare_types::gap::TrimmedBy;
+use fanfare_types::message::Ack;
+use fanfare_types::receipt::Reached;
+use fanfare_types::rule::Class;
 
 /// An enum whose values each have one name on the wire.
 pub trait Spelled: Copy + 'static {

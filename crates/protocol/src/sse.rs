@@ -1,7 +1,7 @@
 //! Server-sent events (protocol section 5): an encoder, and a bounded parser for clients that
 //! follows the HTML standard.
 
-use fanfare_core::message::EventName;
+use fanfare_types::message::EventName;
 
 use crate::json::Malformed;
 use crate::json::put_plain;

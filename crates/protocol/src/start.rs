@@ -1,7 +1,7 @@
 //! The text form of the place where reading starts, which may be a time: `time:RFC3339`.
 
-use fanfare_core::gap::BadSince;
-use fanfare_core::seek::StartAt;
+use fanfare_types::gap::BadSince;
+use fanfare_types::seek::StartAt;
 use jiff::Timestamp;
 
 use crate::json::put_time;

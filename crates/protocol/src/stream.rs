@@ -1,9 +1,9 @@
 //! Encodes everything but runs for each carrier: responses, gaps, heartbeats and the end of a
 //! session. Each call appends whole frames, events or lines.
 
-use fanfare_core::code::Code;
-use fanfare_core::gap::Gap;
-use fanfare_core::name::TopicName;
+use fanfare_types::code::Code;
+use fanfare_types::gap::Gap;
+use fanfare_types::name::TopicName;
 
 use crate::json::server_frame::{ServerFrame, Subscribed};
 use crate::json::{Received, ReceivedGap};

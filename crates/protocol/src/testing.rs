@@ -1,11 +1,11 @@
 //! Fixtures for this crate's tests.
 
-use fanfare_core::code::Code;
-use fanfare_core::gap::{Gap, TrimmedBy};
-use fanfare_core::message::{ContentType, Draft, Message};
-use fanfare_core::position::Position;
-use fanfare_core::receipt::Refusal;
-pub(crate) use fanfare_core::testing::topic;
+use fanfare_types::code::Code;
+use fanfare_types::gap::{Gap, TrimmedBy};
+use fanfare_types::message::{ContentType, Draft, Message};
+use fanfare_types::position::Position;
+use fanfare_types::receipt::Refusal;
+pub(crate) use fanfare_types::testing::topic;
 
 /// 2026-03-01T10:15:30.123Z, the time of the protocol's examples.
 pub(crate) const NOON_MS: u64 = 1_772_360_130_123;
@@ -30,7 +30,7 @@ pub(crate) fn blame(refusal: &Refusal) -> (Code, Option<&str>) {
 /// Returns the gap of the protocol's examples.
 pub(crate) fn trimmed() -> Gap {
     let (from, to) = (Position::new(7, 42), Position::new(7, 100));
-    fanfare_core::testing::trimmed(TrimmedBy::Age, from, to)
+    fanfare_types::testing::trimmed(TrimmedBy::Age, from, to)
 }
 
 pub(crate) fn message(position: Position, content_type: &str, payload: &[u8]) -> Message {

@@ -1,6 +1,6 @@
 //! The JSON body of a request to a webhook (docs/webhooks.md).
 
-use fanfare_core::delivery::HookBody;
+use fanfare_types::delivery::HookBody;
 
 use crate::json::{
     Reason, ReceivedGap, put_begin, put_message, put_name, put_number, put_string_field, put_time,
@@ -54,8 +54,8 @@ fn put_items(out: &mut Vec<u8>, body: &HookBody) {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::gap::{GapReason, TrimmedBy};
-    use fanfare_core::id::ShardId;
+    use fanfare_types::gap::{GapReason, TrimmedBy};
+    use fanfare_types::id::ShardId;
 
     use super::*;
 

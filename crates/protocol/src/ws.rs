@@ -1,7 +1,7 @@
 //! Encodes a server's WebSocket frames (RFC 6455). They are unmasked and unfragmented, so that
 //! sessions can share them.
 
-use fanfare_core::code::Code;
+use fanfare_types::code::Code;
 
 const TEXT: u8 = 0x1;
 const CLOSE: u8 = 0x8;
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn close_codes_and_advice_agree() {
-        use fanfare_core::code::{Advice, Outcome};
+        use fanfare_types::code::{Advice, Outcome};
         for code in Code::ALL {
             let Some(status) = code.ws() else { continue };
             let after = after_close(status);

@@ -2,12 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use fanfare_core::presence::{Counts, Member, MemberList};
 use fanfare_protocol::json::client_frame::ClientFrame;
 use fanfare_protocol::limit::Limits;
 use fanfare_protocol::poll::next_url;
 use fanfare_protocol::presence::{ReceivedMembers, member_data, put_html};
 use fanfare_protocol::query::{MembersQuery, ReadQuery, ReadRoute};
+use fanfare_types::presence::{Counts, Member, MemberList};
 
 fn poll(query: &str) -> ReadQuery {
     ReadQuery::read(ReadRoute::Poll, query, None, &Limits::default()).unwrap()

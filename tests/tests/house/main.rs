@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 
 /// Each crate, and the workspace crates that it may depend on.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("core", &[]),
+    ("types", &[]),
+    ("core", &["types"]),
     ("host", &[]),
-    ("protocol", &["core"]),
+    ("protocol", &["types"]),
     ("rpc", &["core", "host"]),
     ("consensus", &["core", "host"]),
     ("cluster", &["core", "host", "consensus", "rpc"]),
@@ -26,7 +27,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "core", "host", "http", "outbound", "protocol", "rpc", "edge",
         ],
     ),
-    ("client", &["core", "host", "protocol", "rpc"]),
+    ("client", &["types", "host", "protocol", "rpc"]),
     ("checker", &["core"]),
     (
         "server",
@@ -246,11 +247,11 @@ fn the_code_walkthroughs_name_existing_functions() {
 
 #[test]
 fn the_protocol_of_core_and_checker_is_free_of_runtimes() {
-    for dependency in dependencies("core") {
+    for dependency in ["types", "core"].into_iter().flat_map(dependencies) {
         let banned = ["tokio", "serde", "ractor", "rand", "futures-util"];
         assert!(
             !banned.contains(&dependency.as_str()),
-            "core must not import {dependency}"
+            "core and types must not import {dependency}"
         );
     }
 }
@@ -283,7 +284,7 @@ fn injected_bugs_are_off_by_default() {
         let asks = |line: &&str| {
             line.contains("injected-bugs")
                 && !line.starts_with('#')
-                && *line != "injected-bugs = []"
+                && !line.starts_with("injected-bugs = [")
         };
         if path.extension().is_none_or(|end| end != "rs") && !path.ends_with(".ci/mutants") {
             let all = text.contains(concat!("--all", "-features"));

@@ -1,7 +1,7 @@
 //! The admin client's methods for revoking the tokens of users.
 
-use fanfare_core::name::TopicPattern;
 use fanfare_rpc::keys::{NewRevocation, Revocation, RevocationPage, RevocationQuery};
+use fanfare_types::name::TopicPattern;
 
 use super::{Admin, explain_older_node};
 use crate::server_error::AdminError;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use fanfare_core::position::Position;
+use fanfare_types::position::Position;
 
 use super::{Client, parse_topic};
 use crate::delete::{DeleteMessage, delete_topic};

@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::name::TopicName;
 use fanfare_protocol::json::ack::Acked;
+use fanfare_types::name::TopicName;
 
 use super::publish::Series;
 use super::{Client, Publish};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use fanfare_core::name::TopicPattern;
+use fanfare_types::name::TopicPattern;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::message::{Ack, Content, Draft, Key, Meta, Tags};
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
 use fanfare_host::Clock;
 use fanfare_protocol::json::ack::Acked;
+use fanfare_types::message::{Ack, Content, Draft, Key, Meta, Tags};
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use fanfare_core::code::{Advice, Code};
 use fanfare_host::within;
+use fanfare_types::code::{Advice, Code};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 

@@ -5,10 +5,10 @@ use std::future::IntoFuture;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use fanfare_core::message::Content;
-use fanfare_core::position::Position;
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::is_json;
+use fanfare_types::message::Content;
+use fanfare_types::position::Position;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
@@ -85,7 +85,7 @@ impl Writer {
             let draft = message.draft()?;
             let Content { payload, meta } = &draft.content;
             let is_malformed = meta.content_type.is_json() && !is_json(payload);
-            let is_doubtful = is_malformed || payload.len() > fanfare_core::limit::PAYLOAD;
+            let is_doubtful = is_malformed || payload.len() > fanfare_types::limit::PAYLOAD;
             self.is_conditional = draft.expect.is_some() || draft.key.is_some() || is_doubtful;
             let now = self.client.0.settings.machine.clock.now();
             self.client.submit_when_room(draft, &self.series, now).await

@@ -1,9 +1,9 @@
 //! The error type of a publisher, and the refusals that the library creates itself.
 
-use fanfare_core::code::Code;
-use fanfare_core::limit::MAX_PAYLOAD;
-use fanfare_core::message::Draft;
-use fanfare_core::receipt::Refusal;
+use fanfare_types::code::Code;
+use fanfare_types::limit::MAX_PAYLOAD;
+use fanfare_types::message::Draft;
+use fanfare_types::receipt::Refusal;
 
 use crate::server_error::{ServerError, Status};
 

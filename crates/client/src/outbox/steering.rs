@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::Outcome;
+use fanfare_types::code::Outcome;
 
 use super::{Entry, Outbox, Report};
 use crate::server_error::{Ending, ServerError, Status};

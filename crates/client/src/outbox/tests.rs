@@ -1,7 +1,7 @@
 //! Tests of how drafts are sent, retried and failed. The shared vectors (`vectors_tests`) cover the
 //! rules that all libraries have.
 
-use fanfare_core::receipt::Refusal;
+use fanfare_types::receipt::Refusal;
 
 use super::*;
 use crate::server_error::Status;

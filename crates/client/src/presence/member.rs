@@ -1,7 +1,7 @@
 //! The public member type, and the validation of member ids and data.
 
-use fanfare_core::name::TopicName;
-use fanfare_core::presence::{self, MemberData, MemberId};
+use fanfare_types::name::TopicName;
+use fanfare_types::presence::{self, MemberData, MemberId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

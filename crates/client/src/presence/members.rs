@@ -1,8 +1,8 @@
 //! Watches the members of a topic, through a subscription to its `$members` topic.
 
-use fanfare_core::message::EventName;
 use fanfare_protocol::json::Reason;
 use fanfare_protocol::presence::ReceivedMembers;
+use fanfare_types::message::EventName;
 
 use super::member::Member;
 use super::roster::{Change, Roster};

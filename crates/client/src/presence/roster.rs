@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_core::presence::Counts;
 use fanfare_protocol::presence::ReceivedMembers;
+use fanfare_types::presence::Counts;
 
 use super::member::Member;
 

@@ -5,9 +5,9 @@ use std::future::IntoFuture;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use fanfare_core::name::TopicName;
-use fanfare_core::presence;
 use fanfare_host::Clock;
+use fanfare_types::name::TopicName;
+use fanfare_types::presence;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde::Serialize;

@@ -7,9 +7,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::code::Code;
-use fanfare_core::presence::{GRACE_MS, Join, MemberData};
 use fanfare_protocol::spelling::Named;
+use fanfare_types::code::Code;
+use fanfare_types::presence::{GRACE_MS, Join, MemberData};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

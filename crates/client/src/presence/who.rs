@@ -3,10 +3,10 @@
 use std::fmt;
 use std::future::IntoFuture;
 
-use fanfare_core::name::TopicName;
-use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_protocol::presence::ReceivedMembers;
 use fanfare_protocol::query::{BodyFormat, MembersQuery};
+use fanfare_types::name::TopicName;
+use fanfare_types::presence::{MemberList, MemberQuery};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::name::TopicName;
 use fanfare_host::{Clock, Stream};
 use fanfare_protocol::header::SUBPROTOCOL;
+use fanfare_types::name::TopicName;
 use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use http::{HeaderValue, Method, header};

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::name::TopicName;
 use fanfare_rpc::public::StreamDraft;
+use fanfare_types::name::TopicName;
 use futures_util::future::FutureExt as _;
 use tokio::sync::mpsc;
 

@@ -2,12 +2,12 @@
 
 mod batches;
 
-use fanfare_core::code::Code;
-use fanfare_core::position::Position;
-use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_core::testing::receipt;
 use fanfare_rpc::public::{self, Caller, StreamDraft, StreamReplies, StreamReply};
 use fanfare_rpc::server::publisher_routes;
+use fanfare_types::code::Code;
+use fanfare_types::position::Position;
+use fanfare_types::receipt::{Receipt, Refusal};
+use fanfare_types::testing::receipt;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
@@ -43,7 +43,7 @@ struct Node {
 type Reply<T> = BoxFuture<'static, Result<T, Refusal>>;
 
 impl public::Publisher for Node {
-    fn payload_limit(&self, _: &fanfare_core::name::TopicName, _: u64) -> u64 {
+    fn payload_limit(&self, _: &fanfare_types::name::TopicName, _: u64) -> u64 {
         1 << 16
     }
 

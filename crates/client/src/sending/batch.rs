@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::{Code, Outcome};
-use fanfare_core::message::{Ack, Draft};
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::draft::put_line;
 use fanfare_protocol::json::problem::Problem;
 use fanfare_protocol::limit::Limits;
+use fanfare_types::code::{Code, Outcome};
+use fanfare_types::message::{Ack, Draft};
 use serde_json::Value;
 
 use crate::outbox::{Due, Outbox, Sent};

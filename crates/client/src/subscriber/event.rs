@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use fanfare_core::gap::Since;
-use fanfare_core::name::TopicName;
 use fanfare_protocol::json::{ReceivedGap, ReceivedMessage};
+use fanfare_types::gap::Since;
+use fanfare_types::name::TopicName;
 
 use crate::progress::Progress;
 use crate::server_error::{Ending, ServerError};

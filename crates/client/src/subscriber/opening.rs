@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::name::TopicName;
+use fanfare_types::name::TopicName;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 

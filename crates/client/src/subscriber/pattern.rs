@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use fanfare_core::code::Code;
-use fanfare_core::name::TopicPattern;
+use fanfare_types::code::Code;
+use fanfare_types::name::TopicPattern;
 
 use super::{Event, Stopped, SubscribeOptions, Subscriber};
 use crate::endpoint::Endpoints;

@@ -1,9 +1,9 @@
 //! Refusals that a subscriber recovers from: of one topic among several, of a topic that a newer
 //! token may grant, of a URL that is too long, and of a transport.
 
-use fanfare_core::code::{Advice, Code};
-use fanfare_core::name::TopicName;
 use fanfare_protocol::spelling::Named;
+use fanfare_types::code::{Advice, Code};
+use fanfare_types::name::TopicName;
 
 use super::{Entry, Event, Stopped, Subscriber};
 use crate::credential::Cause;

@@ -1,7 +1,7 @@
 //! Tests of a subscriber against fake nodes, with a fast clock.
 
-use fanfare_core::position::Position;
 use fanfare_protocol::json::Reason;
+use fanfare_types::position::Position;
 use futures_util::FutureExt as _;
 use serde_json::json;
 use tokio_tungstenite::tungstenite::Message as WsMessage;

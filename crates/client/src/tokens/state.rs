@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::code::Code;
-use fanfare_core::name::TopicName;
 use fanfare_protocol::secret::Secret;
+use fanfare_types::code::Code;
+use fanfare_types::name::TopicName;
 
 use super::claims::{Claims, clean};
 use super::topics::Topics;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_types::name::{TopicName, TopicPattern};
 use futures_util::future::{BoxFuture, FutureExt as _, select_all};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_types::name::{TopicName, TopicPattern};
 
 /// A call names at most this many topics of single requests, since a token has room for few more.
 const MAX_REQUESTED: usize = 100;

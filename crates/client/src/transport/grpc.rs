@@ -1,7 +1,5 @@
 //! A session over gRPC.
 
-use fanfare_core::gap::GapReason;
-use fanfare_core::presence::Join;
 use fanfare_protocol::json::{Reason, Received, ReceivedGap, ReceivedMessage};
 use fanfare_protocol::pattern::{PatternGap, PatternItem};
 use fanfare_protocol::spelling::{AnswerKind, Named};
@@ -10,6 +8,8 @@ use fanfare_rpc::public::{Start, SubscribeRequest};
 use fanfare_rpc::received::{
     GrpcAnswer, GrpcEvent, GrpcItem, GrpcPatternEvent, GrpcPatternItem, GrpcReason,
 };
+use fanfare_types::gap::GapReason;
+use fanfare_types::presence::Join;
 
 use super::{Attached, SessionEvent, SessionRequest, pattern};
 use crate::machine::authorize;

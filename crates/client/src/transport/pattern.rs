@@ -1,10 +1,10 @@
 //! Converts what the session of a pattern receives into events, for every transport.
 
-use fanfare_core::name::TopicPattern;
-use fanfare_core::position::Position;
 use fanfare_protocol::json::Received;
 use fanfare_protocol::pattern::{self as wire, PatternFrame, PatternSubscribed};
 use fanfare_protocol::spelling::AnswerKind;
+use fanfare_types::name::TopicPattern;
+use fanfare_types::position::Position;
 
 use super::{SessionEvent, malformed, session_event};
 use crate::item::{Delivery, PatternItem};

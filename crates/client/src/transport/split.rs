@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::cursor::Cursor;
-use fanfare_core::name::TopicName;
 use fanfare_host::Clock;
 use fanfare_protocol::query::put_encoded;
+use fanfare_types::cursor::Cursor;
+use fanfare_types::name::TopicName;
 use futures_util::future::{BoxFuture, FutureExt as _, select_all};
 
 use super::{Session, SessionEvent, SessionRequest};

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
-use fanfare_core::code::Code;
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
 use fanfare_protocol::spelling::{AnswerKind, Named};
+use fanfare_types::code::Code;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
 
 /// The transport over which a subscriber receives items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -102,8 +102,8 @@ pub(super) fn get(route: Route, wanted: &SessionRequest) -> Result<Request<Full<
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::gap::Since;
-    use fanfare_core::position::Position;
+    use fanfare_types::gap::Since;
+    use fanfare_types::position::Position;
 
     use super::*;
 

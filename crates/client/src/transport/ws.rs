@@ -4,14 +4,14 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use fanfare_core::code::Advice;
-use fanfare_core::name::TopicName;
-use fanfare_core::presence::Join;
 use fanfare_host::{Stream, within};
 use fanfare_protocol::header::SUBPROTOCOL;
 use fanfare_protocol::json::client_frame::{ClientFrame, Hello, Subscribe};
 use fanfare_protocol::json::server_frame::{IN_ORDER, PRESENCE, ServerFrame, Welcome};
 use fanfare_protocol::pattern::PatternFrame;
+use fanfare_types::code::Advice;
+use fanfare_types::name::TopicName;
+use fanfare_types::presence::Join;
 use futures_util::{SinkExt as _, StreamExt as _};
 use http::{Request, StatusCode, header};
 use http_body_util::Full;

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use fanfare_core::code::{Code, Outcome};
-use fanfare_core::holds::{Holds, Turn};
-use fanfare_core::message::{Draft, Key};
-use fanfare_core::receipt::Refusal;
-use fanfare_core::testing::keyed;
 use fanfare_host::{Rng as _, SeededRng};
+use fanfare_types::code::{Code, Outcome};
+use fanfare_types::holds::{Holds, Turn};
+use fanfare_types::message::{Draft, Key};
+use fanfare_types::receipt::Refusal;
+use fanfare_types::testing::keyed;
 
 use super::*;
 use crate::outbox::{Due, Outbox, PublishError, PublishTimeouts, Report, Sent};

@@ -196,7 +196,7 @@ impl Local {
         let first = Visit {
             shard,
             topic: TopicName::least(),
-            who: Who::Member(super::MemberId("".into())),
+            who: Who::Member(super::MemberId::least()),
         };
         let link = self.links.entry(by).or_default();
         // A leader that repeats its request keeps its state, so it still needs the pending

@@ -1,9 +1,9 @@
 //! Encodes and decodes acks (protocol section 3).
 
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
-use fanfare_core::receipt::{Reached, Receipt};
-use fanfare_core::rule::Class;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
+use fanfare_types::receipt::{Reached, Receipt};
+use fanfare_types::rule::Class;
 
 use super::item::Malformed;
 use super::members::{InvalidMember, Members};

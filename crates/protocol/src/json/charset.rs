@@ -2,7 +2,7 @@
 //! bytes can be valid UTF-8 by coincidence and still mean other characters.
 
 use encoding_rs::{Encoding, UTF_8};
-use fanfare_core::message::ContentType;
+use fanfare_types::message::ContentType;
 
 /// Returns the payload as text, if it is UTF-8.
 pub fn utf8<'a>(content_type: &ContentType, payload: &'a [u8]) -> Option<&'a str> {

@@ -3,15 +3,15 @@
 
 use std::fmt::Display;
 
-use fanfare_core::code::Code;
-use fanfare_core::cursor::Cursor;
-use fanfare_core::message::Draft;
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::Position;
-use fanfare_core::presence::{Join, MemberId};
-use fanfare_core::receipt::Refusal;
-use fanfare_core::seek::StartAt;
-use fanfare_core::wildcard;
+use fanfare_types::code::Code;
+use fanfare_types::cursor::Cursor;
+use fanfare_types::message::Draft;
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::position::Position;
+use fanfare_types::presence::{Join, MemberId};
+use fanfare_types::receipt::Refusal;
+use fanfare_types::seek::StartAt;
+use fanfare_types::wildcard;
 
 use super::draft;
 use super::fault::explain_bad_object;

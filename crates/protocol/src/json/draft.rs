@@ -5,9 +5,9 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
-use fanfare_core::code::Code;
-use fanfare_core::message::{Ack, Content, ContentType, Draft, EventName, Meta, Tags};
-use fanfare_core::receipt::Refusal;
+use fanfare_types::code::Code;
+use fanfare_types::message::{Ack, Content, ContentType, Draft, EventName, Meta, Tags};
+use fanfare_types::receipt::Refusal;
 
 use super::charset::utf8;
 use super::fault::{explain_bad_object, fault, strip_bom};

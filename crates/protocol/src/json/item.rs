@@ -4,10 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_core::gap::{Gap, GapReason, Item, TrimmedBy};
-use fanfare_core::message::{Content, ContentType, EventName, Message, Meta, Tags};
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
+use fanfare_types::gap::{Gap, GapReason, Item, TrimmedBy};
+use fanfare_types::message::{Content, ContentType, EventName, Message, Meta, Tags};
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
 
 use super::charset::utf8;
 use super::members::{InvalidMember, Members, read_string};

@@ -1,10 +1,10 @@
 //! Encodes and decodes errors (protocol section 9), as `application/problem+json` or as the members
 //! of an `error` frame.
 
-use fanfare_core::code::{Advice, Code, Outcome};
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
-use fanfare_core::receipt::Refusal;
+use fanfare_types::code::{Advice, Code, Outcome};
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
+use fanfare_types::receipt::Refusal;
 
 use super::item::Malformed;
 use super::members::{InvalidMember, Members};

@@ -1,13 +1,13 @@
 //! The frames that a server sends on a WebSocket, and as lines or events on the other streams
 //! (protocol sections 4, 5, 8). The decoder ignores what it does not know.
 
-use fanfare_core::code::{Advice, Code};
-use fanfare_core::gap::{Answer, Resumed};
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
-use fanfare_core::presence::MemberId;
-use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::Class;
+use fanfare_types::code::{Advice, Code};
+use fanfare_types::gap::{Answer, Resumed};
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
+use fanfare_types::presence::MemberId;
+use fanfare_types::receipt::Refusal;
+use fanfare_types::rule::Class;
 
 use super::ack::Acked;
 use super::item::{Malformed, Received};

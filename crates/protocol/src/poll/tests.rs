@@ -1,8 +1,8 @@
 //! Tests of polls: ETags and canonical URLs. The golden files have bodies with every kind of item.
 
-use fanfare_core::gap::Answer;
-use fanfare_core::position::Position;
-use fanfare_core::testing::resumed;
+use fanfare_types::gap::Answer;
+use fanfare_types::position::Position;
+use fanfare_types::testing::resumed;
 use proptest::prelude::*;
 
 use super::*;

@@ -1,8 +1,8 @@
 //! The queries of the admin routes.
 
-use fanfare_core::code::Code;
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::receipt::Refusal;
+use fanfare_types::code::Code;
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::receipt::Refusal;
 
 use super::SingleParameters;
 use super::delete::{parameters, required};

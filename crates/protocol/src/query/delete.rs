@@ -1,8 +1,8 @@
 //! The URLs of `DELETE /v1/messages` and `DELETE /v1/topics`.
 
-use fanfare_core::name::TopicName;
-use fanfare_core::position::{Epoch, Position};
-use fanfare_core::receipt::Refusal;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::{Epoch, Position};
+use fanfare_types::receipt::Refusal;
 
 use super::{SingleParameters, pairs, put_encoded, read_position, unknown};
 use crate::field::{publish_topic, refused};

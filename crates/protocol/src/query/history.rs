@@ -1,8 +1,8 @@
 //! The URL of `GET /v1/history`.
 
-use fanfare_core::name::TopicName;
-use fanfare_core::receipt::Refusal;
-use fanfare_core::seek::{Before, StartAt};
+use fanfare_types::name::TopicName;
+use fanfare_types::receipt::Refusal;
+use fanfare_types::seek::{Before, StartAt};
 
 use super::{ReadQuery, SingleParameters, pairs, put_encoded, read_position, unknown};
 use crate::field::{reader_topic, refused};

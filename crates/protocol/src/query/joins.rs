@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::Code;
-use fanfare_core::presence::{Join, MAX_JOINS, MemberData};
-use fanfare_core::receipt::Refusal;
+use fanfare_types::code::Code;
+use fanfare_types::presence::{Join, MAX_JOINS, MemberData};
+use fanfare_types::receipt::Refusal;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{SingleParameters, extra, whole_number};

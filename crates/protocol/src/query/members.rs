@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use fanfare_core::presence::MemberQuery;
-use fanfare_core::receipt::Refusal;
+use fanfare_types::presence::MemberQuery;
+use fanfare_types::receipt::Refusal;
 
 use super::{BodyFormat, SingleParameters, pairs, put_encoded, unknown};
 use crate::field::{reader_topic, refused};

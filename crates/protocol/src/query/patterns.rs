@@ -1,11 +1,11 @@
 //! The parameters `pattern` and `pattern_cursor`.
 
-use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::Since;
-use fanfare_core::name::TopicPattern;
-use fanfare_core::receipt::Refusal;
-use fanfare_core::seek::StartAt;
-use fanfare_core::wildcard;
+use fanfare_types::cursor::Cursor;
+use fanfare_types::gap::Since;
+use fanfare_types::name::TopicPattern;
+use fanfare_types::receipt::Refusal;
+use fanfare_types::seek::StartAt;
+use fanfare_types::wildcard;
 
 use super::ReadQuery;
 use crate::field::{no_pattern_start, read_cursor, refused};

@@ -1,9 +1,9 @@
 //! The `from` parameter, which is given once for all topics, or once for each in the order of
 //! `topic`.
 
-use fanfare_core::name::TopicName;
-use fanfare_core::receipt::Refusal;
-use fanfare_core::seek::StartAt;
+use fanfare_types::name::TopicName;
+use fanfare_types::receipt::Refusal;
+use fanfare_types::seek::StartAt;
 
 use super::ReadQuery;
 use crate::field::refused;

@@ -1,6 +1,6 @@
 //! Tests of query strings: every parameter, every limit, and which parameter an error names.
 
-use fanfare_core::code::Outcome;
+use fanfare_types::code::Outcome;
 use proptest::prelude::*;
 
 use super::*;

@@ -1,11 +1,11 @@
 //! Tests of streams: the EventSource transcript byte for byte, and what all transports have in
 //! common.
 
-use fanfare_core::code::Advice;
-use fanfare_core::gap::Answer;
-use fanfare_core::position::Position;
-use fanfare_core::receipt::Refusal;
-use fanfare_core::testing::resumed;
+use fanfare_types::code::Advice;
+use fanfare_types::gap::Answer;
+use fanfare_types::position::Position;
+use fanfare_types::receipt::Refusal;
+use fanfare_types::testing::resumed;
 
 use super::*;
 use crate::json::server_frame::Disconnect;

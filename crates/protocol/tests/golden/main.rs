@@ -7,14 +7,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_core::code::Code;
-use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::{Answer, Gap, GapReason, Item, Since, TrimmedBy};
-use fanfare_core::message::{Content, Message, Meta, Tags};
-use fanfare_core::position::Position;
-use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_core::rule::Html;
-use fanfare_core::testing::{receipt, resumed, topic};
 use fanfare_host::golden::{self, Values};
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::client_frame::ClientFrame;
@@ -26,6 +18,14 @@ use fanfare_protocol::limit::Limits;
 use fanfare_protocol::poll::{self, PollBody};
 use fanfare_protocol::run::{Carrier, EncodedRun, Format};
 use fanfare_protocol::sse;
+use fanfare_types::code::Code;
+use fanfare_types::cursor::Cursor;
+use fanfare_types::gap::{Answer, Gap, GapReason, Item, Since, TrimmedBy};
+use fanfare_types::message::{Content, Message, Meta, Tags};
+use fanfare_types::position::Position;
+use fanfare_types::receipt::{Receipt, Refusal};
+use fanfare_types::rule::Html;
+use fanfare_types::testing::{receipt, resumed, topic};
 
 fn values(file: &str, now: &Values) -> Values {
     let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden");

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fanfare_core::code::Advice;
+use fanfare_types::code::Advice;
 
 use super::{PublishTask, Waiter};
 use crate::credential::Cause;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 
-use fanfare_core::message::Ack;
+use fanfare_types::message::Ack;
 use tokio_util::sync::CancellationToken;
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Tests of client frames: the protocol's transcript, and invalid frames.
 
-use fanfare_core::code::Outcome;
+use fanfare_types::code::Outcome;
 use proptest::prelude::*;
 
 use super::*;
@@ -148,7 +148,7 @@ fn frames_round_trip() {
             id: 2,
             topic: topic.clone(),
             cursor: Some(cursor),
-            from: Some(fanfare_core::gap::Since::After(Position::new(7, 41)).into()),
+            from: Some(fanfare_types::gap::Since::After(Position::new(7, 41)).into()),
             min_position: Some(Position::new(7, 0)),
         }),
         ClientFrame::Unsubscribe { id: 3, topic },

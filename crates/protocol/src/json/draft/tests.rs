@@ -1,10 +1,10 @@
 //! Tests of drafts: what is stored, and which field an error names.
 
-use fanfare_core::code::Outcome;
+use fanfare_types::code::Outcome;
 use proptest::prelude::*;
 
-use fanfare_core::message::Key;
-use fanfare_core::position::Position;
+use fanfare_types::message::Key;
+use fanfare_types::position::Position;
 
 use super::*;
 use crate::testing::{blame, shown};

@@ -1,0 +1,13 @@
+//! The state machines of an edge: sessions, subscriptions, relays and publish streams.
+
+pub mod activity;
+pub mod bookmark;
+pub mod holds;
+pub mod keeper;
+pub mod long_tag;
+pub mod publishing;
+pub mod relay;
+pub mod session;
+pub mod subscription;
+pub mod validity;
+pub mod wildcard;

@@ -1,0 +1,269 @@
+//! Readers of two shards, whose logs are plain lists.
+
+use std::time::Duration;
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::cursor::{Cursor, PatternPlace};
+use crate::gap::GapReason;
+use crate::id::{ClusterId, NodeId, ShardId, Term};
+use crate::link::Redirect;
+use crate::matching::{MatchRequest, Matched, MatchedItem, Matches, ShardPlace};
+use crate::name::TopicPattern;
+use crate::position::Position;
+use crate::testing::{message, topic};
+
+const NOW: Duration = Duration::ZERO;
+const LEADER: NodeId = NodeId(1);
+
+fn place(index: u64) -> ShardPlace {
+    ShardPlace {
+        index,
+        ..ShardPlace::default()
+    }
+}
+
+fn origin() -> PatternPlace {
+    PatternPlace::new(ClusterId(1), &[place(0); 2])
+}
+
+struct World {
+    logs: [Vec<Matched>; 2],
+    followed: FollowedPattern<Matched>,
+    reader: Reader<Matched>,
+    cursor: Cursor,
+    /// The last cursor that the client has received.
+    saved: String,
+    received: Vec<Output<Matched>>,
+    pages: usize,
+}
+
+impl World {
+    fn new(start: PatternPlace) -> Self {
+        let mut followed = FollowedPattern::new(2);
+        for shard in [ShardId(0), ShardId(1)] {
+            followed.follow(
+                shard,
+                Redirect {
+                    leader: Some(LEADER),
+                    term: Term(1),
+                },
+                NOW,
+            );
+            followed.on_start(LEADER, shard, place(0), NOW);
+        }
+        let mut cursor = Cursor::default();
+        cursor.set_pattern(&TopicPattern::all(), start);
+        Self {
+            logs: Default::default(),
+            followed,
+            reader: Reader::new(TopicPattern::all(), origin(), None, 0),
+            saved: cursor.to_string(),
+            cursor,
+            received: Vec::new(),
+            pages: 0,
+        }
+    }
+
+    /// Appends one entry with `count` messages. With `skipped`, the leader sends no run for it.
+    fn publish(&mut self, shard: u32, count: u64, skipped: bool) {
+        let log = &mut self.logs[shard as usize];
+        let entry = log.last().map_or(0, |last| last.entry) + 2;
+        let matched = |n: u64| Matched {
+            entry,
+            topic: topic(&format!("{shard}.{}", n % 2)),
+            item: MatchedItem::Message(message(Position::new(1, entry * 10 + n), "x")),
+        };
+        let mut items: Vec<_> = (0..count).map(matched).collect();
+        items.sort_by_key(Matched::order);
+        log.extend(items.clone());
+        match skipped {
+            true => self
+                .followed
+                .on_start(LEADER, ShardId(shard), place(entry), NOW),
+            false => self
+                .followed
+                .on_run(LEADER, ShardId(shard), items, place(entry), NOW),
+        }
+    }
+
+    fn page(&self, request: &MatchRequest) -> Matches {
+        let (log, after) = (&self.logs[request.shard.0 as usize], request.after.index);
+        let head = log.last().map_or(0, |last| last.entry);
+        if after > head {
+            return Matches::pattern_gap(GapReason::PositionAhead, place(head), head);
+        }
+        let through = head.min(after + 4);
+        let items = log
+            .iter()
+            .filter(|one| (after + 1..=through).contains(&one.entry));
+        Matches {
+            gap: None,
+            items: items.cloned().collect(),
+            through: place(through),
+            more: through < head,
+            read_at: head,
+        }
+    }
+
+    /// Lets the client receive up to `room` items.
+    fn read(&mut self, mut room: usize) {
+        loop {
+            self.reader
+                .drain(&mut self.cursor, &self.followed, |cursor, output| {
+                    let Some(rest) = room.checked_sub(1) else {
+                        return false;
+                    };
+                    (room, self.saved) = (rest, cursor.to_string());
+                    self.received.push(match output {
+                        Output::Match(item) => Output::Match(item.clone()),
+                        Output::Gap(reason) => Output::Gap(reason),
+                    });
+                    true
+                });
+            let Some((request, _)) = self.reader.next_request(&self.cursor, &self.followed) else {
+                return;
+            };
+            self.pages += 1;
+            self.reader.on_page(&self.cursor, Some(self.page(&request)));
+        }
+    }
+
+    fn reconnect(&mut self) {
+        self.cursor = self.saved.parse().unwrap();
+        self.reader = Reader::new(TopicPattern::all(), origin(), None, self.pages);
+    }
+
+    fn assert_received_each_once(&self) {
+        assert_eq!(self.received.len(), self.logs.concat().len());
+        for log in &self.logs {
+            let expected: Vec<_> = log.iter().cloned().map(Output::Match).collect();
+            assert!(
+                self.received
+                    .iter()
+                    .filter(|one| expected.contains(one))
+                    .eq(&expected)
+            );
+        }
+    }
+}
+
+#[test]
+fn a_reader_that_reconnects_after_every_item_gets_each_once() {
+    let mut world = World::new(origin());
+    world.publish(0, 5, true);
+    world.publish(1, 5, false);
+    for _ in 0..11 {
+        world.read(1);
+        world.reconnect();
+    }
+    world.assert_received_each_once();
+}
+
+#[test]
+fn the_tail_serves_a_reader_unless_a_message_was_deleted() {
+    let mut world = World::new(origin());
+    world.publish(0, 2, false);
+    world.read(1);
+    assert_eq!(world.pages, 0);
+    world.followed.on_erased(ShardId(0), 2);
+    world.read(1);
+    assert_eq!(world.pages, 1);
+    world.assert_received_each_once();
+}
+
+#[test]
+fn a_cursor_that_this_cluster_has_not_issued_gets_a_gap() {
+    for (cluster, reason) in [(1, GapReason::PositionAhead), (2, GapReason::EpochChanged)] {
+        let mut world = World::new(PatternPlace::new(
+            ClusterId(cluster),
+            &[place(90), place(0)],
+        ));
+        world.read(0);
+        assert_eq!(world.cursor.to_string(), world.saved);
+        world.read(9);
+        assert_eq!(world.received.remove(0), Output::Gap(reason));
+        world.publish(0, 1, false);
+        world.read(9);
+        world.assert_received_each_once();
+    }
+}
+
+#[test]
+fn a_former_leader_cannot_move_the_tail() {
+    let mut world = World::new(origin());
+    assert!(world.followed.on_ended(LEADER, ShardId(0)));
+    world.publish(0, 1, false);
+    let request = world.followed.follow(ShardId(0), Redirect::default(), NOW);
+    assert_eq!(request.after, Some(place(0)));
+    assert!(!world.followed.is_current(NOW));
+}
+
+#[test]
+fn a_reader_stays_with_a_shard_unless_it_fails() {
+    for (fails, expected) in [(false, [0, 0, 1, 1]), (true, [0, 1, 1, 0])] {
+        let mut world = World::new(origin());
+        (0..8).for_each(|n| world.publish(n % 2, 1, true));
+        for shard in expected {
+            world
+                .reader
+                .drain(&mut world.cursor, &world.followed, |_, _| true);
+            let (request, _) = world
+                .reader
+                .next_request(&world.cursor, &world.followed)
+                .unwrap();
+            assert_eq!(request.shard, ShardId(shard));
+            let page = (!fails || shard == 1).then(|| world.page(&request));
+            world.reader.on_page(&world.cursor, page);
+        }
+    }
+}
+
+#[test]
+fn a_data_loss_repeats_a_partly_delivered_entry_only_if_the_log_was_repaired() {
+    for (repaired, keeps_its_item) in [(0, true), (1, false)] {
+        let mut world = World::new(origin());
+        world.publish(0, 3, true);
+        world.read(1);
+        world.reconnect();
+        let World {
+            reader,
+            cursor,
+            followed,
+            ..
+        } = &mut world;
+        reader.drain(cursor, followed, |_, _| true);
+        let (request, _) = reader.next_request(cursor, followed).unwrap();
+        let through = ShardPlace {
+            repaired,
+            ..request.after
+        };
+        reader.on_page(
+            cursor,
+            Some(Matches::pattern_gap(GapReason::DataLoss, through, 2)),
+        );
+        reader.drain(cursor, followed, |_, _| true);
+        let mark = cursor.pattern(&TopicPattern::all()).unwrap().marks[0];
+        assert_eq!(mark.inside.is_some(), keeps_its_item);
+    }
+}
+
+proptest! {
+    #[test]
+    fn any_mix_of_tails_pages_and_reconnects_delivers_each_message_once(
+        steps in prop::collection::vec((0..7, 0..2_u32, 1..5_u64), 0..40),
+    ) {
+        let mut world = World::new(origin());
+        for (step, shard, count) in steps {
+            match step {
+                0..=2 => world.publish(shard, count, step == 0),
+                3 => world.followed.trim(count * 1_000, NOW),
+                4 => world.reconnect(),
+                _ => world.read(count as usize),
+            }
+        }
+        world.read(usize::MAX);
+        world.assert_received_each_once();
+    }
+}

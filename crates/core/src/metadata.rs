@@ -1,0 +1,13 @@
+//! The cluster as a whole: the view, with its placement and credentials, and the health of nodes.
+
+pub mod clocks;
+pub mod credential;
+pub mod edge_nodes;
+pub mod failures;
+pub mod grant;
+pub mod pause;
+pub mod placement;
+pub mod readiness;
+pub mod repair;
+pub mod slow_disks;
+pub mod view;

@@ -1,0 +1,395 @@
+//! Applies committed entries to a shard. The result depends only on the log, never on a clock or on
+//! randomness.
+
+use std::sync::Arc;
+
+use super::block::Tombstone;
+use super::classes::may_end_streams;
+use super::command::{
+    Command, Effects, Entry, EpochBlock, Outcome, Reader, Refused, TopicInfo, expectation_failed,
+};
+use super::digest::Digest;
+use super::{At, Shard};
+use crate::code::Code;
+use crate::injected::bug;
+use crate::level::{FORGETS, FORGETS_BEFORE_BEGIN, INDEXES};
+use crate::message::Message;
+use crate::name::TopicName;
+use crate::position::Epoch;
+use crate::rule::{Class, RuleLayer, RuleTable};
+use crate::topic::Topic;
+
+/// An hour of running time, in milliseconds.
+const HOUR_MS: u64 = 3_600_000;
+/// How much an accepted data loss raises the epoch counter. It exceeds what the lost copies can
+/// have used.
+const REPAIR_STEP: u64 = 1 << 32;
+
+/// The results collected while one entry is applied.
+#[derive(Default)]
+pub(super) struct Step {
+    /// The entry's log index, or 0 below the feature level that records indexes.
+    pub(super) index: u64,
+    pub(super) effects: Effects,
+    /// True if nobody reads the effects, so that they need not list the new messages.
+    pub(super) is_unwatched: bool,
+    /// A hash of the entry's changes to topics.
+    pub(super) digest: Digest,
+}
+
+impl Step {
+    pub(super) fn record_backlog(&mut self, reader: Reader, topic: &TopicName) {
+        if !self.is_unwatched {
+            self.effects.backlogged.insert((reader, topic.clone()));
+        }
+    }
+
+    pub(super) fn record_placed(&mut self, topic: &TopicName, message: Arc<Message>) {
+        match self.effects.placed.get_mut(topic) {
+            Some(run) => run.push(message),
+            None if self.is_unwatched => {}
+            None => drop(self.effects.placed.insert(topic.clone(), vec![message])),
+        }
+    }
+}
+
+impl Shard {
+    /// Applies the entry at `at`, which must follow the last applied entry.
+    ///
+    /// # Panics
+    ///
+    /// Panics if one of [`Command::topics`] is not loaded, because it would seem not to exist.
+    pub fn apply(&mut self, at: At, entry: &Entry) -> (Outcome, Effects) {
+        self.apply_entry(at, entry, false)
+    }
+
+    /// Like [`Self::apply`], for a replica that has no use for the effects.
+    pub fn apply_unwatched(&mut self, at: At, entry: &Entry) -> Outcome {
+        self.apply_entry(at, entry, true).0
+    }
+
+    fn apply_entry(&mut self, at: At, entry: &Entry, is_unwatched: bool) -> (Outcome, Effects) {
+        let mut step = Step {
+            index: self.recorded_index(at),
+            is_unwatched,
+            ..Step::default()
+        };
+        self.advance(entry.running_ms);
+        // Drafts are checked when their row turns out to be missing, which saves a lookup for each.
+        if !matches!(entry.command, Command::Place(_)) {
+            (entry.command.topics()).for_each(|name| self.assert_loaded(name));
+        }
+        let outcome = self.perform(&entry.command, &mut step);
+        self.start_paging(at.index);
+        self.sweep(&mut step);
+        self.seal(at, &step.digest);
+        (outcome, step.effects)
+    }
+
+    pub(super) fn assert_loaded(&self, name: &TopicName) {
+        assert!(self.is_loaded(name), "the row of {name} is not loaded");
+    }
+
+    fn recorded_index(&self, at: At) -> u64 {
+        match self.row.level >= INDEXES {
+            true => at.index,
+            false => 0,
+        }
+    }
+
+    /// Skips one of Raft's own entries. Only the applied position and the hash chain change.
+    pub fn pass(&mut self, at: At) {
+        self.seal(at, &Digest::default());
+    }
+
+    /// Adds an entry's changes to the hash chain, so that replicas with equal results have equal
+    /// chains.
+    fn seal(&mut self, at: At, changes: &Digest) {
+        let mut digest = Digest::default();
+        digest.number128(self.row.chain);
+        digest.at(at);
+        digest.number(self.row.running_ms);
+        digest.number(self.row.counter.0);
+        digest.number(self.row.forgotten.0);
+        digest.number128(changes.finish());
+        self.row.chain = digest.finish();
+        self.row.applied = at;
+    }
+
+    fn advance(&mut self, running_ms: u64) {
+        let now = self.row.running_ms.max(running_ms);
+        if now / HOUR_MS != self.row.running_ms / HOUR_MS {
+            self.row.hour_counter = self.row.counter;
+        }
+        self.row.running_ms = now;
+        self.dedup.expire(now);
+        self.drop_tombstones();
+    }
+
+    fn drop_tombstones(&mut self) {
+        let (dropped, index) = self.tombstones.drop_old(self.row.running_ms);
+        self.row.forgotten = self.row.forgotten.max(dropped);
+        self.row.forgotten_index = self.row.forgotten_index.max(index);
+    }
+
+    fn perform(&mut self, command: &Command, step: &mut Step) -> Outcome {
+        match command {
+            Command::Begin {
+                epoch_counter,
+                secret,
+                level,
+            } => {
+                if !self.row.begun {
+                    self.row.begun = true;
+                    self.row.counter = self.row.counter.max(Epoch(*epoch_counter));
+                    self.row.hour_counter = self.row.counter;
+                    if *level >= FORGETS_BEFORE_BEGIN {
+                        self.row.forgotten = self.row.counter;
+                    }
+                    self.row.secret = *secret;
+                    self.row.level = *level;
+                }
+            }
+            Command::Place(batch) => return Outcome::Placed(self.place(batch, step)),
+            Command::Create { topic, own } => {
+                return Outcome::Created(self.create(topic, own, step).map(Box::new));
+            }
+            Command::SetOwn { topic, own, whole } => {
+                let set = self.set_own(topic, own, *whole, step);
+                return Outcome::Created(set.map(Box::new));
+            }
+            Command::Delete { topic, epoch } => {
+                return Outcome::Deleted(self.delete(topic, *epoch, step));
+            }
+            Command::SetRules(table) => self.set_rules(table, step),
+            Command::SetLevel(level) => {
+                if self.row.level < FORGETS && *level >= FORGETS {
+                    self.row.sweep = self.topics.keys().next().cloned();
+                }
+                self.row.level = self.row.level.max(*level);
+            }
+            Command::Trim { .. } | Command::TrimTo(_) if self.is_paged() => {
+                return Outcome::Trimmed(0);
+            }
+            Command::Trim {
+                topic,
+                epoch,
+                through,
+            } => return Outcome::Trimmed(self.trim(topic, *epoch, *through, step)),
+            Command::TrimTo(max_bytes) => return Outcome::Trimmed(self.trim_to(*max_bytes, step)),
+            Command::ReserveEpochs(count) => {
+                let block = self.reserve(*count);
+                step.effects.reserved = Some(block);
+                return Outcome::Reserved(block);
+            }
+            Command::Tick => self.tick(step),
+            Command::Repair => self.repair(step),
+            Command::Sweep { topics, settled } => self.sweep_rows(topics, *settled, step),
+            Command::Shrink { topics, bytes } => self.shrink(topics, *bytes, step),
+            Command::ShrinkThrough {
+                topic,
+                stream,
+                through,
+            } => self.shrink_through(topic, *stream, *through, step),
+            Command::Floor(entry) => self.raise_floor(*entry, step),
+            Command::DeleteMessages {
+                topic,
+                epoch,
+                offsets,
+                announce,
+                wall_ms,
+            } => {
+                let announce_at = announce.then_some(*wall_ms);
+                let deleted = self.delete_messages(topic, (*epoch, offsets), announce_at, step);
+                return Outcome::MessagesDeleted(deleted);
+            }
+            Command::TrimThrough { topic, through } => {
+                return Outcome::Deleted(self.trim_through(topic, *through, step));
+            }
+            Command::SetHooks(table) => self.set_hooks(table, step),
+            Command::Advance(all) => self.advance_cursors(all, step),
+            Command::SetDevices(changes) => self.set_devices(changes, step),
+            Command::Announce { wall_ms, rooms } => {
+                for room in rooms {
+                    self.announce(room, *wall_ms, step);
+                }
+            }
+        }
+        Outcome::Done
+    }
+
+    pub(super) fn next_epoch(&mut self) -> Epoch {
+        self.row.counter = Epoch(self.row.counter.0.saturating_add(1));
+        self.row.counter
+    }
+
+    pub(super) fn begin_topic(&mut self, name: &TopicName, mut topic: Topic, step: &mut Step) {
+        note_topic(&mut step.digest, name, &topic);
+        self.row.use_topic(&mut topic);
+        self.row.settle_idle(name, &mut topic);
+        self.insert_paged(name, &mut topic, step.index);
+        self.order.change(name, None, topic.rank());
+        self.topics.insert(name.clone(), Arc::new(topic));
+        step.effects.created.push(name.clone());
+    }
+
+    fn create(
+        &mut self,
+        name: &TopicName,
+        own: &RuleLayer,
+        step: &mut Step,
+    ) -> Result<TopicInfo, Refused> {
+        if !self.row.begun {
+            return Err(Code::NotReady.into());
+        }
+        self.restore_for_create(name, own, step);
+        match self.topics.get(name) {
+            Some(topic) if topic.own() != *own => return Err(Code::TopicExists.into()),
+            Some(_) => {}
+            None if self.topic_count() >= self.max_topics() => {
+                return Err(Code::LimitExceeded.into());
+            }
+            None => {
+                let class = self.row.rules.resolve(name, own).class;
+                if class == Class::Durable && self.class_of(name) == Class::Ephemeral {
+                    self.add_tombstone(name, 0);
+                }
+                // The topic becomes ephemeral, so its forgotten durable stream ends here.
+                self.traces.take(&self.row.secret, name);
+                let epoch = self.next_epoch();
+                step.digest.layer(own);
+                step.effects.block_ended = class == Class::Ephemeral;
+                self.begin_topic(name, Topic::new(class, own.clone(), epoch), step);
+            }
+        }
+        self.get(name).ok_or(Refused::from(Code::Internal))
+    }
+
+    /// Deletes a topic. An automatically created ephemeral topic has no row, but still gets a
+    /// tombstone.
+    fn delete(
+        &mut self,
+        name: &TopicName,
+        epoch: Option<Epoch>,
+        step: &mut Step,
+    ) -> Result<Epoch, Refused> {
+        if !self.row.begun {
+            return Err(Code::NotReady.into());
+        }
+        self.restore_forgotten(name, step);
+        match self.topics.get(name) {
+            None if self.class_of(name) == Class::Durable => {
+                // Devices can follow a topic that has no row. An epoch names a stream that is over.
+                if epoch.is_none() {
+                    self.end_registrations(name, step);
+                }
+                return Err(Code::TopicNotFound.into());
+            }
+            Some(topic) if topic.class() == Class::Durable => {
+                let head = topic.history().head();
+                if epoch.is_some_and(|epoch| epoch != head.epoch) {
+                    return Err(expectation_failed(head));
+                }
+            }
+            Some(_) | None => {}
+        }
+        let mut newest_index = 0;
+        if let Some(topic) = self.topics.remove(name) {
+            self.bytes = self.bytes.saturating_sub(topic.history().bytes());
+            self.order.change(name, topic.rank(), None);
+            newest_index = topic.newest_index();
+            self.remove_paged(name, &topic, step.index);
+        }
+        self.end_registrations(name, step);
+        let counter = self.add_tombstone(name, newest_index);
+        step.digest.text(name.as_str());
+        step.effects.deleted.push((name.clone(), counter));
+        step.effects.block_ended = true;
+        Ok(counter)
+    }
+
+    /// Adds a tombstone for a name, with the log index of its last message. Returns the epoch that
+    /// marks the end of its streams.
+    fn add_tombstone(&mut self, name: &TopicName, newest_index: u64) -> Epoch {
+        let counter = self.next_epoch();
+        self.tombstones.push(Tombstone {
+            topic: name.clone(),
+            counter,
+            time_ms: self.row.running_ms,
+            newest_index,
+        });
+        self.drop_tombstones();
+        counter
+    }
+
+    fn set_rules(&mut self, table: &RuleTable, step: &mut Step) {
+        if table.version <= self.row.rules.version {
+            return;
+        }
+        if may_end_streams(&self.row.rules, table) {
+            self.row.forgotten = self.row.counter;
+        }
+        self.retire_rules(table, step.index);
+        self.row.rules = table.clone();
+        self.apply_push_rules();
+        if !self.is_paged() {
+            self.row.sweep = self.topics.keys().next().cloned();
+        }
+        step.digest.table(table);
+        step.effects.rules_changed = true;
+        step.effects.block_ended = true;
+    }
+
+    /// Reserves a block of epochs. The counter moves one past the block, so that no stream in it
+    /// shares an epoch with the head reported for a nonexistent topic (C27).
+    fn reserve(&mut self, count: u32) -> EpochBlock {
+        let first = self.row.counter.0.saturating_add(1);
+        let last = first.saturating_add(u64::from(count.max(1)) - 1);
+        // Injected bug: the next leader is given the same epochs.
+        if !bug("B7") {
+            self.row.counter = Epoch(last.saturating_add(1));
+        }
+        EpochBlock {
+            first: Epoch(first),
+            last: Epoch(last),
+        }
+    }
+
+    /// Continues all streams with the messages of this copy, under new epochs that signal the
+    /// possible loss. Idempotency keys end with the old epochs.
+    fn repair(&mut self, step: &mut Step) {
+        let raised = Epoch(self.row.counter.0.saturating_add(REPAIR_STEP));
+        self.row.counter = raised;
+        let repaired_before = std::mem::replace(&mut self.row.repaired, raised);
+        self.row.repaired_index = step.index;
+        let is_paged = self.is_paged();
+        if is_paged {
+            self.repair_paged(repaired_before);
+        }
+        for (name, topic) in self.topics.iter_mut().filter(|_| !is_paged) {
+            self.row.counter = Epoch(self.row.counter.0.saturating_add(1));
+            let topic = Arc::make_mut(topic);
+            topic.set_continues(Some(topic.history.epoch()));
+            topic.history.change_epoch(self.row.counter);
+            note_topic(&mut step.digest, name, topic);
+        }
+        // The positions of forgotten topics also predate the loss.
+        self.traces.clear();
+        self.row.hour_counter = self.row.counter;
+        step.effects.repaired = true;
+        step.effects.block_ended = true;
+    }
+}
+
+/// Adds a topic's current state to the entry's digest, and so to the shard's hash chain.
+pub(super) fn note_topic(digest: &mut Digest, name: &TopicName, topic: &Topic) {
+    let history = topic.history();
+    digest.text(name.as_str());
+    match topic.extent() {
+        // Which messages are in memory differs between replicas.
+        Some(extent) => digest.cuts(&extent.cuts),
+        None => digest.position(history.start()),
+    }
+    digest.position(history.head());
+    digest.number128(history.head_chain());
+}

@@ -1,0 +1,358 @@
+//! The entries of a shard's log (`Entry`), their results for the proposer (`Outcome`), and the
+//! changes that the leader must forward to attached edges (`Effects`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::offline::Losses;
+use crate::code::Code;
+use crate::device::{DeviceChange, DeviceId};
+use crate::hook::{HookId, HookTable};
+use crate::message::{Draft, Message};
+use crate::name::TopicName;
+use crate::position::{Epoch, Offset, Position};
+use crate::presence::{Member, MemberId};
+use crate::rule::{RuleLayer, RuleTable, Rules};
+use crate::secret::Secret;
+
+/// One entry of a shard's log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The shard's running time at the leader when it proposed the entry, in milliseconds. Applying
+    /// it never moves the shard's time backwards.
+    pub running_ms: u64,
+    pub command: Command,
+}
+
+/// The operation of an entry. Its effect depends only on the command and the shard's state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Initializes the shard. The first leader proposes it, and a second one has no effect.
+    Begin {
+        /// Milliseconds from 2026-01-01 to the bootstrap, so that no epoch of an earlier cluster is
+        /// reused.
+        epoch_counter: u64,
+        secret: Secret,
+        level: u32,
+    },
+    /// Appends drafts to durable topics, in order.
+    Place(Batch),
+    /// Creates a topic with its own rules.
+    Create { topic: TopicName, own: RuleLayer },
+    /// Changes a topic's own rules, except for its class. Requires feature level 6.
+    SetOwn {
+        topic: TopicName,
+        own: RuleLayer,
+        /// If true, `own` replaces all of them. Otherwise unset fields keep their values.
+        whole: bool,
+    },
+    /// Deletes a topic. With `epoch`, it does so only if that is the current stream.
+    Delete {
+        topic: TopicName,
+        epoch: Option<Epoch>,
+    },
+    /// Installs the metadata group's rules, unless they are not newer than the shard's version,
+    /// which starts at 0.
+    SetRules(RuleTable),
+    /// Raises the feature level. It is never lowered.
+    SetLevel(u32),
+    /// Drops one stream's history up to and including an offset, for the node's budget.
+    Trim {
+        topic: TopicName,
+        epoch: Epoch,
+        through: Offset,
+    },
+    /// Drops history until the shard retains at most this many bytes, for the node's budget.
+    ///
+    /// The largest topics go first, and among small ones the messages that would expire first. One
+    /// entry drops a bounded number of messages. Requires feature level 4.
+    TrimTo(u64),
+    /// Reserves this many epochs for the ephemeral streams of the proposing leader.
+    ReserveEpochs(u32),
+    /// Advances the running time, which drops expired data.
+    Tick,
+    /// Moves every stream to a new epoch, after an operator accepted the loss of a majority of the
+    /// disks.
+    Repair,
+    /// Stores the effect of earlier rules in these rows, and forgets the topics that are due. The
+    /// earlier rules are then dropped, unless some were replaced after entry `settled`. This and the
+    /// next three commands require feature level 9.
+    Sweep {
+        topics: Vec<TopicName>,
+        settled: u64,
+    },
+    /// Trims each of these topics to this many bytes, for the disk budget.
+    Shrink { topics: Vec<TopicName>, bytes: u64 },
+    /// Trims the messages of all entries below this one, for the disk budget.
+    Floor(u64),
+    /// Hides messages of the stream `epoch`. With `announce`, it also appends a message for each,
+    /// at the time `wall_ms`.
+    DeleteMessages {
+        topic: TopicName,
+        epoch: Epoch,
+        offsets: Vec<Offset>,
+        announce: bool,
+        wall_ms: u64,
+    },
+    /// Installs the patterns of the hooks, unless they are not newer than the shard's. This and the
+    /// following commands require feature level 10.
+    SetHooks(HookTable),
+    /// Records the progress of webhooks and pushes.
+    Advance(Vec<Advance>),
+    /// Registers and removes devices, in order.
+    SetDevices(Vec<DeviceChange>),
+    /// Appends presence events, at the time `wall_ms`, for the rooms that a hook watches.
+    Announce {
+        wall_ms: u64,
+        rooms: Vec<Announcement>,
+    },
+    /// Trims a durable topic up to and including a position, whatever its rules retain. Requires
+    /// feature level 11.
+    TrimThrough { topic: TopicName, through: Position },
+    /// Trims one stream of a topic up to and including an offset, for the disk budget. What
+    /// `retain_last` protects stays. Requires feature level 11.
+    ShrinkThrough {
+        topic: TopicName,
+        /// The value of [`Extent::stream`](crate::extent::Extent::stream).
+        stream: Epoch,
+        through: Offset,
+    },
+}
+
+/// The owner of a cursor that a message creates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Reader {
+    Hook(HookId),
+    Push,
+}
+
+/// Progress of a delivery. A cursor never moves backwards, so a repeated or late step is harmless.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Advance {
+    /// Moves a hook's cursor, and removes it at the head.
+    Hook {
+        hook: HookId,
+        topic: TopicName,
+        to: Position,
+        /// The number of messages that were reported in gaps since the stored position.
+        missed: u64,
+        /// The time of the next message if it is known, or of the last delivered one, or 0.
+        wall_ms: u64,
+    },
+    /// Records that a hook has accepted the gaps for this value of [`lost`](super::HookBacklog::lost).
+    Reported { hook: HookId, losses: Losses },
+    /// Moves a topic's push cursor, and removes it at the head.
+    Push {
+        topic: TopicName,
+        to: Position,
+        served: Option<DeviceId>,
+    },
+    /// Creates or moves the cursor of a device that is behind the others. It must be created
+    /// before the cursor of the topic moves past it.
+    Device {
+        topic: TopicName,
+        device: DeviceId,
+        to: Position,
+        /// A request has failed since the device fell behind (P2).
+        is_retried: bool,
+    },
+    /// Removes the cursor of a device that has caught up.
+    Rejoin { topic: TopicName, device: DeviceId },
+}
+
+/// Changes to one room, in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Announcement {
+    /// The topic `$events.ROOM`.
+    pub events: TopicName,
+    pub changes: Vec<RoomChange>,
+}
+
+/// A change to a room. One that is already in effect is ignored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RoomChange {
+    Occupied,
+    /// It implies `Occupied`.
+    Joined(Member),
+    Left(MemberId),
+    /// It implies `Left` for the remaining members.
+    Vacated,
+}
+
+impl Command {
+    /// Returns the topics whose rows must be loaded before the command is applied.
+    pub fn topics(&self) -> impl Iterator<Item = &TopicName> + Clone {
+        let mut announced: &[Announcement] = &[];
+        let (names, drafts): (&[TopicName], &[Draft]) = match self {
+            Self::Place(batch) => (&[], &batch.drafts),
+            Self::Create { topic, .. }
+            | Self::SetOwn { topic, .. }
+            | Self::Delete { topic, .. }
+            | Self::TrimThrough { topic, .. }
+            | Self::ShrinkThrough { topic, .. }
+            | Self::DeleteMessages { topic, .. } => (std::slice::from_ref(topic), &[]),
+            Self::Sweep { topics, .. } | Self::Shrink { topics, .. } => (topics, &[]),
+            Self::Announce { rooms, .. } => {
+                announced = rooms;
+                (&[], &[])
+            }
+            Self::Begin { .. }
+            | Self::SetHooks(_)
+            | Self::Advance(_)
+            | Self::SetDevices(_)
+            | Self::SetRules(_)
+            | Self::SetLevel(_)
+            | Self::Trim { .. }
+            | Self::TrimTo(_)
+            | Self::ReserveEpochs(_)
+            | Self::Tick
+            | Self::Repair
+            | Self::Floor(_) => (&[], &[]),
+        };
+        names
+            .iter()
+            .chain(drafts.iter().map(|draft| &draft.topic))
+            .chain(announced.iter().map(|room| &room.events))
+    }
+}
+
+/// Drafts that are proposed in one entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Batch {
+    /// The leader's wall clock when it closed the batch, in Unix milliseconds. For display only.
+    pub wall_ms: u64,
+    /// The drafts in order of arrival. Each `key_age_ms` includes the time spent at the leader, up
+    /// to the entry's running time.
+    pub drafts: Vec<Draft>,
+}
+
+/// The result of an entry, for its proposer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The result of the commands that have no other.
+    Done,
+    /// The number of messages that `Trim` or `TrimTo` dropped.
+    Trimmed(u64),
+    /// One outcome for each draft, in batch order.
+    Placed(Vec<DraftOutcome>),
+    /// The topic after it was created, found with equal rules, or changed by `SetOwn`.
+    Created(Result<Box<TopicInfo>, Refused>),
+    /// The value of the epoch counter that marks the topic's end, or the epoch that `TrimThrough`
+    /// has trimmed.
+    Deleted(Result<Epoch, Refused>),
+    /// The number of messages that were not deleted before.
+    MessagesDeleted(Result<u64, Refused>),
+    Reserved(EpochBlock),
+}
+
+/// The result of one draft. Except for the first two variants, no replica stored the draft.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DraftOutcome {
+    Placed {
+        position: Position,
+        /// The running time for which its key is remembered, or `None` without a key.
+        dedup_remaining_ms: Option<u64>,
+    },
+    /// A message with the same key is already stored at this position (C10).
+    Duplicate {
+        position: Position,
+        dedup_remaining_ms: u64,
+    },
+    Refused(Refused),
+    /// The topic is ephemeral, so its messages do not go through the log. The rules or the topic
+    /// changed after the proposal. The proposer passes the draft to the ephemeral stream as if it
+    /// had just arrived.
+    Ephemeral,
+}
+
+/// Why applying a command failed. The failure is definite (`not_placed`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Refused {
+    pub code: Code,
+    /// The head, for `expectation_failed`. It is [`Position::NONE`] if the topic does not exist, so
+    /// that the publisher can use the value as its next expectation.
+    pub head: Option<Position>,
+}
+
+impl From<Code> for Refused {
+    fn from(code: Code) -> Self {
+        Self { code, head: None }
+    }
+}
+
+/// The description of a topic that has a row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicInfo {
+    pub name: TopicName,
+    /// The lowest retained position, or the one after the head if nothing is retained.
+    pub start: Position,
+    pub head: Position,
+    /// The retained bytes.
+    pub bytes: u64,
+    /// The topic's own rules.
+    pub own: RuleLayer,
+    /// The effective rules, including the class.
+    pub rules: Rules,
+    /// The running time without a publish after which the topic is forgotten, once it retains
+    /// nothing. `None` means never.
+    pub forget_after: Option<Duration>,
+    /// For a forgotten topic, the running time since its last message.
+    pub forgotten: Option<Duration>,
+}
+
+impl TopicInfo {
+    /// Returns the number of retained messages.
+    pub fn retained(&self) -> u64 {
+        let Offset(next) = self.head.offset.next();
+        next.saturating_sub(self.start.offset.0)
+    }
+}
+
+/// A range of reserved epochs, `first..=last`, that no other stream of the shard uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EpochBlock {
+    pub first: Epoch,
+    pub last: Epoch,
+}
+
+/// The changes of one entry that affect attached edges and ephemeral streams.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Effects {
+    /// The new messages of each durable topic, contiguous and in order.
+    pub placed: BTreeMap<TopicName, Vec<Arc<Message>>>,
+    /// Topics created by `Create` or by a first publish. This takes effect before `placed`, and
+    /// ends any ephemeral stream of the same name.
+    pub created: Vec<TopicName>,
+    /// Deleted topics, each with the epoch that marks its end. Their attachments end.
+    pub deleted: Vec<(TopicName, Epoch)>,
+    /// Topics that have lost messages to a deletion. Edges must drop what they have cached of them.
+    pub erased: Vec<TopicName>,
+    /// The rules changed, so policies may have changed too.
+    pub rules_changed: bool,
+    /// Every stream has a new epoch, so all attachments end.
+    pub repaired: bool,
+    /// The leader must stop using its block of reserved epochs.
+    pub block_ended: bool,
+    /// A new block of epochs. Only the leader that proposed the entry may use it.
+    pub reserved: Option<EpochBlock>,
+    /// The stored cursors whose backlog has begun or grown.
+    pub backlogged: BTreeSet<(Reader, TopicName)>,
+    /// A hook was created or deleted.
+    pub hooks_changed: bool,
+}
+
+impl Effects {
+    /// Returns true if there is nothing to forward.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Returns an `expectation_failed` refusal with the actual head.
+pub(crate) fn expectation_failed(head: Position) -> Refused {
+    Refused {
+        code: Code::ExpectationFailed,
+        head: Some(head),
+    }
+}

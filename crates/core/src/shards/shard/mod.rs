@@ -1,0 +1,180 @@
+//! The replicated state machine of a shard: its topics, `apply(Entry) -> (Outcome, Effects)`,
+//! reads, snapshots and restore. The same entries produce the same state on every replica.
+//!
+//! From feature level 9 a shard is *paged*: files have its rows and messages, and memory has only
+//! recent changes and the rows in use. Below that level everything is in memory, and `retain`
+//! trims it. That code must keep its results for good, because older logs are replayed with it.
+
+mod apply;
+mod block;
+mod classes;
+mod command;
+mod digest;
+mod forget;
+mod offline;
+mod own;
+mod paged_apply;
+mod paging;
+mod place;
+mod read;
+mod reading;
+mod residence;
+mod restore;
+mod retain;
+mod search;
+mod snapshot;
+mod tombstones;
+mod verify;
+mod walk;
+
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub use block::{BadSnapshot, Block, EarlierRules, End, Header, Paging, Tombstone, TopicRow};
+pub(crate) use command::expectation_failed;
+pub use command::{
+    Advance, Announcement, Batch, Command, DraftOutcome, Effects, Entry, EpochBlock, Outcome,
+    Reader, Refused, RoomChange, TopicInfo,
+};
+pub use fanfare_types::replica::At;
+pub use offline::{HookBacklog, HookCursor, Losses, OfflineRow, PushCursor};
+pub use paging::Review;
+pub(crate) use place::check_key;
+pub use read::Unreadable;
+pub use reading::Reading;
+pub use residence::{Flush, ROW_BYTES};
+pub use restore::Restore;
+pub use retain::Ticks;
+pub use search::{MatchPlan, Search, SearchPage, Visit};
+pub use snapshot::{Frozen, TopicDump};
+pub use verify::Sample;
+pub use walk::{Files, NeedsFiles, NoFiles};
+
+pub use crate::rule_change::{RuleChange, Toll};
+pub use crate::secret::Secret;
+
+use crate::budget::Order;
+use crate::dedup::Dedup;
+use crate::name::TopicName;
+use crate::position::Epoch;
+use crate::topic::Topic;
+use crate::trace::Traces;
+use apply::Step;
+use digest::Digest;
+use offline::Offline;
+use residence::Residence;
+use tombstones::Tombstones;
+
+/// The replicated state of one shard.
+#[derive(Debug, Default)]
+pub struct Shard {
+    /// The number of shards in the cluster, which determines this shard's share of the topic limit.
+    shards: u32,
+    row: Header,
+    topics: BTreeMap<TopicName, Arc<Topic>>,
+    /// The order of expiry checks and of evictions for the budget. It is derived from the topics.
+    order: Order<TopicName>,
+    dedup: Dedup,
+    tombstones: Tombstones,
+    /// The traces of forgotten topics.
+    traces: Traces,
+    /// The bytes of all messages in memory. It is derived from the topics.
+    bytes: u64,
+    residence: Residence,
+    offline: Offline,
+}
+
+impl Shard {
+    /// Creates an empty shard for a cluster with `shards` shards.
+    pub fn new(shards: u32) -> Self {
+        Self {
+            shards,
+            ..Self::default()
+        }
+    }
+
+    /// Sets the capacity of the key table. All replicas of a shard must use the same value.
+    #[must_use]
+    pub fn with_keys(self, max_keys: usize) -> Self {
+        Self {
+            dedup: Dedup::of(max_keys),
+            ..self
+        }
+    }
+
+    /// Returns the last applied entry.
+    pub fn applied(&self) -> At {
+        self.row.applied
+    }
+
+    /// Returns true once `Begin` is applied. Until then, the shard refuses writes and reads.
+    pub fn begun(&self) -> bool {
+        self.row.begun
+    }
+
+    /// Returns true once the shard has begun and has received the cluster's rules, if there are
+    /// any. A topic created earlier could get the wrong class, which is permanent.
+    pub fn accepts_topics(&self, cluster_has_rules: bool) -> bool {
+        self.begun() && (self.rules_version() > 0 || !cluster_has_rules)
+    }
+
+    /// Returns the epoch below which streams ended in an accepted data loss, or 0 if there was
+    /// none.
+    pub fn repaired(&self) -> Epoch {
+        self.row.repaired
+    }
+
+    /// Returns the running time in milliseconds, from which a new leader's clock continues.
+    pub fn running_ms(&self) -> u64 {
+        self.row.running_ms
+    }
+
+    /// Returns the feature level that governs how entries are applied. A binary that does not
+    /// support it must not start.
+    pub fn level(&self) -> u32 {
+        self.row.level
+    }
+
+    /// Returns the version of the shard's rules.
+    pub fn rules_version(&self) -> u64 {
+        self.row.rules.version
+    }
+
+    /// Returns the hash chain over all entries. Replicas whose chains differ at one index have
+    /// diverged.
+    pub fn chain(&self) -> u128 {
+        self.row.chain
+    }
+
+    /// Returns the bytes of the messages in memory, measured by
+    /// [`Content::cost`](crate::message::Content::cost).
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns the number of topics that have a row.
+    pub fn topic_count(&self) -> usize {
+        let paged = self.paging().map(|paging| paging.topics as usize);
+        paged.unwrap_or(self.topics.len())
+    }
+
+    /// Returns the number of forgotten topics that have a trace.
+    pub fn trace_count(&self) -> usize {
+        self.traces.len()
+    }
+
+    /// Returns this shard's topic limit: its share of `max_topics` plus an eighth, because names do
+    /// not hash evenly.
+    fn max_topics(&self) -> usize {
+        let all = match self.row.rules.max_topics {
+            0 if self.is_paged() => 50_000_000,
+            0 => 1_000_000,
+            set => set,
+        };
+        let share = all.div_ceil(u64::from(self.shards.max(1)));
+        usize::try_from(share.saturating_add(share.div_ceil(8))).unwrap_or(usize::MAX)
+    }
+}

@@ -1,0 +1,138 @@
+//! Rule changes by operators: changing a topic's own rules, and previewing the effect of a change
+//! on existing topics.
+
+use std::sync::Arc;
+
+use super::Shard;
+use super::apply::Step;
+use super::command::{Refused, TopicInfo};
+use super::walk::NoFiles;
+use crate::code::Code;
+use crate::history::Limits;
+use crate::level::OWN_RULES;
+use crate::name::TopicName;
+use crate::rule::{Class, RuleLayer, RuleTable, Rules};
+use crate::rule_change::{RuleChange, Toll};
+
+/// Returns a topic's own rules after a change. The class is fixed at creation.
+fn changed(before: &RuleLayer, own: &RuleLayer, whole: bool) -> RuleLayer {
+    let next = match whole {
+        true => own.clone(),
+        false => own.with(before),
+    };
+    RuleLayer {
+        class: before.class,
+        ..next
+    }
+}
+
+impl Shard {
+    /// Returns true if the feature level allows changing a topic's own rules.
+    pub fn sets_own(&self) -> bool {
+        self.row.level >= OWN_RULES
+    }
+
+    pub(super) fn set_own(
+        &mut self,
+        name: &TopicName,
+        own: &RuleLayer,
+        whole: bool,
+        step: &mut Step,
+    ) -> Result<TopicInfo, Refused> {
+        if !self.row.begun {
+            return Err(Code::NotReady.into());
+        }
+        self.restore_forgotten(name, step);
+        // What the old rules have trimmed must stay trimmed.
+        self.edit(name, step, |_, _| ());
+        let Some(topic) = self.topics.get_mut(name) else {
+            return Err(Code::TopicNotFound.into());
+        };
+        let topic = Arc::make_mut(topic);
+        let own = changed(&topic.own(), own, whole);
+        step.digest.layer(&own);
+        topic.set_own(own);
+        match self.is_paged() {
+            true => self.settle_row(name, step),
+            false => drop(self.enforce_retention(name, usize::MAX, step)),
+        }
+        // The topic's listeners may need a different policy, and an ephemeral stream must adopt the
+        // new rules.
+        step.effects.rules_changed = true;
+        self.get(name).ok_or(Refused::from(Code::Internal))
+    }
+
+    /// Returns the rule table as it would be after a change.
+    pub fn table_after(&self, change: &RuleChange) -> RuleTable {
+        let mut table = self.row.rules.clone();
+        match change {
+            // A full table would refuse the change, so it stays as it is.
+            RuleChange::Pattern(pattern, Some(rules)) => {
+                let _taken = table.put(pattern.clone(), rules.clone());
+            }
+            RuleChange::Pattern(pattern, None) => {
+                table.remove(pattern);
+            }
+            RuleChange::Own { .. } => {}
+        }
+        table
+    }
+
+    /// Returns the impact of a change on one topic that it concerns. `table` is the rule table
+    /// after the change. Messages that only files have are counted with a [`Reading`](super::Reading).
+    pub fn toll(&self, change: &RuleChange, table: &RuleTable, info: &TopicInfo) -> Toll {
+        let (after, holds) = self.rules_after(change, table, info);
+        let messages = match self
+            .reading(&info.name)
+            .filter(|_| after.class == Class::Durable)
+        {
+            Some(reading) => {
+                let (limits, last) = (Limits::from(&after), table.retain_last(&info.name));
+                reading.excess(&NoFiles, limits, last).unwrap_or(0)
+            }
+            None => (self.excess(info, &after)).saturating_sub(self.excess(info, &info.rules)),
+        };
+        Toll::of_topic(holds, messages)
+    }
+
+    /// Returns a topic's rules after a change, and whether the change is what determines them.
+    pub fn rules_after(
+        &self,
+        change: &RuleChange,
+        table: &RuleTable,
+        info: &TopicInfo,
+    ) -> (Rules, bool) {
+        let name = &info.name;
+        let (own, holds) = match change {
+            RuleChange::Pattern(pattern, Some(configured)) => {
+                let class = configured.rules.class.unwrap_or(info.rules.class);
+                let rules = RuleLayer {
+                    class: None,
+                    ..configured.rules.clone()
+                };
+                let ruled = table.pattern_of(name) == Some(pattern);
+                let holds = ruled && class == info.rules.class && !rules.meets(&info.own);
+                (info.own.clone(), holds)
+            }
+            RuleChange::Pattern(pattern, None) => {
+                let holds = self.row.rules.pattern_of(name) == Some(pattern);
+                (info.own.clone(), holds)
+            }
+            RuleChange::Own { own, whole, .. } => (changed(&info.own, own, *whole), true),
+        };
+        let after = table.resolve_as(info.rules.class, name, &own);
+        (after, holds)
+    }
+
+    /// Returns how many of a topic's messages exceed `rules`. For an ephemeral stream, only the
+    /// count limit can be checked here.
+    fn excess(&self, info: &TopicInfo, rules: &Rules) -> u64 {
+        let row = self.topics.get(&info.name);
+        match row.filter(|topic| topic.class() == Class::Durable) {
+            Some(topic) => topic
+                .history()
+                .excess(Limits::from(rules), self.row.running_ms),
+            None => info.retained().saturating_sub(rules.retain_count),
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! The cursor, which holds a position for each topic, and its text form (protocol section 1).
+//!
+//! A cursor is opaque to clients and valid on every node and transport. It grants no rights.
+
+mod pattern;
+mod place;
+
+use std::fmt;
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
+use crate::name::TopicName;
+use crate::position::{Epoch, Offset, Position};
+
+pub use pattern::{ItemKey, Mark, PatternPlace};
+pub use place::ShardPlace;
+
+const VERSION: u8 = 1;
+/// The version of a cursor that has patterns after its topics.
+const WITH_PATTERNS: u8 = 2;
+
+/// The last position that a client has processed in each topic and pattern, sorted by hash.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Cursor {
+    rows: Vec<(u64, Position)>,
+    patterns: Vec<(u64, PatternPlace)>,
+}
+
+impl Cursor {
+    /// Maximum length of the text that nodes of every release accept. It is enough for any 100
+    /// topics.
+    pub const MAX_TEXT: usize = 4096;
+    /// Maximum length of the text that this release accepts. It is enough for any 1,000 topics.
+    pub const MAX_ACCEPTED: usize = 10 * Self::MAX_TEXT;
+
+    /// Encodes the cursor of a single topic, given the hash of its name.
+    pub fn text_of_one(hash: u64, position: Position) -> String {
+        text(&[(hash, position)], &[])
+    }
+
+    /// Returns the position of `topic`, if the cursor has one.
+    pub fn get(&self, topic: &TopicName) -> Option<Position> {
+        let at = self
+            .rows
+            .binary_search_by_key(&topic.hash64(), |row| row.0)
+            .ok()?;
+        Some(self.rows[at].1)
+    }
+
+    /// Sets the position of the topic with this hash (`TopicName::hash64`).
+    pub fn set(&mut self, hash: u64, position: Position) {
+        match self.rows.binary_search_by_key(&hash, |row| row.0) {
+            Ok(at) => self.rows[at].1 = position,
+            Err(at) => self.rows.insert(at, (hash, position)),
+        }
+    }
+
+    /// Removes the topic with this hash.
+    pub fn remove(&mut self, hash: u64) {
+        self.rows.retain(|row| row.0 != hash);
+    }
+
+    /// Takes all positions of `newer`, and keeps those of other topics and patterns.
+    pub fn merge(&mut self, newer: &Self) {
+        for (hash, position) in &newer.rows {
+            self.set(*hash, *position);
+        }
+        for (hash, place) in &newer.patterns {
+            self.set_pattern_by_hash(*hash, place.clone());
+        }
+    }
+
+    /// Returns true if the cursor has no topics and no patterns.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty() && self.patterns.is_empty()
+    }
+
+    /// Returns the rows, sorted by hash.
+    pub fn rows(&self) -> &[(u64, Position)] {
+        &self.rows
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&text(&self.rows, &self.patterns))
+    }
+}
+
+fn text(rows: &[(u64, Position)], patterns: &[(u64, PatternPlace)]) -> String {
+    // This capacity is enough for most cursors, and for every cursor of one topic.
+    let mut bytes = Vec::with_capacity(16 + 32 * rows.len());
+    bytes.push(if patterns.is_empty() {
+        VERSION
+    } else {
+        WITH_PATTERNS
+    });
+    put_leb128(&mut bytes, rows.len() as u64);
+    for (hash, position) in rows {
+        bytes.extend_from_slice(&hash.to_be_bytes());
+        put_leb128(&mut bytes, position.epoch.0);
+        put_leb128(&mut bytes, position.offset.0);
+    }
+    pattern::put_all(&mut bytes, patterns);
+    let sum = crc32c::crc32c(&bytes);
+    bytes.extend_from_slice(&sum.to_be_bytes());
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+impl FromStr for Cursor {
+    type Err = BadCursor;
+
+    fn from_str(text: &str) -> Result<Self, BadCursor> {
+        if text.len() > Self::MAX_ACCEPTED {
+            return Err(BadCursor::TooLong(text.len()));
+        }
+        let bytes = URL_SAFE_NO_PAD
+            .decode(text)
+            .map_err(|_| BadCursor::Encoding)?;
+        let (mut body, sum) = bytes.split_last_chunk::<4>().ok_or(BadCursor::Encoding)?;
+        if crc32c::crc32c(body) != u32::from_be_bytes(*sum) {
+            return Err(BadCursor::Checksum);
+        }
+        let [version @ (VERSION | WITH_PATTERNS)] = take(&mut body)? else {
+            return Err(BadCursor::Version);
+        };
+        let count = take_leb128(&mut body)?;
+        let mut rows: Vec<(u64, Position)> = Vec::new();
+        for _ in 0..count {
+            let hash = u64::from_be_bytes(take::<8>(&mut body)?);
+            let epoch = Epoch(take_leb128(&mut body)?);
+            let offset = Offset(take_leb128(&mut body)?);
+            if rows.last().is_some_and(|last| last.0 >= hash) {
+                return Err(BadCursor::Order);
+            }
+            rows.push((hash, Position { epoch, offset }));
+        }
+        let patterns = match version {
+            WITH_PATTERNS => pattern::take_all(&mut body)?,
+            _ => Vec::new(),
+        };
+        if !body.is_empty() {
+            return Err(BadCursor::Encoding);
+        }
+        Ok(Self { rows, patterns })
+    }
+}
+
+fn put_leb128(out: &mut Vec<u8>, mut value: u64) {
+    loop {
+        let low = (value & 0x7f) as u8;
+        value >>= 7;
+        if value == 0 {
+            return out.push(low);
+        }
+        out.push(low | 0x80);
+    }
+}
+
+fn take<const N: usize>(body: &mut &[u8]) -> Result<[u8; N], BadCursor> {
+    let (head, rest) = body.split_first_chunk::<N>().ok_or(BadCursor::Encoding)?;
+    *body = rest;
+    Ok(*head)
+}
+
+/// Reads a LEB128 number, rejecting all but its shortest form.
+fn take_leb128(body: &mut &[u8]) -> Result<u64, BadCursor> {
+    let mut value = 0_u64;
+    for shift in (0..64).step_by(7) {
+        let [byte] = take::<1>(body)?;
+        let bits = u64::from(byte & 0x7f);
+        if shift == 63 && bits > 1 {
+            return Err(BadCursor::Number);
+        }
+        value |= bits << shift;
+        if byte & 0x80 == 0 {
+            let overlong = byte == 0 && shift > 0;
+            return if overlong {
+                Err(BadCursor::Number)
+            } else {
+                Ok(value)
+            };
+        }
+    }
+    Err(BadCursor::Number)
+}
+
+/// An error from parsing a cursor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadCursor {
+    #[error("a cursor has at most 40960 characters, but this one has {0}")]
+    TooLong(usize),
+    #[error("the cursor is not complete")]
+    Encoding,
+    #[error("the cursor's checksum does not match: it was cut off or changed")]
+    Checksum,
+    #[error("the cursor belongs to a version that this node does not know")]
+    Version,
+    #[error("the cursor's topics are repeated or out of order")]
+    Order,
+    #[error("the cursor contains a number that is too long")]
+    Number,
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn cursor(rows: &[(&str, Position)]) -> Cursor {
+        let mut cursor = Cursor::default();
+        for (topic, position) in rows {
+            cursor.set(topic.parse::<TopicName>().unwrap().hash64(), *position);
+        }
+        cursor
+    }
+
+    #[test]
+    fn cursors_match_the_examples_in_the_protocol() {
+        let news = |offset| cursor(&[("news", Position::new(7, offset))]).to_string();
+        assert_eq!(news(41), "AQHOpqnAjq0BJAcpA4oFuw");
+        assert_eq!(news(42), "AQHOpqnAjq0BJAcqENr2Tw");
+        assert_eq!(news(43), "AQHOpqnAjq0BJAcr4rF1TA");
+        assert_eq!(news(100), "AQHOpqnAjq0BJAdk_dlU1A");
+        let both = cursor(&[
+            ("news", Position::new(7, 42)),
+            ("chat.7", Position::new(7, 3)),
+        ]);
+        assert_eq!(both.to_string(), "AQLAJ6Rr_qIryQcDzqapwI6tASQHKrvFycM");
+    }
+
+    #[test]
+    fn a_cut_or_changed_cursor_is_refused() {
+        let good = "AQHOpqnAjq0BJAcqENr2Tw";
+        for end in 0..good.len() {
+            assert!(good[..end].parse::<Cursor>().is_err(), "{end}");
+        }
+        assert!("AQHOpqnAjq0BJAcqENr2Tx".parse::<Cursor>().is_err());
+        assert!("AQHOpqnAjq0BJAcrENr2Tw".parse::<Cursor>().is_err());
+        assert_eq!(
+            "A".repeat(40_961).parse::<Cursor>(),
+            Err(BadCursor::TooLong(40_961))
+        );
+    }
+
+    #[test]
+    fn a_cursor_holds_any_thousand_topics() {
+        let mut cursor = Cursor::default();
+        for hash in 0..1_000 {
+            cursor.set(hash, Position::new(u64::MAX, u64::MAX));
+        }
+        assert_eq!(cursor.to_string().parse(), Ok(cursor));
+    }
+
+    #[test]
+    fn an_overlong_number_or_a_repeated_topic_is_refused() {
+        let sealed = |mut bytes: Vec<u8>| {
+            let sum = crc32c::crc32c(&bytes);
+            bytes.extend_from_slice(&sum.to_be_bytes());
+            URL_SAFE_NO_PAD.encode(bytes).parse::<Cursor>()
+        };
+        assert_eq!(sealed(vec![1, 0x80, 0x00]), Err(BadCursor::Number));
+        let twice = [[1, 2].as_slice(), &[0; 8], &[1, 1], &[0; 8], &[1, 2]].concat();
+        assert_eq!(sealed(twice), Err(BadCursor::Order));
+        assert_eq!(sealed(vec![2, 0]), Err(BadCursor::Encoding));
+        assert_eq!(sealed(vec![3, 0]), Err(BadCursor::Version));
+        assert_eq!(sealed(vec![1, 0, 9]), Err(BadCursor::Encoding));
+    }
+
+    proptest! {
+        #[test]
+        fn cursors_round_trip_through_text(rows in prop::collection::btree_map(any::<u64>(), (any::<u64>(), any::<u64>()), 0..100)) {
+            let mut cursor = Cursor::default();
+            for (hash, (epoch, offset)) in rows {
+                cursor.set(hash, Position::new(epoch, offset));
+            }
+            prop_assert_eq!(cursor.to_string().parse::<Cursor>().unwrap(), cursor);
+        }
+
+        #[test]
+        fn the_parser_never_panics_on_arbitrary_input(text in "\\PC{0,80}") {
+            let _outcome = text.parse::<Cursor>();
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! The part of a cursor that belongs to a pattern: one mark in the log of each shard.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{BadCursor, Cursor, ShardPlace, put_leb128, take, take_leb128};
+use crate::id::ClusterId;
+use crate::name::TopicPattern;
+use crate::position::Position;
+
+/// The entry, topic hash and position of an item, which order the matches of a shard.
+pub type ItemKey = (u64, u64, Position);
+
+/// How far a subscriber has read one shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Mark {
+    pub place: ShardPlace,
+    /// The last item received, if its entry is beyond `place`. A count of items would not do,
+    /// because retention can replace several of them with one gap.
+    pub inside: Option<ItemKey>,
+}
+
+impl Mark {
+    pub fn new(place: ShardPlace, last: Option<ItemKey>) -> Self {
+        let inside = last.filter(|(entry, ..)| *entry > place.index);
+        Self { place, inside }
+    }
+
+    pub fn has_passed(&self, key: ItemKey) -> bool {
+        key.0 <= self.place.index || self.inside.is_some_and(|inside| key <= inside)
+    }
+
+    /// Appends the index, whose lowest bit says whether the rarely used fields follow.
+    fn put(&self, out: &mut Vec<u8>) {
+        let ShardPlace {
+            repaired,
+            index,
+            note,
+        } = self.place;
+        let is_long = repaired != 0 || note != 0 || self.inside.is_some();
+        put_leb128(out, index << 1 | u64::from(is_long));
+        if is_long {
+            put_leb128(
+                out,
+                u64::from(repaired) << 1 | u64::from(self.inside.is_some()),
+            );
+            put_leb128(out, note);
+        }
+        if let Some((entry, topic, position)) = self.inside {
+            for number in [entry, topic, position.epoch.0, position.offset.0] {
+                put_leb128(out, number);
+            }
+        }
+    }
+
+    fn take(body: &mut &[u8]) -> Result<Self, BadCursor> {
+        let mut next = || take_leb128(body);
+        let first = next()?;
+        let (second, note) = match first & 1 {
+            0 => (0, 0),
+            _ => (next()?, next()?),
+        };
+        // Each cursor has only one text.
+        if first & 1 == 1 && (second, note) == (0, 0) {
+            return Err(BadCursor::Number);
+        }
+        let inside = match second & 1 {
+            0 => None,
+            _ => Some((next()?, next()?, Position::new(next()?, next()?))),
+        };
+        let repaired = u32::try_from(second >> 1).map_err(|_| BadCursor::Number)?;
+        let place = ShardPlace {
+            repaired,
+            index: first >> 1,
+            note,
+        };
+        Ok(Self { place, inside })
+    }
+}
+
+/// How far a subscriber has read a pattern.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PatternPlace {
+    /// A checksum of the cluster's id, because the indexes of another cluster would look valid.
+    cluster: u32,
+    pub marks: Vec<Mark>,
+}
+
+impl PatternPlace {
+    /// Creates a place from that of each shard.
+    pub fn new(cluster: ClusterId, shards: &[ShardPlace]) -> Self {
+        Self {
+            cluster: crc32c::crc32c(&cluster.0.to_be_bytes()),
+            marks: shards.iter().map(|place| Mark::new(*place, None)).collect(),
+        }
+    }
+
+    pub fn has_same_cluster(&self, other: &Self) -> bool {
+        self.cluster == other.cluster && self.marks.len() == other.marks.len()
+    }
+}
+
+fn hash(pattern: &TopicPattern) -> u64 {
+    xxh3_64(pattern.as_str().as_bytes())
+}
+
+impl Cursor {
+    fn find_pattern(&self, hash: u64) -> Result<usize, usize> {
+        self.patterns.binary_search_by_key(&hash, |row| row.0)
+    }
+
+    /// Returns the number of patterns.
+    pub fn pattern_count(&self) -> usize {
+        self.patterns.len()
+    }
+
+    /// Returns the place of `pattern`, if the cursor has one.
+    pub fn pattern(&self, pattern: &TopicPattern) -> Option<&PatternPlace> {
+        Some(&self.patterns[self.find_pattern(hash(pattern)).ok()?].1)
+    }
+
+    pub fn marks_mut(&mut self, pattern: &TopicPattern) -> &mut [Mark] {
+        match self.find_pattern(hash(pattern)) {
+            Ok(at) => &mut self.patterns[at].1.marks,
+            Err(_) => &mut [],
+        }
+    }
+
+    pub fn set_pattern(&mut self, pattern: &TopicPattern, place: PatternPlace) {
+        self.set_pattern_by_hash(hash(pattern), place);
+    }
+
+    pub(super) fn set_pattern_by_hash(&mut self, hash: u64, place: PatternPlace) {
+        match self.find_pattern(hash) {
+            Ok(at) => self.patterns[at].1 = place,
+            Err(at) => self.patterns.insert(at, (hash, place)),
+        }
+    }
+
+    /// Copies the place of `pattern` from another cursor, unless this one already has it.
+    pub fn adopt_pattern(&mut self, pattern: &TopicPattern, other: &Self) {
+        if let (None, Some(place)) = (self.pattern(pattern), other.pattern(pattern)) {
+            self.set_pattern(pattern, place.clone());
+        }
+    }
+
+    pub fn remove_pattern(&mut self, pattern: &TopicPattern) {
+        self.patterns.retain(|row| row.0 != hash(pattern));
+    }
+}
+
+/// Appends the patterns, which extend to the checksum.
+pub(super) fn put_all(out: &mut Vec<u8>, patterns: &[(u64, PatternPlace)]) {
+    for (hash, place) in patterns {
+        out.reserve(64 + 4 * place.marks.len());
+        out.extend_from_slice(&hash.to_be_bytes());
+        out.extend_from_slice(&place.cluster.to_be_bytes());
+        put_leb128(out, place.marks.len() as u64);
+        place.marks.iter().for_each(|mark| mark.put(out));
+    }
+}
+
+/// Reads one or more patterns.
+pub(super) fn take_all(body: &mut &[u8]) -> Result<Vec<(u64, PatternPlace)>, BadCursor> {
+    // A mark of one byte takes far more memory, so the length of the text is too loose a limit.
+    let mut allowed_marks: u64 = 2_048;
+    let mut patterns: Vec<(u64, PatternPlace)> = Vec::new();
+    while patterns.is_empty() || !body.is_empty() {
+        let hash = u64::from_be_bytes(take(body)?);
+        if patterns.last().is_some_and(|last| last.0 >= hash) {
+            return Err(BadCursor::Order);
+        }
+        let cluster = u32::from_be_bytes(take(body)?);
+        let count = take_leb128(body)?;
+        allowed_marks = allowed_marks
+            .checked_sub(count.max(64))
+            .ok_or(BadCursor::Number)?;
+        let marks = (0..count)
+            .map(|_| Mark::take(body))
+            .collect::<Result<_, _>>()?;
+        patterns.push((hash, PatternPlace { cluster, marks }));
+    }
+    Ok(patterns)
+}

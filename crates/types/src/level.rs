@@ -1,0 +1,97 @@
+//! Feature levels, which define what every binary in a cluster understands.
+//!
+//! An operator raises the level once all nodes support it. Until then, features that need it are
+//! refused. Afterwards, a binary that does not support it does not start.
+//!
+//! | level | adds |
+//! |---|---|
+//! | 1 | the formats tagged `formats-1` |
+//! | 2 | departing nodes, leaving replicas, lost replicas, repair of shards, history budgets, snapshot transfer between nodes |
+//! | 3 | taking back a leaving replica; shards make no claim about topics from before they began |
+//! | 4 | trimming many topics in one entry and one topic in several, missing disks that return, lost replicas that wait for a majority and for their successors, successors for metadata replicas |
+//! | 5 | removal of unused topics |
+//! | 6 | changing a topic's own rules |
+//! | 7 | API keys, token revocation, message authors, the log index of each message |
+//! | 8 | presence, and API keys that allow it |
+//! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
+//! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
+//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset |
+
+/// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
+/// raises the level to it.
+pub const KNOWN: u32 = 11;
+
+/// From this level, a snapshot may replace the log. Older binaries cannot receive snapshots, so
+/// until then the logs must keep every entry that their replicas lack.
+pub const SNAPSHOTS: u32 = 2;
+
+/// From this level, a shard's row lists leaving replicas until the group has removed them.
+pub const LEAVING: u32 = 2;
+
+/// From this level, a new shard treats everything before its start as forgotten. A client that
+/// waited for a topic in an earlier cluster cannot be sure that the topic never existed.
+pub const FORGETS_BEFORE_BEGIN: u32 = 3;
+
+/// From this level, a placement may name a node whose replica is leaving, which takes that replica
+/// back.
+pub const TAKES_BACK_LEAVING: u32 = 3;
+
+/// From this level, one entry trims as many topics as needed to bring a shard within its share.
+pub const TRIMS_TO: u32 = 4;
+
+/// From this level, a tick drops a bounded number of messages, even within one topic.
+pub const BOUNDED_TICKS: u32 = 4;
+
+/// From this level, a lost replica gets a successor only while its shard has a majority without it,
+/// and stays listed until the successor has replaced it. Metadata replicas get successors too.
+pub const SUCCESSORS: u32 = 4;
+
+/// From this level, automatically created topics are removed when unused, and leave a trace.
+pub const FORGETS: u32 = 5;
+
+/// From this level, a topic's own rules can be changed.
+pub const OWN_RULES: u32 = 6;
+
+/// From this level, a message carries the subject of the token that published it.
+pub const AUTHORS: u32 = 7;
+
+/// From this level, every leader refuses drafts that would overtake a refused one.
+pub const KEEPS_ORDER: u32 = 7;
+
+/// From this level, a shard records the log index of each message and the index up to which it has
+/// dropped data. It can then return all messages that match a pattern since entry *i*.
+pub const INDEXES: u32 = 7;
+
+/// From this level, clients can join topics. Older binaries would not report their members, and
+/// would close a whole delivery link on the first member list.
+pub const PRESENCE: u32 = 8;
+
+/// From this level, the rows and messages of durable topics are kept in files, and single messages
+/// can be deleted.
+pub const ON_DISK: u32 = 9;
+
+/// From this level, shards keep cursors for webhooks and devices, and the keys of the outbox.
+pub const OFFLINE: u32 = 10;
+
+/// From this level, revocations can be lifted and limited, and are dated by two clocks. Hooks keep
+/// several replaced secrets and count their changes. Hooks and API keys record who created them.
+pub const ACCESS_RECORDS: u32 = 11;
+
+/// From this level, a topic's history can be trimmed through a position, which keeps its epoch.
+pub const TRIMS_ON_REQUEST: u32 = 11;
+
+/// From this level, a device has the time of its registration, and loses a topic that is deleted.
+/// Shards remember the addresses that are gone, and operators can search for devices and remove them.
+pub const DEVICE_REMOVAL: u32 = 11;
+
+/// From this level, every replica sends its checkpoint on request, so one whose rows are damaged is
+/// healed instead of replaced.
+pub const HEALED_ROWS: u32 = 11;
+
+/// From this level, a higher `retain_last` protects that many of the messages that a topic already
+/// retains. Below it, it protects only the newest of them.
+pub const PROTECTS_EXISTING: u32 = 11;
+
+/// From this level, the disk budget trims a large topic through an offset that its count has seen.
+/// Below it, it names a size, so a topic that grows meanwhile may lose one message more.
+pub const SHRINKS_BY_OFFSET: u32 = 11;
