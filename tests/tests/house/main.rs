@@ -2,6 +2,7 @@
 //! references in comments and docs.
 
 mod imports;
+mod replicated;
 
 use std::collections::BTreeMap;
 use std::fs;
