@@ -9,7 +9,7 @@ use crate::id::Term;
 use crate::message::Message;
 use crate::name::TopicName;
 use crate::position::{Epoch, Position};
-use crate::rule::{Class, Html, Slow};
+use crate::rule::{Class, Html, Rules, Slow};
 
 /// Where a subscriber wants to start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -188,6 +188,17 @@ pub struct Policy {
     pub slow: Slow,
     pub slow_lag: u64,
     pub html: Html,
+}
+
+impl From<&Rules> for Policy {
+    fn from(rules: &Rules) -> Self {
+        Self {
+            class: rules.class,
+            slow: rules.slow,
+            slow_lag: rules.slow_lag,
+            html: rules.html,
+        }
+    }
 }
 
 /// A range of one topic's history after a requested position.

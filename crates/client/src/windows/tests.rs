@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use fanfare_core::holds::{Holds, Turn};
 use fanfare_host::{Rng as _, SeededRng};
 use fanfare_types::code::{Code, Outcome};
-use fanfare_types::holds::{Holds, Turn};
 use fanfare_types::message::{Draft, Key};
 use fanfare_types::receipt::Refusal;
 use fanfare_types::testing::keyed;

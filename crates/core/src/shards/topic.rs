@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use crate::budget::Rank;
 use crate::dedup::{Narrower, Window};
-use crate::gap::Policy;
 use crate::history::{History, Limits};
 use crate::message::{Content, Message};
 use crate::name::TopicName;
@@ -201,14 +200,3 @@ impl Topic {
 
 /// This is the memory of an empty topic, excluding its name and its map entry.
 const _: () = assert!(size_of::<Topic>() <= 112);
-
-impl From<&Rules> for Policy {
-    fn from(rules: &Rules) -> Self {
-        Self {
-            class: rules.class,
-            slow: rules.slow,
-            slow_lag: rules.slow_lag,
-            html: rules.html,
-        }
-    }
-}

@@ -146,7 +146,7 @@ impl TryFrom<pb::Topic> for TopicRow {
             retain_last: rules.retain_last,
             max_payload: rules.max_payload,
             push_after: rules.push_delay(),
-            newer_rules: TopicRow::newer_rules_in(&rules),
+            newer_rules: Self::newer_rules_in(&rules),
             own: raw.own.unwrap_or_default().try_into()?,
             forgotten: Wire::from_field(raw.forgotten, "forgotten")?,
         })

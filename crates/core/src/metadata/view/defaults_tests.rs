@@ -24,10 +24,8 @@ fn only_a_new_cluster_starts_with_defaults_and_they_change_rule_by_rule() {
 #[test]
 fn what_older_binaries_would_ignore_or_refuse_waits_for_the_level() {
     let pattern = || "chat.>".parse().unwrap();
-    let rules = PatternRules {
-        retain_last: Some(1),
-        ..PatternRules::default()
-    };
+    let mut rules = PatternRules::default();
+    rules.retain_last = Some(1);
     let commands = [
         Command::SetDefaults { rules: retain(5) },
         Command::PutPattern {

@@ -63,7 +63,6 @@ use crate::position::Epoch;
 use crate::topic::Topic;
 use crate::trace::Traces;
 use apply::Step;
-use digest::Digest;
 use offline::Offline;
 use residence::Residence;
 use tombstones::Tombstones;

@@ -107,10 +107,8 @@ impl Node {
     }
 
     fn set_push_after(&mut self, delay: &str) {
-        let rules = PatternRules {
-            push_after: delay.parse().ok(),
-            ..PatternRules::default()
-        };
+        let mut rules = PatternRules::default();
+        rules.push_after = delay.parse().ok();
         self.cluster.worlds[0].rules(">", rules);
         self.apply(SHARD, Command::Tick);
     }

@@ -10,10 +10,8 @@ const DAY: u64 = 24 * HOUR;
 impl World {
     fn with_push() -> Self {
         let mut world = Self::new();
-        let rules = PatternRules {
-            push_after: "0s".parse().ok(),
-            ..PatternRules::default()
-        };
+        let mut rules = PatternRules::default();
+        rules.push_after = "0s".parse().ok();
         world.rules(">", rules);
         world
     }

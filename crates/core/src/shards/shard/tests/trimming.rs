@@ -14,10 +14,8 @@ fn trim(world: &mut World, topic: &str, through: Position) -> Result<(), Code> {
 #[test]
 fn a_trimmed_topic_continues_in_its_epoch_and_edges_drop_their_copies() {
     let mut world = World::new();
-    let rules = crate::rule::PatternRules {
-        retain_last: Some(1),
-        ..Default::default()
-    };
+    let mut rules = crate::rule::PatternRules::default();
+    rules.retain_last = Some(1);
     world.rules("a", rules);
     let [first, _, head] = [(); 3].map(|()| world.publish("a"));
     assert_eq!(trim(&mut world, "a", head), Ok(()));
@@ -66,10 +64,8 @@ fn the_budget_trims_through_an_offset_except_what_retain_last_protects_by_then()
     let by_budget = |to| crate::testing::trimmed(crate::gap::TrimmedBy::Budget, first, to);
     assert_eq!(world.gap("a", first), by_budget(second));
 
-    let rules = crate::rule::PatternRules {
-        retain_last: Some(2),
-        ..Default::default()
-    };
+    let mut rules = crate::rule::PatternRules::default();
+    rules.retain_last = Some(2);
     world.rules("a", rules);
     shrink(&mut world, "a", fourth);
     assert_eq!(world.gap("a", first), by_budget(second.next()));
