@@ -191,10 +191,17 @@ impl SnapshotFile {
         self.blocks()?.next().transpose()
     }
 
+    /// Returns the blocks after the first. It fails if that one is corrupt, because no others follow then.
+    pub(super) fn later_blocks(&self) -> io::Result<impl Iterator<Item = io::Result<Bytes>>> {
+        let mut blocks = self.blocks()?;
+        blocks.next().transpose()?;
+        Ok(blocks)
+    }
+
     /// Replaces a file that is not in place yet by a synced copy that has another first block.
     pub(super) fn with_first_block(&self, share: &StoreContext, first: Bytes) -> io::Result<Self> {
         // Only a checkpoint is rewritten, which is small enough to hold in memory.
-        let rest: Vec<_> = self.blocks()?.skip(1).collect();
+        let rest: Vec<_> = self.later_blocks()?.collect();
         let mut blocks = std::iter::once(Ok(first)).chain(rest);
         fill(
             share,

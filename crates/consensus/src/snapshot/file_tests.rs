@@ -95,3 +95,24 @@ fn a_full_volume_aborts_a_snapshot_and_keeps_the_previous_one() {
     write(&snapshots, 9).unwrap();
     assert_eq!(names(&disk).len(), 1);
 }
+
+#[test]
+fn a_checkpoint_gets_another_first_block_unless_it_is_corrupt() {
+    let disk = MemDisk::new();
+    let snapshots = open(&disk).unwrap();
+    let old = write(&snapshots, 9).unwrap();
+    let list = Bytes::from_static(b"the new list");
+    snapshots.relist(&old, list.clone()).unwrap();
+    let new = open(&disk).unwrap().current().unwrap();
+    let blocks = |file: &SnapshotFile| -> Vec<Bytes> { file.blocks().unwrap().flatten().collect() };
+    assert_eq!(blocks(&new)[0], list);
+    assert_eq!(blocks(&new)[1..], blocks(&old)[1..]);
+
+    let path = names(&disk).pop().unwrap();
+    let bytes = bytes_of(&disk, &path);
+    let at = bytes.windows(list.len()).position(|part| part == list);
+    let file = disk.open(&path, Open::Write).unwrap();
+    file.write_all_at(b"?", at.unwrap() as u64).unwrap();
+    let error = snapshots.relist(&new, list).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+}

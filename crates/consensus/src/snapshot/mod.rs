@@ -197,7 +197,7 @@ impl Snapshots {
 
     /// Durably replaces the checkpoint `old` by a copy that has another first block. This blocks.
     pub(crate) fn relist(&self, old: &SnapshotFile, first: Bytes) -> io::Result<()> {
-        let mut blocks = std::iter::once(Ok(first)).chain(old.blocks()?.skip(1));
+        let mut blocks = std::iter::once(Ok(first)).chain(old.later_blocks()?);
         self.keep(&old.meta, &mut blocks, WriteSpeed::Unthrottled)
             .map(drop)
     }
