@@ -24,11 +24,6 @@ fn module(src: &Path, file: &Path) -> Module {
         .iter()
         .map(|name| name.to_string_lossy().into_owned());
     let mut names: Module = names.collect();
-    // The paths of core leave out these folders.
-    let in_folder = names.len() > 1 && ["edge", "metadata", "shards"].contains(&names[0].as_str());
-    if in_folder && src.ends_with("core/src") {
-        names.remove(0);
-    }
     names.pop_if(|last| ["lib", "main", "mod"].contains(&last.as_str()));
     names
 }
