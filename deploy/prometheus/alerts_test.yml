@@ -1682,10 +1682,11 @@ tests:
     input_series:
       - {series: 'fanfare_outbox_failed{job="fanfare",instance="n1"}', values: '3x30 0x30'}
     alert_rule_test: *outbox_failed
+  # The age stops growing, so that the summary does not depend on the time of the last evaluation.
   - name: a row stays in the outbox, scraped every 15s
     interval: 15s
     input_series:
-      - {series: 'fanfare_outbox_oldest_age_seconds{job="fanfare",instance="n1"}', values: '0+15x120 1x120'}
+      - {series: 'fanfare_outbox_oldest_age_seconds{job="fanfare",instance="n1"}', values: '0+15x40 600x79 1x120'}
     alert_rule_test: &outbox_stalled
       - {eval_time: 4m, alertname: FanfareOutboxStalled, exp_alerts: []}
       - eval_time: 20m
@@ -1693,7 +1694,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: "A row of the outbox has waited for 1200 s"
+              summary: "A row of the outbox has waited for 600 s"
               description: "No row is lost, but subscribers get these messages late, or not until you act."
               do: "`fanfare outbox status` shows the cause. If it shows `ok`, rows are committed faster than they are published."
               section: "The outbox"
@@ -1701,7 +1702,7 @@ tests:
   - name: a row stays in the outbox, scraped every 1m
     interval: 1m
     input_series:
-      - {series: 'fanfare_outbox_oldest_age_seconds{job="fanfare",instance="n1"}', values: '0+60x30 1x30'}
+      - {series: 'fanfare_outbox_oldest_age_seconds{job="fanfare",instance="n1"}', values: '0+60x10 600x19 1x30'}
     alert_rule_test: *outbox_stalled
   - name: rows pile up in the outbox, scraped every 15s
     interval: 15s
