@@ -130,6 +130,19 @@ test("connections that the services close are replaced", async () => {
 });
 
 const apple = (status, reason) => ({ status, body: { reason } });
+
+// These run alone, because the responses of other tests also make a node replace its connection.
+for (const [status, reason] of [[500, "InternalServerError"], [400, "IdleTimeout"]]) {
+  test(`an APNs connection that gives only ${status} ${reason} is replaced at once`, async () => {
+    const device = await follow(apns.device());
+    device.respond = ({ port }) => (port === device.requests[0].port ? apple(status, reason) : undefined);
+    await deliver(device, "Repeated");
+    assert.deepEqual(device.requests.map((request) => request.status), [status, 200]);
+    const [{ events }] = await cluster.edge.call("trace", { subject: device.user });
+    assert.deepEqual(events.filter(({ kind }) => kind === "push_failed"), []);
+  });
+}
+
 const retryAfter = (response, value) => ({ ...response, headers: { "retry-after": value } });
 const REDIRECT = { status: 307, headers: { location: internal.url } };
 const QUOTA = fcmError(429, "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED");
@@ -163,7 +176,6 @@ const TABLE = [
     retries: { 429: apple(429, "TooManyRequests"), "no response": "reset" },
     postpones: { "503 Shutdown": apple(503, "Shutdown") },
     renews: { "403 ExpiredProviderToken": apple(403, "ExpiredProviderToken") },
-    reconnects: { 500: apple(500, "InternalServerError"), "400 IdleTimeout": apple(400, "IdleTimeout") },
     suspends: { "400 BadDeviceToken": apple(400, "BadDeviceToken") },
     drops: { "403 InvalidProviderToken": apple(403, "InvalidProviderToken"), "404 BadPath": apple(404, "BadPath") },
   }],
@@ -190,10 +202,6 @@ const OUTCOMES = {
     assert.notEqual((await deliver(once, "Repeated")).headers.authorization, once.requests[0].headers.authorization);
     await fails(twice, "dropped");
     assert.equal(await lastError(twice), error);
-  },
-  async reconnects(mock, response) {
-    const device = await follow(mock.device(), response);
-    assert.notEqual((await deliver(device, "Repeated")).port, device.requests[0].port);
   },
   async suspends(mock, response, error) {
     const device = await follow(mock.device(), response);
