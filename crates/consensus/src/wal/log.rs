@@ -111,6 +111,7 @@ impl Log {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         let bytes = u32::try_from(job.bytes()).unwrap_or(u32::MAX);
+        self.0.room.add(bytes.into());
         let bytes = bytes.min(self.0.permit_limit);
         let permits = Arc::clone(&self.0.permits);
         let closed = |_| io::Error::other("the log is closed");
@@ -263,8 +264,8 @@ impl Log {
 
     /// Returns false if the free space is below the reserve or the directory is gone.
     ///
-    /// This is cheap, because the disk is sampled at most once a second. A volume that does not
-    /// report its free space counts as having room.
+    /// This is cheap, because the disk is sampled only once a second and as the log grows. A volume
+    /// that does not report its free space counts as having room.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.0.room.is_enough()

@@ -16,6 +16,9 @@ use crate::context::StoreContext;
 
 /// The interval between free space checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The space is also checked whenever the log has grown by 1/N of the reserve, because a burst can
+/// write more than the reserve within one interval.
+const CHECKS_PER_RESERVE: u64 = 16;
 
 pub(super) struct SpaceMonitor {
     pub(super) context: StoreContext,
@@ -39,6 +42,8 @@ struct Sample {
     has_reserve: bool,
     /// The size of the volume, once it is known.
     volume: Option<u64>,
+    /// The bytes that the log has accepted since the last check started.
+    added: u64,
 }
 
 impl SpaceMonitor {
@@ -52,6 +57,7 @@ impl SpaceMonitor {
             spare: 0,
             has_reserve: true,
             volume: None,
+            added: 0,
         });
         let room = Self {
             held: context.disk.hold(&dir)?,
@@ -86,17 +92,29 @@ impl SpaceMonitor {
         }
     }
 
-    /// Returns the result of the latest check, and starts a new one if that is a second old. A
-    /// volume that does not report its free space counts as having room.
+    /// Records that the log has accepted `bytes`, and starts a check if one is due.
+    pub(super) fn add(self: &Arc<Self>, bytes: u64) {
+        self.known.lock().added += bytes;
+        self.store();
+    }
+
+    fn is_outdated(&self, sample: &Sample, now: Duration) -> bool {
+        let reserve = self.context.reserve.of(sample.volume.unwrap_or(0));
+        now.saturating_sub(sample.at) >= CHECK_INTERVAL
+            || (reserve > 0 && sample.added > reserve / CHECKS_PER_RESERVE)
+    }
+
+    /// Returns the result of the latest check, and starts a new one if that is outdated. A volume
+    /// that does not report its free space counts as having room.
     pub(super) fn store(self: &Arc<Self>) -> Store {
         let now = self.context.clock.now();
         let before = {
             let mut known = self.known.lock();
             let before = *known;
-            if before.checking || now.saturating_sub(before.at) < CHECK_INTERVAL {
+            if before.checking || !self.is_outdated(&before, now) {
                 return before.store;
             }
-            (known.at, known.checking) = (now, true);
+            (known.at, known.checking, known.added) = (now, true, 0);
             before
         };
         // Check in the background where possible, so that a hung disk cannot block the caller.
@@ -219,7 +237,7 @@ impl SpaceMonitor {
 mod tests {
     use std::path::Path;
 
-    use fanfare_host::{Disk as _, Open, RealDisk};
+    use fanfare_host::{Disk as _, Faults, FaultyDisk, MemDisk, Open, RealDisk};
 
     use super::*;
     use crate::testing::{ManualClock, never, options};
@@ -268,6 +286,24 @@ mod tests {
         RealDisk.remove(&segment::path(&dir, 7)).unwrap();
         assert_eq!(check(), Store::Gone);
         assert_eq!(room.context.metrics.log_full.get(), 0, "it is not full");
+    }
+
+    #[test]
+    fn a_burst_that_reaches_the_reserve_is_noticed_before_the_next_interval() {
+        let faults = Faults::default();
+        let disk = Arc::new(FaultyDisk::new(Arc::new(MemDisk::new()), faults.clone()));
+        let mut options = options();
+        options.clock = Arc::new(ManualClock::default());
+        options.reserve = crate::Reserve::default();
+        let (reserve, total) = (options.reserve.bytes, 1 << 30);
+        let set_free = |free| faults.set_space(Some(Space { free, total }));
+        set_free(reserve + 1_000);
+        let context = StoreContext::new(disk, &options, never());
+        let room = Arc::new(SpaceMonitor::new(context, PathBuf::from("/log")).unwrap());
+        assert_eq!(room.store(), Store::Takes);
+        set_free(reserve - reserve / 8);
+        room.add(reserve / 8);
+        assert_eq!(room.store(), Store::Full);
     }
 
     #[test]
