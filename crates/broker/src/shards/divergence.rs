@@ -34,11 +34,32 @@ const REBUILD_COOLDOWN: Duration = Duration::from_secs(60);
 /// The bytes of retained messages that are verified at once.
 const VERIFY_CHUNK_BYTES: u64 = 2 << 20;
 
+/// The consecutive upkeep rounds in which the replicas of a shard have differed.
+#[derive(Default)]
+struct Rounds {
+    count: u32,
+    /// Whether the confirmed verdict is a split, and the round that confirmed it.
+    confirmed: Option<(bool, u32)>,
+}
+
+impl Rounds {
+    /// Counts a round. Once its verdict is confirmed, returns the number of rounds since then. A
+    /// late report can turn a split into a minority in any round.
+    fn add(&mut self, split: bool) -> Option<u32> {
+        self.count = self.count.saturating_add(1);
+        if self.count < if split { HALT_ROUNDS } else { CONFIRM_ROUNDS } {
+            return None;
+        }
+        self.confirmed.take_if(|(was_split, _)| *was_split != split);
+        let (_, round) = self.confirmed.get_or_insert((split, self.count));
+        Some(self.count - *round)
+    }
+}
+
 /// The shards led by this node whose replicas differ.
 #[derive(Default)]
 pub(super) struct DivergenceTracker {
-    /// The number of rounds for which they have differed.
-    rounds: BTreeMap<ShardId, u32>,
+    rounds: BTreeMap<ShardId, Rounds>,
     /// The replica that was last chosen to be rebuilt, and when.
     given_up: BTreeMap<ShardId, (ReplicaId, Duration)>,
 }
@@ -94,9 +115,7 @@ impl State {
             Verdict::Split(unlike) => (unlike, true),
         };
         let rounds = self.divergence.rounds.entry(shard).or_default();
-        *rounds = rounds.saturating_add(1);
-        let Some(since) = rounds.checked_sub(if split { HALT_ROUNDS } else { CONFIRM_ROUNDS })
-        else {
+        let Some(since) = rounds.add(split) else {
             return leader.lead.is_halted();
         };
         if since == 0 {
@@ -236,4 +255,16 @@ pub(super) fn verify(shared: &Arc<Shared>, me: &ShardsRef) {
             }
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_minority_is_reported_although_the_deciding_report_is_late() {
+        let mut rounds = Rounds::default();
+        let since = [true, true, true, false, false].map(|split| rounds.add(split));
+        assert_eq!(since, [None, None, None, Some(0), Some(1)]);
+    }
 }
