@@ -281,9 +281,14 @@ impl Process {
             .with_context(|| format!("{}:\n{}", self.name, self.tail()))
     }
 
+    /// Returns all that the node has logged.
+    pub fn logged(&self) -> String {
+        fs::read_to_string(self.log()).unwrap_or_default()
+    }
+
     /// Returns the last lines of the log, for error messages.
     pub fn tail(&self) -> String {
-        let text = fs::read_to_string(self.log()).unwrap_or_default();
+        let text = self.logged();
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(20)..].join("\n")
     }

@@ -48,7 +48,10 @@ fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()>
         std::fs::write(&fails, "")?;
         let code = node.exited(TIMEOUT).await?;
         ensure!(code.is_some_and(|code| code != 0), "exit code {code:?}");
-        contains(&node.tail(), &["the node stops", "fanfare cluster replace"])?;
+        contains(
+            &node.logged(),
+            &["the node stops", "fanfare cluster replace"],
+        )?;
         traffic.acks(100, TIMEOUT).await?;
         // While syncs fail, the node exits again with the same error.
         node.start()?;

@@ -63,7 +63,7 @@ fn a_process_that_waits_for_its_peers_stops_on_request() -> Result<()> {
             std::fs::write(node.log(), "")?;
             node.start()?;
             until(so_far, TIMEOUT, || async {
-                contains(&node.tail(), &[so_far])
+                contains(&node.logged(), &[so_far])
             })
             .await?;
             node.stop(TIMEOUT).await?;

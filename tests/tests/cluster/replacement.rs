@@ -32,7 +32,7 @@ fn a_lost_node_is_replaced_and_its_name_used_again() -> Result<()> {
         let code = node.exited(TIMEOUT).await?;
         ensure!(code.is_some_and(|code| code != 0), "{code:?}");
         contains(
-            &node.tail(),
+            &node.logged(),
             &["lost its data", "fanfare cluster replace n2"],
         )?;
 

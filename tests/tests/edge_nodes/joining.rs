@@ -178,7 +178,7 @@ fn an_edge_node_with_a_wrong_configuration_exits_and_says_what_to_correct() -> R
         edge.env("FANFARE_CLUSTER", Path::new("other"));
         edge.start()?;
         ensure!(edge.exited(TIMEOUT).await? == Some(1), "{}", edge.tail());
-        contains(&edge.tail(), &["correct `seeds` or `cluster`"])?;
+        contains(&edge.logged(), &["correct `seeds` or `cluster`"])?;
 
         let serve = "serve --role edge --cluster tests --name e1 --insecure-open";
         for (more, why) in [
