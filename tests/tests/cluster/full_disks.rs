@@ -10,7 +10,7 @@ use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 
 use super::disks::{SHARDS, count_in_log, wait_for_full_nodes, with_faults};
-use crate::support::{TIMEOUT, contains, expect_status, post_text, publish_keyed, send_as};
+use crate::support::{TIMEOUT, contains, expect_status, piped, post_text, publish_keyed, send_as};
 
 const TOPIC: &str = "news";
 /// The size of an acked message. The allowance of a full disk, a quarter of its free space, is too
@@ -176,6 +176,16 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_definite() -> R
     })
 }
 
+/// Verifies that a command with this file fails, because its rules do not take effect.
+async fn fails_to_set_rules(cluster: &Cluster, args: &[&str], text: &str) -> Result<()> {
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, text)?;
+    let path = file.path().to_string_lossy();
+    let output = piped(cluster.node(0), &[args, &[&path]].concat()).await?;
+    ensure!(output.code != Some(0), "{output}");
+    contains(&output.stderr, &["not in effect"])
+}
+
 #[test]
 fn a_change_of_rules_fails_with_the_shards_that_cannot_apply_it() -> Result<()> {
     story(async |cluster, faults| {
@@ -206,6 +216,12 @@ fn a_change_of_rules_fails_with_the_shards_that_cannot_apply_it() -> Result<()> 
             .split_once("have not applied them")
             .context(text.clone())?;
         contains(shards.split('.').next().unwrap_or_default(), &[&shard])?;
+        let backup = r#"{"type":"rules","pattern":"restored","rules":{"retain_count":5000}}"#;
+        let rules = "[[rule]]\npattern = 'applied'\nretain_count = 5000";
+        tokio::try_join!(
+            fails_to_set_rules(cluster, &["restore"], backup),
+            fails_to_set_rules(cluster, &["topic", "apply", "--yes"], rules),
+        )?;
 
         fill(cluster, &[&faults[1], &faults[2]], false, 0).await?;
         until("the rules", TIMEOUT, || async {

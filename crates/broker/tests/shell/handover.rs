@@ -2,6 +2,7 @@
 //! what happens if the successor does not take over.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use fanfare_core::id::{NodeId, Term};
 use fanfare_core::link::{Ended, Verdict};
@@ -104,4 +105,26 @@ async fn a_leaving_node_hands_over_and_does_not_wait_for_other_leaving_nodes() {
     .await;
     world.nodes[&new].broker.hand_over_all().await;
     assert!(world.leads(new), "there is no successor");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_replica_is_not_chosen_as_the_successor() {
+    let world = World::new(3).await;
+    let (old, _) = world.first_message().await;
+    let broker = &world.nodes[&old].broker;
+    // Without the damage, the lower ID would win.
+    let mut others = [next_node(old), next_node(next_node(old).0)];
+    others.sort_unstable();
+    let [(_, damaged), (sound, _)] = others;
+    (world.reports).send_modify(|all| Arc::make_mut(all).damaged.extend([damaged]));
+    assert!(!broker.transfer_in(SHARD, term(&world, old), damaged));
+
+    eventually("both followers have caught up", || {
+        let behind = &broker.status()[0].group.behind;
+        behind.len() >= 2 && behind.iter().all(|(_, entries)| *entries == 0)
+    })
+    .await;
+    add_nodes_to_view(&world, &[old]);
+    broker.hand_over_all().await;
+    assert_eq!(world.leader().await, sound);
 }

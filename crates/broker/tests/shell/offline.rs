@@ -1,19 +1,20 @@
 //! Tests for hooks and devices: history on disk, handover, and the checks at registration.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use fanfare_broker::Sender;
 use fanfare_core::code::Code;
 use fanfare_core::credential::Revoked;
 use fanfare_core::delivery::call::{Call, Reply};
 use fanfare_core::delivery::{GoneDevice, HookBody, HookRequest, PushRequest, SendResult};
-use fanfare_core::hook::HookId;
+use fanfare_core::hook::{HookChange, HookId};
 use fanfare_core::id::NodeId;
+use fanfare_core::level::KNOWN;
 use fanfare_core::link::ReadError;
 use fanfare_core::position::Position;
 use fanfare_core::rule::PatternRules;
 use fanfare_core::testing::{device, hook, topic};
-use futures_util::future::{BoxFuture, FutureExt as _, join_all, ready};
+use futures_util::future::{BoxFuture, FutureExt as _, join_all, pending, ready};
 use parking_lot::Mutex;
 
 use crate::clients::code;
@@ -21,22 +22,32 @@ use crate::world::{N1, SHARD, World, eventually, eventually_async, next_node, re
 
 const NOTIFICATION: &str = r#"{"notification":{"title":"Hello"}}"#;
 
-/// Accepts every request, and records the offsets of its messages.
+/// Returns the response to a hook's request with this many messages, or `None` to never respond.
+type Respond = fn(usize) -> Option<SendResult>;
+
+/// Records the offsets of the messages that it accepts, which by default are all.
 #[derive(Default)]
-pub(crate) struct Receiver(Mutex<Vec<u64>>);
+pub(crate) struct Receiver {
+    offsets: Mutex<Vec<u64>>,
+    respond: OnceLock<Respond>,
+}
 
 impl Sender for Receiver {
     fn post(&self, request: HookRequest) -> BoxFuture<'static, SendResult> {
         if let HookBody::Items { messages, .. } = request.body {
-            self.0
-                .lock()
-                .extend(messages.iter().map(|one| one.position.offset.0));
+            match self.respond.get().map(|respond| respond(messages.len())) {
+                None | Some(Some(SendResult::Accepted)) => {}
+                Some(Some(failure)) => return ready(failure).boxed(),
+                Some(None) => return pending().boxed(),
+            }
+            let offsets = messages.iter().map(|one| one.position.offset.0);
+            self.offsets.lock().extend(offsets);
         }
         ready(SendResult::Accepted).boxed()
     }
 
     fn push(&self, request: PushRequest) -> BoxFuture<'static, SendResult> {
-        self.0.lock().push(request.position.offset.0);
+        self.offsets.lock().push(request.position.offset.0);
         ready(SendResult::Accepted).boxed()
     }
 
@@ -99,10 +110,10 @@ impl World {
 
     async fn received_through(&self, last: u64) -> Vec<u64> {
         eventually("the last message arrives", || {
-            self.receiver.0.lock().contains(&last)
+            self.receiver.offsets.lock().contains(&last)
         })
         .await;
-        self.receiver.0.lock().clone()
+        self.receiver.offsets.lock().clone()
     }
 }
 
@@ -138,6 +149,39 @@ async fn a_successor_repeats_nothing_that_a_hook_has_accepted() {
     retry_transfer(transfer, world.leader_among(&[new])).await;
     world.publisher(new).commit("news", "last").await;
     assert_eq!(world.received_through(21).await, Vec::from_iter(1..=21));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_shrinks_after_a_timeout() {
+    let world = World::new(1).await;
+    let only_single = |messages| (messages == 1).then_some(SendResult::Accepted);
+    world.receiver.respond.get_or_init(|| only_single);
+    world.put_hook(N1, true).await;
+    world.change(|view| {
+        let hooks = &mut Arc::make_mut(&mut view.hooks).rows;
+        hooks.get_mut(&HookId(1)).unwrap().batch = 2;
+    });
+    world.publisher(N1).commit_numbers("news", 2).await;
+    world.put_hook(N1, false).await;
+    assert_eq!(world.received_through(2).await, [1, 2]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_pause_after_a_410_has_no_effect_if_it_arrives_after_a_resume() {
+    let world = World::new(1).await;
+    let gone = |_| Some(SendResult::Gone("410 Gone".to_owned()));
+    world.receiver.respond.get_or_init(|| gone);
+    world.put_hook(N1, false).await;
+    world.publisher(N1).commit("news", "a").await;
+    eventually("a pause", || !world.hook_changes.lock().is_empty()).await;
+    let pause = world.hook_changes.lock()[0].clone();
+    let paused = world.view.borrow().hooks.rows[&HookId(1)].changed(&pause, KNOWN);
+    assert!(paused.paused);
+    let resume = HookChange {
+        paused: Some(false),
+        ..HookChange::default()
+    };
+    assert!(!paused.changed(&resume, KNOWN).changed(&pause, KNOWN).paused);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

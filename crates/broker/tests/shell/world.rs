@@ -13,6 +13,7 @@ use fanfare_consensus::{
     GroupDeps, RaftServer, Reserve, Route, StoreOptions, TransportError, loopback,
 };
 use fanfare_core::checksums::{RULES, Reports};
+use fanfare_core::hook::HookChange;
 use fanfare_core::id::{ClusterId, NodeId, ReplicaId, ShardId};
 use fanfare_core::rule::{RuleLayer, RuleTable};
 use fanfare_core::shard::{Shard, TopicDump};
@@ -184,6 +185,8 @@ pub(crate) struct World {
     /// The number of attempts to start a replica.
     pub(crate) tries: Arc<AtomicU64>,
     pub(crate) receiver: Arc<Receiver>,
+    /// The changes of hooks that nodes have proposed, which the view does not apply.
+    pub(crate) hook_changes: Arc<Mutex<Vec<HookChange>>>,
     dir: TempDir,
     starts: u64,
 }
@@ -230,6 +233,7 @@ impl World {
             corruptions: Arc::default(),
             tries: Arc::default(),
             receiver: Arc::default(),
+            hook_changes: Arc::default(),
             dir: tempfile::tempdir().unwrap(),
             starts: 0,
             reserve: 0,
@@ -299,8 +303,11 @@ impl World {
         let groups = loopback::open(self.disk(node), options, move |route| net.server(&route));
         self.net.servers.lock().insert(node, groups.server.clone());
         let (tries, corruptions) = (Arc::clone(&self.tries), Arc::clone(&self.corruptions));
-        let view = self.view.clone();
+        let (view, hook_changes) = (self.view.clone(), Arc::clone(&self.hook_changes));
         let propose = move |command| {
+            if let Command::ChangeHook { change, .. } = command {
+                return hook_changes.lock().push(change);
+            }
             change(&view, |view| {
                 if let Command::ShardBegun { shard } = command {
                     view.shards[shard.0 as usize].begun = true;

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::network::TestNetwork;
 use super::power::Power;
-use super::{Counter, DIR, Numbers, TestClock, bytes_of, options};
+use super::{CountedFiles, Counter, DIR, Numbers, TestClock, bytes_of, options};
 use crate::{
     Group, GroupConfig, GroupDeps, GroupId, Pace, RaftServer, Role, Route, Store, StoreOptions,
 };
@@ -100,6 +100,8 @@ pub(crate) struct Cluster {
     stores: BTreeMap<ReplicaId, (Store, RaftServer, TestClock)>,
     powers: BTreeMap<ReplicaId, Power>,
     pub(crate) members: BTreeMap<ReplicaId, Member>,
+    /// The files of the replicas that start from now on.
+    pub(crate) state_files: Option<Arc<CountedFiles>>,
     /// The election timeout.
     election: Duration,
     /// Adjusts the options of each store.
@@ -142,6 +144,7 @@ impl Cluster {
             stores: BTreeMap::new(),
             powers: BTreeMap::new(),
             members: BTreeMap::new(),
+            state_files: None,
             election,
             sizes,
         };
@@ -206,7 +209,7 @@ impl Cluster {
             heartbeat: Duration::from_millis(100),
             ..GroupConfig::new(GROUP, id).with_election_timeout(self.election)
         };
-        let counter = Counter::default();
+        let counter = Counter::with_files(self.state_files.clone());
         self.network.servers.lock().insert(id, deps.server.clone());
         let codec = Arc::new(Numbers);
         let group = Group::start(config, &deps, counter.clone(), codec)

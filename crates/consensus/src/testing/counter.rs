@@ -7,11 +7,15 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use crate::{Codec, FrozenState, LogPosition, Malformed, StateMachine};
+use super::CountedFiles;
+use crate::{Codec, FrozenState, LogPosition, Malformed, StateFiles, StateMachine};
 
 /// The test state machine. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Counter(Arc<Mutex<State>>);
+pub(crate) struct Counter {
+    state: Arc<Mutex<State>>,
+    files: Option<Arc<CountedFiles>>,
+}
 
 #[derive(Clone, Debug, Default)]
 struct State {
@@ -30,14 +34,20 @@ impl Counter {
         counter
     }
 
+    /// Returns an empty counter whose snapshots refer to these files, if there are any.
+    pub(crate) fn with_files(files: Option<Arc<CountedFiles>>) -> Self {
+        let state = Arc::default();
+        Self { state, files }
+    }
+
     /// Makes every command fail until the state is restored from a snapshot.
     pub(crate) fn damage(&self) {
-        self.0.lock().is_damaged = true;
+        self.state.lock().is_damaged = true;
     }
 
     /// Returns all applied numbers, in order.
     pub(crate) fn numbers(&self) -> Vec<u64> {
-        self.0.lock().numbers.clone()
+        self.state.lock().numbers.clone()
     }
 }
 
@@ -50,7 +60,7 @@ impl StateMachine for Counter {
     type Outcome = usize;
 
     fn apply(&mut self, at: LogPosition, command: Option<&u64>) -> Option<usize> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         assert!(state.seen < Some(at), "{at:?} after {:?}", state.seen);
         assert_ne!(command, Some(&PANIC), "failure injected by a test");
         state.seen = Some(at);
@@ -59,7 +69,7 @@ impl StateMachine for Counter {
     }
 
     fn prepare(&mut self, _: &u64) -> Option<BoxFuture<'static, io::Result<()>>> {
-        if !self.0.lock().is_damaged {
+        if !self.state.lock().is_damaged {
             return None;
         }
         Some(Box::pin(async {
@@ -67,8 +77,12 @@ impl StateMachine for Counter {
         }))
     }
 
+    fn files(&self) -> Option<Arc<dyn StateFiles>> {
+        Some(self.files.clone()?)
+    }
+
     fn freeze(&self) -> Box<dyn FrozenState> {
-        let state = self.0.lock().clone();
+        let state = self.state.lock().clone();
         let mut blocks: Vec<Bytes> = state
             .numbers
             .chunks(3)
@@ -90,7 +104,7 @@ impl StateMachine for Counter {
                 numbers.push(u64::from_le_bytes(number));
             }
         }
-        *self.0.lock() = State {
+        *self.state.lock() = State {
             numbers,
             ..State::default()
         };

@@ -3,6 +3,7 @@
 mod cases;
 mod clock;
 mod cluster;
+mod counted_files;
 mod counter;
 mod disk;
 mod network;
@@ -11,6 +12,7 @@ mod power;
 pub(crate) use cases::{power_cut_outcomes, setting};
 pub(crate) use clock::{ManualClock, TestClock};
 pub(crate) use cluster::{Cluster, GROUP, WAIT, soon};
+pub(crate) use counted_files::CountedFiles;
 pub(crate) use counter::{Counter, Numbers, PANIC};
 pub(crate) use disk::{
     DIR, LOG, WRITES, append, at, bytes_of, commit, damaged, files_below, log_options, never,

@@ -1,10 +1,12 @@
 //! Tests the ordering of snapshot and log writes: a replica must start from any state that a power
 //! cut leaves.
 
+use std::sync::Arc;
+
 use fanfare_core::id::Term;
 
 use super::*;
-use crate::testing::{append, open_store};
+use crate::testing::{CountedFiles, append, open_store};
 use crate::wal::Record;
 
 /// Sets up an isolated follower whose last entries no other replica has, and a leader with
@@ -115,4 +117,23 @@ async fn a_follower_acknowledges_only_what_is_on_its_disk_and_is_not_reported_as
     drop(stalled);
     cluster.recovers_from_crash(away, &numbers(600)).await;
     assert_eq!(group.regressed(), []);
+}
+
+#[tokio::test]
+async fn the_files_of_a_snapshot_are_fetched_only_if_the_log_lacks_its_entries() {
+    let (mut cluster, leader, away, count) = one_left_behind().await;
+    let current = ReplicaId(away.0 % 3 + 1);
+    cluster[current].holds(&numbers(count)).await;
+    let file = snapshot_of(&cluster, leader);
+    let bytes = file.read(0, file.length).unwrap();
+    for (id, fetches) in [(current, 0), (away, 1)] {
+        let files = Arc::new(CountedFiles::default());
+        cluster.state_files = Some(Arc::clone(&files));
+        start_alone(&mut cluster, id).await;
+        let offered = offer(&vote(1_000), &file.meta, file.length);
+        let ended = send_snapshot(&cluster, id, vec![offered, chunk(GROUP, 0, &bytes)]).await;
+        assert!(matches!(ended, Ok(Reply::Done(_))), "{ended:?}");
+        cluster[id].holds(&numbers(count)).await;
+        assert_eq!(files.fetches.get(), fetches);
+    }
 }
