@@ -13,7 +13,7 @@ use fanfare_sim::world::{DATA, LOG, World};
 
 use crate::{holds, leader, replicas, secs, terms, three};
 
-/// F12, F21: a message is on the disks of a majority when it is acknowledged.
+/// A message is on the disks of a majority when it is acknowledged.
 #[test]
 fn acknowledged_messages_survive_repeated_power_cuts() {
     story(three(6), |world| {
@@ -27,7 +27,7 @@ fn acknowledged_messages_survive_repeated_power_cuts() {
     });
 }
 
-/// F14: a node whose disk was wiped no longer takes part, and another node replaces it.
+/// A node whose disk was wiped no longer takes part, and another node replaces it.
 #[test]
 fn a_wiped_node_refuses_to_run_and_is_replaced() {
     let plan = Plan {

@@ -32,14 +32,14 @@ fn isolate_leaders(world: &mut World, fault: fn(&mut World, usize, usize)) -> Re
     Ok(())
 }
 
-/// F1, F20: an isolated leader acknowledges nothing that the others lack, and delayed requests and
+/// An isolated leader acknowledges nothing that the others lack, and delayed requests and
 /// responses from its term do no harm.
 #[test]
 fn a_leader_whose_traffic_is_delayed_is_replaced() {
     story(three(1), |world| isolate_leaders(world, World::hold));
 }
 
-/// F1: the same, but the traffic is dropped instead of delayed.
+/// The same, but the traffic is dropped instead of delayed.
 #[test]
 fn a_leader_whose_traffic_is_dropped_is_replaced() {
     story(three(2), |world| {
@@ -70,7 +70,7 @@ fn a_killed_leader_is_replaced_before_its_lease_ends() {
     });
 }
 
-/// F2: two leaders die one after the other, each with entries that no other node has.
+/// Two leaders die one after the other, each with entries that no other node has.
 #[test]
 fn entries_that_only_dead_leaders_had_are_discarded() {
     story(three(3), |world| {
@@ -94,7 +94,7 @@ fn entries_that_only_dead_leaders_had_are_discarded() {
     });
 }
 
-/// F3: a lone node acknowledges nothing, and a node that has lost the end of its log causes no
+/// A lone node acknowledges nothing, and a node that has lost the end of its log causes no
 /// other to lose data.
 #[test]
 fn a_lone_replica_acknowledges_nothing() {
@@ -114,7 +114,7 @@ fn a_lone_replica_acknowledges_nothing() {
     });
 }
 
-/// F4: shards do not depend on the metadata group for normal operation.
+/// Shards do not depend on the metadata group for normal operation.
 #[test]
 fn shards_work_without_the_metadata_group() {
     let plan = Plan {
@@ -169,7 +169,7 @@ fn shards_work_without_the_metadata_group() {
     });
 }
 
-/// F8: a leader whose peers process its requests but never respond stops leading.
+/// A leader whose peers process its requests but never respond stops leading.
 #[test]
 fn a_leader_that_gets_no_responses_stops_leading() {
     let plan = Plan {
@@ -203,7 +203,7 @@ async fn follow(node: String, topic: TopicName, at: Arc<Mutex<Option<Position>>>
     }
 }
 
-/// F8: a node without a replica stays connected to a leader that the other replicas cannot reach.
+/// A node without a replica stays connected to a leader that the other replicas cannot reach.
 /// Its subscribers must move to the new leader.
 #[test]
 fn subscribers_of_a_deposed_leader_move_to_the_new_one() {
@@ -276,7 +276,7 @@ fn a_long_election_timeout_keeps_leaders_under_high_latency() {
     });
 }
 
-/// F8: a node that can only send, or only receive, does no lasting harm.
+/// A node that can only send, or only receive, does no lasting harm.
 #[test]
 fn one_way_links_do_no_lasting_harm() {
     story(three(5), |world| {
@@ -297,7 +297,7 @@ fn one_way_links_do_no_lasting_harm() {
     });
 }
 
-/// F8: a leader that can send but not receive stops serving, and does not report drafts that the
+/// A leader that can send but not receive stops serving, and does not report drafts that the
 /// others received as `not_placed`.
 #[test]
 fn a_leader_that_cannot_receive_stops_serving() {
@@ -312,7 +312,7 @@ fn a_leader_that_cannot_receive_stops_serving() {
     });
 }
 
-/// F23: leaderships are transferred repeatedly, including from and to nodes that die.
+/// Leaderships are transferred repeatedly, including from and to nodes that die.
 #[test]
 fn leaderships_are_transferred_while_nodes_die() {
     story(three(8), |world| {

@@ -1,4 +1,4 @@
-//! Failure scenarios for a cluster, numbered as in the design's list. Each injects one kind of
+//! Failure scenarios for a cluster. Each injects one kind of
 //! fault into a healthy cluster under light load, and the checker verifies what the clients
 //! observed.
 

@@ -14,7 +14,7 @@ use fanfare_sim::world::World;
 
 use crate::{holds, leader, secs, three};
 
-/// F19: nodes are added and removed while others die.
+/// Nodes are added and removed while others die.
 #[test]
 fn members_change_while_nodes_die() {
     let plan = Plan {
@@ -46,7 +46,7 @@ fn members_change_while_nodes_die() {
     });
 }
 
-/// F22: an isolated node reports that it is not ready, instead of returning a stale head as the
+/// An isolated node reports that it is not ready, instead of returning a stale head as the
 /// latest.
 #[test]
 fn a_node_without_its_peers_does_not_know_the_latest() {
@@ -75,7 +75,7 @@ fn a_node_without_its_peers_does_not_know_the_latest() {
     });
 }
 
-/// F24: a node that was cut off while a topic was deleted and recreated keeps nothing of the old
+/// A node that was cut off while a topic was deleted and recreated keeps nothing of the old
 /// topic.
 #[test]
 fn a_topic_is_deleted_and_recreated_while_a_node_is_away() {
@@ -96,7 +96,7 @@ fn a_topic_is_deleted_and_recreated_while_a_node_is_away() {
     });
 }
 
-/// F25: with short retention, a node returns long after its part of the log was purged, and readers
+/// With short retention, a node returns long after its part of the log was purged, and readers
 /// resume at positions that were trimmed.
 #[test]
 fn trimmed_messages_are_reported_and_a_late_node_gets_a_snapshot() {
