@@ -56,7 +56,10 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
     let mut report = Report::default();
     for subject in &args.except_by {
         or_usage_error("--except-by", check_subject(subject))?;
-        report.excepted.insert(subject.clone(), 0);
+        // A comma may be part of a subject or separate two. A restore cannot be undone, so both count.
+        for subject in subject.split(',').map(str::trim).chain([subject.as_str()]) {
+            report.excepted.insert(subject.to_owned(), 0);
+        }
     }
     connection::run_admin(&args.connection, async |machine, admin| {
         let by = machine.tokens.token(false).await;

@@ -225,7 +225,7 @@ fn a_restore_leaves_out_erased_authors_and_stops_at_a_line_that_is_not_utf_8() -
         let backup = line(1, "anna", "1")
             + &line(2, "ben", "9007199254740993")
             + &line(3, "ben", r#""café""#);
-        let args = ["restore", &path, "--except-by", "anna"];
+        let args = ["restore", &path, "--except-by", "anna,nobody"];
 
         let windows_1252: Result<Vec<u8>, _> = backup.chars().map(u8::try_from).collect();
         fs::write(&file, windows_1252?)?;

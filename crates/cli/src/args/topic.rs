@@ -236,7 +236,8 @@ pub struct Restore {
     /// not restored.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub topic: Vec<String>,
-    /// Leave out the messages whose author (`by`) is this subject. Can be repeated.
+    /// Leave out the messages whose author (`by`) is this subject, or one of these separated by
+    /// commas. Can be repeated.
     #[arg(long, value_name = "SUBJECT")]
     pub except_by: Vec<String>,
     /// Print JSON, one line per topic.

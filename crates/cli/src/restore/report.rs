@@ -104,7 +104,9 @@ impl Report {
             ));
         }
         for (subject, messages) in &self.excepted {
-            output::note(&excepted_note(subject, *messages));
+            if *messages > 0 || !(subject.contains(',') || subject.is_empty()) {
+                output::note(&excepted_note(subject, *messages));
+            }
         }
         let why = match (self.left, self.failed, self.mixed) {
             (0, 0, 0) => return Ok(()),
@@ -121,12 +123,7 @@ fn excepted_note(subject: &str, messages: u64) -> String {
     if messages > 0 {
         return format!("left out {} by {subject}", count(messages, "message"));
     }
-    let advice = if subject.contains(',') {
-        "Repeat the flag for each subject, because a comma does not separate them"
-    } else {
-        "Compare it with `by` in the backup"
-    };
-    format!("warning: --except-by {subject} matched no message, and left out nothing. {advice}")
+    format!("warning: --except-by {subject} matched no message. Compare it with `by` in the backup")
 }
 
 /// Explains why messages were skipped, and what to do about it.
@@ -150,11 +147,5 @@ fn skipped_note(name: &TopicName, row: &Row, missing: u64) -> String {
 #[test]
 fn an_exception_that_matches_no_message_is_a_warning() {
     assert_eq!(excepted_note("a,b", 2), "left out 2 messages by a,b");
-    for (subject, advice) in [("anna", "`by` in the backup"), ("a,b", "Repeat the flag")] {
-        let note = excepted_note(subject, 0);
-        assert!(
-            note.starts_with("warning: ") && note.contains(advice),
-            "{note}"
-        );
-    }
+    assert!(excepted_note("anna", 0).starts_with("warning: "));
 }
