@@ -173,6 +173,21 @@ fn revoking_the_tokens_of_a_key_name_says_how_to_revoke_the_key() -> Result<()> 
     })
 }
 
+#[test]
+fn a_key_in_place_of_a_name_is_refused_and_not_shown() -> Result<()> {
+    closed(1, async |cluster| {
+        let key = format!("ffk_{}", "a".repeat(43));
+        let env = [("FANFARE_TOKEN", cluster.operator().unwrap_or_default())];
+        for command in [&["token", "revoke"][..], &["token", "key", "revoke"]] {
+            let args = [command, &[key.as_str()]].concat();
+            let output = piped_with(cluster.node(0), &args, &env).await?;
+            ensure!(output.stderr.contains("still valid"), "{output}");
+            ensure!(!output.stderr.contains(&key), "{output}");
+        }
+        Ok(())
+    })
+}
+
 async fn revoke(cluster: &Cluster, at: usize, subject: &str) -> Result<()> {
     let request = pb::RevokeSubjectRequest {
         subject: subject.to_owned(),

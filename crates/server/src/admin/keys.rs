@@ -18,7 +18,7 @@ use futures_util::future::FutureExt as _;
 
 use super::changes::{record, record_revocation};
 use super::millis;
-use super::revoke::check_argument;
+use super::revoke::{check_argument, check_is_no_key};
 use super::{Admin, checked_wall_ms};
 
 impl Admin {
@@ -103,6 +103,7 @@ impl KeyAdmin for Admin {
 
     fn revoke_key(&self, caller: Caller, name: String) -> Reply<()> {
         self.as_operator(&caller, |admin, operator| async move {
+            check_is_no_key(&name, "name")?;
             let delete = Command::DeleteKey { name: name.clone() };
             let revoked = record_revocation(&*admin.handle, delete).await;
             operator.log_action("API key revoked", &name, &"its sessions end", &revoked);

@@ -31,6 +31,8 @@ use crate::remarks::Remarks;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A revocation must outlast its way to every node, and the next check of each session there.
 const MIN_DURATION: Duration = Duration::from_secs(10);
+/// The length of every API key, with its prefix.
+const KEY_LENGTH: usize = 47;
 
 /// Tells the time as if the wall clock had not been set since this node started.
 #[derive(Clone, Copy)]
@@ -116,10 +118,22 @@ pub(super) fn check_argument(subject: &str) -> Result<(), Refusal> {
     })
 }
 
+/// Refuses an API key in place of a subject or a name. It would stay valid, and appear in the audit
+/// log and the list of revocations.
+pub(super) fn check_is_no_key(text: &str, field: &'static str) -> Result<(), Refusal> {
+    if !(text.starts_with("ffk_") && text.len() == KEY_LENGTH) {
+        return Ok(());
+    }
+    let why = "this is an API key, and it is still valid: find its name with `fanfare token key list`, \
+               and run `fanfare token key revoke NAME`";
+    Err(Refusal::new(Code::InvalidArgument, why).field(field))
+}
+
 impl Revoker for SubjectRevoker {
     fn revoke(&self, operator: Operator, request: NewRevocation) -> Reply<Revocation> {
         let revoker = self.clone();
         async move {
+            check_is_no_key(&request.subject, "subject")?;
             let revoked = revoker.record(&request).await;
             let mut touched = "tokens issued until now are no longer valid".to_owned();
             if !request.topics.is_empty() {
