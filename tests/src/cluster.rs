@@ -134,7 +134,7 @@ impl Cluster {
             .enable_all()
             .build()?;
         runtime.block_on(async {
-            cluster.led().await?;
+            cluster.settle().await?;
             wait::within("the story", TEST_TIMEOUT, story(&cluster)).await?
         })
     }
@@ -203,13 +203,17 @@ impl Cluster {
         })
     }
 
-    /// Waits until every node knows a leader for every shard, which is where tests start.
-    async fn led(&self) -> Result<()> {
+    /// Waits until every node knows a leader for every shard and the disk budget of every node, which
+    /// is where tests start. A budget that arrives after messages would wait for a confirmation.
+    async fn settle(&self) -> Result<()> {
         for at in 0..self.founders {
-            wait::until("leaders of all shards", LIMIT, || async {
+            wait::until("leaders and disk budgets", LIMIT, || async {
                 let shards = self.view_of(at).await?.shards;
                 let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
                 ensure!(led == shards.len() && led > 0, "{led} of {}", shards.len());
+                let view = self.inner.view(at)?;
+                let mut founders = view.nodes.values().take(self.founders);
+                ensure!(founders.all(|node| node.history_disk > 0), "no budget");
                 Ok(())
             })
             .await?;

@@ -100,6 +100,7 @@ fn a_disk_budget_below_the_stored_size_trims_only_after_it_is_confirmed() -> Res
     const CONFIRM: &[&str] = &["cluster", "confirm-budget", "n1", "--yes"];
     const TRIMMED: &str = "fanfare_budget_trimmed_total";
     with_node(&[("FANFARE_HISTORY__DISK", "2GiB")], async |node| {
+        metric_above(node, "fanfare_history_disk_budget_bytes", 0.0).await?;
         for _ in 0..80 {
             http::publish(&node.node.edge, "news", &"x".repeat(10_000)).await?;
         }
