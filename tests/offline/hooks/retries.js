@@ -17,9 +17,9 @@ export function retries(cluster) {
     const hook = await createHook(t, cluster, "down", ["--topic=down"], () => 503);
     await publish(cluster, "down", 1, 3);
     assert.match((await reaches(hook, { state: "failing", lag: 3 })).last_error, /503/);
-    const remark = async () => (await remarks(cluster)).find((text) => text.includes("hook down"));
-    // The minute starts again if the cluster moves the leader.
-    assert.match(await until("a remark", async () => (await remark()) ?? sleep(3000), 240_000), /failing for \d min, with a lag of 3 .*blocked at down \d+-1\..*503/);
+    const remark = async (pattern = /hook down/) => (await remarks(cluster)).find((text) => pattern.test(text));
+    // The minute starts again if the cluster moves the leader. Until it ends, the remark may be about the backlog.
+    assert.match(await until("a remark", async () => (await remark(/hook down.*failing for/)) ?? sleep(3000), 240_000), /failing for \d min, with a lag of 3 .*blocked at down \d+-1\..*503/);
 
     assert.ok((await hook.status()).oldest_ms >= 60_000);
     assert.match(await cluster.cli("hook", "list"), /^down +failing +3 .*^ +last error +503/ms);
