@@ -106,6 +106,10 @@ fn a_disk_budget_below_the_stored_size_trims_only_after_it_is_confirmed() -> Res
         }
         let used = history(node).await?["buffer_bytes"].as_u64();
         ensure!(used > Some(800_000), "the write buffers are not counted");
+        let status = succeeds(&node.node, &["cluster", "status"]).await?;
+        let row = status.lines().find(|line| line.contains("2048 MiB"));
+        let shown = row.and_then(|row| row.split_whitespace().nth(1)?.parse::<u64>().ok());
+        ensure!(shown > Some(780), "{status}");
         contains(&succeeds(&node.node, CONFIRM).await?, &["has no budget"])?;
 
         node.env("FANFARE_HISTORY__DISK", Path::new("1MiB"));
