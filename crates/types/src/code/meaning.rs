@@ -130,11 +130,11 @@ impl Code {
                 "Use the right method: POST to publish, GET to read.",
             ),
             Self::RateLimited => (
-                "An address, a subject (the `sub` of tokens) or a WebSocket exceeds its limit of requests, \
-                 messages, bytes or frames per second, or of open sessions. `detail` says which.",
-                "Slow down; keep one stream open instead of polling. The limits are `edge.per_ip` and \
-                 `edge.per_subject`. If all clients seem to come from one proxy, the operator can add it to \
-                 `edge.trusted_proxies`.",
+                "An address, a subject (the `sub` of tokens), an API key or a WebSocket exceeds its limit of \
+                 requests, messages, bytes or frames per second, or of open sessions. `detail` says which.",
+                "Slow down; keep one stream open instead of polling. The limits are `edge.per_ip`, \
+                 `edge.per_subject` and `edge.per_key`. If all clients seem to come from one proxy, the \
+                 operator can add it to `edge.trusted_proxies`.",
             ),
             Self::Overloaded => (
                 "The node has no room for this now: too many unacknowledged messages, sessions or queued \
