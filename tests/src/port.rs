@@ -6,8 +6,9 @@ use anyhow::{Context as _, Result};
 use parking_lot::Mutex;
 use tokio::net::TcpSocket;
 
-/// The range lies below the ephemeral ports, so that no outgoing connection takes one.
-const FIRST: u16 = 10_000;
+/// The range lies below the ephemeral ports, so that no outgoing connection takes one, and above
+/// 10080, which browsers and Node's `fetch` refuse to connect to.
+const FIRST: u16 = 10_112;
 const BLOCK: u16 = 64;
 const BLOCKS: u16 = 340;
 
