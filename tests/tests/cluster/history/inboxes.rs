@@ -109,16 +109,17 @@ impl Inboxes {
     /// A leader is `not_ready` until it has handed over, however often it is asked meanwhile.
     pub async fn publish(&mut self, node: &Node, rounds: u64) -> Result<()> {
         let wanted = self.0.map(|count| count + rounds);
-        let (mut errors, mut waited) = (0, Duration::ZERO);
+        let mut errors = 0;
         while self.0.iter().zip(wanted).any(|(count, end)| *count < end) {
-            let Some(error) = self.try_round(node).await? else {
-                continue;
-            };
-            if error["code"] == "not_ready" && waited < TIMEOUT {
-                let delay = Duration::from_millis(error["retry_after_ms"].as_u64().unwrap_or(100));
-                tokio::time::sleep(delay).await;
-                waited += delay;
-            } else {
+            let inboxes = tokio::sync::Mutex::new(&mut *self);
+            let round = until("a leader that is ready", TIMEOUT, || async {
+                let result = inboxes.lock().await.try_round(node).await;
+                match result {
+                    Ok(Some(error)) if error["code"] == "not_ready" => Err(error),
+                    result => Ok(result),
+                }
+            });
+            if let Some(error) = round.await?? {
                 errors += 1;
                 ensure!(errors < 10, "{error}");
             }
