@@ -1,7 +1,6 @@
 //! A gateway on top of an in-memory cluster, for tests.
 
 mod http;
-mod pipe;
 mod wait_budget;
 
 use std::ops::Deref;
@@ -26,7 +25,7 @@ pub(crate) use self::http::{HttpResponse, NEWS, batch, call, post, remote_post};
 use crate::config::{GatewayConfig, GatewayDeps, Hosts};
 use crate::dialect::{Dialect, Secret, Secrets};
 use crate::{Gateway, GrpcApi, HttpRouter};
-pub(crate) use pipe::pipe;
+pub(crate) use fanfare_host::simulated::pipe;
 pub(crate) use wait_budget::WaitBudget;
 
 /// Returns a gateway that has not started yet.

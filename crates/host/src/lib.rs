@@ -23,6 +23,8 @@ mod peer_certificate;
 mod power_cut;
 mod rng;
 mod rounds;
+#[cfg(any(test, feature = "testing"))]
+pub mod simulated;
 mod tasks;
 mod tls;
 mod usage;

@@ -68,6 +68,14 @@ impl Stream {
     }
 }
 
+/// For tests that set socket options before they connect.
+#[cfg(feature = "testing")]
+impl From<tokio::net::TcpStream> for Stream {
+    fn from(stream: tokio::net::TcpStream) -> Self {
+        TcpSocket::stream(stream, false)
+    }
+}
+
 impl AsyncRead for Stream {
     fn poll_read(
         self: Pin<&mut Self>,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use fanfare_core::testing::running_cluster;
 use fanfare_core::view::View;
-use fanfare_host::{Clock, RealClock, SeededRng, Tasks};
-use futures_util::future::BoxFuture;
+use fanfare_host::simulated::PausedClock;
+use fanfare_host::{Clock as _, RealClock, SeededRng, Tasks};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -14,26 +14,6 @@ use super::{FakeCluster, NODES};
 use crate::Edge;
 use crate::config::{EdgeConfig, EdgeDeps};
 use crate::session::registry::Sessions;
-
-/// A clock whose wall time follows tokio's paused time, so that tokens expire without waiting.
-struct PausedClock {
-    inner: RealClock,
-    origin_ms: u64,
-}
-
-impl Clock for PausedClock {
-    fn now(&self) -> Duration {
-        self.inner.now()
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.origin_ms + u64::try_from(self.now().as_millis()).unwrap()
-    }
-
-    fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
-        self.inner.sleep_until(at)
-    }
-}
 
 /// An edge, its cluster, and its dependencies.
 pub struct Fixture {
@@ -53,10 +33,8 @@ impl Fixture {
     pub async fn open(config: EdgeConfig) -> Self {
         let cluster = FakeCluster::new();
         let (view, receiver) = watch::channel(Arc::new(view()));
-        let inner = RealClock::new();
-        let origin_ms = inner.wall_ms();
         let deps = EdgeDeps {
-            clock: Arc::new(PausedClock { inner, origin_ms }),
+            clock: Arc::new(PausedClock::starting_at(RealClock::new().wall_ms())),
             rng: Arc::new(SeededRng::new(7)),
             node: NODES[0],
             view: receiver,
