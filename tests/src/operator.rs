@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
+use crate::cluster::Pacer;
 use crate::process::binary;
 use crate::wait;
 
@@ -80,6 +81,7 @@ pub async fn run_with_timeout(
     );
     command.stdin(Stdio::null());
     command.stdout(out.reopen()?).stderr(err.reopen()?);
+    let _pacer = Pacer::start();
     let mut child = KillOnDrop(command.spawn().with_context(|| shown.to_owned())?);
     let read_output = || -> Result<(String, String)> {
         let read = |file: &tempfile::NamedTempFile| std::fs::read(file.path());

@@ -8,6 +8,5 @@ mod e2e;
 mod edge_nodes;
 mod operations;
 mod presence;
-mod proxy;
 mod security;
 mod support;

@@ -54,22 +54,14 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
     runtime::raise_open_file_limit();
     dev::prepare(&args.dir, args.fresh).map_err(usage)?;
     dev::provide_push_key(&mut base.push.web, &args.dir).map_err(usage)?;
+    base.raft.election = ELECTION_TIMEOUT;
     let plan = Plan {
         nodes,
         dir: args.dir.clone(),
         shards: SHARDS,
         workers: workers(usize::from(args.nodes)),
         grace: Duration::from_secs(3),
-        history_budget: None,
-        history_disk: None,
-        election: Some(ELECTION_TIMEOUT),
-        logs: None,
         spare: 0,
-        times: None,
-        shard_keys: None,
-        faults: Vec::new(),
-        barriers: Vec::new(),
-        fail_points: Vec::new(),
         auth: configure::auth_or_dev(None)?.0,
         closed: false,
         edge: Edge {
@@ -82,7 +74,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         count(args.nodes.into(), "node"),
         args.dir.display()
     ));
-    let cluster = Cluster::start_with(&plan, &base).map_err(usage)?;
+    let cluster = Cluster::start(&plan, |at| plan.node(at, &base)).map_err(usage)?;
     if let Some(Err(failure)) = rules.map(|rules| apply_rules(&plan, &rules)) {
         cluster.stop();
         return Err(failure);

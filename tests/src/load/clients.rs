@@ -15,6 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::users::Users;
 use crate::wait;
+use crate::wire::machine;
 
 /// The duration, one day, of a load that is stopped explicitly.
 pub const ENDLESS: Duration = Duration::from_secs(86_400);
@@ -136,7 +137,7 @@ impl Clients {
 /// Waits until every replica has applied what was acked in the `durable` topics, and records what
 /// the nodes hold. Returns the number of replicas per shard.
 pub async fn record_replicas(events: &EventLog, node: &Node, durable: &[String]) -> Result<usize> {
-    let connector = Machine::real().connector;
+    let connector = machine::current().connector;
     let dump = || async {
         let replicas = Replicas::dump(&connector, &node.grpc).await?;
         replicas.ensure_applied(events, durable)?;

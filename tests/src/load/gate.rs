@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fanfare_client::Machine;
 use serde_json::json;
 
 use super::operate::Operator;
@@ -14,6 +13,7 @@ use super::print_progress;
 use crate::wait;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::{self, pb};
+use crate::wire::machine;
 use crate::wire::presence::{self, Connection, QueryTransport, Visit};
 use crate::wire::refused::Refused;
 use crate::wire::seen::Seen;
@@ -182,12 +182,20 @@ async fn join(transport: Transport, node: &Node, member: &str) -> Result<Connect
         stay: Duration::from_secs(20),
         ..Visit::default()
     };
-    Connection::open(&Machine::real().connector, transport, node, &visit, || ()).await
+    Connection::open(
+        &machine::current().connector,
+        transport,
+        node,
+        &visit,
+        || (),
+    )
+    .await
 }
 
 /// Returns the IDs of the topic's members.
 async fn query_members(via: QueryTransport, node: &Node) -> Result<BTreeSet<String>> {
-    let (roll, _) = presence::query_members(&Machine::real().connector, via, node, TOPIC).await?;
+    let (roll, _) =
+        presence::query_members(&machine::current().connector, via, node, TOPIC).await?;
     Ok(roll.members.into_iter().map(|member| member.id).collect())
 }
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use fanfare_checker::{Event, Line, Run};
-use fanfare_client::Machine;
 use fanfare_workload::{Balancer, EventLog, Node, PublisherOptions, SubscriberOptions, verify};
 
 use super::clients::{Clients, record_replicas};
@@ -12,6 +11,7 @@ use super::plan::Plan;
 use super::report::Outcome;
 use super::{status, users};
 use crate::wire::grpc::{self, pb};
+use crate::wire::machine;
 use crate::{process, wait};
 
 /// Running publishers and subscribers.
@@ -29,7 +29,7 @@ impl Traffic {
         let set_rule = || grpc::retain(&nodes[0].grpc, "load.>", class, count, bytes);
         wait::until("the retention rule", Duration::from_secs(60), set_rule).await?;
         let [length, settle] = [plan.seconds, plan.settle].map(Duration::from_secs);
-        let mut clients = Clients::new(Machine::real(), nodes, length, settle);
+        let mut clients = Clients::new(machine::current(), nodes, length, settle);
         for n in 0..plan.streams.min(plan.topics) {
             let topics = (n..plan.topics).step_by(plan.streams).map(Plan::topic);
             let options = PublisherOptions {

@@ -148,9 +148,9 @@ fn a_rules_file_is_applied_once_and_not_at_all_if_it_has_a_mistake() -> Result<(
             &apply(text, &["--yes"]).await?.done()?.text(),
             &["applied 2 changes", "--prune"],
         )?;
-        let version = cluster.inner().view(0)?.rules.version;
+        let version = cluster.local_view(0)?.rules.version;
         contains(&apply(text, &[]).await?.done()?.stdout, &["no changes"])?;
-        ensure!(cluster.inner().view(0)?.rules.version == version);
+        ensure!(cluster.local_view(0)?.rules.version == version);
         contains(&apply(text, &["--prune"]).await?.done()?.stdout, &["- old"])?;
         let after = call(node, "GET /v1/rules", "").await?;
         ensure!(after["rules"] == json!([{ "pattern": "chat.>", "retain_count": 2 }]));

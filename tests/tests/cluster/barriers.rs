@@ -8,13 +8,13 @@
 //! leaders.
 
 use std::io::Write as _;
-use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 use fanfare_server::barrier::Barrier;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
+use tokio::time::Instant;
 
 use super::moving::{Move, NODES, Ring, planner, story};
 use super::stage::{Armed, Stop};

@@ -118,7 +118,7 @@ async fn is_healthy(cluster: &Cluster, at: usize, topic: &str) -> Result<()> {
 /// Restarts the nodes that have exited and returns their exit reasons.
 async fn restart_exited_nodes(cluster: &Cluster) -> Result<Vec<String>> {
     let mut reasons = Vec::new();
-    while let Some(why) = cluster.inner().ended() {
+    while let Some(why) = cluster.ended() {
         let name = why.split(' ').next().unwrap_or_default();
         let number: usize = name.trim_start_matches('n').parse()?;
         cluster.act(number - 1, Act::Kill).await?;

@@ -91,16 +91,16 @@ pub fn node_at(view: &View, at: usize) -> Result<NodeId> {
 
 /// The view that a node has.
 pub fn view(cluster: &Cluster, at: usize) -> Result<Arc<View>> {
-    cluster.inner().view(at)
+    cluster.local_view(at)
 }
 
 /// Returns the metadata leader once all of these nodes agree on it.
 pub async fn planner(cluster: &Cluster, of: &[usize]) -> Result<usize> {
     wait::until("a metadata leader that all nodes know", TIMEOUT, || async {
         let view = view(cluster, of[0])?;
-        let leader = cluster.inner().metadata_leader(of[0])?;
+        let leader = cluster.metadata(of[0])?.leader().context("no leader")?;
         for at in of {
-            let reported = cluster.inner().metadata_leader(*at)?;
+            let reported = cluster.metadata(*at)?.leader().context("no leader")?;
             ensure!(reported == leader, "{reported} or {leader}");
         }
         let place = place_of(&view, leader)?;
@@ -162,9 +162,7 @@ impl Ring<'_> {
                     preferred: row.preferred.map(instead),
                 }],
             };
-            let inner = Arc::clone(self.cluster.inner());
-            let proposed = tokio::task::spawn_blocking(move || inner.propose(of.planner, &place));
-            match proposed.await?? {
+            match self.cluster.metadata(of.planner)?.propose(&place).await? {
                 Outcome::Done { .. } | Outcome::Added { .. } => Ok(()),
                 Outcome::Refused(refusal) => bail!("{refusal}"),
             }

@@ -2,46 +2,19 @@
 
 #![cfg(target_os = "linux")]
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use fanfare_core::name::TopicName;
-use fanfare_tests::load::Traffic;
 use fanfare_tests::peer_proxy::partition::Network;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Transport;
 
-use crate::support::{TIMEOUT, load_plan, next_message, post_text, subscribe, verify_load};
+use crate::support::{TIMEOUT, next_message, post_text, subscribe};
 
 const SHARDS: u32 = 4;
 
 fn shard_of(topic: &str) -> Result<u32> {
     Ok(topic.parse::<TopicName>()?.shard(SHARDS).0)
-}
-
-#[tokio::test]
-async fn a_leader_that_is_cut_off_under_load_loses_nothing() -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let (network, cluster) = Network::start(3, dir.path(), SHARDS).await?;
-    let plan = load_plan(100, 8, 18, 3);
-    let traffic = Traffic::start(&plan, &cluster.endpoints()).await?;
-    traffic.acks(100, TIMEOUT).await?;
-
-    let leader = cluster.leader_of(shard_of("load.0")?).await?;
-    traffic.fault("partition", "leader");
-    network.isolate(leader, &cluster.nodes[leader])?;
-    let acked = || traffic.events().acked("load.0").context("nothing is acked");
-    let before = acked()?;
-    until("acks of a new leader", TIMEOUT, || async {
-        // At most one full window of acks can have been in flight from the old leader.
-        ensure!(acked()?.offset.0 > before.offset.0 + u64::try_from(plan.in_flight)?);
-        Ok(())
-    })
-    .await?;
-    network.heal();
-    cluster.ready().await?;
-    traffic.acks(100, TIMEOUT).await?;
-
-    verify_load(traffic).await.map(drop)
 }
 
 /// C8, C9 and C22.

@@ -119,18 +119,6 @@ fn all_killed_at_once_come_back_with_everything_acked() -> Result<()> {
 }
 
 #[test]
-fn a_paused_and_resumed_leader_sends_no_false_ack() -> Result<()> {
-    under_load(async |cluster, traffic| {
-        let leader = cluster.leader_of("load.0").await?;
-        traffic.fault("pause", "leader");
-        cluster.act(leader, Act::Pause).await?;
-        traffic.acks(200, TIMEOUT).await?;
-        cluster.act(leader, Act::Resume).await
-    })
-    .map(drop)
-}
-
-#[test]
 fn every_shard_is_handed_over_to_each_node_and_back() -> Result<()> {
     story(async |cluster, traffic| {
         for to in [1, 2, 1, 0] {

@@ -144,7 +144,7 @@ async fn voters(ring: &Ring<'_>, wanted: [usize; 3]) -> Result<()> {
             planned.push(place_of(&view, replica.node)?);
         }
         ensure!(planned == wanted, "{planned:?} are planned");
-        let status = ring.cluster.inner().metadata_status(at)?;
+        let status = ring.cluster.metadata(at)?.status();
         let mut vote = Vec::new();
         for replica in &status.voters {
             let node = view.node_of(*replica).context("a stray voter")?;

@@ -2,7 +2,8 @@
 //! Also checks that the log stays within its size limit.
 
 use anyhow::{Result, ensure};
-use fanfare_server::dev::{Act, Logs};
+use fanfare_server::dev::Act;
+use fanfare_tests::cluster::Logs;
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::load::{Plan, Traffic};
 use fanfare_tests::wait;

@@ -3,7 +3,7 @@
 //! `.ci/stored` records the data of a release.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::slice::from_ref;
 
@@ -15,6 +15,7 @@ use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Node;
 use fanfare_tests::{operator, wait};
+use futures_util::{TryStreamExt as _, stream};
 use serde_json::{Map, Value};
 
 use crate::support::TIMEOUT;
@@ -28,15 +29,18 @@ async fn data_stored_by_earlier_releases_is_readable() -> Result<()> {
         let recorded = Path::new(STORED).join(format!("{release}.json")).exists();
         ensure!(recorded, "record the data of {release} with .ci/stored");
     }
-    for entry in fs::read_dir(STORED)? {
-        let expected = entry?.path();
-        if expected.extension().is_some_and(|ending| ending == "json") {
-            let packed = expected.with_extension("tar.gz");
-            let opened = opens(&packed, &fs::read(&expected)?).await;
-            opened.with_context(|| packed.display().to_string())?;
+    let entries = fs::read_dir(STORED)?.map(|entry| anyhow::Ok(entry?.path()));
+    let open = async |expected: PathBuf| {
+        if expected.extension().is_none_or(|ending| ending != "json") {
+            return Ok(());
         }
-    }
-    Ok(())
+        let packed = expected.with_extension("tar.gz");
+        let opened = opens(&packed, &fs::read(&expected)?).await;
+        opened.with_context(|| packed.display().to_string())
+    };
+    stream::iter(entries)
+        .try_for_each_concurrent(3, |expected| open(expected))
+        .await
 }
 
 async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {

@@ -36,7 +36,7 @@ const SHORT: [&str; 6] = [
 
 #[test]
 fn through_a_pipe_there_is_one_json_object_and_no_progress() -> Result<()> {
-    Cluster::run(1, async |cluster| {
+    Cluster::run_real(1, async |cluster| {
         let pid = std::process::id().to_string();
         let dir = tempfile::tempdir()?;
         let mut flags = SHORT.to_vec();
@@ -78,7 +78,7 @@ fn through_a_pipe_there_is_one_json_object_and_no_progress() -> Result<()> {
 
 #[test]
 fn on_a_terminal_progress_is_shown_and_the_table_follows() -> Result<()> {
-    Cluster::run(1, async |cluster| {
+    Cluster::run_real(1, async |cluster| {
         let (running, terminal) = with_progress(cluster.node(0), &SHORT)?;
         let table = running.output().await?.done()?.stdout;
         contains(&terminal.all().await, &["acks/s", "verdicts"])?;
@@ -93,7 +93,7 @@ fn on_a_terminal_progress_is_shown_and_the_table_follows() -> Result<()> {
 
 #[test]
 fn an_interrupt_ends_the_run_with_a_partial_report() -> Result<()> {
-    Cluster::run(1, async |cluster| {
+    Cluster::run_real(1, async |cluster| {
         let flags = ["--seconds=600", "--warmup=0", "--rate=50", "--json"];
         let (running, mut terminal) = with_progress(cluster.node(0), &flags)?;
         terminal.wait_for("measuring", 1).await?;

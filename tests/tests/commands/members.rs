@@ -5,8 +5,8 @@ use fanfare_client::Client;
 use fanfare_server::config::{Auth, Hidden};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
-use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::{Node, TRANSPORTS};
+use fanfare_tests::wire::{http, machine};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -74,7 +74,7 @@ ben\u202e  -
 fn following_shows_the_members_and_then_joins_and_leaves() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
-        let client = Client::new(&format!("http://{}", node.edge))?;
+        let client = machine::client(&[&node.edge])?;
         let _anna = client.join("chat").member("anna").await?;
         counted(node, 1).await?;
         let mut lines = Running::start(&mut fanfare(node, &["members", "chat", "--follow"])?)?;
@@ -191,7 +191,7 @@ fn tokens_and_keys_grant_presence_and_a_token_sets_the_data() -> Result<()> {
             .parse()?;
         assert_eq!(keys["presence"], json!(["chat"]));
 
-        let client = Client::new(&format!("http://{}", node.edge))?.token(&token);
+        let client = machine::client(&[&node.edge])?.token(&token);
         let mut anna = client.join("chat").await?;
         let refused = anna.update("Queen").await.err();
         ensure!(refused.is_some_and(|why| why.code() == "invalid_argument"));

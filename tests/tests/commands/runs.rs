@@ -49,7 +49,7 @@ fn clean(outcome: &Outcome) -> Result<()> {
 
 #[test]
 fn every_publish_and_subscribe_transport_is_measured_and_verified() -> Result<()> {
-    Cluster::run(1, async |cluster| {
+    Cluster::run_real(1, async |cluster| {
         let outcome = run(Plan {
             via: vec![Via::Grpc, Via::Http, Via::Ws],
             publishers: 3,
@@ -85,7 +85,7 @@ fn every_publish_and_subscribe_transport_is_measured_and_verified() -> Result<()
 
 #[test]
 fn subscribers_that_drop_and_resume_miss_nothing() -> Result<()> {
-    Cluster::run(3, async |cluster| {
+    Cluster::run_real(3, async |cluster| {
         let outcome = run(Plan {
             topics_each: 3,
             transports: vec![
@@ -116,7 +116,7 @@ fn a_node_that_dies_under_the_load_loses_nothing() -> Result<()> {
         shards: 4,
         ..Setup::of(3)
     };
-    Cluster::run_with(setup, async |cluster| {
+    Cluster::run_real_with(setup, async |cluster| {
         let (interrupt, interrupts) = watch::channel(0);
         let (seen, mut phase) = watch::channel(Phase::Connecting);
         let plan = Plan {
@@ -145,7 +145,7 @@ fn a_node_that_dies_under_the_load_loses_nothing() -> Result<()> {
 
 #[test]
 fn a_closed_loop_keeps_a_fixed_number_in_flight_and_deletes_its_topics() -> Result<()> {
-    Cluster::run(1, async |cluster| {
+    Cluster::run_real(1, async |cluster| {
         let rules = RuleLayer {
             class: Some(Class::Ephemeral),
             ..RuleLayer::default()
@@ -182,7 +182,7 @@ async fn topics(cluster: &Cluster) -> Result<usize> {
 
 #[test]
 fn messages_that_are_due_but_cannot_be_sent_are_reported() -> Result<()> {
-    Cluster::run(1, async |cluster| {
+    Cluster::run_real(1, async |cluster| {
         // Sequential requests cannot reach a million per second.
         let outcome = run(Plan {
             via: vec![Via::Http],
@@ -217,7 +217,7 @@ async fn an_unreachable_server_fails_the_run() -> Result<()> {
 
 #[test]
 fn an_unavailable_transport_is_skipped_and_reported() -> Result<()> {
-    Cluster::run(1, async |cluster| {
+    Cluster::run_real(1, async |cluster| {
         let mut plan = small(cluster, 1);
         let shut = format!("http://127.0.0.1:{}", free_port()?);
         let more = Endpoints::read(&[&shut], &[] as &[&String])?;

@@ -1,9 +1,10 @@
 //! Presence through the Rust client: over every transport, and while a node dies.
 
 use anyhow::{Result, ensure};
-use fanfare_client::{Client, Endpoints, Machine, Member, Members, Transport};
+use fanfare_client::{Client, Endpoints, Member, Members, Transport};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
+use fanfare_tests::wire::machine;
 use fanfare_tests::wire::session::TRANSPORTS;
 
 use crate::support::TIMEOUT;
@@ -21,7 +22,7 @@ fn client(cluster: &Cluster, nodes: &[usize], transport: Transport) -> Result<Cl
         Transport::Grpc => Endpoints::read(&[], &grpc)?,
         _ => Endpoints::read(&edges, &[])?,
     };
-    Ok(Client::with(Machine::real(), endpoints).transports([transport]))
+    Ok(Client::with(machine::current(), endpoints).transports([transport]))
 }
 
 /// Follows the members until a condition holds. Returns the changes as `+joined ~updated -left`.

@@ -4,6 +4,7 @@ use anyhow::{Result, bail};
 use fanfare_client::{Client, Item, Position, Since, Subscription, distance};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
+use fanfare_tests::wire::machine;
 use serde_json::json;
 
 use crate::support::TIMEOUT;
@@ -19,8 +20,8 @@ async fn next(subscription: &mut Subscription) -> Result<(String, u64)> {
 #[test]
 fn a_client_that_subscribes_and_publishes_misses_nothing_when_its_node_dies() -> Result<()> {
     Cluster::run(3, async |cluster| {
-        let urls = [0, 1, 2].map(|at| format!("http://{}", cluster.node(at).edge));
-        let client = Client::new(&urls.join(","))?;
+        let edges: Vec<_> = cluster.nodes().iter().map(|node| &node.edge).collect();
+        let client = machine::client(&edges)?;
         // The subscription must receive a message that is published concurrently with it.
         let subscribing = client.subscribe("news").into_future();
         let publishing = client.publish("news", "m1").into_future();

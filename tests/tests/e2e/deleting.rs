@@ -7,6 +7,7 @@ use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http::{self, HttpResponse};
+use fanfare_tests::wire::machine;
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -142,8 +143,8 @@ fn the_client_deletes_although_its_node_was_the_leader_and_has_died() -> Result<
         let position: Position = cluster.position("chat", 2).await?.parse()?;
         let leader = cluster.leader_of("chat").await?;
         let other = (leader + 1) % 3;
-        let urls = [leader, other].map(|at| format!("http://{}", cluster.node(at).edge));
-        let client = Client::new(&urls.join(","))?;
+        let edges: Vec<_> = cluster.nodes().iter().map(|node| &node.edge).collect();
+        let client = machine::client(&edges)?;
         cluster.kill(leader).await?;
 
         client.delete_message("chat", position).announce().await?;

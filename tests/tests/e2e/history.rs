@@ -8,6 +8,7 @@ use fanfare_client::{Client, History, Item};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::{self, pb};
+use fanfare_tests::wire::machine;
 use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Session, TRANSPORTS, Transport};
 
@@ -16,7 +17,7 @@ use crate::support::{
 };
 
 fn client(cluster: &Cluster, at: usize) -> Result<Client> {
-    Ok(Client::new(&format!("http://{}", cluster.node(at).edge))?)
+    Ok(machine::client(&[&cluster.node(at).edge])?)
 }
 
 fn offsets(page: &History) -> Vec<u64> {

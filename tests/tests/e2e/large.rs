@@ -7,6 +7,7 @@ use fanfare_tests::cluster::{Cluster, Setup, authorized};
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::grpc::pb::publisher_client::PublisherClient;
 use fanfare_tests::wire::grpc::{self, pb};
+use fanfare_tests::wire::machine;
 use fanfare_tests::wire::session::{TRANSPORTS, Transport};
 use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
@@ -158,7 +159,7 @@ fn the_rust_client_sends_large_payloads_and_a_refused_one_ends_a_stream() -> Res
         cluster
             .put_rule("files", large(pb::Rules::default()))
             .await?;
-        let client = Client::new(&format!("http://{}", cluster.node(0).edge))?;
+        let client = machine::client(&[&cluster.node(0).edge])?;
         let mut files = client.subscribe("files").await?;
         let text = "x".repeat(MIB);
         client.publish("files", &text).await?;

@@ -1,11 +1,12 @@
 //! A subscriber that reads more slowly than is published, over a real socket.
 
 use anyhow::{Result, ensure};
+use fanfare_host::Stream;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http;
+use fanfare_tests::wire::machine;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpSocket, TcpStream};
 
 use crate::support::{expect_status, metric, post_batch};
 
@@ -20,15 +21,13 @@ const BUFFERED_BYTES: u64 = 384 << 10;
 
 /// A stream of lines that is read only on demand.
 struct Reader {
-    stream: TcpStream,
+    stream: Stream,
     seen: String,
 }
 
 impl Reader {
     async fn open(edge: &str, topic: &str) -> Result<Self> {
-        let socket = TcpSocket::new_v4()?;
-        socket.set_recv_buffer_size(16 << 10)?;
-        let mut stream = socket.connect(edge.parse()?).await?;
+        let mut stream = machine::connect_narrow(edge).await?;
         let request = format!("GET /v1/tail?topic={topic} HTTP/1.1\r\nhost: {edge}\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut reader = Self {

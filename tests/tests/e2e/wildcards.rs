@@ -181,6 +181,7 @@ fn trimmed_messages_are_a_gap_of_their_topic_or_of_the_whole_pattern() -> Result
         )?;
         cluster.kill(1).await?;
         cluster.start_node(1).await?;
+        cluster.settle().await?;
         for transport in TRANSPORTS {
             let item = next_item(transport, other, &mut start.clone()).await?;
             ensure!(item == "trimmed orders.>", "{transport:?}: {item}");

@@ -5,7 +5,6 @@ mod night;
 mod page;
 mod world;
 
-use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -15,26 +14,28 @@ use world::World;
 /// How long one block may take.
 const BLOCK: Duration = Duration::from_secs(600);
 /// The minimum number of blocks. Fewer mean that the pages were not parsed correctly.
-const BLOCKS: usize = 30;
-/// The pages in the order in which they run. Each continues with the cluster of the previous one.
-const PAGES: [&str; 6] = [
-    include_str!("../../../docs/operations.md"),
-    include_str!("../../../docs/enable-auth.md"),
-    include_str!("../../../docs/scaling.md"),
-    include_str!("../../../docs/backups.md"),
-    include_str!("../../../docs/incidents.md"),
-    include_str!("../../../docs/disk-incidents.md"),
-];
+const BLOCKS: usize = 15;
+/// The page that creates the cluster. Each later page continues with that of the previous one.
+const OPERATIONS: &str = include_str!("../../../docs/operations.md");
 
 #[test]
-fn every_command_of_the_page_does_what_the_page_says() {
-    if let Err(why) = verify_pages() {
-        panic!("{why:#}");
-    }
+fn the_commands_for_authentication_do_what_the_pages_say() -> Result<()> {
+    verify_pages(&[OPERATIONS, include_str!("../../../docs/enable-auth.md")])
 }
 
-fn verify_pages() -> Result<()> {
-    let page = Page::read(&PAGES)?;
+#[test]
+fn the_commands_for_scaling_backups_and_incidents_do_what_the_pages_say() -> Result<()> {
+    verify_pages(&[
+        OPERATIONS,
+        include_str!("../../../docs/scaling.md"),
+        include_str!("../../../docs/backups.md"),
+        include_str!("../../../docs/incidents.md"),
+        include_str!("../../../docs/disk-incidents.md"),
+    ])
+}
+
+fn verify_pages(pages: &[&str]) -> Result<()> {
+    let page = Page::read(pages)?;
     let shown = page.steps.len();
     ensure!(
         shown >= BLOCKS,
@@ -52,12 +53,7 @@ fn verify_pages() -> Result<()> {
         let begun = Instant::now();
         let output = runtime.block_on(world.run(&step.script, BLOCK));
         let took = begun.elapsed().as_secs_f64();
-        writeln!(
-            io::stdout(),
-            "{took:6.1} s  line {}, {}",
-            step.line,
-            step.heading
-        )?;
+        eprintln!("{took:6.1} s  line {}, {}", step.line, step.heading);
         let place = || {
             format!(
                 "line {}, section \"{}\":\n{}\n{}",

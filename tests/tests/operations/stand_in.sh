@@ -68,6 +68,7 @@ systemctl)
     "start fanfare") start "$home" ;;
     "stop fanfare") stop "$home" TERM ;;
     "restart fanfare") stop "$home" TERM; start "$home" ;;
+    "reload fanfare") kill -s HUP "$(cat "$home/pid")" ;;
     "kill -s KILL fanfare") stop "$home" KILL ;;
     "is-active fanfare") running "$home" && echo active || { echo inactive; exit 3; } ;;
     *) echo "the test knows no: systemctl $*" >&2; exit 1 ;;

@@ -3,16 +3,18 @@
 //! gone, the first would be too.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_host::Stream;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::http;
+use fanfare_tests::wire::machine;
 use serde_json::json;
 use socket2::{SockFilter, SockRef};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::BUSY;
@@ -20,8 +22,8 @@ use super::people::{Follower, Person, Seen, TOPIC};
 use crate::support::TIMEOUT;
 
 /// An SSE stream that has joined.
-async fn sse(edge: &str, name: &str) -> Result<TcpStream> {
-    let mut stream = TcpStream::connect(edge).await?;
+async fn sse(edge: &str, name: &str) -> Result<Stream> {
+    let mut stream = machine::connect(edge).await?;
     let request = format!(
         "GET /v1/sse?topic=news&join={TOPIC}&member={name} HTTP/1.1\r\nHost: {edge}\r\n\r\n"
     );
@@ -69,10 +71,10 @@ async fn relay(
     oneshot::Sender<()>,
     AbortOnDropHandle<Result<()>>,
 )> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let listener = machine::listen().await?;
     let (address, (passes, swallows)) = (listener.local_addr()?, oneshot::channel());
     let relay = tokio::spawn(async move {
-        let (mut near, mut far) = (listener.accept().await?.0, TcpStream::connect(to).await?);
+        let (mut near, mut far) = (listener.accept().await?.0, machine::connect(&to).await?);
         tokio::select! {
             _ = tokio::io::copy_bidirectional(&mut near, &mut far) => {}
             _ = swallows => {}

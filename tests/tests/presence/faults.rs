@@ -1,12 +1,13 @@
 //! Nodes that are killed and restarted as processes (C30), and a crowd (C32).
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_core::name::TopicName;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::process::Processes;
 use fanfare_tests::wire::plain::Plain;
+use tokio::time::Instant;
 
 use super::BUSY;
 use super::people::{Follower, MEMBERS, Person, Seen, TOPIC, settled};

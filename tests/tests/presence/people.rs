@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fanfare_tests::wait::until;
@@ -11,6 +11,7 @@ use fanfare_tests::wire::http;
 use fanfare_tests::wire::ws::Ws;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::support::{TIMEOUT, round_trip};

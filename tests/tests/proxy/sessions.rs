@@ -39,9 +39,7 @@ async fn respond(mut request: TcpStream) -> Result<()> {
 
 #[test]
 fn a_page_without_a_token_is_known_by_its_session() -> Result<()> {
-    if !super::installed("nginx")? {
-        return Ok(());
-    }
+    super::ensure_installed("nginx")?;
     with_node(&[("FANFARE_AUTH__SECRET", SECRET)], async |node| {
         let application = TcpListener::bind("127.0.0.1:0").await?;
         let address = application.local_addr()?.to_string();

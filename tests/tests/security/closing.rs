@@ -40,6 +40,7 @@ impl World {
         let all = ["SUBSCRIBE", "PUBLISH", "HISTORY"];
         let all = all.map(|right| (format!("FANFARE_AUTH__ANONYMOUS__{right}"), ">".into()));
         node.clear_env();
+        node.env("FANFARE_SHUTDOWN__GRACE", Path::new("2s"));
         node.open_to_all(step != Step::Closed);
         if step == Step::Open {
             return;

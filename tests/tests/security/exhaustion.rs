@@ -98,7 +98,7 @@ fn s50_drafts_for_a_shard_without_a_majority_leave_capacity_for_others() -> Resu
         ..Setup::of(4)
     };
     Cluster::run_with(setup, async |cluster| {
-        let view = cluster.inner().view(0)?;
+        let view = cluster.local_view(0)?;
         let dies = |id: &&NodeId| {
             let node = view.nodes.get(id);
             node.is_some_and(|node| ["n3", "n4"].contains(&node.name.as_str()))
@@ -182,12 +182,11 @@ fn s51_topic_creation_is_limited_and_reading_creates_none() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         http::publish(edge, "known", "1").await?;
-        let inner = cluster.inner().clone();
         let few = Command::SetCreatePolicy {
             create: CreatePolicy::OnUse,
             max_topics: 8,
         };
-        tokio::task::spawn_blocking(move || inner.propose(0, &few)).await??;
+        cluster.metadata(0)?.propose(&few).await?;
         let mut made = Vec::new();
         let refused = loop {
             let name = format!("new.{}", made.len());

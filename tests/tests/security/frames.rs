@@ -2,11 +2,12 @@
 //! and oversized frames are never buffered.
 
 use anyhow::{Context as _, Result, bail, ensure};
+use fanfare_host::Stream;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
+use fanfare_tests::wire::machine;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use super::alone::{alone, verify_no_leak};
 use crate::support::{TIMEOUT, contains, hello, post_batch};
@@ -17,11 +18,11 @@ const CLOSE: u8 = 8;
 const PING: u8 = 9;
 
 /// A socket for sending raw bytes.
-struct Raw(TcpStream);
+struct Raw(Stream);
 
 impl Raw {
     async fn open(address: &str) -> Result<Self> {
-        let mut stream = TcpStream::connect(address).await?;
+        let mut stream = machine::connect(address).await?;
         let request = format!(
             "GET /v1/ws HTTP/1.1\r\nHost: {address}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\
              Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"

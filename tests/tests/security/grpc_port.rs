@@ -2,11 +2,11 @@
 
 use ::http::{Method, StatusCode};
 use anyhow::{Context as _, Result, ensure};
-use fanfare_host::{Connector as _, TcpConnector};
 use fanfare_server::config::Allowed;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::grpc::METHODS;
 use fanfare_tests::wire::http;
+use fanfare_tests::wire::machine;
 use tonic::Code;
 
 use super::alone::alone;
@@ -28,7 +28,7 @@ async fn post(
     headers: &[(&str, &str)],
     body: &'static [u8],
 ) -> Result<(StatusCode, Code)> {
-    let stream = TcpConnector.connect(address).await?;
+    let stream = machine::connect(address).await?;
     let (status, code) = post_http2(stream, path, headers, body.to_vec()).await?;
     Ok((status, code.context("no gRPC status")?))
 }

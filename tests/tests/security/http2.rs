@@ -8,9 +8,9 @@ use anyhow::{Result, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::http;
+use fanfare_tests::wire::machine;
 use fanfare_tests::wire::plain::Plain;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use super::alone::{alone, verify_no_leak};
 use crate::support::{TIMEOUT, wait_for_metric};
@@ -79,7 +79,7 @@ async fn exchange(
     speech: ClientBytes<'_>,
     last: fn(u8, u32) -> bool,
 ) -> Result<Frames> {
-    let (mut reads, mut writes) = TcpStream::connect(address).await?.into_split();
+    let (mut reads, mut writes) = tokio::io::split(machine::connect(address).await?);
     let writing = async {
         let first = [PREFACE, &frame(SETTINGS, 0, 0, &[]), speech.begin].concat();
         let mut taken = writes.write_all(&first).await.is_ok();

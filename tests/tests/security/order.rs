@@ -8,6 +8,7 @@ use fanfare_client::{
     Draft, Endpoints, FixedToken, Machine, PublishOptions, PublishTimeouts, Publisher, Secret, Via,
 };
 use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::wire::machine;
 use serde_json::Value;
 
 use super::{get, setup};
@@ -62,7 +63,7 @@ fn a_throttled_publisher_keeps_its_order_on_every_transport() -> Result<()> {
             let shown = token(subject, Value::Null);
             let machine = Machine {
                 tokens: std::sync::Arc::new(FixedToken(Some(Secret::new(shown.as_str())))),
-                ..Machine::real()
+                ..machine::current()
             };
             let options = PublishOptions {
                 via,

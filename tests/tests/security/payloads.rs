@@ -2,10 +2,10 @@
 //! messages. It is either delivered unchanged or rejected with a specific error.
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_host::{Connector as _, TcpConnector};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::http::{self, encode};
+use fanfare_tests::wire::machine;
 use fanfare_tests::wire::session::{TRANSPORTS, Transport};
 use fanfare_tests::wire::sse::{Parser, Part};
 use http_body_util::BodyExt as _;
@@ -244,7 +244,7 @@ fn s44_a_number_is_in_its_range_or_refused() -> Result<()> {
 
 /// Sends raw bytes as the messages of a call, and returns its status.
 async fn call(address: &str, method: &str, body: Vec<u8>) -> Result<Code> {
-    let stream = TcpConnector.connect(address).await?;
+    let stream = machine::connect(address).await?;
     let path = format!("/fanfare.v1.{method}");
     let headers = [("content-type", "application/grpc")];
     let response = post_http2(stream, &path, &headers, body);

@@ -4,9 +4,9 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::http;
+use fanfare_tests::wire::machine;
 use fanfare_tests::wire::plain::Plain;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use super::alone::{alone, verify_no_leak};
 use crate::support::TIMEOUT;
@@ -17,7 +17,7 @@ const SMUGGLED: &str =
 
 /// Sends raw bytes and returns everything received until the node closes the connection.
 async fn exchange_raw(address: &str, bytes: &str) -> Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
+    let mut stream = machine::connect(address).await?;
     stream.write_all(bytes.as_bytes()).await?;
     let mut response = Vec::new();
     let read = within("the end", TIMEOUT, stream.read_to_end(&mut response)).await;
@@ -155,7 +155,7 @@ fn s32_a_body_is_limited_in_size() -> Result<()> {
 
 /// Sends body chunks until the node stops accepting them.
 async fn endless(edge: &str) -> Result<()> {
-    let (mut reads, mut writes) = TcpStream::connect(edge).await?.into_split();
+    let (mut reads, mut writes) = tokio::io::split(machine::connect(edge).await?);
     let head = "POST /v1/publish?topic=news HTTP/1.1\r\nHost: localhost\r\n\
                 Content-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n";
     writes.write_all(head.as_bytes()).await?;

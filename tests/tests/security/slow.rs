@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fanfare_host::{Connector as _, Stream, TcpConnector, TlsConnector};
+use fanfare_host::{Connector as _, Stream, TlsConnector};
 use fanfare_server::config::{Edge, PerIp, Tls};
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::http;
+use fanfare_tests::wire::machine;
 use fanfare_tests::wire::ws::{self, Ws};
 use futures_util::future::try_join_all;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::http2::{PING, PREFACE, SETTINGS, frame};
@@ -65,11 +65,11 @@ fn s54_a_silent_connection_is_closed_unless_it_is_http2() -> Result<()> {
     let ca = std::fs::read_to_string(certificates.ca())?;
     Cluster::run_with(node(edge, 6), async |cluster| {
         let edge = &cluster.node(0).edge;
-        let secure = TlsConnector::trusting(Arc::new(TcpConnector), &ca)?;
+        let secure = TlsConnector::trusting(machine::current().connector, &ca)?;
         let open = async |secured: bool| -> Result<Stream> {
             Ok(match secured {
                 true => secure.connect(&format!("https://{edge}")).await?,
-                false => TcpConnector.connect(edge).await?,
+                false => machine::connect(edge).await?,
             })
         };
         let mut patient = open(false).await?;
@@ -112,7 +112,7 @@ fn s54_a_silent_connection_is_closed_unless_it_is_http2() -> Result<()> {
 
 /// Sends a request head and then the body one byte at a time, until there is a response.
 async fn send_slowly(edge: &str, head: &str, body: &str) -> Result<String> {
-    let (mut reads, mut writes) = TcpStream::connect(edge).await?.into_split();
+    let (mut reads, mut writes) = tokio::io::split(machine::connect(edge).await?);
     let head = format!("POST {head} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n");
     let says = async {
         writes
@@ -160,16 +160,6 @@ fn s56_a_stalled_body_times_out() -> Result<()> {
     })
 }
 
-/// Opens a subscriber with a small receive buffer.
-async fn narrow(edge: &str, topic: &str) -> Result<TcpStream> {
-    let socket = TcpSocket::new_v4()?;
-    socket.set_recv_buffer_size(4 << 10)?;
-    let stream = socket.connect(edge.parse()?).await?;
-    Ok(ws::raw_over(stream, edge, &format!("topic={topic}"))
-        .await?
-        .0)
-}
-
 #[test]
 fn s57_a_client_that_stops_reading_is_dropped_and_others_get_everything() -> Result<()> {
     const READERS: u32 = 300;
@@ -187,7 +177,7 @@ fn s57_a_client_that_stops_reading_is_dropped_and_others_get_everything() -> Res
         for round in 1..=2 {
             let mut stopped = Vec::new();
             for n in 0..READERS {
-                stopped.push(narrow(edge, &format!("stalled.{}", n % 4)).await?);
+                stopped.push(ws::stalled(edge, &format!("topic=stalled.{}", n % 4)).await?);
             }
             for n in 0..16 {
                 for topic in 0..4 {
@@ -209,15 +199,13 @@ fn s57_a_client_that_stops_reading_is_dropped_and_others_get_everything() -> Res
 
 /// A subscriber that reads lines at its own pace. HTTP/1.0 avoids chunked encoding.
 struct Lines {
-    stream: TcpStream,
+    stream: Stream,
     read: Vec<u8>,
 }
 
 impl Lines {
     async fn open(edge: &str, from: &str) -> Result<Self> {
-        let socket = TcpSocket::new_v4()?;
-        socket.set_recv_buffer_size(4 << 10)?;
-        let mut stream = socket.connect(edge.parse()?).await?;
+        let mut stream = machine::connect_narrow(edge).await?;
         let head = format!("GET /v1/tail?topic=slow&from={from} HTTP/1.0\r\nHost: {edge}\r\n\r\n");
         stream.write_all(head.as_bytes()).await?;
         let mut read = Vec::new();
@@ -415,7 +403,7 @@ fn s59_a_disconnect_during_an_upgrade_leaks_nothing() -> Result<()> {
         for _ in 0..20 {
             for sent in ["", &request[..40], &request, &hello] {
                 let gone = (0..10).map(|_| async move {
-                    let mut stream = TcpStream::connect(edge).await?;
+                    let mut stream = tokio::net::TcpStream::connect(edge).await?;
                     stream.set_zero_linger()?;
                     stream.write_all(sent.as_bytes()).await?;
                     Ok::<_, anyhow::Error>(())

@@ -3,6 +3,7 @@
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
+use fanfare_tests::cluster::Pacer;
 use fanfare_tests::operator::CommandOutput;
 use fanfare_tests::port::free_address;
 use fanfare_tests::process::binary;
@@ -63,6 +64,7 @@ pub struct Running {
     child: Child,
     /// The command line, for error messages.
     command: String,
+    _pacer: Pacer,
 }
 
 impl Running {
@@ -70,6 +72,7 @@ impl Running {
         Ok(Self {
             child: command.kill_on_drop(true).spawn()?,
             command: format!("{:?}", command.as_std()),
+            _pacer: Pacer::start(),
         })
     }
 

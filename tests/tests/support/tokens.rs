@@ -1,9 +1,8 @@
 //! Tokens, signed without the product's code.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use fanfare_tests::wire::machine;
 use jsonwebtoken::{Algorithm, EncodingKey};
 use serde_json::{Value, json};
 
@@ -12,8 +11,7 @@ pub const SECRET: &str = "a-secret-of-stories-that-has-32-bytes-and-more";
 
 /// Seconds since 1970.
 pub fn now() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_secs())
+    machine::current().clock.wall_ms() / 1_000
 }
 
 /// Signs a token that is valid for an hour. With `null` grants, the token has none.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_cluster::ClusterHandle;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::view::{Command, Outcome};
 use fanfare_host::{Disk, DiskLayer, RealDisk, VolatileDisk};
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Runtime;
@@ -161,12 +160,6 @@ impl Host {
     pub(super) fn metadata(&self) -> Result<ClusterHandle> {
         let handle = self.running()?.node.metadata();
         handle.with_context(|| format!("{} has not joined yet", self.config.name))
-    }
-
-    pub(super) fn propose(&self, command: &Command) -> Result<Outcome> {
-        let handle = self.metadata()?;
-        let proposed = self.running()?.runtime.block_on(handle.propose(command));
-        Ok(proposed?)
     }
 
     /// Parks every worker of the runtime in a task that waits for the gate.

@@ -3,7 +3,6 @@
 
 mod callers;
 mod host;
-mod metadata;
 mod page;
 mod push_key;
 mod routes;
@@ -15,10 +14,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-pub use fanfare_cluster::Times;
-use fanfare_consensus::barrier::Barriers;
+pub use fanfare_cluster::{ClusterHandle, Times};
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_host::{Disk as _, DiskLayer, FailPoints, Open, RealDisk};
+use fanfare_host::{Disk as _, DiskLayer, Open, RealDisk};
 use parking_lot::Mutex;
 
 use crate::config::{self, Auth, Config, Edge};
@@ -93,24 +91,6 @@ pub struct Plan {
     pub workers: usize,
     /// The grace period of a shutdown.
     pub grace: Duration,
-    /// Overrides `history.budget`.
-    pub history_budget: Option<u64>,
-    /// Overrides `history.disk`.
-    pub history_disk: Option<u64>,
-    /// Overrides `raft.election`.
-    pub election: Option<Duration>,
-    /// Overrides the log sizes, which by default suit a laptop.
-    pub logs: Option<Logs>,
-    /// Overrides the membership timeouts.
-    pub times: Option<Times>,
-    /// Overrides how many idempotency keys a shard remembers, for tests.
-    pub shard_keys: Option<usize>,
-    /// For each node, the points at which tests pause a membership change. May be empty.
-    pub barriers: Vec<Barriers>,
-    /// For each node, the disk faults that tests inject. May be empty.
-    pub faults: Vec<Arc<dyn DiskLayer>>,
-    /// For each node, the task and actor failures that tests inject. May be empty.
-    pub fail_points: Vec<FailPoints>,
     /// Token keys and default permissions.
     pub auth: Auth,
     /// Whether callers without a credential are restricted to `auth.anonymous`.
@@ -119,13 +99,12 @@ pub struct Plan {
     pub edge: Edge,
 }
 
-/// The sizes that decide when snapshots replace a node's log, as in the `log` section of the
-/// configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Logs {
-    pub segment: u64,
-    pub snapshot_after: u64,
-    pub budget: u64,
+/// The settings of one node of a dev cluster.
+pub struct NodePlan {
+    pub config: Config,
+    pub mode: Mode,
+    /// A disk in front of the node's own, through which a test injects faults.
+    pub disk_layer: Option<Arc<dyn DiskLayer>>,
 }
 
 /// A cluster whose nodes run in this process. Dropping it kills them.
@@ -174,42 +153,21 @@ pub enum Act {
 }
 
 impl Cluster {
-    /// Starts the seed nodes and waits until they are ready. This blocks, so async code must not
-    /// call it.
-    pub fn start(plan: &Plan) -> Result<Arc<Self>> {
-        Self::start_with(plan, &Config::default())
-    }
-
-    /// Like [`start`](Self::start), with `base` for the settings that the plan does not have.
-    pub fn start_with(plan: &Plan, base: &Config) -> Result<Arc<Self>> {
-        let founders = plan.nodes.len().saturating_sub(plan.spare);
-        let seeds = plan.nodes.iter().take(founders);
-        let seeds: Vec<String> = seeds.map(|n| n.peer.to_string()).collect();
+    /// Starts the seed nodes and waits until they are ready. `node` returns the settings of each,
+    /// usually from [`Plan::node`]. This blocks, so async code must not call it.
+    pub fn start(plan: &Plan, node: impl Fn(usize) -> NodePlan) -> Result<Arc<Self>> {
+        let founders = plan.founders();
         let edges: Vec<SocketAddr> = plan.nodes.iter().map(|n| n.edge).collect();
         let remote = edges.iter().any(|edge| !edge.ip().is_loopback());
         let callers = Callers::new(remote, &plan.edge.allowed_hosts);
         let cluster = Arc::new_cyclic(|weak: &Weak<Self>| {
-            let host = |(at, addresses): (usize, &Addresses)| {
-                let config = config(at + 1, addresses, &seeds, plan, base);
-                let init = (at == 0).then_some(plan.shards);
-                let host = Host::new(
-                    config,
-                    Mode {
-                        routes: Some(routes::router(weak.clone(), callers.clone())),
-                        page: Some(page::router(&edges, callers.clone())),
-                        loopback_origins: true,
-                        init,
-                        times: plan.times,
-                        log_cache: None,
-                        shard_keys: plan.shard_keys,
-                        barriers: plan.barriers.get(at).cloned().unwrap_or_default(),
-                        fail_points: plan.fail_points.get(at).cloned().unwrap_or_default(),
-                    },
-                    plan.workers,
-                    plan.faults.get(at).cloned(),
-                );
+            let slot = |(at, edge): (usize, &SocketAddr)| {
+                let mut node = node(at);
+                node.mode.routes = Some(routes::router(weak.clone(), callers.clone()));
+                node.mode.page = Some(page::router(&edges, callers.clone()));
+                let host = Host::new(node.config, node.mode, plan.workers, node.disk_layer);
                 Slot {
-                    edge: page::address(addresses.edge),
+                    edge: page::address(*edge),
                     host: Mutex::new(host),
                     seen: Mutex::new(SlotStatus {
                         phase: Phase::Down,
@@ -218,7 +176,7 @@ impl Cluster {
                 }
             };
             Self {
-                nodes: plan.nodes.iter().enumerate().map(host).collect(),
+                nodes: edges.iter().enumerate().map(slot).collect(),
             }
         });
         for slot in cluster.nodes.iter().take(founders) {
@@ -256,6 +214,17 @@ impl Cluster {
     /// Returns false if the transfer cannot start.
     pub fn transfer(&self, at: usize, shard: ShardId, to: NodeId) -> Result<bool> {
         self.slot(at)?.host.lock().transfer(shard, to)
+    }
+
+    /// Returns the handle to the metadata of node `at`, counted from 0. Fails if the node is not
+    /// running or has not joined yet.
+    pub fn metadata(&self, at: usize) -> Result<ClusterHandle> {
+        self.slot(at)?.host.lock().metadata()
+    }
+
+    /// Returns a handle to the state of node `at`, unless it is down or paused.
+    pub fn inspector(&self, at: usize) -> Option<NodeInspector> {
+        self.nodes.get(at)?.seen.lock().inspector.clone()
     }
 
     /// Shuts down all nodes gracefully and concurrently.
@@ -315,56 +284,54 @@ impl Act {
     }
 }
 
-fn config(
-    number: usize,
-    addresses: &Addresses,
-    seeds: &[String],
-    plan: &Plan,
-    base: &Config,
-) -> Config {
-    let mut config = Config {
-        cluster: "dev".to_owned(),
-        name: format!("n{number}"),
-        data: plan.dir.join(format!("n{number}")),
-        seeds: seeds.to_vec(),
-        insecure_open: !plan.closed,
-        auth: plan.auth.clone(),
-        edge: plan.edge.clone(),
-        ..base.clone()
-    };
-    config.edge.listen = addresses.edge;
-    config.grpc.listen = addresses.grpc;
-    config.peer.listen = addresses.peer;
-    config.ops.listen = addresses.ops;
-    let reachable = addresses.reachable();
-    if reachable != *addresses {
-        config.edge.advertise = reachable.edge.to_string();
-        config.grpc.advertise = reachable.grpc.to_string();
+impl Plan {
+    /// Returns the number of seed nodes.
+    pub fn founders(&self) -> usize {
+        self.nodes.len().saturating_sub(self.spare)
     }
-    // The user did not choose these limits, so they are fitted to the machine without a warning.
-    config.edge.max_sessions = config
-        .edge
-        .max_sessions
-        .min(DescriptorBudget::for_process().sessions);
-    Budgets::here(plan.nodes.len() as u64).lower(&mut config);
-    // Small segments keep the three logs of a dev cluster from taking half a gigabyte.
-    config.log.segment = 8 << 20;
-    if let Some(logs) = plan.logs {
-        config.log.segment = logs.segment;
-        config.log.snapshot_after = logs.snapshot_after;
-        config.log.budget = logs.budget;
+
+    /// Returns the settings of node `at`, counted from 0, with `base` for those that the plan does
+    /// not have.
+    pub fn node(&self, at: usize, base: &Config) -> NodePlan {
+        let (name, addresses) = (format!("n{}", at + 1), self.nodes[at]);
+        let seeds = self.nodes.iter().take(self.founders());
+        let mut config = Config {
+            cluster: "dev".to_owned(),
+            data: self.dir.join(&name),
+            name,
+            seeds: seeds.map(|seed| seed.peer.to_string()).collect(),
+            insecure_open: !self.closed,
+            auth: self.auth.clone(),
+            edge: self.edge.clone(),
+            ..base.clone()
+        };
+        config.edge.listen = addresses.edge;
+        config.grpc.listen = addresses.grpc;
+        config.peer.listen = addresses.peer;
+        config.ops.listen = addresses.ops;
+        let reachable = addresses.reachable();
+        if reachable != addresses {
+            config.edge.advertise = reachable.edge.to_string();
+            config.grpc.advertise = reachable.grpc.to_string();
+        }
+        // The user did not choose these limits, so they are fitted to the machine without a warning.
+        let sessions = DescriptorBudget::for_process().sessions;
+        config.edge.max_sessions = config.edge.max_sessions.min(sessions);
+        Budgets::here(self.nodes.len() as u64).lower(&mut config);
+        // Small segments keep the three logs of a dev cluster from taking half a gigabyte.
+        config.log.segment = 8 << 20;
+        config.shutdown.grace = self.grace;
+        let mode = Mode {
+            loopback_origins: true,
+            init: (at == 0).then_some(self.shards),
+            ..Mode::default()
+        };
+        NodePlan {
+            config,
+            mode,
+            disk_layer: None,
+        }
     }
-    config.shutdown.grace = plan.grace;
-    if let Some(election) = plan.election {
-        config.raft.election = election;
-    }
-    if let Some(budget) = plan.history_budget {
-        config.history.budget = budget;
-    }
-    if let Some(bytes) = plan.history_disk {
-        config.history.disk = bytes;
-    }
-    config
 }
 
 /// Creates the directory of a dev cluster, or checks that an existing one is marked as such.

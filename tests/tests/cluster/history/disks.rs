@@ -65,7 +65,7 @@ fn a_flush_that_runs_out_of_space_is_repeated_and_the_node_continues() -> Result
         wait_for_count(cluster, 0, "fanfare_snapshots_failed_total").await?;
         inboxes.verify(cluster.node(0)).await?;
         scrub(cluster).await?;
-        assert_eq!(cluster.inner().ended(), None);
+        assert_eq!(cluster.ended(), None);
         files::wait_for_cleanup(cluster, 0).await?;
         inboxes.verify(cluster.node(0)).await
     })
@@ -73,7 +73,7 @@ fn a_flush_that_runs_out_of_space_is_repeated_and_the_node_continues() -> Result
 
 /// Waits until the single node has ended for an injected error, and verifies it after a restart.
 async fn exits_and_recovers(cluster: &Cluster, inboxes: &Inboxes) -> Result<()> {
-    let ended = || async { cluster.inner().ended().context("it runs") };
+    let ended = || async { cluster.ended().context("it runs") };
     let why = until("the node to end", TIMEOUT, ended).await?;
     ensure!(why.contains("injected"), "{why}");
     cluster.kill(0).await?;

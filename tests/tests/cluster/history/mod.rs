@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use fanfare_host::{Disk, DiskLayer, Faults, FaultyDisk, Operation};
-use fanfare_server::dev::Logs;
+use fanfare_tests::cluster::Logs;
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
 
@@ -60,7 +60,7 @@ fn setup(nodes: usize) -> Setup {
     }
 }
 
-/// Runs a test with control over the faults of each node's files.
+/// Runs a test with control over the faults of each node's files. Stalling a call needs real threads.
 fn with_file_faults(
     mut setup: Setup,
     story: impl AsyncFnOnce(&Cluster, &[FileFaults]) -> Result<()>,
@@ -71,7 +71,7 @@ fn with_file_faults(
         .iter()
         .map(|one| Arc::new(one.clone()) as _)
         .collect();
-    Cluster::run_with(setup, async |cluster| story(cluster, &faults).await)
+    Cluster::run_real_with(setup, async |cluster| story(cluster, &faults).await)
 }
 
 /// Scrubs all nodes, which writes their buffers to files and purges their logs.

@@ -59,8 +59,7 @@ async fn begin_move(cluster: &Cluster, source: usize) -> Result<()> {
                 preferred: row.preferred.map(instead),
             }],
         };
-        let inner = Arc::clone(cluster.inner());
-        match tokio::task::spawn_blocking(move || inner.propose(0, &place)).await?? {
+        match cluster.metadata(0)?.propose(&place).await? {
             Outcome::Done { .. } | Outcome::Added { .. } => Ok(()),
             Outcome::Refused(refusal) => bail!("{refusal}"),
         }

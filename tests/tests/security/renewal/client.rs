@@ -11,6 +11,7 @@ use fanfare_client::{
 };
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
+use fanfare_tests::wire::machine;
 use fanfare_tests::wire::session::TRANSPORTS;
 use serde_json::json;
 use tokio::sync::watch;
@@ -28,7 +29,7 @@ fn endpoints(cluster: &Cluster, transport: Transport) -> Result<Endpoints> {
 
 fn backend(cluster: &Cluster) -> Result<Client> {
     let all = token("backend", json!({"publish": [">"], "subscribe": [">"]}));
-    Ok(Client::new(&format!("http://{}", cluster.node(0).edge))?.token(all))
+    Ok(machine::client(&[&cluster.node(0).edge])?.token(all))
 }
 
 /// What the application knows: who is logged in, and the rooms of that user.
@@ -54,7 +55,7 @@ fn client_of(cluster: &Cluster, transport: Transport) -> Result<(Client, watch::
         let token = user.map(|user| issued_at(&user, now(), grants));
         std::future::ready(Ok::<_, String>(token.unwrap_or_default()))
     };
-    let client = Client::with(Machine::real(), endpoints(cluster, transport)?);
+    let client = Client::with(machine::current(), endpoints(cluster, transport)?);
     let client = client.transports([transport]).timeout(TIMEOUT);
     Ok((client.token_with(issue), account))
 }
@@ -187,7 +188,7 @@ fn one_forbidden_topic_among_many_long_ones_fails_alone() -> Result<()> {
         let token = Secret::new(token("anna", json!({"subscribe": ["room.*"]})));
         let machine = Machine {
             tokens: Arc::new(FixedToken(Some(token))),
-            ..Machine::real()
+            ..machine::current()
         };
         for transport in TRANSPORTS {
             let options = SubscribeOptions {

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_client::Machine;
 use fanfare_core::position::Position;
 use tonic::transport::Channel;
 
+use super::machine;
 use super::seen::{Attached, Gap, Message, Seen, millis};
 use super::session::Begin;
 
@@ -18,16 +18,12 @@ use pb::topic_admin_client::TopicAdminClient;
 
 /// A channel to a node's gRPC endpoint.
 pub async fn channel(address: &str) -> Result<Channel> {
-    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{address}"))?;
-    endpoint
-        .connect()
-        .await
-        .with_context(|| format!("connecting to {address}"))
+    crate::grpc::channel(&machine::current().connector, address).await
 }
 
 /// Returns the cluster as a node sees it.
 pub async fn view(address: &str) -> Result<pb::ClusterView> {
-    crate::grpc::view(&Machine::real().connector, address).await
+    crate::grpc::view(&machine::current().connector, address).await
 }
 
 /// Sets the class and the retention of the topics that match `pattern`.

@@ -13,6 +13,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::machine::connect;
+
 use super::refused::Refused;
 
 /// A complete response.
@@ -186,11 +188,4 @@ pub fn metrics(text: &str) -> BTreeMap<String, f64> {
         Some((name.to_owned(), value.parse().ok()?))
     })
     .collect()
-}
-
-pub(super) async fn connect(address: &str) -> Result<tokio::net::TcpStream> {
-    let stream = tokio::net::TcpStream::connect(address).await;
-    let stream = stream.with_context(|| format!("connecting to {address}"))?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
 }

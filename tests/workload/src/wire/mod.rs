@@ -3,6 +3,7 @@
 
 pub mod grpc;
 pub mod http;
+pub mod machine;
 pub mod plain;
 pub mod presence;
 pub mod refused;

@@ -2,14 +2,14 @@
 //! before it reads the response, and it reuses the connection.
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_host::Stream;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
 
-use super::http::connect;
+use super::machine::connect;
 
 /// A connection.
 pub struct Plain {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Stream>,
     host: String,
 }
 

@@ -1,16 +1,16 @@
 //! A WebSocket client that sends and receives raw JSON frames.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fanfare_host::{Connector as _, Stream, TcpConnector};
+use fanfare_host::Stream;
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpSocket, TcpStream};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
+use super::machine;
 use super::refused::Refused;
 
 /// An open socket.
@@ -34,9 +34,7 @@ pub enum WsEvent {
 impl Ws {
     /// Connects to `/v1/ws` with a query, maybe empty, and subprotocol `fanfare.v1`.
     pub async fn open(address: &str, query: &str) -> Result<Self> {
-        let stream = TcpConnector.connect(address).await;
-        let stream = stream.with_context(|| format!("connecting to {address}"))?;
-        Self::over(stream, address, query).await
+        Self::over(machine::connect(address).await?, address, query).await
     }
 
     /// Like `open`, over an existing connection, such as one with TLS.
@@ -132,24 +130,18 @@ impl Ws {
 
 /// Returns the raw socket after the handshake and the bytes read so far, for callers that count
 /// bytes without decoding frames.
-pub async fn raw(address: &str, query: &str) -> Result<(TcpStream, Vec<u8>)> {
-    raw_over(super::http::connect(address).await?, address, query).await
+pub async fn raw(address: &str, query: &str) -> Result<(Stream, Vec<u8>)> {
+    raw_over(machine::connect(address).await?, address, query).await
 }
 
 /// Opens a subscriber with a small receive buffer, which fills quickly unless it is read.
-pub async fn stalled(address: &str, query: &str) -> Result<TcpStream> {
-    let socket = TcpSocket::new_v4()?;
-    socket.set_recv_buffer_size(4 << 10)?;
-    let stream = socket.connect(address.parse()?).await?;
+pub async fn stalled(address: &str, query: &str) -> Result<Stream> {
+    let stream = machine::connect_narrow(address).await?;
     Ok(raw_over(stream, address, query).await?.0)
 }
 
 /// Like `raw`, over an existing connection.
-pub async fn raw_over(
-    mut stream: TcpStream,
-    address: &str,
-    query: &str,
-) -> Result<(TcpStream, Vec<u8>)> {
+async fn raw_over(mut stream: Stream, address: &str, query: &str) -> Result<(Stream, Vec<u8>)> {
     let request = format!(
         "GET /v1/ws?{query} HTTP/1.1\r\nHost: {address}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: fanfare.v1\r\n\r\n"
     );

@@ -5,13 +5,14 @@ use fanfare_client::management::{Management, RuleSet};
 use fanfare_client::{Client, PatternItem, PatternSubscription, Transport};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
+use fanfare_tests::wire::machine;
 
 use super::{backend, client_of, next, on_every_transport};
 use crate::security::closed;
 use crate::support::TIMEOUT;
 
 fn admin(cluster: &Cluster) -> Result<Management> {
-    let client = Client::new(&format!("http://{}", cluster.node(0).edge))?;
+    let client = machine::client(&[&cluster.node(0).edge])?;
     Ok(client
         .token(cluster.operator().context("no operator")?)
         .admin())

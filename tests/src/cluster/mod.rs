@@ -1,103 +1,42 @@
-//! An in-process test cluster on real sockets, with helpers to start, publish, kill and inspect.
+//! A test cluster in this process, with helpers to start, publish, kill and inspect.
+//!
+//! Its nodes run on simulated time, unless the test needs a kernel.
 
-use std::net::SocketAddr;
+mod bridge;
+mod nodes;
+mod setup;
+mod simulated;
+
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_core::grant::Grants;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::position::Position;
-use fanfare_host::{Clock as _, DiskLayer, FailPoints, Faults, RealClock};
-use fanfare_server::barrier::Barriers;
-use fanfare_server::config::{Auth, Edge};
-use fanfare_server::dev::{self, Act, Addresses, Logs, Plan, Times};
-use fanfare_server::token::Claims;
+use fanfare_core::view::View;
+use fanfare_server::dev::{Act, Addresses, ClusterHandle, Plan};
 use futures_util::future::join_all;
 use tonic::transport::Channel;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-use crate::port::{ensure_free, free_address};
-use crate::process;
 use crate::wait;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use crate::wire::grpc::{self, pb};
 use crate::wire::http;
 use crate::wire::session::Node;
+pub use bridge::Pacer;
+use nodes::Nodes;
+pub use setup::{Logs, Setup};
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// The timeout of a whole test.
 const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long to wait for one node's view before trying the next node.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a start waits for the ports and the data directory of the node's previous run.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The configuration of a test cluster.
-#[derive(Clone, Debug, Default)]
-pub struct Setup {
-    /// The number of founding nodes.
-    pub nodes: usize,
-    /// Additional nodes that join when the test starts them.
-    pub spare: usize,
-    /// Each node's history budget in bytes, or `None` for the default.
-    pub history_budget: Option<u64>,
-    /// Each node's `history.disk` in bytes, or `None` for the default.
-    pub history_disk: Option<u64>,
-    /// The number of shards; 0 means two.
-    pub shards: u32,
-    /// The number of keys that a shard remembers, or `None` for two million.
-    pub shard_keys: Option<usize>,
-    /// Each node's log sizes, or `None` for the defaults.
-    pub logs: Option<Logs>,
-    /// Membership timings, or `None` for the defaults.
-    pub times: Option<Times>,
-    /// For each node, the points at which the test pauses a membership change.
-    pub barriers: Vec<Barriers>,
-    /// The disk faults of each node. The test keeps clones to control them.
-    pub faults: Vec<Faults>,
-    /// An alternative to `faults`, for those that affect only some files.
-    pub disk_layers: Vec<Arc<dyn DiskLayer>>,
-    /// The task and actor fail points of each node.
-    pub fail_points: Vec<FailPoints>,
-    /// Token keys and permissions. By default there is no key.
-    pub auth: Auth,
-    /// Whether anonymous callers are restricted to the grants in `auth.anonymous`.
-    pub closed: bool,
-    /// Limits of each node.
-    pub edge: Edge,
-}
-
-impl Setup {
-    /// Returns the default configuration with this many nodes.
-    pub fn of(nodes: usize) -> Self {
-        Self {
-            nodes,
-            ..Self::default()
-        }
-    }
-}
-
-/// Signs a token that grants everything for an hour.
-fn operator(secret: &str, claim: &str) -> Result<String> {
-    let all = || Ok::<_, anyhow::Error>(vec![">".parse()?]);
-    let claims = Claims {
-        subject: "operator".to_owned(),
-        grants: Grants {
-            subscribe: all()?,
-            publish: all()?,
-            admin: true,
-            ..Grants::default()
-        },
-        issued_ms: RealClock::new().wall_ms(),
-        lifetime: Duration::from_secs(3_600),
-    };
-    Ok(claims.sign(secret, claim)?)
-}
 
 /// Builds a gRPC request with an optional bearer token.
 pub fn authorized<T>(message: T, token: Option<&str>) -> Result<tonic::Request<T>> {
@@ -111,114 +50,100 @@ pub fn authorized<T>(message: T, token: Option<&str>) -> Result<tonic::Request<T
 
 /// A running test cluster.
 pub struct Cluster {
-    inner: Arc<dev::Cluster>,
+    inner: Nodes,
     nodes: Vec<Node>,
     ops: Vec<String>,
-    addresses: Vec<Addresses>,
-    founders: usize,
-    dir: tempfile::TempDir,
+    plan: Plan,
     /// A token that grants everything, if the nodes have a secret.
     operator: Option<String>,
 }
 
+/// Lets `RUST_LOG` enable the nodes' logs.
+fn init_logs() {
+    let filter = EnvFilter::builder().with_default_directive(LevelFilter::OFF.into());
+    let logs = tracing_subscriber::fmt().with_env_filter(filter.from_env_lossy());
+    // Another test in this process may have set up logging.
+    drop(logs.with_writer(std::io::stderr).try_init());
+}
+
 impl Cluster {
-    /// Starts `nodes` nodes, runs the test and stops the nodes.
+    /// Starts `nodes` nodes on simulated time, runs the test and stops the nodes.
     pub fn run(nodes: usize, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
         Self::run_with(Setup::of(nodes), story)
     }
 
     /// Like `run`, with a custom configuration.
     pub fn run_with(setup: Setup, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
-        let cluster = Self::start(setup)?;
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        runtime.block_on(async {
-            cluster.settle().await?;
-            wait::within("the story", TEST_TIMEOUT, story(&cluster)).await?
+        init_logs();
+        let dir = tempfile::tempdir()?;
+        simulated::block_on(async |world| {
+            let plan = setup.plan(dir.path())?;
+            let nodes = simulated::Nodes::start(world, &plan, setup).await?;
+            Self::new(Nodes::Simulated(nodes), plan)?.play(story).await
         })
     }
 
-    fn start(setup: Setup) -> Result<Self> {
-        let count = setup.nodes + setup.spare;
-        // RUST_LOG enables the nodes' logs. Another test in this process may have set up logging.
-        let filter = EnvFilter::builder().with_default_directive(LevelFilter::OFF.into());
-        let filter = filter.from_env_lossy();
-        let logs = tracing_subscriber::fmt().with_env_filter(filter);
-        drop(logs.with_writer(std::io::stderr).try_init());
+    /// Like `run`, with real time, threads, sockets and syncs. This is for tests that pause a
+    /// node, stall a disk, or are about the kernel.
+    pub fn run_real(nodes: usize, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
+        Self::run_real_with(Setup::of(nodes), story)
+    }
+
+    /// Like `run_real`, with a custom configuration.
+    pub fn run_real_with(setup: Setup, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
+        init_logs();
         let dir = tempfile::tempdir()?;
-        let local = || anyhow::Ok(free_address()?.parse::<SocketAddr>()?);
-        let addresses: Vec<Addresses> = (0..count)
-            .map(|_| {
-                Ok(Addresses {
-                    edge: local()?,
-                    grpc: local()?,
-                    peer: local()?,
-                    ops: local()?,
-                })
-            })
-            .collect::<Result<_>>()?;
-        let plan = Plan {
-            nodes: addresses.clone(),
-            dir: dir.path().to_owned(),
-            shards: if setup.shards == 0 { 2 } else { setup.shards },
-            workers: 2,
-            grace: Duration::from_secs(2),
-            history_budget: setup.history_budget,
-            history_disk: setup.history_disk,
-            election: process::election(),
-            logs: setup.logs,
-            spare: setup.spare,
-            times: setup.times,
-            shard_keys: setup.shard_keys,
-            barriers: setup.barriers,
-            faults: setup
-                .faults
-                .into_iter()
-                .map(|faults| Arc::new(faults) as _)
-                .chain(setup.disk_layers)
-                .collect(),
-            fail_points: setup.fail_points,
-            auth: setup.auth,
-            closed: setup.closed,
-            edge: setup.edge,
-        };
-        let secret = &plan.auth.secret.0;
-        let operator = (!secret.is_empty())
-            .then(|| operator(secret, &plan.auth.claim))
-            .transpose()?;
-        let inner = dev::Cluster::start(&plan)?;
-        let node = |a: &Addresses| Node {
-            edge: a.edge.to_string(),
-            grpc: a.grpc.to_string(),
+        let plan = setup.plan(dir.path())?;
+        let cluster = Self::new(Nodes::start_real(&plan, &setup)?, plan)?;
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().build()?.block_on(cluster.play(story))
+    }
+
+    fn new(inner: Nodes, plan: Plan) -> Result<Self> {
+        let node = |own: &Addresses| Node {
+            edge: own.edge.to_string(),
+            grpc: own.grpc.to_string(),
         };
         Ok(Self {
             inner,
-            nodes: addresses.iter().map(node).collect(),
-            ops: addresses.iter().map(|a| a.ops.to_string()).collect(),
-            addresses,
-            founders: setup.nodes,
-            dir,
-            operator,
+            nodes: plan.nodes.iter().map(node).collect(),
+            ops: plan.nodes.iter().map(|own| own.ops.to_string()).collect(),
+            operator: setup::operator_token(&plan.auth)?,
+            plan,
         })
     }
 
-    /// Waits until every node knows a leader for every shard and the disk budget of every node, which
-    /// is where tests start. A budget that arrives after messages would wait for a confirmation.
-    async fn settle(&self) -> Result<()> {
-        for at in 0..self.founders {
-            wait::until("leaders and disk budgets", LIMIT, || async {
+    async fn play(&self, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
+        self.settle().await?;
+        wait::within("the story", TEST_TIMEOUT, Box::pin(story(self))).await?
+    }
+
+    /// Waits until the running nodes agree on a view that has their disk budgets, and every shard
+    /// has a serving leader that all of them know. Tests start from there: a budget that arrived
+    /// after messages would wait for a confirmation.
+    pub async fn settle(&self) -> Result<()> {
+        wait::until("the cluster to settle", LIMIT, || async {
+            let all = 0..self.nodes.len();
+            let running = all.filter_map(|at| Some((at, self.inner.inspector(at)?)));
+            let (mut versions, mut served) = (Vec::new(), 0);
+            for (at, inspector) in running {
+                let (view, name) = (self.local_view(at)?, format!("n{}", at + 1));
+                let own = view.nodes.values().find(|node| node.name == name);
+                ensure!(own.is_some_and(|own| own.history_disk > 0), "no budget");
                 let shards = self.view_of(at).await?.shards;
-                let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
-                ensure!(led == shards.len() && led > 0, "{led} of {}", shards.len());
-                let view = self.inner.view(at)?;
-                let mut founders = view.nodes.values().take(self.founders);
-                ensure!(founders.all(|node| node.history_disk > 0), "no budget");
-                Ok(())
-            })
-            .await?;
-        }
-        Ok(())
+                ensure!(shards.iter().all(|row| row.leader.is_some()), "{shards:?}");
+                versions.push(view.version);
+                let replicas = inspector.replicas();
+                served += replicas.iter().filter(|one| one.leads && one.begun).count();
+            }
+            ensure!(
+                versions.iter().min() == versions.iter().max(),
+                "{versions:?}"
+            );
+            ensure!(served == self.plan.shards as usize, "{served} are served");
+            Ok(())
+        })
+        .await
     }
 
     /// Returns the addresses of the node at this index.
@@ -250,7 +175,7 @@ impl Cluster {
 
     /// Returns the data directory of the node at this index.
     pub fn data(&self, at: usize) -> PathBuf {
-        self.dir.path().join(format!("n{}", at + 1))
+        self.plan.dir.join(format!("n{}", at + 1))
     }
 
     /// Returns the ops address of the node at this index.
@@ -324,7 +249,7 @@ impl Cluster {
             anyhow::Ok(())
         })
         .await?;
-        for at in 0..self.founders {
+        for at in 0..self.plan.founders() {
             wait::until("the rule on every node", LIMIT, || async {
                 let mut admin = self.topic_admin(at).await?;
                 let known = admin.list_rules(pb::ListRulesRequest {}).await?;
@@ -419,9 +344,7 @@ impl Cluster {
     pub async fn begin_transfer(&self, shard: u32, to: usize) -> Result<bool> {
         let successor = NodeId(self.id_of(to).await?);
         let leader = self.leader_of_shard(shard).await?;
-        let inner = self.inner.clone();
-        let begin = move || inner.transfer(leader, ShardId(shard), successor);
-        tokio::task::spawn_blocking(begin).await?
+        self.inner.transfer(leader, ShardId(shard), successor).await
     }
 
     /// Transfers a shard and waits until node `to` leads it. Returns at once if it already does.
@@ -438,9 +361,19 @@ impl Cluster {
         .await
     }
 
-    /// Returns the underlying cluster.
-    pub fn inner(&self) -> &Arc<dev::Cluster> {
-        &self.inner
+    /// Returns a node's handle to the metadata. Fails if it is not running or has not joined yet.
+    pub fn metadata(&self, at: usize) -> Result<ClusterHandle> {
+        self.inner.metadata(at)
+    }
+
+    /// Returns the newest view that a node has applied, without a request.
+    pub fn local_view(&self, at: usize) -> Result<Arc<View>> {
+        Ok(Arc::clone(&self.metadata(at)?.view().borrow()))
+    }
+
+    /// Returns the reason if a node has stopped by itself.
+    pub fn ended(&self) -> Option<String> {
+        self.inner.ended()
     }
 
     /// Kills a node as if it had lost power.
@@ -455,28 +388,7 @@ impl Cluster {
 
     /// Applies an action to a node.
     pub async fn act(&self, at: usize, act: Act) -> Result<()> {
-        if act == Act::Start {
-            let released = || async { self.ensure_released(at) };
-            // After a timeout, the start itself reports what is in use.
-            drop(wait::until("the previous run to end", RELEASE_TIMEOUT, released).await);
-        }
-        let inner = self.inner.clone();
-        tokio::task::spawn_blocking(move || inner.act(at, act)).await?
-    }
-
-    /// Fails while a node's ports or data directory are in use. They can outlast a kill, in a
-    /// stalled thread or in a process that another test is spawning.
-    fn ensure_released(&self, at: usize) -> Result<()> {
-        let own = self.addresses[at];
-        for address in [own.edge, own.grpc, own.peer, own.ops] {
-            ensure_free(address)?;
-        }
-        if let Ok(lock) = std::fs::File::open(self.data(at).join("lock")) {
-            lock.try_lock()?;
-            // Closing the file would not unlock it while a new process holds a copy.
-            lock.unlock()?;
-        }
-        Ok(())
+        self.inner.act(at, act, &self.plan).await
     }
 
     /// Applies an action to all nodes concurrently.

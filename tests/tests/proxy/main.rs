@@ -1,17 +1,19 @@
 //! Clients behind nginx, Caddy and HAProxy, configured as in deploy/. No transport is buffered, no
-//! message is lost when a node dies or stops, and one client's errors do not affect the others. If
-//! a proxy is not installed, its tests print a notice and pass, unless `PROXIES=required` is set.
+//! message is lost when a node dies or stops, and one client's errors do not affect the others. They
+//! need the proxies, so they run only by name: `.ci/proxy` does that.
 
 mod nginx;
 mod others;
 mod sessions;
 mod starting;
 mod streams;
+#[path = "../support/mod.rs"]
+#[expect(dead_code, unused_imports, reason = "the other tests use the rest")]
+mod support;
 mod survive;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::identity;
-use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -32,27 +34,18 @@ use crate::support::{TIMEOUT, command, in_temp_dir, load_plan, run_to_end, subsc
 /// Much longer than a delivery takes, and much shorter than a buffered message would be delayed.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns false, and prints a notice, if the proxy is not installed.
-fn installed(program: &str) -> Result<bool> {
-    let there = others::find_program(program).is_some();
-    if !there {
-        let required = std::env::var("PROXIES").is_ok_and(|value| value == "required");
-        ensure!(!required, "there is no {program}: .ci/install has it");
-        let text = format!("\nproxy: NOT tried: there is no {program} on this machine");
-        writeln!(std::io::stdout(), "{text}")?;
-    }
-    Ok(there)
+fn ensure_installed(program: &str) -> Result<()> {
+    let found = others::find_program(program).map(drop);
+    found.with_context(|| format!("there is no {program}: .ci/proxy installs it"))
 }
 
-/// Runs a test with a cluster of processes, if the proxy is installed.
+/// Runs a test with a cluster of processes.
 fn with_cluster(
     program: &str,
     nodes: usize,
     story: impl AsyncFnOnce(&mut Processes) -> Result<()>,
 ) -> Result<()> {
-    if !installed(program)? {
-        return Ok(());
-    }
+    ensure_installed(program)?;
     // With four shards, the last node leads one, so that stopping it causes a failover.
     in_temp_dir(async |dir| story(&mut Processes::start(nodes, dir, 4).await?).await)
 }

@@ -1,0 +1,68 @@
+//! Lets a real process, such as the `fanfare` command, reach a cluster on simulated time.
+
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::Result;
+use tokio::net::{TcpListener, TcpStream};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::wire::machine;
+
+/// How far simulated time advances at once while a process runs.
+const STEP: Duration = Duration::from_millis(5);
+
+thread_local! {
+    static PROCESSES: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Keeps simulated time from running faster than real time, so that a process has the time that
+/// the test's timeouts promise it. It may run slower, so a stall of the nodes still does not count.
+/// On real time this does nothing.
+pub struct Pacer(Option<AbortOnDropHandle<()>>);
+
+impl Pacer {
+    /// Paces the time until this is dropped.
+    pub fn start() -> Self {
+        let pace = async {
+            // Tokio does not advance paused time while a blocking task runs.
+            while tokio::task::spawn_blocking(|| std::thread::sleep(STEP))
+                .await
+                .is_ok()
+            {
+                tokio::time::sleep(STEP).await;
+            }
+        };
+        let is_simulated = machine::is_simulated();
+        PROCESSES.set(PROCESSES.get() + usize::from(is_simulated));
+        Self(is_simulated.then(|| AbortOnDropHandle::new(tokio::spawn(pace))))
+    }
+}
+
+impl Drop for Pacer {
+    fn drop(&mut self) {
+        PROCESSES.set(PROCESSES.get() - usize::from(self.0.is_some()));
+    }
+}
+
+/// Forwards the connections to a real address to the same address on the simulated network.
+pub(super) async fn open(address: SocketAddr) -> Result<()> {
+    let listener = TcpListener::bind(address).await?;
+    drop(tokio::spawn(async move {
+        while let Ok((real, _)) = listener.accept().await {
+            // Without a pacer, the timeouts of whoever connected would expire at random.
+            if PROCESSES.get() > 0 {
+                drop(tokio::spawn(forward(real, address)));
+            }
+        }
+    }));
+    Ok(())
+}
+
+async fn forward(mut real: TcpStream, address: SocketAddr) -> Result<()> {
+    real.set_nodelay(true)?;
+    let mut simulated = machine::connect(&address.to_string()).await?;
+    tokio::io::copy_bidirectional(&mut real, &mut simulated).await?;
+    Ok(())
+}

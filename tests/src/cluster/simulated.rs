@@ -1,0 +1,178 @@
+//! Whole nodes on the test's own thread, with paused time and a network in memory.
+//!
+//! Their files are real, so that a test can read and damage them, but are never synced.
+
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use fanfare_host::simulated::{InlineDisk, Machine, Network, PausedClock};
+use fanfare_host::{Clock, Disk, RealClock, RealDisk, SystemRng, VolatileDisk};
+use fanfare_server::dev::{Act, ClusterHandle, NodePlan, Plan};
+use fanfare_server::node::{Deps, Listeners, Node, Removed};
+use futures_util::FutureExt as _;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::{LIMIT, Setup, TEST_TIMEOUT, bridge};
+use crate::wait;
+use crate::wire::machine;
+
+/// The latency of the network and of a disk call, which is the resolution of Tokio's timers.
+const LATENCY: Duration = Duration::from_millis(1);
+
+/// What the nodes and the clients of a test share.
+pub(super) struct World {
+    network: Network,
+    clock: Arc<dyn Clock>,
+}
+
+/// Runs a test on simulated time.
+pub(super) fn block_on(test: impl AsyncFnOnce(World) -> Result<()>) -> Result<()> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().start_paused(true).build()?;
+    // A task that never waits would stop the simulated time, and all of its timeouts.
+    let ((_running, finished), (expire, expired)) = (mpsc::channel::<()>(), oneshot::channel());
+    std::thread::spawn(move || expire.send(finished.recv_timeout(TEST_TIMEOUT)));
+    runtime.block_on(async {
+        let world = World {
+            network: Network::new(LATENCY),
+            clock: Arc::new(PausedClock::starting_at(RealClock::new().wall_ms())),
+        };
+        let (clients, clock) = (world.network.machine(), Arc::clone(&world.clock));
+        tokio::select! {
+            result = machine::simulate(clients, clock, Box::pin(test(world))) => result,
+            _ = expired => bail!("the test still runs after {TEST_TIMEOUT:?} of real time"),
+        }
+    })
+}
+
+pub(super) struct Nodes {
+    world: World,
+    plan: Plan,
+    setup: Box<Setup>,
+    running: Vec<Mutex<Option<Running>>>,
+}
+
+struct Running {
+    node: Node,
+    power: Power,
+}
+
+/// Connects a node to the world. Its tasks share the test's runtime and cannot be aborted, so after
+/// this is dropped they run on without a disk or a network.
+struct Power {
+    machine: Machine,
+    disk: VolatileDisk,
+}
+
+impl Drop for Power {
+    fn drop(&mut self) {
+        self.disk.kill();
+        self.machine.power_off();
+    }
+}
+
+impl Nodes {
+    /// Starts the founders and waits until they are ready.
+    pub(super) async fn start(world: World, plan: &Plan, setup: Setup) -> Result<Self> {
+        let nodes = Self {
+            world,
+            plan: plan.clone(),
+            setup: Box::new(setup),
+            running: plan.nodes.iter().map(|_| Mutex::default()).collect(),
+        };
+        for own in &plan.nodes {
+            for address in [own.edge, own.grpc, own.ops] {
+                bridge::open(address).await?;
+            }
+        }
+        let starts = (0..plan.founders()).map(|at| nodes.act(at, Act::Start));
+        futures_util::future::try_join_all(starts).await?;
+        Ok(nodes)
+    }
+
+    pub(super) async fn act(&self, at: usize, act: Act) -> Result<()> {
+        let take = || self.running[at].lock().take().context("it is not running");
+        match act {
+            Act::Start => {
+                ensure!(self.running[at].lock().is_none(), "it is already running");
+                let running = self.power_on(self.setup.node(&self.plan, at)).await?;
+                *self.running[at].lock() = Some(running);
+                self.ready(at).await?;
+            }
+            Act::Kill => {
+                let Running { node, power } = take()?;
+                drop(power);
+                // This only ends the tasks that are left.
+                drop(tokio::spawn(node.shutdown(Duration::ZERO)));
+            }
+            Act::Stop => {
+                let Running { node, power } = take()?;
+                node.shutdown(self.plan.grace).await;
+                drop(power);
+            }
+            Act::Pause | Act::Resume => bail!("a pause needs threads: use `Cluster::run_real`"),
+        }
+        Ok(())
+    }
+
+    async fn power_on(&self, plan: NodePlan) -> Result<Running> {
+        let power = Power {
+            machine: self.world.network.machine(),
+            disk: VolatileDisk::new(Arc::new(InlineDisk::new(RealDisk, LATENCY))),
+        };
+        let mut disk: Arc<dyn Disk> = Arc::new(power.disk.clone());
+        if let Some(layer) = plan.disk_layer {
+            disk = layer.wrap(disk);
+        }
+        let deps = Deps {
+            clock: Arc::clone(&self.world.clock),
+            rng: Arc::new(SystemRng),
+            disk,
+            connector: Arc::new(power.machine.clone()),
+            listeners: Listeners {
+                edge: power.machine.listen(plan.config.edge.listen)?,
+                grpc: power.machine.listen(plan.config.grpc.listen)?,
+                peer: power.machine.listen(plan.config.peer.listen)?,
+                ops: power.machine.listen(plan.config.ops.listen)?,
+            },
+        };
+        let node = Node::start(plan.config, deps, plan.mode).await?;
+        Ok(Running { node, power })
+    }
+
+    async fn ready(&self, at: usize) -> Result<()> {
+        let outcome = || async {
+            self.with(at, |node| {
+                let outcome = node.ready().now_or_never();
+                outcome.with_context(|| format!("{:?}", node.health().explain()))
+            })?
+        };
+        let outcome = wait::until("the node to be ready", LIMIT, outcome).await?;
+        outcome.map_err(|fatal| anyhow!("n{} ended: {:#}", at + 1, fatal.0))
+    }
+
+    /// Calls `look` with a node. Fails if it is not running.
+    pub(super) fn with<T>(&self, at: usize, look: impl FnOnce(&Node) -> T) -> Result<T> {
+        let running = self.running[at].lock();
+        let running = running.as_ref();
+        Ok(look(
+            &running
+                .with_context(|| format!("n{} is not running", at + 1))?
+                .node,
+        ))
+    }
+
+    pub(super) fn metadata(&self, at: usize) -> Result<ClusterHandle> {
+        self.with(at, Node::metadata)?.context("it has not joined")
+    }
+
+    pub(super) fn ended(&self) -> Option<String> {
+        (0..self.running.len()).find_map(|at| {
+            let fatal = self.with(at, |node| node.ended().now_or_never()).ok()??;
+            let is_failure = !fatal.0.is::<Removed>();
+            is_failure.then(|| format!("n{} ended: {:#}", at + 1, fatal.0))
+        })
+    }
+}
