@@ -48,6 +48,12 @@ pub async fn until<T>(
     wait::until_every(name, limit, CHECK_INTERVAL, probe).await
 }
 
+/// Waits until the running nodes agree that every shard has a leader and all its replicas.
+pub async fn until_stable(cluster: &Processes, limit: Duration) -> Result<ClusterStatus> {
+    let check = |status: &ClusterStatus| status.ensure_stable().map(|()| status.clone());
+    until("a stable cluster", limit, &endpoints(cluster), check).await
+}
+
 impl ClusterStatus {
     fn join(views: Vec<pb::ClusterView>) -> Result<Self> {
         let mut views = views.into_iter();

@@ -9,12 +9,11 @@ mod dialects;
 mod edges;
 mod headers;
 mod idle;
+mod idle_cluster;
 mod inboxes;
 mod members;
 mod patterns;
-mod positions;
 mod returns;
-mod scale;
 mod stalled;
 mod testbed;
 
@@ -28,14 +27,13 @@ use dialects::{DialectsPlan, dialects};
 use edges::{EdgesPlan, edges};
 use headers::{HeadersPlan, headers};
 use idle::{IdlePlan, idle};
+use idle_cluster::{IdleClusterPlan, idle_cluster};
 use inboxes::{
     CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, capacity, catch_up, inboxes, move_shard,
 };
 use members::{MembersPlan, members};
 use patterns::{PatternsPlan, patterns};
-use positions::{PositionsPlan, positions};
 use returns::{ReturnsPlan, returns};
-use scale::{FailoverPlan, IdleClusterPlan, TopicsPlan, failover, idle_cluster, topics};
 use stalled::{StalledPlan, stalled};
 
 /// Measure performance on this machine. Build it with --profile dist for meaningful figures.
@@ -58,9 +56,6 @@ enum Command {
     Patterns(PatternsPlan),
     Dialects(DialectsPlan),
     IdleCluster(IdleClusterPlan),
-    Topics(TopicsPlan),
-    Failover(FailoverPlan),
-    Positions(PositionsPlan),
     Members(MembersPlan),
     Edges(EdgesPlan),
     Inboxes(InboxesPlan),
@@ -84,15 +79,12 @@ fn main() -> anyhow::Result<()> {
         Command::Patterns(plan) => runtime.block_on(patterns(&plan))?,
         Command::Dialects(plan) => runtime.block_on(dialects(&plan))?,
         Command::IdleCluster(plan) => runtime.block_on(idle_cluster(&plan))?,
-        Command::Topics(plan) => runtime.block_on(topics(&plan))?,
-        Command::Failover(plan) => runtime.block_on(failover(&plan))?,
         Command::Members(plan) => runtime.block_on(members(&plan))?,
         Command::Edges(plan) => runtime.block_on(edges(&plan))?,
         Command::Inboxes(plan) => runtime.block_on(inboxes(&plan))?,
         Command::Capacity(plan) => runtime.block_on(capacity(&plan))?,
         Command::Move(plan) => runtime.block_on(move_shard(&plan))?,
         Command::CatchUp(plan) => runtime.block_on(catch_up(&plan))?,
-        Command::Positions(plan) => positions(&plan)?,
     };
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())

@@ -1,12 +1,11 @@
 //! What the measurements share: TLS for the nodes, load from the engine of `fanfare bench`, and units.
 
-use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fanfare_bench::{self as bench, Outcome, Pace, Progress};
-use fanfare_client::{Draft, Endpoints, Key, Machine, Pending, PublishOptions, Publisher, Via};
+use fanfare_client::{Endpoints, Machine, Via};
 use fanfare_host::descriptor_limit;
 use fanfare_tests::certificates::Certificates;
 pub(super) use fanfare_tests::load::mib;
@@ -87,25 +86,6 @@ pub(super) async fn run_bench(plan: bench::Plan, tick: impl FnMut(&Progress)) ->
     let complete = published.acked.count == published.sent && all_arrived;
     ensure!(outcome.is_clean() && complete, "{outcome}");
     Ok(outcome)
-}
-
-/// Publishes one message to each topic, in order, and waits for all acks.
-pub(super) async fn publish_to_each(node: &Process, topics: &[String], text: &str) -> Result<()> {
-    let options = PublishOptions::default();
-    let mut in_flight: VecDeque<Pending> = VecDeque::new();
-    let publisher = Publisher::start(Machine::real(), node.node.endpoints("http"), options);
-    for (n, topic) in topics.iter().enumerate() {
-        let mut draft = Draft::new(topic.parse()?, "text/plain".parse()?, text.to_owned());
-        // The library's own keys are longer, and would count towards the memory of a topic.
-        draft.key = Some(Key::new(n.to_string().into())?);
-        in_flight.push_back(publisher.submit(draft).await?);
-        // Check the outcomes of the oldest drafts, and of all drafts after the last.
-        let keep = if n + 1 == topics.len() { 0 } else { 1_024 };
-        for mut pending in in_flight.drain(..in_flight.len().saturating_sub(keep)) {
-            pending.outcome().await?;
-        }
-    }
-    Ok(())
 }
 
 /// Converts µs to ms.
