@@ -2,7 +2,6 @@
 //! operations during the run, and a check of everything that the clients observed.
 
 pub mod clients;
-mod data;
 mod gaps;
 mod gate;
 mod operate;
@@ -11,14 +10,12 @@ pub mod pauses;
 mod plan;
 mod promises;
 mod report;
-pub mod restart;
 mod run;
 pub mod status;
 mod traffic;
 mod upgrade;
 pub mod users;
 
-pub use data::mib;
 pub use operation::{Operation, Operations};
 pub use pauses::{Pauses, Table, Window};
 pub use plan::Plan;

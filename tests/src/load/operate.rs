@@ -10,7 +10,6 @@ use super::operation::Operation;
 use super::pauses::Window;
 use super::plan::Plan;
 use super::print_progress;
-use super::restart::restart;
 use super::status::{self, ClusterStatus};
 use super::traffic::Traffic;
 use crate::operator::{self, CommandOutput};
@@ -185,7 +184,10 @@ impl<'a> Operator<'a> {
         let name = self.cluster.nodes[at].name.clone();
         let begun = self.begin(operation, &name).await?;
         let limit = self.limit();
-        restart(&mut self.cluster.nodes[at], limit).await?;
+        let node = &mut self.cluster.nodes[at];
+        node.stop(limit).await?;
+        node.start()?;
+        node.ready().await?;
         self.end(begun).await
     }
 

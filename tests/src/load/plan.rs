@@ -24,9 +24,7 @@ const EXAMPLES: &str = "Examples:
   Run every planned operation in turn, under load:
     fanfare-load --operations all --rate 1000 --subscribers 200
   Measure the write pauses of a rolling restart with TLS and 3,000 subscribers:
-    fanfare-load --operations restart --tls --rate 200 --subscribers 3000 --transport ws
-  Sample disk and memory usage for 20 minutes, then time the restart of a node:
-    fanfare-load --watch-data --minutes 20 --rate 1000 --payload 1024 --retain-bytes 1000000";
+    fanfare-load --operations restart --tls --rate 200 --subscribers 3000 --transport ws";
 
 /// Put load on a cluster of local processes and verify the contract.
 #[derive(Clone, Debug, clap::Parser)]
@@ -36,7 +34,7 @@ pub struct Plan {
     #[arg(long, default_value_t = 3)]
     pub nodes: usize,
     /// Edge nodes, in addition. If there are any, clients connect only to them.
-    #[arg(long, default_value_t = 0, conflicts_with_all = ["operations", "watch_data"])]
+    #[arg(long, default_value_t = 0, conflicts_with = "operations")]
     pub edges: usize,
     /// Kill a third of the edge nodes with -9 at this interval, and start them again at once: in
     /// turn under the same name and under a new one.
@@ -102,7 +100,7 @@ pub struct Plan {
     pub keeps_programs: bool,
     /// Run no load. Store data with this binary of an older release, and verify that it stays whole
     /// through kills, a rollback and `cluster upgrade`.
-    #[arg(long, value_name = "BINARY", conflicts_with_all = ["operations", "watch_data", "json"])]
+    #[arg(long, value_name = "BINARY", conflicts_with_all = ["operations", "json"])]
     pub stored_by: Option<PathBuf>,
     /// Use TLS between nodes and for clients. Only for transfer and restart, because a node that is
     /// added later would have no certificate.
@@ -111,18 +109,6 @@ pub struct Plan {
     /// Seconds allowed for one operation, until the cluster is stable again.
     #[arg(long, default_value_t = 180)]
     pub patience: u64,
-    /// Sample each node's disk usage and memory, then restart one node under load.
-    #[arg(long, conflicts_with_all = ["operations", "kill_at", "kill_all_at"])]
-    pub watch_data: bool,
-    /// Minutes of load with `--watch-data`.
-    #[arg(long, default_value_t = 20, requires = "watch_data")]
-    pub minutes: u64,
-    /// Seconds between two samples with `--watch-data`.
-    #[arg(long, default_value_t = 15, requires = "watch_data")]
-    pub every: u64,
-    /// With `--watch-data`: fail if a data directory exceeds this many bytes.
-    #[arg(long, requires = "watch_data")]
-    pub most_data: Option<u64>,
     /// Messages retained per topic.
     #[arg(long, default_value_t = 1_000_000)]
     pub retain_count: u64,

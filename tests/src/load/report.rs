@@ -9,7 +9,6 @@ use fanfare_checker::{Event, Line, Report};
 use fanfare_workload::members;
 use serde_json::{Value, json};
 
-use super::data::DataReport;
 use super::gaps::Gaps;
 use super::pauses::{Pauses, Table, outages, quantile};
 
@@ -27,8 +26,6 @@ pub struct Outcome {
     pub behind: Vec<String>,
     /// Write pauses by operation; empty without operations.
     pub pauses: Vec<Pauses>,
-    /// Disk and memory usage, if they were sampled.
-    pub data: Option<DataReport>,
     /// The part of presence that was never checked, although users were simulated.
     pub unverified: Option<&'static str>,
     gaps: Gaps,
@@ -71,7 +68,6 @@ impl Outcome {
             behind,
             pauses: Vec::new(),
             through_edges: false,
-            data: None,
             unverified: None,
             gaps: Gaps::new(lines),
             keeps_leaders: false,
@@ -83,15 +79,14 @@ impl Outcome {
         quantile(&self.outages, share)
     }
 
-    /// Returns true if nothing was lost, duplicated, reordered or left undelivered, and the data
-    /// stayed within its limit. A run with operations or edge nodes must also have no gaps.
+    /// Returns true if nothing was lost, duplicated, reordered or left undelivered. A run with
+    /// operations or edge nodes must also have no gaps.
     pub fn is_clean(&self) -> bool {
         // A member list starts again with each new leader (C19).
         let counts = |topic: &str| self.keeps_leaders || !topic.starts_with(members::PREFIX);
         let gaps =
             (self.through_edges || !self.pauses.is_empty()) && self.gaps.topics().any(counts);
-        let data = self.data.as_ref().is_none_or(DataReport::is_within);
-        self.report.is_clean() && self.behind.is_empty() && !gaps && data
+        self.report.is_clean() && self.behind.is_empty() && !gaps
     }
 
     /// Returns the outcome as JSON.
@@ -107,7 +102,6 @@ impl Outcome {
             "gaps": self.gaps.json(),
             "behind": self.behind,
             "operations": Table::new(&self.pauses).json(),
-            "data": self.data.as_ref().map(DataReport::json),
         })
     }
 }
@@ -139,9 +133,6 @@ impl fmt::Display for Outcome {
         }
         if !self.pauses.is_empty() {
             write!(f, "{}", Table::new(&self.pauses))?;
-        }
-        if let Some(data) = &self.data {
-            write!(f, "{data}")?;
         }
         if let Some(what) = self.unverified {
             writeln!(f, "inconclusive: no presence {what} were verified")?;

@@ -9,7 +9,6 @@ use fanfare_workload::save;
 use tokio::time::Instant;
 
 use super::clients::ENDLESS;
-use super::data;
 use super::operate::Operator;
 use super::operation::{Operation, Operations};
 use super::pauses::pauses;
@@ -45,13 +44,11 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     let plan = &endless(plan);
     let traffic = Traffic::start(plan, &nodes).await?;
     let mut windows = Vec::new();
-    let mut data = None;
     match &plan.operations {
         Some(Operations(list)) => {
             let operator = Operator::new(plan, &mut cluster, &traffic);
             windows = operator.execute(list).await?;
         }
-        None if plan.watch_data => data = Some(data::watch(plan, &mut cluster, &traffic).await?),
         None => faults(plan, &mut cluster, &mut edges, &traffic).await?,
     }
     cluster.ready().await?;
@@ -60,7 +57,6 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     }
     let (mut outcome, lines) = traffic.finish().await?;
     outcome.pauses = pauses(&lines, &windows, plan.shards);
-    outcome.data = data;
     outcome.keeps_leaders = plan.balanced;
     if let Some(dir) = &plan.dir {
         save(
@@ -109,10 +105,10 @@ async fn until_balanced(cluster: &Processes, limit: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Removes the time limit from a plan whose operations or sampling determine when it ends.
+/// Removes the time limit from a plan whose operations determine when it ends.
 fn endless(plan: &Plan) -> Plan {
     let mut plan = plan.clone();
-    if plan.watch_data || plan.operations.is_some() {
+    if plan.operations.is_some() {
         plan.seconds = ENDLESS.as_secs();
     }
     plan

@@ -8,7 +8,6 @@ use fanfare_bench::{self as bench, Outcome, Pace, Progress};
 use fanfare_client::{Endpoints, Machine, Via};
 use fanfare_host::descriptor_limit;
 use fanfare_tests::certificates::Certificates;
-pub(super) use fanfare_tests::load::mib;
 use fanfare_tests::process::Process;
 use tokio::sync::watch;
 
@@ -86,6 +85,11 @@ pub(super) async fn run_bench(plan: bench::Plan, tick: impl FnMut(&Progress)) ->
     let complete = published.acked.count == published.sent && all_arrived;
     ensure!(outcome.is_clean() && complete, "{outcome}");
     Ok(outcome)
+}
+
+/// Converts bytes to MiB.
+pub(super) fn mib(bytes: u64) -> f64 {
+    bytes as f64 / 1_048_576.0
 }
 
 /// Converts µs to ms.
