@@ -8,7 +8,6 @@ pub mod operator;
 pub mod peer_proxy;
 pub mod port;
 pub mod process;
-pub mod secured;
 pub mod tunnel;
 pub mod wait;
 

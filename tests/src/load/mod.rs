@@ -3,24 +3,22 @@
 
 pub mod clients;
 mod gaps;
-mod gate;
 mod operate;
 mod operation;
 pub mod pauses;
 mod plan;
-mod promises;
 mod report;
 mod run;
 pub mod status;
 mod traffic;
-mod upgrade;
 pub mod users;
 
+pub use operate::Operator;
 pub use operation::{Operation, Operations};
 pub use pauses::{Pauses, Table, Window};
 pub use plan::Plan;
 pub use report::Outcome;
-pub use run::run;
+pub use run::{run, run_on};
 pub use traffic::Traffic;
 
 /// Prints a line to stderr. Progress output is optional, so a closed stderr is ignored.

@@ -24,9 +24,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const MIN_RATE_PERCENT: u64 = 80;
 
 /// Executes the operations.
-pub(super) struct Operator<'a> {
-    pub(super) plan: &'a Plan,
-    pub(super) cluster: &'a mut Processes,
+pub struct Operator<'a> {
+    pub plan: &'a Plan,
+    pub cluster: &'a mut Processes,
     traffic: &'a Traffic,
     windows: Vec<Window>,
 }
@@ -42,7 +42,11 @@ impl<'a> Operator<'a> {
     }
 
     /// Executes all operations. Afterwards exactly the remaining members are running.
-    pub(super) async fn execute(mut self, operations: &[Operation]) -> Result<Vec<Window>> {
+    pub(super) async fn execute(
+        mut self,
+        operations: &[Operation],
+        upgrade: impl AsyncFn(&mut Operator<'_>) -> Result<()>,
+    ) -> Result<Vec<Window>> {
         self.until_stable().await?;
         let before = self.traffic.events().now();
         self.traffic.acks(self.plan.rate * 5, self.limit()).await?;
@@ -61,7 +65,7 @@ impl<'a> Operator<'a> {
                 Operation::Replace => self.replace().await,
                 Operation::Transfer => self.transfer().await,
                 Operation::Restart => self.restart().await,
-                Operation::Upgrade => self.upgrade().await,
+                Operation::Upgrade => upgrade(&mut self).await,
             }
             .with_context(|| format!("{operation}, with the logs in {}", self.logs()))?;
         }
@@ -180,7 +184,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Restarts a node gracefully.
-    pub(super) async fn restart_node(&mut self, operation: Operation, at: usize) -> Result<()> {
+    pub async fn restart_node(&mut self, operation: Operation, at: usize) -> Result<()> {
         let name = self.cluster.nodes[at].name.clone();
         let begun = self.begin(operation, &name).await?;
         let limit = self.limit();
@@ -215,7 +219,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Runs `fanfare ARGS` against the running nodes.
-    pub(super) async fn command(&self, args: &[&str]) -> Result<CommandOutput> {
+    pub async fn command(&self, args: &[&str]) -> Result<CommandOutput> {
         let endpoints = status::endpoints(self.cluster);
         operator::fanfare(args, &endpoints, self.limit())
             .await?
@@ -252,7 +256,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Records that a node is about to disconnect its clients, or is back.
-    pub(super) fn down(&self, node: &Node, over: bool) {
+    pub fn down(&self, node: &Node, over: bool) {
         self.traffic.events().trouble(node, Trouble::Down, over);
     }
 
@@ -272,7 +276,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Waits until every shard is stable and the load has run at its rate for a second.
-    pub(super) async fn until_stable(&self) -> Result<ClusterStatus> {
+    pub async fn until_stable(&self) -> Result<ClusterStatus> {
         let endpoints = status::endpoints(self.cluster);
         wait::until_every("a stable cluster", self.limit(), CHECK_INTERVAL, || async {
             status::fetch(&endpoints).await?.ensure_stable()?;
@@ -295,7 +299,8 @@ impl<'a> Operator<'a> {
         status::until(name, self.limit(), &status::endpoints(self.cluster), check).await
     }
 
-    pub(super) fn limit(&self) -> Duration {
+    /// Returns the time allowed for one operation.
+    pub fn limit(&self) -> Duration {
         Duration::from_secs(self.plan.patience)
     }
 

@@ -1,35 +1,42 @@
 //! A run on processes: starts the cluster, applies load and kills, waits for recovery, and checks.
 
-use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow};
 use fanfare_checker::Trouble;
 use fanfare_workload::save;
 use tokio::time::Instant;
 
 use super::clients::ENDLESS;
 use super::operate::Operator;
-use super::operation::{Operation, Operations};
+use super::operation::Operations;
 use super::pauses::pauses;
 use super::plan::Plan;
 use super::report::Outcome;
 use super::traffic::{self, Traffic};
 use super::{print_progress, status};
 use crate::process::{Process, Processes};
-use crate::secured;
-use crate::tunnel::Tunnel;
 use crate::wait;
 use crate::wire::session::Node;
 
 /// A cluster begins to balance its leaders after 30 s without changes, so it is done after this.
 const BALANCED_AFTER: Duration = Duration::from_secs(35);
 
-/// Runs the plan and checks the result. Progress goes to stderr.
+/// Runs the plan on a new cluster and checks the result. Progress goes to stderr.
 pub async fn run(plan: &Plan) -> Result<Outcome> {
     let own = tempfile::tempdir()?;
-    let dir = plan.dir.clone().unwrap_or_else(|| own.path().to_owned());
-    let (mut cluster, _ways) = start(plan, &dir).await?;
+    let dir = plan.dir.as_deref().unwrap_or(own.path());
+    let cluster = Processes::start(plan.nodes, dir, plan.shards).await?;
+    let upgrade = async |_: &mut Operator<'_>| Err(anyhow!("only `fanfare-load` can upgrade"));
+    run_on(plan, cluster, upgrade).await
+}
+
+/// Like [`run`], on a cluster that is ready. `upgrade` carries out the operation of that name.
+pub async fn run_on(
+    plan: &Plan,
+    mut cluster: Processes,
+    upgrade: impl AsyncFn(&mut Operator<'_>) -> Result<()>,
+) -> Result<Outcome> {
     let mut edges = cluster.start_edges(plan.edges).await?;
     if plan.balanced {
         let limit = Duration::from_secs(plan.patience);
@@ -47,7 +54,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     match &plan.operations {
         Some(Operations(list)) => {
             let operator = Operator::new(plan, &mut cluster, &traffic);
-            windows = operator.execute(list).await?;
+            windows = operator.execute(list, upgrade).await?;
         }
         None => faults(plan, &mut cluster, &mut edges, &traffic).await?,
     }
@@ -68,30 +75,10 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// Starts the cluster and returns it with the tunnels that must stay open.
-async fn start(plan: &Plan, dir: &Path) -> Result<(Processes, Vec<Tunnel>)> {
-    if !plan.tls {
-        let old = plan.old_binary.clone();
-        let cluster = Processes::start_with(plan.nodes, dir, plan.shards, old).await?;
-        return Ok((cluster, Vec::new()));
-    }
-    let of_members = |o: &Operation| matches!(o, Operation::Transfer | Operation::Restart);
-    let operations = plan.operations.iter().flat_map(|list| &list.0);
-    if let Some(other) = operations.into_iter().find(|o| !of_members(o)) {
-        bail!("--tls is for transfer and restart, not for {other}");
-    }
-    secured::start(plan.nodes, dir, plan.shards).await
-}
-
 /// Waits until no shard has changed its leader for [`BALANCED_AFTER`].
 async fn until_balanced(cluster: &Processes, limit: Duration) -> Result<()> {
     print_progress("waiting for the cluster to balance its leaders");
-    let endpoints = status::endpoints(cluster);
-    let stable = || {
-        status::until("a stable cluster", limit, &endpoints, |now| {
-            now.ensure_stable().map(|()| now.clone())
-        })
-    };
+    let stable = || status::until_stable(cluster, limit);
     let (mut before, mut since) = (stable().await?, Instant::now());
     let mut tick = tokio::time::interval(Duration::from_secs(1));
     while tick.tick().await < since + BALANCED_AFTER {

@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 
 use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::load::Plan;
-use fanfare_tests::load::print_progress;
-use fanfare_tests::load::status::{self, ClusterStatus};
+use fanfare_tests::load::{Plan, print_progress, status};
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::pb::topic_admin_client::TopicAdminClient;
@@ -37,9 +35,7 @@ const SETTINGS: [(&str, &str); 3] = [
 const LARGE_PAYLOAD: usize = 24_000;
 
 /// Runs all steps on the nodes and shards of the plan, and returns a summary.
-pub async fn reopen(plan: &Plan, old: &Path) -> Result<String> {
-    let own = tempfile::tempdir()?;
-    let dir = plan.dir.as_deref().unwrap_or(own.path());
+pub async fn reopen(plan: &Plan, dir: &Path, old: &Path) -> Result<String> {
     let cluster = Processes::prepared(plan.nodes, dir, |node| {
         node.runs(Some(old.to_owned()));
         for (name, value) in SETTINGS {
@@ -267,9 +263,8 @@ impl Run {
 
     async fn until_stable(&self) -> Result<()> {
         self.cluster.ready().await?;
-        let endpoints = status::endpoints(&self.cluster);
-        let check = ClusterStatus::ensure_stable;
-        status::until("a stable cluster", self.limit, &endpoints, check).await
+        status::until_stable(&self.cluster, self.limit).await?;
+        Ok(())
     }
 
     fn note(&self, step: &str) {

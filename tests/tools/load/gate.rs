@@ -6,19 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use fanfare_tests::load::{Operator, print_progress};
+use fanfare_tests::wait;
+use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
+use fanfare_tests::wire::grpc::{self, pb};
+use fanfare_tests::wire::machine;
+use fanfare_tests::wire::presence::{self, Connection, QueryTransport, Visit};
+use fanfare_tests::wire::refused::Refused;
+use fanfare_tests::wire::seen::Seen;
+use fanfare_tests::wire::session::{Begin, Node, Session, TRANSPORTS, Transport};
+use fanfare_tests::wire::ws::Ws;
 use serde_json::json;
-
-use super::operate::Operator;
-use super::print_progress;
-use crate::wait;
-use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use crate::wire::grpc::{self, pb};
-use crate::wire::machine;
-use crate::wire::presence::{self, Connection, QueryTransport, Visit};
-use crate::wire::refused::Refused;
-use crate::wire::seen::Seen;
-use crate::wire::session::{Begin, Node, Session, TRANSPORTS, Transport};
-use crate::wire::ws::Ws;
 
 const TOPIC: &str = "upgrade.here";
 const MEMBERS: &str = "$members.upgrade.here";
@@ -92,87 +90,98 @@ impl Refusals {
     }
 }
 
-impl Operator<'_> {
-    /// Verifies the rejections while the first `new` nodes are upgraded and the level is unchanged.
-    pub(super) async fn verify_no_presence(&self, old: &Refusals, new: usize) -> Result<()> {
-        let (new, others) = self.cluster.nodes.split_at(new);
-        // Retry, because a leader change can break links at any time. A link that these requests
-        // break would break on every attempt.
-        let undisturbed =
-            wait::until_every("no link to break", self.limit(), CHECK_INTERVAL, || async {
-                let before = self.breaks().await?;
-                for process in new {
-                    if let Err(wrong) = old.verify_same_on(&process.node).await {
-                        return Ok(Err(wrong.context(process.name.clone())));
-                    }
+/// Verifies the rejections while the first `new` nodes are upgraded and the level is unchanged.
+pub(super) async fn verify_no_presence(
+    operator: &Operator<'_>,
+    old: &Refusals,
+    new: usize,
+) -> Result<()> {
+    let (new, others) = operator.cluster.nodes.split_at(new);
+    // Retry, because a leader change can break links at any time. A link that these requests
+    // break would break on every attempt.
+    let undisturbed = wait::until_every(
+        "no link to break",
+        operator.limit(),
+        CHECK_INTERVAL,
+        || async {
+            let before = breaks(operator).await?;
+            for process in new {
+                if let Err(wrong) = old.verify_same_on(&process.node).await {
+                    return Ok(Err(wrong.context(process.name.clone())));
                 }
-                for process in others {
-                    Refusals::of(&process.node).await?;
-                }
-                self.until_stable().await?;
-                let after = self.breaks().await?;
-                ensure!(before == after, "{before:?} became {after:?}");
-                Ok(Ok(()))
-            });
-        undisturbed.await??;
-        let (new, others) = (new.len(), others.len());
-        print_progress(format!(
-            "{new} new and {others} old nodes reject presence requests, and no link was lost"
-        ));
-        Ok(())
-    }
-
-    async fn breaks(&self) -> Result<BTreeMap<String, f64>> {
-        let mut all = BTreeMap::new();
-        for process in &self.cluster.nodes {
-            for name in BREAKS {
-                let value = process.metric(name).await?;
-                all.insert(format!("{name} of {}", process.name), value);
             }
-        }
-        Ok(all)
-    }
-
-    /// Verifies presence after the level is raised: members join each node over every transport,
-    /// and every node lists all of them and none that was rejected earlier.
-    pub(super) async fn verify_presence(&self) -> Result<()> {
-        let (mut connections, mut joined) = (Vec::new(), BTreeSet::new());
-        for process in &self.cluster.nodes {
-            let node = &process.node;
-            wait::until("presence to be offered", self.limit(), || async {
-                ensure!(offers_presence(node).await?, "not at {}", process.name);
-                Ok(())
-            })
-            .await?;
-            // A long poll would delay the other joins until the first polls had expired.
-            let quick = |transport: &Transport| *transport != Transport::LongPoll;
-            for transport in TRANSPORTS.into_iter().filter(quick) {
-                let id = format!("{}-{transport}", process.name);
-                connections.push(join(transport, node, &id).await?);
-                joined.insert(id);
+            for process in others {
+                Refusals::of(&process.node).await?;
             }
+            operator.until_stable().await?;
+            let after = breaks(operator).await?;
+            ensure!(before == after, "{before:?} became {after:?}");
+            Ok(Ok(()))
+        },
+    );
+    undisturbed.await??;
+    let (new, others) = (new.len(), others.len());
+    print_progress(format!(
+        "{new} new and {others} old nodes reject presence requests, and no link was lost"
+    ));
+    Ok(())
+}
+
+async fn breaks(operator: &Operator<'_>) -> Result<BTreeMap<String, f64>> {
+    let mut all = BTreeMap::new();
+    for process in &operator.cluster.nodes {
+        for name in BREAKS {
+            let value = process.metric(name).await?;
+            all.insert(format!("{name} of {}", process.name), value);
         }
-        for process in &self.cluster.nodes {
-            let node = &process.node;
-            for way in [QueryTransport::Http, QueryTransport::Grpc] {
-                wait::until_every("the full list", self.limit(), CHECK_INTERVAL, || async {
+    }
+    Ok(all)
+}
+
+/// Verifies presence after the level is raised: members join each node over every transport,
+/// and every node lists all of them and none that was rejected earlier.
+pub(super) async fn verify_presence(operator: &Operator<'_>) -> Result<()> {
+    let (mut connections, mut joined) = (Vec::new(), BTreeSet::new());
+    for process in &operator.cluster.nodes {
+        let node = &process.node;
+        wait::until("presence to be offered", operator.limit(), || async {
+            ensure!(offers_presence(node).await?, "not at {}", process.name);
+            Ok(())
+        })
+        .await?;
+        // A long poll would delay the other joins until the first polls had expired.
+        let quick = |transport: &Transport| *transport != Transport::LongPoll;
+        for transport in TRANSPORTS.into_iter().filter(quick) {
+            let id = format!("{}-{transport}", process.name);
+            connections.push(join(transport, node, &id).await?);
+            joined.insert(id);
+        }
+    }
+    for process in &operator.cluster.nodes {
+        let node = &process.node;
+        for way in [QueryTransport::Http, QueryTransport::Grpc] {
+            wait::until_every(
+                "the full list",
+                operator.limit(),
+                CHECK_INTERVAL,
+                || async {
                     let listed = query_members(way, node).await?;
                     ensure!(listed == joined, "{} lists {listed:?}", process.name);
                     Ok(())
-                })
-                .await?;
-            }
-            let event = follow(Transport::Ws, node).await?;
-            ensure!(event == "$members", "{MEMBERS} begins with {event}");
+                },
+            )
+            .await?;
         }
-        // This name would be taken if a rejected request had created the key anyway.
-        create_key(&self.cluster.nodes[0].node, "here").await?;
-        let count = joined.len();
-        print_progress(format!(
-            "{count} users have joined, and every node lists them"
-        ));
-        Ok(())
+        let event = follow(Transport::Ws, node).await?;
+        ensure!(event == "$members", "{MEMBERS} begins with {event}");
     }
+    // This name would be taken if a rejected request had created the key anyway.
+    create_key(&operator.cluster.nodes[0].node, "here").await?;
+    let count = joined.len();
+    print_progress(format!(
+        "{count} users have joined, and every node lists them"
+    ));
+    Ok(())
 }
 
 async fn join(transport: Transport, node: &Node, member: &str) -> Result<Connection> {

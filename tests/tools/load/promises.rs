@@ -7,12 +7,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_tests::operator::{CommandOutput, run_with_timeout};
+use fanfare_tests::process::Processes;
+use fanfare_tests::wire::http;
+use fanfare_tests::wire::session::TRANSPORTS;
 use serde_json::Value;
-
-use crate::operator::{CommandOutput, run_with_timeout};
-use crate::process::Processes;
-use crate::wire::http;
-use crate::wire::session::TRANSPORTS;
 
 /// A topic that is separate from those of the load.
 const TOPIC: &str = "promises.kept";

@@ -3,10 +3,9 @@
 use std::path::Path;
 
 use anyhow::Result;
-
-use crate::certificates::Certificates;
-use crate::process::Processes;
-use crate::tunnel::Tunnel;
+use fanfare_tests::certificates::Certificates;
+use fanfare_tests::process::Processes;
+use fanfare_tests::tunnel::Tunnel;
 
 /// Starts the cluster. The nodes' addresses are those of the tunnels, which work until dropped.
 pub async fn start(count: usize, dir: &Path, shards: u32) -> Result<(Processes, Vec<Tunnel>)> {
