@@ -5,17 +5,14 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use fanfare_workload::grpc::peer_pb as pb;
+use fanfare_workload::peer_calls;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use turmoil::net::{TcpListener, TcpStream};
 
 use crate::place::{PEER, PROXY};
 
-#[path = "../../src/peer_proxy/calls.rs"]
-mod calls;
-
-pub use calls::Rule;
+pub use peer_calls::Rule;
 
 /// The proxy for one node, which persists across restarts.
 pub struct PeerProxy {
@@ -79,7 +76,7 @@ impl PeerProxy {
                 };
                 tokio::select! { biased;
                     () = over.cancelled() => {}
-                    ended = calls::carry(caller, callee, rule, met) => {
+                    ended = peer_calls::carry(caller, callee, rule, met) => {
                         tracing::trace!(?ended, "a connection between nodes");
                     }
                 }

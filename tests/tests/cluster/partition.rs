@@ -4,7 +4,7 @@
 
 use anyhow::{Result, ensure};
 use fanfare_core::name::TopicName;
-use fanfare_tests::peer_proxy::partition::Network;
+use fanfare_tests::partition::Network;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Transport;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use fanfare_tests::peer_proxy::{ProxyFault, calls::Rule};
 use fanfare_workload::EventLog;
+use fanfare_workload::peer_calls::Rule;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -16,6 +16,7 @@ use super::disks::Rot;
 use super::edges::FIRST_TARGET;
 use super::fault::Fault;
 use super::links::{self, Links};
+use super::proxy::ProxyFault;
 use super::{clock, life, members, network, storage};
 
 /// Errors that a sync may end with: EIO and ENOSPC.

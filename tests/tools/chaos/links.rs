@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fanfare_tests::peer_proxy::{Proxy, ProxyFault};
 use fanfare_tests::wait;
 
 use super::cluster::{Cluster, Container};
+use super::proxy::{Proxy, ProxyFault};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// The driver's address on the peers' network.

@@ -11,6 +11,7 @@ pub mod grpc;
 pub mod members;
 pub mod offline;
 mod pattern_reader;
+pub mod peer_calls;
 mod publisher;
 mod replicas;
 mod subscriber;

@@ -19,7 +19,7 @@ use prost::Message as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
-use super::pb;
+use crate::grpc::peer_pb as pb;
 
 /// The flow control windows of one call and of the whole connection.
 const CALL_WINDOW: u32 = 4 << 20;

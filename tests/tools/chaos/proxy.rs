@@ -2,8 +2,6 @@
 //! drop the calls of a single Raft group. Kernel-level faults cannot do this.
 
 mod bytes;
-pub mod calls;
-pub mod partition;
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,10 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use fanfare_workload::peer_calls::{self, Rule};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
-
-pub use fanfare_workload::grpc::peer_pb as pb;
 
 /// The fault that a proxy injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,8 +21,8 @@ pub enum ProxyFault {
     /// Some time after a connection opens, one end sees the end of the stream and the other end
     /// notices nothing.
     HalfClose,
-    /// See [`calls::Rule`].
-    Calls(calls::Rule),
+    /// Drops calls or their responses.
+    Calls(Rule),
 }
 
 /// Forwards connections to another address until it is dropped.
@@ -96,7 +93,7 @@ async fn carry(
             bytes::late(caller, callee, least, jitter, &met).await?
         }
         ProxyFault::HalfClose => bytes::half_closed(caller, callee, &met).await?,
-        ProxyFault::Calls(rule) => calls::carry(caller, callee, rule, met).await?,
+        ProxyFault::Calls(rule) => peer_calls::carry(caller, callee, rule, met).await?,
     }
     Ok(())
 }

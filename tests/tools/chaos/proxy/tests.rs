@@ -5,6 +5,8 @@ use std::net::Ipv4Addr;
 
 use ::bytes::{BufMut as _, Bytes, BytesMut};
 use anyhow::{Context as _, Result, ensure};
+use fanfare_tests::wait;
+use fanfare_workload::grpc::peer_pb as pb;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -13,7 +15,6 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::calls::Rule;
 use super::*;
 
 const HERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -64,7 +65,7 @@ async fn only_one_end_of_a_half_closed_connection_is_notified() -> Result<()> {
     for _ in 0..16 {
         streams.push(TcpStream::connect(proxy.address()).await?);
     }
-    crate::wait::until("all to be half closed", TIMEOUT, || async {
+    wait::until("all to be half closed", TIMEOUT, || async {
         ensure!(proxy.met() == 16, "{}", proxy.met());
         Ok(())
     })
@@ -169,7 +170,7 @@ async fn a_call_without_a_response_stays_open() -> Result<()> {
     let at = proxy.address();
     let message = of(Some(3));
     let mut request = std::pin::pin!(call(at, "Call", &message));
-    let carried_out = crate::wait::until("the response to be lost", TIMEOUT, || async {
+    let carried_out = wait::until("the response to be lost", TIMEOUT, || async {
         ensure!(proxy.met() == 1, "{}", proxy.met());
         Ok(())
     });
