@@ -39,13 +39,11 @@ impl Network {
             let peer = node.peer.as_str().into();
             proxies.spawn(accept(listener, index, peer, isolated.subscribe()));
         }
-        cluster.init(shards).await?;
-        cluster.ready().await?;
         let network = Self {
             isolated,
             _proxies: proxies,
         };
-        Ok((network, cluster))
+        Ok((network, cluster.initialized(shards).await?))
     }
 
     /// From now on no byte passes between this node and the others. Connections stay open, as on a real network.

@@ -319,9 +319,14 @@ impl Processes {
         binary: Option<PathBuf>,
     ) -> Result<Self> {
         let cluster = Self::uninitialized(count, dir, binary.as_ref())?;
-        cluster.init(shards).await?;
-        cluster.ready().await?;
-        Ok(cluster)
+        cluster.initialized(shards).await
+    }
+
+    /// Initializes the cluster of these running nodes, and waits until they are ready.
+    pub async fn initialized(self, shards: u32) -> Result<Self> {
+        self.init(shards).await?;
+        self.ready().await?;
+        Ok(self)
     }
 
     /// Starts `count` nodes without initializing the cluster.
@@ -413,6 +418,16 @@ impl Processes {
         self.nodes.iter().map(Process::resident).collect()
     }
 
+    /// Returns the CPU time of all nodes together.
+    pub fn cpu(&self) -> Result<Duration> {
+        self.nodes.iter().map(Process::cpu).sum()
+    }
+
+    /// Iterates over the nodes that run.
+    pub fn running(&self) -> impl Iterator<Item = &Process> {
+        self.nodes.iter().filter(|node| node.child.is_some())
+    }
+
     /// Sends SIGKILL to all nodes before waiting for any of them to exit.
     pub fn kill_all(&mut self) -> Result<()> {
         for node in &mut self.nodes {
@@ -460,7 +475,7 @@ impl Processes {
 
     /// Waits until every running node is ready.
     pub async fn ready(&self) -> Result<()> {
-        for node in self.nodes.iter().filter(|n| n.child.is_some()) {
+        for node in self.running() {
             node.ready().await?;
         }
         Ok(())

@@ -24,8 +24,7 @@ pub struct ClusterStatus {
 
 /// The gRPC endpoints of the nodes that run.
 pub fn endpoints(cluster: &Processes) -> Vec<String> {
-    let running = cluster.nodes.iter().filter(|node| node.pid().is_some());
-    running.map(|process| process.node.grpc.clone()).collect()
+    cluster.running().map(|one| one.node.grpc.clone()).collect()
 }
 
 /// Queries every endpoint. All must report the same version of the view.

@@ -79,7 +79,7 @@ impl Release<'_> {
                 }
             }
         }
-        for node in self.cluster.nodes.iter().filter(|n| n.pid().is_some()) {
+        for node in self.cluster.running() {
             let metrics = http::get(&node.ops, "/metrics").await?.text();
             let types = metrics.lines().filter_map(|l| l.strip_prefix("# TYPE "));
             all.extend(types.map(|line| format!("metric {line}")));
@@ -112,9 +112,8 @@ impl Release<'_> {
     }
 
     async fn done(&self, args: &[&str]) -> Result<CommandOutput> {
-        let running = self.cluster.nodes.iter().filter(|n| n.pid().is_some());
         let (mut edges, mut endpoints) = (Vec::new(), Vec::new());
-        for process in running {
+        for process in self.cluster.running() {
             edges.push(format!("http://{}", process.node.edge));
             endpoints.push(format!("http://{}", process.node.grpc));
         }

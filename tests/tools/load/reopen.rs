@@ -153,7 +153,7 @@ impl Run {
     }
 
     fn edges(&self) -> Vec<String> {
-        let running = self.cluster.nodes.iter().filter(|one| one.pid().is_some());
+        let running = self.cluster.running();
         running.map(|one| one.node.edge.clone()).collect()
     }
 

@@ -32,7 +32,5 @@ pub async fn start(count: usize, dir: &Path, shards: u32) -> Result<(Processes, 
         ways.extend(tunnels);
         node.start()?;
     }
-    cluster.init(shards).await?;
-    cluster.ready().await?;
-    Ok((cluster, ways))
+    Ok((cluster.initialized(shards).await?, ways))
 }

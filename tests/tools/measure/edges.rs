@@ -68,16 +68,9 @@ async fn cpu_during(
     cluster: &Processes,
     work: impl Future<Output = Result<()>>,
 ) -> Result<Duration> {
-    let used = || {
-        cluster
-            .nodes
-            .iter()
-            .map(Process::cpu)
-            .sum::<Result<Duration>>()
-    };
-    let before = used()?;
+    let before = cluster.cpu()?;
     work.await?;
-    Ok(used()?.saturating_sub(before))
+    Ok(cluster.cpu()?.saturating_sub(before))
 }
 
 /// Returns the number of messages that leaders have sent to edges.

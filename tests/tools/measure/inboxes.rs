@@ -14,8 +14,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use fanfare_tests::load::print_progress;
-use fanfare_tests::load::status::{self, ClusterStatus};
+use fanfare_tests::load::{print_progress, status};
 use fanfare_tests::process::Processes;
 use fanfare_tests::wait;
 use fanfare_tests::wire::grpc::pb::topic_admin_client::TopicAdminClient;
@@ -38,6 +37,14 @@ const PREFIX: &str = "inbox.";
 /// The options that all these measurements have.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Options {
+    #[arg(long, default_value_t = 200_000)]
+    pub inboxes: u64,
+    /// Messages in each inbox.
+    #[arg(long, default_value_t = 20)]
+    pub messages: u64,
+    /// Bytes of a message.
+    #[arg(long, default_value_t = 500)]
+    pub payload: usize,
     /// Multiply the number of inboxes by this, such as 0.1 for a tenth of the data.
     #[arg(long, default_value_t = 1.0)]
     pub scale: f64,
@@ -75,8 +82,9 @@ struct Inboxes {
 }
 
 impl Inboxes {
-    fn new(options: &Options, count: u64, rounds: u64, payload: usize) -> Result<Self> {
-        let count = (count as f64 * options.scale).round() as u64;
+    fn new(options: &Options) -> Result<Self> {
+        let (rounds, payload) = (options.messages, options.payload);
+        let count = (options.inboxes as f64 * options.scale).round() as u64;
         ensure!(count >= 100, "--scale must leave at least 100 inboxes");
         ensure!(rounds > 0, "--messages must be at least 1");
         ensure!(payload >= 64, "--payload must be at least 64");
@@ -194,13 +202,6 @@ async fn with_progress<T>(
     }
 }
 
-/// Waits until the running nodes agree that every shard has a leader and all its replicas.
-async fn stable(cluster: &Processes) -> Result<()> {
-    let endpoints = status::endpoints(cluster);
-    let check = ClusterStatus::ensure_stable;
-    status::until("a stable cluster", TIMEOUT, &endpoints, check).await
-}
-
 /// Starts a cluster that keeps the inboxes for 30 days.
 async fn start(nodes: usize, dir: &std::path::Path, shards: u32) -> Result<Processes> {
     let cluster = Processes::start(nodes, dir, shards).await?;
@@ -219,7 +220,7 @@ async fn start(nodes: usize, dir: &std::path::Path, shards: u32) -> Result<Proce
         anyhow::Ok(admin.put_rule(request.clone()).await?)
     })
     .await?;
-    stable(&cluster).await?;
+    status::until_stable(&cluster, TIMEOUT).await?;
     Ok(cluster)
 }
 

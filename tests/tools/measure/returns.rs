@@ -45,8 +45,7 @@ pub async fn returns(plan: &ReturnsPlan) -> Result<String> {
     let mut cluster = Processes::laid_out(3, dir.path())?;
     let (machine, scheme) = configure_tls(plan.tls, dir.path(), &mut cluster.nodes)?;
     cluster.nodes.iter_mut().try_for_each(Process::start)?;
-    cluster.init(SHARDS).await?;
-    cluster.ready().await?;
+    let mut cluster = cluster.initialized(SHARDS).await?;
 
     // The clients know only the first node, until it is killed.
     let first = [cluster.nodes[0].node.clone()];

@@ -52,12 +52,11 @@ impl Backend {
             node.env("FANFARE_AUTH__ANONYMOUS__SUBSCRIBE", readable.as_ref());
             node.env("FANFARE_AUTH__ANONYMOUS__PUBLISH", PUBLIC.as_ref());
         })?;
-        processes.init(2).await?;
-        processes.ready().await?;
+        let processes = processes.initialized(2).await?;
         let rights = json!({"admin": true, "subscribe": [">"], "publish": [">"]});
         let token = sign("backend", &rights, Duration::from_secs(7 * 86_400))?;
         let backend = Self {
-            nodes: processes.nodes.iter().map(|one| one.node.clone()).collect(),
+            nodes: processes.endpoints(),
             processes: Mutex::new((processes, Instant::now())),
             notes: broadcast::Sender::new(16),
             authorization: format!("Bearer {token}"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fanfare_tests::process::{Process, Processes};
+use fanfare_tests::process::Processes;
 use futures_util::future::try_join_all;
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
@@ -40,11 +40,9 @@ impl Cluster {
                 }
             }
         })?;
-        processes.init(16).await?;
-        processes.ready().await?;
         Ok(Self {
             protocol,
-            processes,
+            processes: processes.initialized(16).await?,
             _dir: dir,
         })
     }
@@ -52,10 +50,6 @@ impl Cluster {
     /// Returns the resident memory of all nodes, in bytes.
     pub fn resident(&self) -> Result<u64> {
         Ok(self.processes.resident()?.iter().sum())
-    }
-
-    fn cpu(&self) -> Result<Duration> {
-        self.processes.nodes.iter().map(Process::cpu).sum()
     }
 
     /// Returns `count` addresses, evenly spread over the nodes.
@@ -89,7 +83,7 @@ impl Cluster {
     /// Publishes `size` messages at once, waits until all subscribers have them, and does so
     /// `bursts` times. Returns the CPU time of all nodes for each delivery, in µs.
     pub async fn deliver(&self, audience: &Audience, bursts: u32, size: u32) -> Result<f64> {
-        let before = self.cpu()?;
+        let before = self.processes.cpu()?;
         for _ in 0..bursts {
             let publish = |address| self.protocol.publish(address, &audience.channel);
             try_join_all(self.addresses(size).map(publish)).await?;
@@ -101,6 +95,6 @@ impl Cluster {
                 .forget();
         }
         let deliveries = f64::from(audience.count * bursts * size);
-        Ok((self.cpu()? - before).as_secs_f64() * 1e6 / deliveries)
+        Ok((self.processes.cpu()? - before).as_secs_f64() * 1e6 / deliveries)
     }
 }

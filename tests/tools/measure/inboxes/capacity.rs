@@ -27,15 +27,9 @@ const SEARCHED_SHARDS: usize = 8;
 
 /// Memory, files, writes, start and cold resumes of one node with millions of inboxes.
 #[derive(Clone, Debug, clap::Args)]
+#[command(mut_arg("inboxes", |arg| arg.default_value("10000000")))]
+#[command(mut_arg("messages", |arg| arg.default_value("3")))]
 pub struct CapacityPlan {
-    #[arg(long, default_value_t = 10_000_000)]
-    pub inboxes: u64,
-    /// Messages in each inbox.
-    #[arg(long, default_value_t = 3)]
-    pub messages: u64,
-    /// Bytes of a message.
-    #[arg(long, default_value_t = 500)]
-    pub payload: usize,
     #[arg(long, default_value_t = 64)]
     pub shards: u32,
     /// Cold resumes in each of the two passes.
@@ -54,7 +48,7 @@ pub struct CapacityPlan {
 
 /// Runs the measurement and returns its report. Fails if a message that it reads is missing.
 pub async fn capacity(plan: &CapacityPlan) -> Result<String> {
-    let inboxes = Inboxes::new(&plan.options, plan.inboxes, plan.messages, plan.payload)?;
+    let inboxes = Inboxes::new(&plan.options)?;
     let mut report = Report::default();
     report.add(format!("{inboxes} on one node, {} shards", plan.shards));
     if let Some(dir) = plan.options.dir.as_ref().filter(|_| plan.reuse) {
@@ -75,7 +69,7 @@ pub async fn capacity(plan: &CapacityPlan) -> Result<String> {
         let rate = filler.fill(&cluster, end).await?;
         let node = &cluster.nodes[0];
         let usage = earlier.then(Usage::of(node).await?);
-        let text = usage.describe(node, end * plan.payload as u64)?;
+        let text = usage.describe(node, end * inboxes.payload as u64)?;
         report.add(format!("tenth {tenth}: {rate:.0} acks a second; {text}"));
         if tenth == 1 || tenth == 10 {
             let start = crash(&mut cluster, plan.shards).await?;

@@ -14,14 +14,6 @@ use crate::testbed::mib;
 /// Whether all messages of many inboxes on three nodes come back after kill -9 of all nodes.
 #[derive(Clone, Debug, clap::Args)]
 pub struct InboxesPlan {
-    #[arg(long, default_value_t = 200_000)]
-    pub inboxes: u64,
-    /// Messages in each inbox.
-    #[arg(long, default_value_t = 20)]
-    pub messages: u64,
-    /// Bytes of a message.
-    #[arg(long, default_value_t = 500)]
-    pub payload: usize,
     #[arg(long, default_value_t = 16)]
     pub shards: u32,
     #[command(flatten)]
@@ -30,7 +22,7 @@ pub struct InboxesPlan {
 
 /// Runs the measurement and returns its report. Fails if a message is missing.
 pub async fn inboxes(plan: &InboxesPlan) -> Result<String> {
-    let inboxes = Inboxes::new(&plan.options, plan.inboxes, plan.messages, plan.payload)?;
+    let inboxes = Inboxes::new(&plan.options)?;
     let (dir, _guard) = plan.options.new_dir()?;
     let mut report = Report::default();
     report.add(format!("{inboxes} on three nodes, {} shards", plan.shards));

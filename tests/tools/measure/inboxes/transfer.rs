@@ -11,7 +11,7 @@ use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::{operator, wait};
 
 use super::fill::Filler;
-use super::{Inboxes, Options, PREFIX, Report, TIMEOUT, read, stable, start, usage, with_progress};
+use super::{Inboxes, Options, PREFIX, Report, TIMEOUT, read, start, usage, with_progress};
 use crate::testbed::mib;
 
 const RECEIVED: &str = "fanfare_history_received_bytes_total";
@@ -22,30 +22,17 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Bytes and memory for the move of a large shard whose sender is killed half way.
 #[derive(Clone, Debug, clap::Args)]
+#[command(mut_arg("inboxes", |arg| arg.default_value("25000")))]
+#[command(mut_arg("payload", |arg| arg.default_value("4000")))]
 pub struct MovePlan {
-    #[arg(long, default_value_t = 25_000)]
-    pub inboxes: u64,
-    /// Messages in each inbox.
-    #[arg(long, default_value_t = 20)]
-    pub messages: u64,
-    /// Bytes of a message.
-    #[arg(long, default_value_t = 4_000)]
-    pub payload: usize,
     #[command(flatten)]
     pub options: Options,
 }
 
 /// Bytes that a node receives after it has missed messages that are no longer in the log.
 #[derive(Clone, Debug, clap::Args)]
+#[command(mut_arg("inboxes", |arg| arg.default_value("100000")))]
 pub struct CatchUpPlan {
-    #[arg(long, default_value_t = 100_000)]
-    pub inboxes: u64,
-    /// Messages in each inbox.
-    #[arg(long, default_value_t = 20)]
-    pub messages: u64,
-    /// Bytes of a message.
-    #[arg(long, default_value_t = 500)]
-    pub payload: usize,
     #[arg(long, default_value_t = 16)]
     pub shards: u32,
     /// The percentage of the messages that the node misses.
@@ -60,7 +47,7 @@ pub struct CatchUpPlan {
 
 /// Runs the measurement and returns its report. Fails if a message is missing, or for a gap.
 pub async fn move_shard(plan: &MovePlan) -> Result<String> {
-    let inboxes = Inboxes::new(&plan.options, plan.inboxes, plan.messages, plan.payload)?;
+    let inboxes = Inboxes::new(&plan.options)?;
     let (dir, _guard) = plan.options.new_dir()?;
     let mut report = Report::default();
     report.add(format!("{inboxes} in one shard on three nodes"));
@@ -70,7 +57,7 @@ pub async fn move_shard(plan: &MovePlan) -> Result<String> {
     purge_logs(&cluster).await?;
     let target = cluster.add("n4")?;
     cluster.ready().await?;
-    stable(&cluster).await?;
+    status::until_stable(&cluster, TIMEOUT).await?;
 
     let sender = cluster.leader_of(0).await?;
     let leaving = (sender + 1) % 3;
@@ -125,7 +112,7 @@ pub async fn move_shard(plan: &MovePlan) -> Result<String> {
     node.ready().await?;
     traffic.events().trouble(&node.node, Trouble::Down, true);
     cluster.nodes[leaving].exited(TIMEOUT).await?;
-    stable(&cluster).await?;
+    status::until_stable(&cluster, TIMEOUT).await?;
     // The checker has not seen the inboxes being published, so they are verified below instead.
     let is_of_load = |line: &Line| !matches!(&line.event, Event::Final { topic, .. } if topic.starts_with(PREFIX));
     let (outcome, _) = traffic.finish_with(is_of_load).await?;
@@ -170,14 +157,14 @@ async fn watch(
 
 /// Runs the measurement and returns its report. Fails if a message is missing.
 pub async fn catch_up(plan: &CatchUpPlan) -> Result<String> {
-    let inboxes = Inboxes::new(&plan.options, plan.inboxes, plan.messages, plan.payload)?;
+    let inboxes = Inboxes::new(&plan.options)?;
     let (dir, _guard) = plan.options.new_dir()?;
     let mut report = Report::default();
     report.add(format!("{inboxes} on three nodes, {} shards", plan.shards));
     let mut cluster = start(3, &dir, plan.shards).await?;
     let (filler, all) = (Filler::new(inboxes, &plan.options), inboxes.messages());
     filler.fill(&cluster, all - all * plan.missed / 100).await?;
-    stable(&cluster).await?;
+    status::until_stable(&cluster, TIMEOUT).await?;
     match plan.kill {
         true => cluster.nodes[2].kill()?,
         false => cluster.nodes[2].stop(TIMEOUT).await?,
@@ -196,7 +183,7 @@ pub async fn catch_up(plan: &CatchUpPlan) -> Result<String> {
         Ok(())
     })
     .await?;
-    stable(&cluster).await?;
+    status::until_stable(&cluster, TIMEOUT).await?;
     let received = node.metric(RECEIVED).await? as u64;
     report.add(format!(
         "a node that was {} missed {} % of {:.0} MiB of messages, and caught up in {:.1} s. It \
