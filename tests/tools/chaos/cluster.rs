@@ -108,8 +108,7 @@ impl Cluster {
         drop(run("docker", &peers).await);
         let shards = SHARDS.to_string();
         let make = ["cluster", "init", "--shards", &shards, "--wait", "60s"];
-        let args = [&["exec", "n1", "/usr/bin/fanfare"][..], &make].concat();
-        run("docker", &args).await?;
+        docker::fanfare("n1", &make).await?;
         for edge in &edges {
             compose(&["up", "--detach", &edge.name]).await?;
         }

@@ -13,6 +13,8 @@ use fanfare_tests::wait;
 /// Cgroups of all containers are below this one.
 pub(super) const CGROUP: &str = "fanfare-chaos";
 const LIMIT: Duration = Duration::from_secs(90);
+/// The timeout of an operator command. It is long because shards move under load.
+pub(super) const COMMAND_LIMIT: Duration = Duration::from_secs(150);
 
 /// The workspace's directory.
 pub(super) fn workspace() -> Result<PathBuf> {
@@ -26,7 +28,7 @@ pub(super) async fn run(program: &str, args: &[&str]) -> Result<String> {
 }
 
 /// Like `run`, with a custom timeout.
-pub(super) async fn run_within(program: &str, args: &[&str], limit: Duration) -> Result<String> {
+async fn run_within(program: &str, args: &[&str], limit: Duration) -> Result<String> {
     let mut command = Command::new(program);
     command.args(args);
     let shown = format!("{program} {}", args.join(" "));
@@ -34,6 +36,12 @@ pub(super) async fn run_within(program: &str, args: &[&str], limit: Duration) ->
         .await?
         .done()?
         .stdout)
+}
+
+/// Runs `fanfare ARGS` in a container.
+pub(super) async fn fanfare(container: &str, args: &[&str]) -> Result<String> {
+    let args = [&["exec", container, "/usr/bin/fanfare"][..], args].concat();
+    run_within("docker", &args, COMMAND_LIMIT).await
 }
 
 /// A daemon in this process's namespaces. `DOCKER_HOST` names its socket, in `scratch`.

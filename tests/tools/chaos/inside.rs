@@ -177,7 +177,7 @@ async fn execute(
     save(dir, &lines, &traffic::setup())?;
     let usage = runner.usage(dir).await?;
     let faults: Vec<Span> = runner.windows.iter().map(|w| (w.from, w.to)).collect();
-    let changes = seen.changes();
+    let (leader_changes, terms) = seen.counts();
     let checked = verify(&lines, traffic::setup());
     // An old release may have no presence.
     let verifies_presence = plan.people > 0 && old.is_none();
@@ -198,12 +198,11 @@ async fn execute(
         figures: Figures::of(&lines, &faults),
         pauses: pauses(&lines, &runner.windows, SHARDS),
         recoveries: runner.recoveries,
-        leader_changes: changes.len() as u64,
-        terms: changes.iter().map(|change| change.terms).sum(),
+        leader_changes,
+        terms,
         usage,
         history,
         violations: runner.violations,
-        run_errors: Vec::new(),
     })
 }
 

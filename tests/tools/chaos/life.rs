@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::wait;
 
 use super::cluster::{Cluster, Container};
-use super::docker::{CGROUP, run};
+use super::docker::{self, CGROUP, run};
 use super::members::ClusterError;
 
 /// Cores of a node, as the compose file gives them.
@@ -107,8 +107,7 @@ pub(super) async fn hand_over(cluster: &Cluster, from: usize) -> Result<()> {
     for (shard, successor) in led.into_iter().zip(successors.into_iter().cycle()) {
         let (id, successor_name) = (shard.to_string(), &cluster.nodes[successor].name);
         let command = ["cluster", "transfer", &id, successor_name];
-        let exec = ["exec", &cluster.nodes[from].name, "/usr/bin/fanfare"];
-        run("docker", &[&exec[..], &command].concat()).await?;
+        docker::fanfare(&cluster.nodes[from].name, &command).await?;
         wait::until("the successor to lead", TIMEOUT, || async {
             let status = cluster.combined_status(&[]).await?;
             let led = cluster.led(&status, &[successor]).contains(&shard);

@@ -39,16 +39,14 @@ use inside::inside;
 use plan::Plan;
 use supervise::supervise;
 
-fn main() -> anyhow::Result<ExitCode> {
+#[tokio::main]
+async fn main() -> anyhow::Result<ExitCode> {
     let plan = Plan::parse();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
     let code = match &plan.scratch {
-        None => runtime.block_on(supervise(&plan))?,
+        None => Box::pin(supervise(&plan)).await?,
         Some(scratch) => {
             std::thread::spawn(exit_when_stdin_closes);
-            runtime.block_on(inside(&plan, scratch))?
+            Box::pin(inside(&plan, scratch)).await?
         }
     };
     Ok(ExitCode::from(code))

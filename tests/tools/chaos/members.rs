@@ -10,11 +10,9 @@ use fanfare_tests::wait;
 use fanfare_workload::EventLog;
 
 use super::cluster::{Cluster, Container};
-use super::docker::{self, run_within};
+use super::docker::{self, COMMAND_LIMIT};
 use super::life;
 
-/// The timeout of an operator command. It is long because shards move under load.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(150);
 /// An upper bound on the number of feature levels in any binary.
 const LEVELS: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -38,7 +36,7 @@ pub(super) async fn join(cluster: &mut Cluster) -> Result<()> {
 /// with an empty disk.
 pub(super) async fn leave(cluster: &mut Cluster) -> Result<()> {
     let name = cluster.nodes.last().context("no node")?.name.clone();
-    cluster.until_healthy(COMMAND_TIMEOUT).await?;
+    cluster.until_healthy(COMMAND_LIMIT).await?;
     operator(cluster, &["cluster", "remove", &name, "--timeout", "2m"]).await?;
     let mut spare = cluster.nodes.pop().context("no node")?;
     let code = spare.ended().await?;
@@ -79,7 +77,7 @@ pub(super) async fn replace(cluster: &mut Cluster, at: usize) -> Result<()> {
     operator(cluster, &replace).await?;
     cluster.nodes[at].start().await?;
     until_seen(cluster, &old).await?;
-    cluster.until_healthy(COMMAND_TIMEOUT).await?;
+    cluster.until_healthy(COMMAND_LIMIT).await?;
     leave(cluster).await
 }
 
@@ -135,6 +133,5 @@ pub(super) async fn start_all(cluster: &mut Cluster) -> Result<()> {
 async fn operator(cluster: &Cluster, args: &[&str]) -> Result<String> {
     let is_up = |node: &&Container| node.up && node.healthy;
     let node = cluster.nodes.iter().find(is_up).context("no node is up")?;
-    let exec = ["exec", &node.name, "/usr/bin/fanfare"];
-    run_within("docker", &[&exec[..], args].concat(), COMMAND_TIMEOUT).await
+    docker::fanfare(&node.name, args).await
 }

@@ -108,8 +108,6 @@ pub(super) struct Report {
     pub(super) history: Option<History>,
     /// Violated guarantees that do not show in the clients' observations.
     pub(super) violations: Vec<String>,
-    /// What went wrong with the run itself.
-    pub(super) run_errors: Vec<String>,
 }
 
 impl Report {
@@ -125,7 +123,7 @@ impl Report {
 
     /// Returns the reasons why the run is inconclusive.
     fn lacks(&self) -> Vec<String> {
-        let mut lacks = self.run_errors.clone();
+        let mut lacks = Vec::new();
         for fault in &self.planned {
             let attempts = self.attempts.get(fault).copied().unwrap_or_default();
             if attempts.installed == 0 {
@@ -419,7 +417,6 @@ mod tests {
                 is_default_budget: true,
             }),
             violations: Vec::new(),
-            run_errors: Vec::new(),
         }
     }
 

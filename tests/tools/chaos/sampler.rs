@@ -20,45 +20,36 @@ use super::traffic;
 /// The timeout after which a node is skipped.
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// A leader change: another node leads the shard, or the same node in a new term.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Change {
-    pub(super) at: Duration,
-    pub(super) shard: u32,
-    pub(super) terms: u64,
-}
-
-/// What was seen so far.
+/// Counts leader changes: another node leads a shard, or the same node in a new term.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LeaderChanges(Arc<Mutex<Seen>>);
 
 #[derive(Debug, Default)]
 struct Seen {
-    terms: BTreeMap<u32, u64>,
-    changes: Vec<Change>,
+    /// The highest term in which each shard had a leader.
+    highest: BTreeMap<u32, u64>,
+    changes: u64,
+    terms: u64,
 }
 
 impl LeaderChanges {
-    fn see(&self, at: Duration, view: &pb::ClusterView) {
+    fn see(&self, view: &pb::ClusterView) {
         let mut seen = self.0.lock();
-        for (shard, state) in (0_u32..).zip(&view.shards) {
-            let Some(term) = state.leader.map(|_| state.term) else {
-                continue;
-            };
-            let known = seen.terms.insert(shard, term).unwrap_or(term);
-            if known < term {
-                let terms = term - known;
-                seen.changes.push(Change { at, shard, terms });
-            } else {
-                seen.terms.insert(shard, known);
+        for (id, shard) in (0_u32..).zip(&view.shards) {
+            if shard.leader.is_some() {
+                let highest = seen.highest.entry(id).or_insert(shard.term);
+                let risen = shard.term.saturating_sub(*highest);
+                *highest += risen;
+                seen.changes += u64::from(risen > 0);
+                seen.terms += risen;
             }
         }
     }
 
-    /// All changes so far.
-    pub(super) fn changes(&self) -> Vec<Change> {
+    /// Returns the number of changes so far, and the number of terms that they took.
+    pub(super) fn counts(&self) -> (u64, u64) {
         let seen = self.0.lock();
-        seen.changes.clone()
+        (seen.changes, seen.terms)
     }
 }
 
@@ -88,7 +79,7 @@ async fn sample_node(
 ) -> Result<()> {
     let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
     let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();
-    seen.see(events.now(), &view);
+    seen.see(&view);
     let topics = traffic::topics();
     let asked = Some(nanos(events.now()));
     let samples = admin.sample(pb::SampleRequest { topics }).await?;
@@ -121,18 +112,13 @@ mod tests {
             }],
             ..pb::ClusterView::default()
         };
-        let (seen, at) = (LeaderChanges::default(), Duration::from_secs);
-        seen.see(at(1), &view(Some(1), 3));
-        seen.see(at(2), &view(None, 4));
-        seen.see(at(3), &view(Some(2), 5));
+        let seen = LeaderChanges::default();
+        seen.see(&view(Some(1), 3));
+        seen.see(&view(None, 4));
+        seen.see(&view(Some(2), 5));
         // A node that was disconnected still reports the old term.
-        seen.see(at(4), &view(Some(1), 3));
-        seen.see(at(5), &view(Some(2), 5));
-        let change = Change {
-            at: at(3),
-            shard: 0,
-            terms: 2,
-        };
-        assert_eq!(seen.changes(), [change]);
+        seen.see(&view(Some(1), 3));
+        seen.see(&view(Some(2), 5));
+        assert_eq!(seen.counts(), (1, 2));
     }
 }

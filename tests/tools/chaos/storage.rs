@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 
 use super::cluster::{Cluster, Container};
 use super::disks::Rot;
-use super::docker::run;
+use super::docker::{self, run};
 use super::life;
 use super::members::ClusterError;
 
@@ -154,17 +154,10 @@ pub(super) async fn rot_history(
 /// Scrubs until the corrupted files are gone. Damage that stayed unnoticed could add up with that
 /// of later faults to more than three replicas can survive.
 pub(super) async fn scrub(cluster: &Cluster, at: usize, rots: &[Rot]) -> Result<()> {
-    let command = [
-        "exec",
-        &cluster.nodes[at].name,
-        "/usr/bin/fanfare",
-        "cluster",
-        "scrub",
-    ];
     let (what, every) = ("the damaged files to be replaced", Duration::from_secs(2));
     let repaired = wait::until_every(what, REPAIR_TIMEOUT, every, || async {
         // The command fails while a replica is being replaced, and if files are in quarantine.
-        let scrubbed = run("docker", &command).await;
+        let scrubbed = docker::fanfare(&cluster.nodes[at].name, &["cluster", "scrub"]).await;
         let remaining = rots.iter().find_map(Rot::remaining_file);
         ensure!(
             remaining.is_none(),

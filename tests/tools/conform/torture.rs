@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 use fanfare_checker::Run;
 use fanfare_host::RealClock;
 use fanfare_tests::load::clients::record_replicas;
+use fanfare_tests::load::print_progress;
 use fanfare_tests::process::Processes;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_workload::{EventLog, save, verify};
@@ -35,7 +36,7 @@ pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
     let scratch = tempfile::tempdir()?;
     let dir = plan.keep.as_deref().unwrap_or(scratch.path());
     std::fs::create_dir_all(dir)?;
-    print_line("starting three nodes")?;
+    print_progress("starting three nodes");
     let mut cluster = Processes::start(3, dir, 4).await?;
     // Retain enough that nothing is trimmed while a client is disconnected.
     let (address, class) = (&cluster.nodes[0].node.grpc, pb::Class::Unspecified);
@@ -94,17 +95,17 @@ pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
         if number % 10 == 0 || number == reconnects {
             let (acks, messages) = (events.acks(), events.messages());
             let time = began.elapsed().as_secs();
-            print_line(&format!(
+            print_progress(format!(
                 "{number:>5}/{reconnects} cuts   {acks} acks   {messages} messages   {time} s"
-            ))?;
+            ));
         }
     }
     let acks = events.acks();
     let time = began.elapsed().as_secs().max(1);
-    print_line(&format!(
+    print_progress(format!(
         "{cuts} cuts in {time} s, {} messages a second",
         acks / time
-    ))?;
+    ));
     witness.finish(RECOVERY_TIMEOUT).await?;
     verify_run(&cluster, &events, dir).await
 }
@@ -164,12 +165,6 @@ async fn verify_run(cluster: &Processes, events: &EventLog, dir: &Path) -> Resul
     let word = if clean { "passed" } else { "FAILED" };
     writeln!(std::io::stdout(), "{report}{word}: {} gaps", report.gaps)?;
     Ok(clean)
-}
-
-/// Prints progress. A closed standard error is ignored.
-fn print_line(line: &str) -> Result<()> {
-    drop(writeln!(std::io::stderr(), "{line}"));
-    Ok(())
 }
 
 /// The driver's `connect`.
