@@ -97,28 +97,24 @@ pub(super) async fn verify_no_presence(
     new: usize,
 ) -> Result<()> {
     let (new, others) = operator.cluster.nodes.split_at(new);
+    let limit = operator.limit();
     // Retry, because a leader change can break links at any time. A link that these requests
     // break would break on every attempt.
-    let undisturbed = wait::until_every(
-        "no link to break",
-        operator.limit(),
-        CHECK_INTERVAL,
-        || async {
-            let before = breaks(operator).await?;
-            for process in new {
-                if let Err(wrong) = old.verify_same_on(&process.node).await {
-                    return Ok(Err(wrong.context(process.name.clone())));
-                }
+    let undisturbed = wait::until_every("no link to break", limit, CHECK_INTERVAL, || async {
+        let before = breaks(operator).await?;
+        for process in new {
+            if let Err(wrong) = old.verify_same_on(&process.node).await {
+                return Ok(Err(wrong.context(process.name.clone())));
             }
-            for process in others {
-                Refusals::of(&process.node).await?;
-            }
-            operator.until_stable().await?;
-            let after = breaks(operator).await?;
-            ensure!(before == after, "{before:?} became {after:?}");
-            Ok(Ok(()))
-        },
-    );
+        }
+        for process in others {
+            Refusals::of(&process.node).await?;
+        }
+        operator.until_stable().await?;
+        let after = breaks(operator).await?;
+        ensure!(before == after, "{before:?} became {after:?}");
+        Ok(Ok(()))
+    });
     undisturbed.await??;
     let (new, others) = (new.len(), others.len());
     print_progress(format!(
@@ -141,10 +137,11 @@ async fn breaks(operator: &Operator<'_>) -> Result<BTreeMap<String, f64>> {
 /// Verifies presence after the level is raised: members join each node over every transport,
 /// and every node lists all of them and none that was rejected earlier.
 pub(super) async fn verify_presence(operator: &Operator<'_>) -> Result<()> {
+    let limit = operator.limit();
     let (mut connections, mut joined) = (Vec::new(), BTreeSet::new());
     for process in &operator.cluster.nodes {
         let node = &process.node;
-        wait::until("presence to be offered", operator.limit(), || async {
+        wait::until("presence to be offered", limit, || async {
             ensure!(offers_presence(node).await?, "not at {}", process.name);
             Ok(())
         })
@@ -160,16 +157,11 @@ pub(super) async fn verify_presence(operator: &Operator<'_>) -> Result<()> {
     for process in &operator.cluster.nodes {
         let node = &process.node;
         for way in [QueryTransport::Http, QueryTransport::Grpc] {
-            wait::until_every(
-                "the full list",
-                operator.limit(),
-                CHECK_INTERVAL,
-                || async {
-                    let listed = query_members(way, node).await?;
-                    ensure!(listed == joined, "{} lists {listed:?}", process.name);
-                    Ok(())
-                },
-            )
+            wait::until_every("the full list", limit, CHECK_INTERVAL, || async {
+                let listed = query_members(way, node).await?;
+                ensure!(listed == joined, "{} lists {listed:?}", process.name);
+                Ok(())
+            })
             .await?;
         }
         let event = follow(Transport::Ws, node).await?;

@@ -87,15 +87,12 @@ async fn start_early_edge(operator: &Operator<'_>, edge: &mut Process, old: &Pat
     if String::from_utf8_lossy(&help.stdout).contains("--role") {
         return Ok(());
     }
-    wait::until(
-        "the edge node to name the old node",
-        operator.limit(),
-        || async {
-            let why = http::get(&edge.ops, "/readyz").await?.text();
-            ensure!(why.contains("runs an older release"), "{why}");
-            Ok(())
-        },
-    )
+    let limit = operator.limit();
+    wait::until("the edge node to name the old node", limit, || async {
+        let why = http::get(&edge.ops, "/readyz").await?.text();
+        ensure!(why.contains("runs an older release"), "{why}");
+        Ok(())
+    })
     .await
 }
 
@@ -109,18 +106,13 @@ async fn verify_compatible(
     release(operator, old).verify_cli().await?;
     // Some metrics appear only after their first event.
     let binary = binary()?;
-    let every = Duration::from_secs(5);
-    wait::until_every(
-        "the old release's names",
-        operator.limit(),
-        every,
-        || async {
-            let public_names = release(operator, &binary).public_names().await?;
-            let missing = old_names.missing_from(&public_names);
-            ensure!(missing.is_empty(), "missing: {missing:#?}");
-            Ok(())
-        },
-    )
+    let (limit, every) = (operator.limit(), Duration::from_secs(5));
+    wait::until_every("the old release's names", limit, every, || async {
+        let public_names = release(operator, &binary).public_names().await?;
+        let missing = old_names.missing_from(&public_names);
+        ensure!(missing.is_empty(), "missing: {missing:#?}");
+        Ok(())
+    })
     .await?;
     release(operator, &binary).clean_up().await
 }

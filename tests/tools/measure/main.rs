@@ -64,24 +64,24 @@ enum Command {
     CatchUp(CatchUpPlan),
 }
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
+fn main() -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Runtime::new()?;
     let text = match Command::parse() {
-        Command::Idle(plan) => idle(&plan).await?,
-        Command::Stalled(plan) => stalled(&plan).await?,
-        Command::Headers(plan) => headers(&plan).await?,
-        Command::Abuse(plan) => abuse(&plan).await?,
-        Command::Returns(plan) => returns(&plan).await?,
-        Command::Acks(plan) => acks(&plan).await?,
-        Command::Patterns(plan) => patterns(&plan).await?,
-        Command::Dialects(plan) => dialects(&plan).await?,
-        Command::IdleCluster(plan) => idle_cluster(&plan).await?,
-        Command::Members(plan) => members(&plan).await?,
-        Command::Edges(plan) => edges(&plan).await?,
-        Command::Inboxes(plan) => inboxes(&plan).await?,
-        Command::Capacity(plan) => capacity(&plan).await?,
-        Command::Move(plan) => move_shard(&plan).await?,
-        Command::CatchUp(plan) => catch_up(&plan).await?,
+        Command::Idle(plan) => runtime.block_on(idle(&plan))?,
+        Command::Stalled(plan) => runtime.block_on(stalled(&plan))?,
+        Command::Headers(plan) => runtime.block_on(headers(&plan))?,
+        Command::Abuse(plan) => runtime.block_on(abuse(&plan))?,
+        Command::Returns(plan) => runtime.block_on(returns(&plan))?,
+        Command::Acks(plan) => runtime.block_on(acks(&plan))?,
+        Command::Patterns(plan) => runtime.block_on(patterns(&plan))?,
+        Command::Dialects(plan) => runtime.block_on(dialects(&plan))?,
+        Command::IdleCluster(plan) => runtime.block_on(idle_cluster(&plan))?,
+        Command::Members(plan) => runtime.block_on(members(&plan))?,
+        Command::Edges(plan) => runtime.block_on(edges(&plan))?,
+        Command::Inboxes(plan) => runtime.block_on(inboxes(&plan))?,
+        Command::Capacity(plan) => runtime.block_on(capacity(&plan))?,
+        Command::Move(plan) => runtime.block_on(move_shard(&plan))?,
+        Command::CatchUp(plan) => runtime.block_on(catch_up(&plan))?,
     };
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())
