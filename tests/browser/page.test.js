@@ -7,6 +7,7 @@ import { createRequire } from "node:module";
 import { after, before, test } from "node:test";
 import { start, until } from "./cluster.js";
 import { STORIES, launch, live, notice, open, resumes } from "./browser.js";
+import { releaseTest } from "./release.js";
 
 let cluster;
 let browser;
@@ -214,7 +215,7 @@ test("without a majority it says so, the last node is safe from its buttons, and
   await context.close();
 });
 
-test("a node that freezes is left, by streams too", async () => {
+releaseTest("a node that freezes is left, by streams too", async () => {
   const { page, errors, context } = await open(browser, cluster.edges[0]);
   await live(page);
   const silent = Number((await where(page, "track")).match(/n(\d)/)[1]);

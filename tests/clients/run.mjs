@@ -49,7 +49,7 @@ async function bounded(run) {
 async function main() {
   if (!existsSync(binary)) throw new Error(`no binary at ${binary}: build it or say FANFARE_BIN`);
   process.env.FANFARE_BIN = binary;
-  const score = { passed: 0, failed: 0, skipped: 0 };
+  const score = { passed: 0, failed: 0 };
   for (const chapter of await chapters()) {
     const mine = Object.entries(chapter).filter(([name]) => !wanted.length || wanted.some((word) => name.includes(word)));
     let cluster;
@@ -62,11 +62,6 @@ async function main() {
         score.passed++;
         console.log(`ok    ${name} (${said}; ${took()})`);
       } catch (why) {
-        if (why.missing) {
-          score.skipped++;
-          console.log(`SKIP  ${name}: ${why.message}`);
-          continue;
-        }
         score.failed++;
         console.log(`FAIL  ${name} (${took()}): ${why.stack ?? why}\n--- log\n${cluster?.log().slice(-3000) ?? "of its own"}`);
         // What a failed story left behind is no other story's business.
@@ -77,8 +72,7 @@ async function main() {
     await cluster?.stop();
   }
   await closeBrowser();
-  const skipped = score.skipped ? `, ${score.skipped} skipped` : "";
-  console.log(`${score.passed} passed, ${score.failed} failed${skipped}`);
+  console.log(`${score.passed} passed, ${score.failed} failed`);
   process.exit(score.failed || !score.passed ? 1 : 0);
 }
 

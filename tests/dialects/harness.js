@@ -3,22 +3,27 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { after } from "node:test";
+import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import WebSocket from "ws";
 import { until as poll } from "../browser/cluster.js";
 import { BACKEND, OPS_TOKEN, startNodes } from "../browser/console/nodes.js";
+import { releaseTest } from "../browser/release.js";
 import { Balancer } from "../clients/lib/balancer.mjs";
 import { VENV } from "../clients/lib/python.mjs";
 
 export { BACKEND, SECRET, token } from "../browser/console/nodes.js";
+export { releaseTest };
 
 export const PYTHON = `${VENV}/python`;
-/** The options of a test that needs the Python clients. */
-export const NEEDS_PYTHON = { skip: !existsSync(PYTHON) && "the Python clients are not installed" };
+
+/** The signals for `restartEach`, each with the function that declares its test. */
+export const RESTARTS = [
+  { signal: "SIGKILL", fault: "kill -9 of each node", declare: test },
+  { signal: "SIGTERM", fault: "a rolling restart", declare: releaseTest },
+];
 
 const TIMEOUT = Number(process.env.DIALECTS_TIMEOUT_MS ?? 120_000);
 

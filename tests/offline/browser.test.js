@@ -22,7 +22,7 @@ const site = createServer(async (request, response) => {
 await once(site, "listening");
 const origin = `http://127.0.0.1:${site.address().port}`;
 const { cluster, web, notify, registered, release } = await startShop(origin);
-const skip = await started().then(() => false, (error) => (error.missing ? error.message : Promise.reject(error)));
+await started();
 after(closeBrowser);
 
 /** Opens a tab in which `user` is logged in. */
@@ -45,7 +45,7 @@ async function arrives(profile, title) {
   return profile.shown();
 }
 
-describe("push in a browser", { skip, concurrency: 2 }, () => {
+describe("push in a browser", { concurrency: 2 }, () => {
   test("the demo page sends a notification that the worker shows", async (t) => {
     Object.assign(process.env, { FANFARE_PUSH__WEB__HOSTS: web.host, SSL_CERT_FILE: web.env.SSL_CERT_FILE });
     const dev = await startDev();

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
-import { cliJson, createHook, leaderOf, rawSocket, restart, startCluster, token, until } from "./support.js";
+import { cliJson, createHook, leaderOf, rawSocket, releaseTest, restart, startCluster, token, until } from "./support.js";
 
 const cluster = await startCluster();
 
@@ -104,7 +104,7 @@ test("erasing a member who is online leaves no data of theirs, and the hook stil
   assert.deepEqual([isStored("Oak Street"), await isTraced("nurse")], [true, true]);
 });
 
-test("H4: every $joined gets its $left when the leader and a member's node are killed", async (t) => {
+releaseTest("H4: every $joined gets its $left when the leader and a member's node are killed", async (t) => {
   const room = "chat.7";
   const hook = await createHook(t, cluster, "chat", ["--presence", "chat.*"]);
   const expect = expectation(hook, room);

@@ -5,7 +5,7 @@ import { describe, test } from "node:test";
 import { removalTests } from "./push/removal.js";
 import { routeTests } from "./push/routes.js";
 import { ORIGIN, receives, startShop, titles, userToken } from "./push/shop.js";
-import { BACKEND, leaderOf, range, restart, until } from "./support.js";
+import { BACKEND, leaderOf, range, releaseTest, restart, until } from "./support.js";
 
 const shop = await startShop();
 const { cluster, notify, post, postOnce, register, registered, traced } = shop;
@@ -80,7 +80,7 @@ test("P1: every notification is handed over in order when the leader is killed",
   assert.equal(new Set(devices[0].requests.map(({ headers }) => headers.topic)).size, 20, "a repeat has the same collapse key");
 });
 
-test("P2: a failing device delays no other, and gets the newest notifications after the leader is killed", async () => {
+releaseTest("P2: a failing device delays no other, and gets the newest notifications after the leader is killed", async () => {
   const topic = "now.outage";
   const [failing, hanging, healthy] = await Promise.all(["failing", "hanging", "healthy"].map((user) => register(user, [topic])));
   failing.respond = () => 503;
@@ -102,7 +102,7 @@ test("P2: a failing device delays no other, and gets the newest notifications af
   assert.deepEqual(titles(failing), [...numbers(4, 12), "arrived"]);
 });
 
-test("without a majority, registrations and revocations fail until they are repeated", async () => {
+releaseTest("without a majority, registrations and revocations fail until they are repeated", async () => {
   const device = await register("patient", ["now.patient"]), user = userToken("patient");
   const [registration, revocation] = await cluster.withoutQuorum(() => Promise.all([
     postOnce("push/device", user, { topics: ["now.impatient"], ...device.address }),

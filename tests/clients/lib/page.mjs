@@ -15,10 +15,10 @@ const PACKAGES = [
 
 let browser;
 
-/** The browser, started once; throws what makes a story skipped if the machine has none. */
+/** The browser, started once. */
 export async function started() {
   const executablePath = PLACES.find((place) => place && existsSync(place));
-  if (!executablePath) throw Object.assign(new Error("no Chromium on this machine"), { missing: true });
+  if (!executablePath) throw new Error("no Chromium on this machine");
   browser ??= await chromium.launch({ executablePath, args: ["--no-sandbox", "--disable-dev-shm-usage"] });
   return browser;
 }

@@ -8,10 +8,10 @@ import { promisify } from "node:util";
 /** The commands of the venv that .ci/clients makes of requirements.txt. */
 export const VENV = `${import.meta.dirname}/../venv/bin`;
 
-/** The interpreter with the packages of requirements.txt; throws what makes a story skipped. */
+/** The interpreter with the packages of requirements.txt. */
 export function interpreter() {
   if (existsSync(`${VENV}/python`)) return `${VENV}/python`;
-  throw Object.assign(new Error("no venv: .ci/clients makes it"), { missing: true });
+  throw new Error("no venv: .ci/clients makes it");
 }
 
 /** The stories of a file by name. */

@@ -11,28 +11,23 @@ import { until } from "./until.mjs";
 
 const SEEN = 60_000;
 const CRATE = resolve(import.meta.dirname, "../../../crates/client/README.md");
-/** A command that not every machine has. */
-const TOOLS = /^(nginx|php) /m;
 
 /** Proves every block of a paper, or of this text in its place; gives how many there are. */
 export async function read(path, cluster, text) {
   const all = steps(path, text);
   const desk = await Desk.at(cluster);
   try {
-    const state = { desk, files: new Map(), ends: new Map(), last: undefined, missing: new Set() };
+    const state = { desk, files: new Map(), ends: new Map(), last: undefined };
     for (const step of all) {
       await prove(step, state).catch((why) => {
         why.message = `line ${step.line}: ${why.message}`;
-        if (!why.missing) throw why;
-        state.missing.add(why.message);
-        state.last = undefined;
+        throw why;
       });
     }
     const unused = [...state.files].filter(([, file]) => !file.used).map(([name]) => name);
     if (unused.length) throw new Error(`nothing uses ${unused}`);
     const idle = all.filter(({ kind }) => kind === "idle").length;
-    const passed = state.missing.size ? `, of them NOT proved: ${[...state.missing].join("; ")}` : "";
-    return `${all.length} blocks${idle ? `, ${idle} not run but checked` : ""}${passed}`;
+    return `${all.length} blocks${idle ? `, ${idle} not run but checked` : ""}`;
   } finally {
     await desk.leave();
   }
@@ -89,7 +84,6 @@ async function run(step, state) {
   if (at === "once") return atOnce(step.body.split("\n"), desk);
   if (terminal) return desk.keep(terminal, step.body), state.ends.set(terminal, 0);
   state.last = await desk.run(step.body);
-  if (state.last.code === 127 && TOOLS.test(step.body)) throw Object.assign(new Error(state.last.stderr.trim()), { missing: true });
   return checkCode(step, state.last);
 }
 

@@ -1,17 +1,16 @@
 // Centrifugo clients while nodes fail.
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { CentClient } from "cent.js";
-import { NEEDS_PYTHON, balance, startCluster, traffic, until } from "../harness.js";
+import { RESTARTS, balance, releaseTest, startCluster, traffic, until } from "../harness.js";
 import { assertHas } from "../outcomes.js";
 import { API_KEY, ENV, FORMATS, api, connect, endpoint, login, open, post, publish, python, sign, unique } from "./client.js";
 
 const cluster = await startCluster({ env: ENV });
 const { nodes, edge } = cluster;
 
-for (const [fault, signal] of [["kill -9 of each node", "SIGKILL"], ["a rolling restart", "SIGTERM"]]) {
-  test(`clients that subscribed to an empty channel get every message once and in order through ${fault}`, async (t) => {
+for (const { signal, fault, declare } of RESTARTS) {
+  declare(`clients that subscribed to an empty channel get every message once and in order through ${fault}`, async (t) => {
     const channel = unique();
     const readers = [];
     for (const first of nodes.keys()) {
@@ -19,7 +18,7 @@ for (const [fault, signal] of [["kill -9 of each node", "SIGKILL"], ["a rolling 
       for (const format of FORMATS) readers.push(connect(t, balancer, { format }).request(channel));
       const format = FORMATS[first % 2];
       readers.push(connect(t, balancer, { format, token: sign({ sub: "anna", channels: [channel] }) }));
-      if (first < 2 && !NEEDS_PYTHON.skip) readers.push(python(t, "follow", endpoint(balancer), format, sign({ sub: "anna" }), channel));
+      if (first < 2) readers.push(python(t, "follow", endpoint(balancer), format, sign({ sub: "anna" }), channel));
     }
     for (const reader of readers) await reader.event("subscribed");
 
@@ -43,7 +42,7 @@ for (const [fault, signal] of [["kill -9 of each node", "SIGKILL"], ["a rolling 
   });
 }
 
-test("without a quorum every error is temporary, and clients continue when it returns", async (t) => {
+releaseTest("without a quorum every error is temporary, and clients continue when it returns", async (t) => {
   const [channel, later] = [unique(), unique("room.loud.")];
   const reader = await connect(t, edge).subscribe(channel);
   const raw = await login(t, nodes[0]);

@@ -2,11 +2,11 @@
 
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { NEEDS_PYTHON, program } from "../harness.js";
+import { program } from "../harness.js";
 import { API_KEY, ENV, FORMATS, endpoint, publish, python, sign, unique } from "./client.js";
 
 export function otherSdks({ nodes: [n1, n2], edge }) {
-  it("centrifuge-python and cent use every command, in both formats", NEEDS_PYTHON, async (t) => {
+  it("centrifuge-python and cent use every command, in both formats", async (t) => {
     const output = await python(t, "features", endpoint(edge), `${n1.url}/api`, API_KEY, ENV.FANFARE_CENTRIFUGO__SECRET).succeeds();
     assert.deepEqual(output.map(({ format }) => format), FORMATS);
   });

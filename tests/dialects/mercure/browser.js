@@ -29,19 +29,16 @@ async function listen({ index, library, url, headers, types }) {
   for (const type of types) source.addEventListener(type, ({ data, lastEventId: id }) => window.report(index, { type, id, data }));
 }
 
-/** Starts the site and the browser. `env` allows the site's origin, and `needed` are the options of a test that opens a page. */
+/** Starts the site and the browser. `env` allows the site's origin. */
 export async function startBrowser() {
   const site = createServer(serve).listen(0, "127.0.0.1").unref();
   await once(site, "listening");
   const origin = `http://127.0.0.1:${site.address().port}`;
-  const browser = await started().catch((error) => {
-    if (!error.missing) throw error;
-  });
+  const browser = await started();
   after(closeBrowser);
   return {
     origin,
     env: { FANFARE_EDGE__ALLOWED_ORIGINS: origin },
-    needed: { skip: !browser && "Chromium is not installed" },
 
     async open(t) {
       const page = await browser.newPage();

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { balance, range, startCluster, traffic, until } from "../harness.js";
+import { RESTARTS, balance, range, releaseTest, startCluster, traffic, until } from "../harness.js";
 import { flood, SHORT_WRITE_TIMEOUT } from "../operator.js";
 import { assertExact, assertHas } from "../outcomes.js";
 import { startBrowser } from "./browser.js";
@@ -16,8 +16,8 @@ const { nodes, edge, addEdge, cli, restartEach, withoutQuorum } = await startClu
 const stable = await addEdge({ env: { FANFARE_MERCURE__SUBSCRIPTIONS: "false" } });
 const token = V0.token("subscribe", ["*"]);
 
-for (const [signal, fault] of [["SIGKILL", "kill -9 of each node"], ["SIGTERM", "a rolling restart"]]) {
-  test(`an EventSource gets every acked update once and in order through ${fault}`, browser.needed, async (t) => {
+for (const { signal, fault, declare } of RESTARTS) {
+  declare(`an EventSource gets every acked update once and in order through ${fault}`, async (t) => {
     const tab = await browser.open(t);
     const topic = `https://faults.example/${signal}`;
     async function start(balancer) {
@@ -52,7 +52,7 @@ for (const [signal, fault] of [["SIGKILL", "kill -9 of each node"], ["SIGTERM", 
   });
 }
 
-test("without a majority, subscribers are asked to retry, and later miss nothing", async (t) => {
+releaseTest("without a majority, subscribers are asked to retry, and later miss nothing", async (t) => {
   const topic = "outage";
   const lastEventID = await publish(edge, { topic, data: 1 });
   await publish(edge, { topic, data: 2 });

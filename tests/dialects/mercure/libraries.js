@@ -1,16 +1,13 @@
 // Chromium's EventSource, two libraries that replace it, and Symfony's publisher.
 
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
 import { it } from "node:test";
 import { balance, program } from "../harness.js";
 import { assertHas } from "../outcomes.js";
 import { bearer, hubUrl, PATH, publish, PUBLISHER, subscribe, typed, V0, V1 } from "./hub.js";
 
-const NEEDS_PHP = { skip: !existsSync("/usr/share/php/Symfony/Component/Mercure") && "symfony/mercure is not installed" };
-
 export function libraries({ nodes: [n1], edge }, browser) {
-  it("browser clients on another origin receive private updates, and resume before and after the first", browser.needed, async (t) => {
+  it("browser clients on another origin receive private updates, and resume before and after the first", async (t) => {
     const tab = await browser.open(t);
     await tab.page.evaluate((cookie) => { document.cookie = cookie; }, `${V1.cookie}=${V1.token("subscribe", ["EventSource"])}; Secure`);
     await Promise.all(["EventSource", "EventSourcePolyfill", "fetch-event-source"].map(async (library) => {
@@ -26,7 +23,7 @@ export function libraries({ nodes: [n1], edge }, browser) {
     }));
   });
 
-  it("the polyfill prefers its own position to the one that the page put in the URL", browser.needed, async (t) => {
+  it("the polyfill prefers its own position to the one that the page put in the URL", async (t) => {
     const topic = "discovered";
     const [tab, balancer, lastEventID] = await Promise.all([browser.open(t), balance(t, [edge]), publish(n1, { topic, data: 1 })]);
     await publish(n1, { topic, data: 2 });
@@ -36,7 +33,7 @@ export function libraries({ nodes: [n1], edge }, browser) {
     assert.deepEqual(await reader.through(3), ["2", "3"]);
   });
 
-  it("a page can publish, and read the position headers and a refusal", browser.needed, async (t) => {
+  it("a page can publish, and read the position headers and a refusal", async (t) => {
     const { page } = await browser.open(t);
     const [id, ...seen] = await page.evaluate(async ([url, headers]) => {
       const id = await (await fetch(url, { method: "POST", headers, body: new URLSearchParams({ topic: "page" }) })).text();
@@ -47,7 +44,7 @@ export function libraries({ nodes: [n1], edge }, browser) {
     assert.deepEqual(seen, [id, id, 401]);
   });
 
-  it("symfony/mercure publishes, and reports a refusal", NEEDS_PHP, async (t) => {
+  it("symfony/mercure publishes, and reports a refusal", async (t) => {
     const topics = ["https://php.example/{id}"];
     const [owner, anonymous] = await Promise.all([V0.token("subscribe", topics), undefined].map((token) => subscribe(t, n1, { topic: topics }, token)));
     const [results] = await program(t, "php", [`${import.meta.dirname}/publish.php`, edge.url + PATH, V0.token("publish", topics)]).succeeds();

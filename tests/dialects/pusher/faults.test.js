@@ -1,8 +1,7 @@
 // pusher-js with the plugin, while nodes crash, restart and lose their majority.
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
-import { balance, startCluster, traffic, until } from "../harness.js";
+import { RESTARTS, balance, releaseTest, startCluster, traffic, until } from "../harness.js";
 import { assertExact } from "../outcomes.js";
 import { backend, connect, connectRaw, dial, Events, named, SUCCEEDED, toml } from "./app.js";
 import { changes } from "./presence.js";
@@ -10,8 +9,8 @@ import { changes } from "./presence.js";
 const { nodes, edge, addEdge, restartEach, withoutQuorum } = await startCluster({ toml });
 const stable = await addEdge();
 
-for (const [signal, fault] of [["SIGKILL", "kill -9 of each node"], ["SIGTERM", "a rolling restart"]]) {
-  test(`pusher-js gets every acked event once and in order through ${fault}`, async (t) => {
+for (const { signal, fault, declare } of RESTARTS) {
+  declare(`pusher-js gets every acked event once and in order through ${fault}`, async (t) => {
     const names = ["cache-", "private-encrypted-", "presence-", "#server-to-user-"].map((prefix) => prefix + signal);
     async function start(target, user_id) {
       const client = connect(t, target, { resumes: true, member: { user_id }, user: { id: signal } });
@@ -50,7 +49,7 @@ for (const [signal, fault] of [["SIGKILL", "kill -9 of each node"], ["SIGTERM", 
   });
 }
 
-test("without a majority, clients get 4100 and later recover, and the members of a dead node leave", async (t) => {
+releaseTest("without a majority, clients get 4100 and later recover, and the members of a dead node leave", async (t) => {
   const room = await connect(t, stable, { member: { user_id: "staying" } }).subscribe("presence-outage");
   await (await connectRaw(t, nodes[1])).join("presence-outage", { user_id: "lost" });
   await room.take("pusher:member_added");

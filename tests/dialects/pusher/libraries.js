@@ -5,7 +5,7 @@ import { it } from "node:test";
 import Echo from "laravel-echo";
 import Pusher from "pusher-js";
 import { resume } from "../../../clients/js/src/pusher.js";
-import { Inbox, NEEDS_PYTHON, program, PYTHON } from "../harness.js";
+import { Inbox, program, PYTHON } from "../harness.js";
 import { backend, clientOptions, NUMERIC, SHOP } from "./app.js";
 
 /** Registers a callback with each method of an Echo channel, and returns an inbox for each. */
@@ -56,7 +56,7 @@ export function libraries({ nodes: [n1, n2], edge }) {
     assert.deepEqual(await room.leaving.next(), { name: "kim" });
   });
 
-  it("Pysher receives what Python's pusher publishes", NEEDS_PYTHON, async (t) => {
+  it("Pysher receives what Python's pusher publishes", async (t) => {
     await program(t, PYTHON, [`${import.meta.dirname}/python_clients.py`, n1.port, edge.port, NUMERIC.appId, NUMERIC.key, NUMERIC.secret]).succeeds();
   });
 }

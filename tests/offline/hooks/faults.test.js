@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { webPushMock } from "../providers/mocks.js";
-import { BACKEND, cliJson, createHook, leaderOf, metric, range, remarks, restart, startCluster, traffic, until, verifies } from "../support.js";
+import { BACKEND, cliJson, createHook, leaderOf, metric, range, releaseTest, remarks, restart, startCluster, traffic, until, verifies } from "../support.js";
 import { change, never, publish, reaches, receives } from "./support.js";
 
 const cluster = await startCluster({ env: { FANFARE_CENTRIFUGO__ENABLED: "true", FANFARE_CENTRIFUGO__SECRET: "the secret of most nodes" } });
@@ -34,7 +34,7 @@ test("H1: every acked message is POSTed when the delivering leader is killed", a
   await reaches(hook, { state: "ok", lag: 0, missed: 0 });
 });
 
-test("H2: a message waits for the 2xx of the one before it when the delivering leader is killed", async (t) => {
+releaseTest("H2: a message waits for the 2xx of the one before it when the delivering leader is killed", async (t) => {
   const hook = await createHook(t, cluster, "h2", ["--topic=h2"], ({ body }) => (body.items[0].data === 3 ? never() : 204));
   await publish(cluster, "h2", 1, 6);
   await reaches(hook, { lag: 4 });
@@ -50,7 +50,7 @@ test("H2: a message waits for the 2xx of the one before it when the delivering l
   });
 });
 
-test("H3: a failing topic and a dead endpoint hold up nobody, before and after the delivering leader is killed", async (t) => {
+releaseTest("H3: a failing topic and a dead endpoint hold up nobody, before and after the delivering leader is killed", async (t) => {
   const dead = await createHook(t, cluster, "h3-dead", ["--topic=h3.>"], never);
   const hook = await createHook(t, cluster, "h3", ["--topic=h3.>", "--parallel=1"], ({ body }) => (body.items[0].topic === "h3.good" ? 204 : 500));
   // At one request per second, a topic that had to queue behind these would wait longer than the test does.
@@ -98,7 +98,7 @@ test("settings, secrets and a backlog in history files survive the loss of all n
   assert.ok(verifies(secret, hook.requests[0]));
 });
 
-test("without a majority, the list says that it is incomplete", async (t) => {
+releaseTest("without a majority, the list says that it is incomplete", async (t) => {
   await createHook(t, cluster, "waiting", ["--topic=waiting"]);
   await cluster.withoutQuorum(async () => {
     const failure = await until("an incomplete list", () => cluster.cli("hook", "list").then(() => false, (error) => error));

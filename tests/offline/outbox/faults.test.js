@@ -2,19 +2,17 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { metric, range, restart, shardLeader, startCluster } from "../support.js";
-import { NEEDS_POSTGRES, Postgres } from "./postgres.js";
+import { metric, range, releaseTest, restart, shardLeader, startCluster } from "../support.js";
+import { Postgres } from "./postgres.js";
 import { BLOCKED, blockDeletes, insert, payloads, retainAll, startShop, status } from "./shop.js";
 
-const postgres = NEEDS_POSTGRES.skip ? null : await Postgres.create();
-const database = await postgres?.database("shop");
-const cluster = postgres && (await startCluster({ env: { FANFARE_OUTBOX__URL: database.url("sslmode=disable", await postgres.startPooler()) } }));
-if (postgres) {
-  test.after(() => postgres.stop());
-  await database.sql("ALTER ROLE fanfare SET default_transaction_isolation = serializable; ALTER ROLE fanfare SET synchronous_commit = off");
-  await database.createTables();
-  await retainAll(cluster, "--dedup-age=1s");
-}
+const postgres = await Postgres.create();
+const database = await postgres.database("shop");
+const cluster = await startCluster({ env: { FANFARE_OUTBOX__URL: database.url("sslmode=disable", await postgres.startPooler()) } });
+test.after(() => postgres.stop());
+await database.sql("ALTER ROLE fanfare SET default_transaction_isolation = serializable; ALTER ROLE fanfare SET synchronous_commit = off");
+await database.createTables();
+await retainAll(cluster, "--dedup-age=1s");
 
 /** Keeps a deletion that is waiting from succeeding after its node has gone. */
 const abortDeletes = () => database.sql(`SELECT pg_terminate_backend(pid) FROM (${BLOCKED}) blocked`);
@@ -25,7 +23,7 @@ async function expectOnce(topic, count) {
   assert.equal(await database.sql("SELECT count(*) FROM fanfare_outbox"), "0");
 }
 
-test("O1: rows are published once when DELETE is blocked beyond dedup_age, and the leader and PostgreSQL are killed", NEEDS_POSTGRES, async () => {
+releaseTest("O1: rows are published once when DELETE is blocked beyond dedup_age, and the leader and PostgreSQL are killed", async () => {
   await blockDeletes(database);
   await database.sql(`${insert("once", 1, 50)} BEGIN; ${insert("once", -1)} ROLLBACK`);
   await database.waitFor(BLOCKED);
@@ -47,7 +45,7 @@ test("O1: rows are published once when DELETE is blocked beyond dedup_age, and t
   await status(cluster, { state: "ok", waiting: 0, last_error: null });
 });
 
-test("O2: concurrent transactions are published in commit order when the leader and PostgreSQL are killed", NEEDS_POSTGRES, async () => {
+test("O2: concurrent transactions are published in commit order when the leader and PostgreSQL are killed", async () => {
   const shop = await startShop(database, "orders", 30);
   await shop.progress();
   const leader = await shardLeader(cluster, 0);
@@ -61,7 +59,7 @@ test("O2: concurrent transactions are published in commit order when the leader 
   assert.deepEqual(errors, { lost: 0, extra: 0, misplaced: 0 }, `of ${rows} rows`);
 });
 
-test("a node that is paused with rows in its socket holds nothing up, and repeats nothing once their keys are forgotten", NEEDS_POSTGRES, async () => {
+releaseTest("a node that is paused with rows in its socket holds nothing up, and repeats nothing once their keys are forgotten", async () => {
   const leader = await shardLeader(cluster, 0);
   // The relay's own lock holds the query that takes rows until the node is paused.
   const commit = await database.begin("SELECT pg_advisory_xact_lock(x'66616e66'::int, 'fanfare_outbox_queue'::regclass::oid::int)");
@@ -80,12 +78,12 @@ test("a node that is paused with rows in its socket holds nothing up, and repeat
   await expectOnce("paused", 4_301);
 });
 
-test("rows wait while the cluster has no majority", NEEDS_POSTGRES, async () => {
+releaseTest("rows wait while the cluster has no majority", async () => {
   await cluster.withoutQuorum(() => database.sql(insert("waiting", 1, 20)));
   await expectOnce("waiting", 20);
 });
 
-test("an edge node reports a leader that has no outbox.url", NEEDS_POSTGRES, async () => {
+test("an edge node reports a leader that has no outbox.url", async () => {
   const [node] = cluster.nodes;
   await node.kill("SIGTERM");
   node.env = {};

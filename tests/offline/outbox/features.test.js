@@ -2,11 +2,11 @@
 
 import { test } from "node:test";
 import * as connections from "./connections.js";
-import { NEEDS_POSTGRES, Postgres } from "./postgres.js";
+import { Postgres } from "./postgres.js";
 import * as rows from "./rows.js";
 import * as tables from "./tables.js";
 
-test("the outbox", { ...NEEDS_POSTGRES, concurrency: 6 }, async (t) => {
+test("the outbox", { concurrency: 6 }, async (t) => {
   const postgres = await Postgres.create();
   t.after(() => postgres.stop());
   const stories = Object.entries({ ...connections.stories, ...rows.stories, ...tables.stories });

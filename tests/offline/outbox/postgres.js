@@ -17,8 +17,8 @@ const BIN = existsSync(ROOT) && readdirSync(ROOT).sort().map((version) => join(R
 const OWNER = process.getuid() === 0 ? { uid: 65534, gid: 65534 } : {};
 const PSQL_FLAGS = ["-XqAt", "-v", "ON_ERROR_STOP=1"];
 
-/** The options of a test that needs the servers. */
-export const NEEDS_POSTGRES = { skip: !(BIN && existsSync(BOUNCER)) && "PostgreSQL or PgBouncer is not installed" };
+assert.ok(BIN, "PostgreSQL is not installed");
+
 export const PASSWORD = "s3cret/p@ss%#+";
 
 const run = promisify(execFile);
