@@ -144,7 +144,7 @@ impl Stop {
 fn start(plan: &Plan, scratch: &Path, binary: &Path) -> Result<Child> {
     let mut command = Command::new("unshare");
     command
-        .args(["--mount", "--net", "--pid", "--ipc", "--cgroup"])
+        .args(["--mount", "--net", "--pid", "--ipc"])
         .args(["--fork", "--kill-child=KILL"])
         .args(["--propagation", "private", "--mount-proc"])
         .arg(std::env::current_exe()?)
