@@ -11,6 +11,7 @@ check:
     cargo test --workspace --bin fanfare-chaos --bin fanfare-conform --bin fanfare-load --bin fanfare-measure
     -cargo deny check bans licenses sources
     .ci/lint
+    .ci/types
 
 # Run eslint and ruff on all JavaScript and Python, or on the paths that are named.
 lint *PATHS:

@@ -5,7 +5,6 @@ on:
   push:
     branches: [main]
   pull_request:
-  workflow_call:
 
 permissions:
   contents: read
@@ -32,6 +31,7 @@ jobs:
       - run: cargo clippy --locked --workspace --test determinism --test scenarios -- -D warnings
       - run: cargo clippy --manifest-path tests/peers/Cargo.toml --all-targets -- -D warnings
       - run: .ci/lint
+      - run: .ci/types
       - uses: EmbarkStudios/cargo-deny-action@v2
 
   unit:
@@ -75,7 +75,6 @@ jobs:
           - { script: upgrade }
           - { script: sim, cache: sim }
           - { script: deploy, root: true }
-          - { script: package, root: true }
           - { script: chaos, root: true }
     steps:
       - uses: actions/checkout@v4

@@ -16,6 +16,9 @@ env:
   SEED: ${{ github.run_number }}000
 
 jobs:
+  full:
+    uses: ./.github/workflows/full.yml
+
   long:
     name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
@@ -35,9 +38,9 @@ jobs:
           - name: planted-bugs
             run: .ci/mutants
           - name: upgrades
-            run: .ci/upgrade --all
+            run: FULL=1 .ci/upgrade --all
           - name: libraries
-            run: SEEDS=$SEED..$((SEED + 99)) .ci/libraries
+            run: FULL=1 SEEDS=$SEED..$((SEED + 99)) .ci/libraries --network
           - name: fuzzing
             run: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz && .ci/fuzz
     steps:

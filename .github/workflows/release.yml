@@ -17,7 +17,7 @@ jobs:
 
   test:
     needs: version
-    uses: ./.github/workflows/ci.yml
+    uses: ./.github/workflows/full.yml
 
   linux:
     needs: version
