@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_host::{RealDisk, Tasks};
+use fanfare_host::{Disk, Tasks};
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
@@ -12,19 +13,24 @@ use crate::{
     Call, GroupDeps, Kind, Pace, RaftServer, Route, Store, StoreOptions, Transport, TransportError,
 };
 
+/// The latency of a request. Without one, replicas that keep answering each other would keep paused
+/// time from advancing.
+pub const LATENCY: Duration = Duration::from_millis(1);
+
 type Response = Result<Bytes, TransportError>;
 type FindServer = dyn Fn(Route) -> Result<RaftServer, TransportError> + Send + Sync;
 
 /// Opens a test node's store in `dir`, and panics if that fails. `find` returns the server at the
 /// other end of a route. It is called for every request, so it can partition the network.
 pub fn open(
+    disk: Arc<dyn Disk>,
     dir: PathBuf,
     options: StoreOptions,
     find: impl Fn(Route) -> Result<RaftServer, TransportError> + Send + Sync + 'static,
 ) -> GroupDeps {
     let (clock, tasks) = (Arc::clone(&options.clock), Tasks::default());
     let on_poison = Arc::new(|error: &std::io::Error| panic!("the log is poisoned: {error}"));
-    let store = Store::open(Arc::new(RealDisk), dir, options, on_poison);
+    let store = Store::open(disk, dir, options, on_poison);
     GroupDeps {
         store: store.expect("a usable directory"),
         server: RaftServer::new(),
@@ -46,8 +52,12 @@ struct Loopback {
 
 impl Transport for Loopback {
     fn call(&self, call: Call) -> BoxFuture<'static, Response> {
-        let server = (self.find)(call.route);
-        Box::pin(async move { server?.serve(call).await })
+        let find = Arc::clone(&self.find);
+        Box::pin(async move {
+            tokio::time::sleep(LATENCY).await;
+            let server = find(call.route)?;
+            server.serve(call).await
+        })
     }
 
     fn appends(&self, route: Route, mut bodies: mpsc::Receiver<Bytes>) -> mpsc::Receiver<Response> {

@@ -68,12 +68,12 @@ impl Disk for MemDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.0
-            .lock()
-            .files
-            .remove(path)
-            .map(drop)
-            .ok_or_else(|| missing(path))
+        let mut tree = self.0.lock();
+        if tree.dirs.contains(path) {
+            return Err(io::ErrorKind::IsADirectory.into());
+        }
+        let removed = tree.files.remove(path);
+        removed.map(drop).ok_or_else(|| missing(path))
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
@@ -90,6 +90,9 @@ impl Disk for MemDisk {
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         let mut tree = self.0.lock();
+        if path.ancestors().any(|dir| tree.files.contains_key(dir)) {
+            return Err(io::ErrorKind::NotADirectory.into());
+        }
         tree.dirs.extend(path.ancestors().map(Path::to_path_buf));
         Ok(())
     }

@@ -67,7 +67,7 @@ fn comparable(responses: &Responses) -> impl PartialEq + std::fmt::Debug {
     (answers.collect::<Vec<_>>(), pages.collect::<Vec<_>>())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn history_on_disk_retains_what_history_in_memory_would() {
     for seed in seeds(6) {
         let (log, rng) = (Log::random(seed, 240, Mix::Common), SeededRng::new(seed));
@@ -100,7 +100,7 @@ async fn history_on_disk_retains_what_history_in_memory_would() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn caches_flushes_merges_restarts_and_transfers_change_no_response() {
     for seed in seeds(4) {
         let (log, rng) = (Log::random(seed, 300, Mix::All), SeededRng::new(seed));
@@ -136,7 +136,7 @@ async fn caches_flushes_merges_restarts_and_transfers_change_no_response() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_that_is_gone_never_returns() {
     for seed in seeds(8) {
         let (log, mut node) = (Log::random(seed, 200, Mix::All), Node::after(&[]).await);
@@ -164,7 +164,7 @@ async fn a_message_that_is_gone_never_returns() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_power_may_go_off_at_any_call() {
     for seed in seeds(1) {
         let (log, rng) = (Log::random(seed, 50, Mix::All), SeededRng::new(seed));

@@ -1,8 +1,6 @@
 //! Tests for attachments on one replica: live runs, catching up, topics that do not exist yet, and
 //! detaching.
 
-use std::time::Duration;
-
 use fanfare_core::link::{EdgeMessage, Ended, LeaderMessage, Live, digest_term};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
@@ -13,7 +11,7 @@ use fanfare_rpc::topics::TopicCommand;
 use crate::clients::{Edge, delete, texts};
 use crate::world::{N1, SHARD, World, eventually, with_timeout};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_attachment_at_the_head_gets_what_follows_whatever_is_retained() {
     // One entry appends many messages, and the second topic retains only one of them.
     for rules in [RuleLayer::default(), retain(1)] {
@@ -37,7 +35,7 @@ async fn an_attachment_at_the_head_gets_what_follows_whatever_is_retained() {
 }
 
 /// The shard's actor sends to a few edges, and the topic's actor to many.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn few_and_many_edges_get_the_same_messages() {
     let (world, mut alice) = World::single().await;
     let mut head = alice.commit("news", "before").await;
@@ -56,8 +54,8 @@ async fn few_and_many_edges_get_the_same_messages() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiting_edge_gets_the_first_messages_when_retain_count_is_1() {
-    let (world, mut alice) = World::single().await;
-    world.put_rule("score.*", retain(1));
+    let world = World::on_threads(|world| world.put_rule("score.*", retain(1))).await;
+    let mut alice = world.publisher(N1);
     let mut edge = Edge::of(world.peer(N1));
     for game in 0..50 {
         let topic = format!("score.{game}");
@@ -72,7 +70,7 @@ async fn a_waiting_edge_gets_the_first_messages_when_retain_count_is_1() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lagging_attachment_is_caught_up_or_redirected_to_pages() {
     let (world, mut alice) = World::single().await;
     let first = alice.commit("news", "0").await;
@@ -89,7 +87,7 @@ async fn a_lagging_attachment_is_caught_up_or_redirected_to_pages() {
     assert_eq!(edge.attach("news", Some(ahead)).await.live, Live::No);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_edge_gets_a_new_topic_from_its_first_message() {
     let world = World::new(1).await;
     let mut edge = Edge::of(world.peer(N1));
@@ -112,7 +110,7 @@ async fn a_waiting_edge_gets_a_new_topic_from_its_first_message() {
     assert_eq!(texts(&run), ["first", "second"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn deleting_a_topic_ends_its_attachments_and_waiting_edges_get_the_recreated_topic() {
     let (world, mut alice) = World::single().await;
     let old = alice.commit("news", "old").await;
@@ -133,7 +131,7 @@ async fn deleting_a_topic_ends_its_attachments_and_waiting_edges_get_the_recreat
     assert!(at.epoch > old.epoch);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_detached_topic_delivers_nothing_and_the_digest_counts_live_attachments() {
     let (world, mut alice) = World::single().await;
     let mut edge = Edge::of(world.peer(N1));
@@ -151,7 +149,7 @@ async fn a_detached_topic_delivers_nothing_and_the_digest_counts_live_attachment
     assert_eq!(edge.digest().await, (2, sum));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_edge_that_stops_reading_lags_without_using_memory() {
     let (world, mut alice) = World::single().await;
     let mut edge = Edge::of(world.peer(N1));
@@ -165,7 +163,7 @@ async fn an_edge_that_stops_reading_lags_without_using_memory() {
     assert_eq!(world.metrics(N1).drafts.get(), 250);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_link_that_dies_leaves_no_listener() {
     let (world, mut alice) = World::single().await;
     alice.commit("news", "a").await;
@@ -184,7 +182,7 @@ async fn a_link_that_dies_leaves_no_listener() {
     assert_eq!(metrics.runs.get(), runs + 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_follower_rejects_an_attach_request() {
     let world = World::unplaced(1).await;
     let mut edge = Edge::of(world.peer(N1));
@@ -194,12 +192,10 @@ async fn a_follower_rejects_an_attach_request() {
     assert!(matches!(why, Ended::NotLeader(_)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_actor_of_an_unused_topic_stops_and_restarts() {
-    let linger = Duration::from_millis(50);
-    let world = World::tuned(1, |world| world.options.linger = linger).await;
+    let (world, mut alice) = World::single().await;
     let metrics = world.metrics(N1);
-    let mut alice = world.publisher(N1);
     let head = alice.commit("news", "a").await;
     assert_eq!(metrics.topics.get(), 0, "publishing starts no actor");
     for text in ["b", "c"] {
@@ -209,12 +205,13 @@ async fn the_actor_of_an_unused_topic_stops_and_restarts() {
         alice.commit("news", text).await;
         edge.payloads(attached.head, 1).await;
         drop(edge);
+        tokio::time::sleep(2 * world.options.linger).await;
         eventually("the actor is gone", || metrics.topics.get() == 0).await;
     }
     assert!(head.offset.0 == 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_without_a_majority_ends_its_attachments() {
     let world = World::new(3).await;
     let (leader, _) = world.first_message().await;

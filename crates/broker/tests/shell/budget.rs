@@ -64,7 +64,7 @@ async fn from_start(world: &World, id: u64, topic: &str, head: Position) -> Gap 
     first_page(peer, topic, head).await.gap.unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_replicas_retain_the_same_share_and_report_the_gap() {
     let world = in_memory_world(3).await;
     let head = publish(&world, "news", 200).await;
@@ -90,7 +90,7 @@ async fn all_replicas_retain_the_same_share_and_report_the_gap() {
     assert!(kept > BUDGET * 3 / 4, "{kept} of {BUDGET}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_smallest_budget_in_the_view_applies() {
     let world = in_memory_world(2).await;
     publish(&world, "news", 40).await;
@@ -107,7 +107,7 @@ async fn the_smallest_budget_in_the_view_applies() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ephemeral_streams_share_the_budget_and_the_largest_is_trimmed() {
     let world = small_world(1).await;
     let small = publish(&world, "live.small", 5).await;
@@ -123,7 +123,7 @@ async fn ephemeral_streams_share_the_budget_and_the_largest_is_trimmed() {
     eventually("another trim", || metrics.budget_trimmed.get() > before).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn durable_history_moves_to_files_instead_of_being_trimmed() {
     let world = small_world(1).await;
     publish(&world, "news", 200).await;

@@ -9,10 +9,10 @@ use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::link::{Ended, Verdict};
 use fanfare_core::position::Position;
 use fanfare_core::view::Replica;
-use fanfare_host::{Disk as _, Open, RealDisk};
+use fanfare_host::Open;
 
 use crate::clients::{Edge, Publisher, draft, first_page, keyed, not_placed, refused};
-use crate::world::{N1, SHARD, World, eventually, eventually_async, retry_transfer};
+use crate::world::{N1, SHARD, World, dir, eventually, eventually_async, let_time_pass};
 
 /// Publishes with a key, trying each node until the message is acknowledged.
 async fn publish_until_acked(world: &World, topic: &str, text: &str) -> Position {
@@ -23,7 +23,7 @@ async fn publish_until_acked(world: &World, topic: &str, text: &str) -> Position
         if let Verdict::Placed(receipt) = publisher.publish(keyed(topic, text, text)).await {
             return receipt.position.unwrap();
         }
-        tokio::task::yield_now().await;
+        let_time_pass().await;
     }
 }
 
@@ -37,7 +37,7 @@ async fn retained(world: &World, node: NodeId) -> BTreeMap<Position, String> {
         .collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nothing_acked_is_lost_when_the_leader_stops() {
     let mut world = World::new(3).await;
     let mut acked = BTreeMap::new();
@@ -68,7 +68,7 @@ async fn nothing_acked_is_lost_when_the_leader_stops() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_follower_redirects_to_the_leader_and_serves_pages() {
     let world = World::new(3).await;
     let leader = world.leader().await;
@@ -94,7 +94,7 @@ async fn a_follower_redirects_to_the_leader_and_serves_pages() {
     assert_eq!(first_page(peer, "news", position).await.head, position);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_partitioned_leader_reports_proposed_drafts_as_unknown_and_refuses_the_rest() {
     let world = World::new(3).await;
     let (leader, mut alice) = world.first_message().await;
@@ -114,7 +114,7 @@ async fn a_partitioned_leader_reports_proposed_drafts_as_unknown_and_refuses_the
     publish_until_acked(&world, "news", "d").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_shuts_down_reports_pending_drafts_as_unknown() {
     let mut world = World::new(3).await;
     let (leader, mut alice) = world.first_message().await;
@@ -129,7 +129,7 @@ async fn a_leader_that_shuts_down_reports_pending_drafts_as_unknown() {
     assert_eq!(alice.next_response().await, None, "the link ends");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn streams_continue_after_a_shard_moves_to_another_node() {
     let mut world = World::new(3).await;
     let before = publish_until_acked(&world, "news", "a").await;
@@ -208,14 +208,14 @@ impl<'a> Stream<'a> {
                 for (_, n) in std::mem::take(&mut self.pending) {
                     self.send(n).await;
                 }
-                tokio::task::yield_now().await;
+                let_time_pass().await;
             }
             Verdict::Refused(refusal) => panic!("{refusal:?}"),
         }
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_stream_keeps_its_order_over_handovers() {
     let world = World::new(3).await;
     let moved = AtomicBool::new(false);
@@ -239,10 +239,12 @@ async fn a_stream_keeps_its_order_over_handovers() {
         for _ in 0..4 {
             let old = world.leader().await;
             let successor = (1..=3).find(|node| *node != old.0).unwrap();
-            let broker = &world.nodes[&old].broker;
-            let transfer = || broker.transfer(SHARD, ReplicaId(successor));
-            transfer();
-            retry_transfer(transfer, world.leader_among(&[NodeId(successor)])).await;
+            assert!(
+                world.nodes[&old]
+                    .broker
+                    .transfer(SHARD, ReplicaId(successor))
+            );
+            world.leader_among(&[NodeId(successor)]).await;
         }
         moved.store(true, Ordering::Relaxed);
     };
@@ -264,17 +266,14 @@ async fn a_stream_keeps_its_order_over_handovers() {
     assert_eq!(head.offset.0, sent as u64, "no slot was skipped");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_replica_that_could_not_start_is_started_again() {
     let mut world = World::unplaced(1).await;
     // A file in place of the replica's directory simulates a temporary disk failure.
-    let of_replica = world.disk(NodeId(1)).join("replicas/shard-0-1");
-    drop(RealDisk.open(&of_replica, Open::Create).unwrap());
+    let of_replica = dir(N1).join("replicas/shard-0-1");
+    drop(world.disk.open(&of_replica, Open::Create).unwrap());
     world.place(1);
-    eventually("a start that fails", || {
-        world.tries.load(Ordering::SeqCst) > 0
-    })
-    .await;
-    RealDisk.remove(&of_replica).unwrap();
+    eventually("a second start", || world.tries.load(Ordering::SeqCst) > 1).await;
+    world.disk.remove(&of_replica).unwrap();
     world.leader().await;
 }

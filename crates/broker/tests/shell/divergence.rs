@@ -9,7 +9,7 @@ use fanfare_core::position::Position;
 use fanfare_core::shard::{Command, Entry, Shard};
 
 use crate::clients::{draft, first_page, page, refused};
-use crate::world::{World, eventually};
+use crate::world::{World, eventually, eventually_async};
 
 /// Simulates a bug or faulty memory by applying an entry that is not in the log.
 fn diverge(state: &mut Shard) {
@@ -80,21 +80,21 @@ async fn assert_rebuilt(world: &World, leader: NodeId, odd: NodeId) {
     assert_eq!(counts.sum::<u64>(), leaders);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_diverged_follower_is_rebuilt() {
     let (world, all) = cluster(3).await;
     assert_rebuilt(&world, all[0], all[1]).await;
     assert_eq!(world.leader().await, all[0]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_diverged_leader_hands_over_and_is_rebuilt() {
     let (world, all) = cluster(3).await;
     assert_rebuilt(&world, all[0], all[0]).await;
     assert_ne!(world.leader().await, all[0]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
     let (world, all) = cluster(2).await;
     let (leader, other) = (all[0], all[1]);
@@ -113,9 +113,10 @@ async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
         })
         .await;
         let peer = &world.nodes[node].peer;
-        while page(peer, "news", before, false).await.is_ok() {
-            tokio::task::yield_now().await;
-        }
+        eventually_async("a read fails", async || {
+            page(peer, "news", before, false).await.is_err()
+        })
+        .await;
     }
     assert!(
         world.view.borrow().given_up.is_empty(),
@@ -134,7 +135,7 @@ async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
     world.publisher(other).commit("news", "c").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn replicas_of_different_releases_may_differ_and_lose_nothing() {
     let (mut world, all) = cluster(3).await;
     // Simulate an older version, which reports no rules.
@@ -150,7 +151,7 @@ async fn replicas_of_different_releases_may_differ_and_lose_nothing() {
     assert!(world.view.borrow().given_up.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_corrupted_in_memory_is_restored_from_disk() {
     let (world, all) = cluster(3).await;
     let (leader, bad) = (all[0], all[1]);
@@ -165,7 +166,7 @@ async fn a_message_corrupted_in_memory_is_restored_from_disk() {
     assert_eq!(Vec::from_iter(payloads), ["a", "b"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_state_that_fails_its_snapshot_check_is_restored_from_disk() {
     let tune = |world: &mut World| {
         // This leaves the snapshot writer as the only integrity check.

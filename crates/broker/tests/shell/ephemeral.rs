@@ -15,9 +15,9 @@ use fanfare_rpc::topics::TopicCommand;
 use crate::clients::{
     Edge, Publisher, code, delete, draft, keyed, page, placed, request, resume, resume_from, texts,
 };
-use crate::world::{N1, SHARD, World, eventually, with_timeout};
+use crate::world::{N1, SHARD, World, eventually, let_time_pass, with_timeout};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn messages_are_placed_and_delivered_without_the_log() {
     let world = World::new(1).await;
     let mut edge = Edge::of(world.peer(N1));
@@ -43,7 +43,7 @@ async fn messages_are_placed_and_delivered_without_the_log() {
     assert_eq!(resumed.head, at);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_starts_new_streams_and_reports_it() {
     let (mut world, mut alice) = World::single().await;
     let old = alice.commit("live.a", "x").await;
@@ -56,7 +56,7 @@ async fn a_new_leader_starts_new_streams_and_reports_it() {
     assert_eq!(edge.attach("live.a", Some(old)).await.live, Live::No);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn deleting_ends_the_stream_and_the_next_epoch_is_higher() {
     let (world, mut alice) = World::single().await;
     let mut edge = Edge::of(world.peer(N1));
@@ -69,7 +69,7 @@ async fn deleting_ends_the_stream_and_the_next_epoch_is_higher() {
     assert_eq!(new.offset.0, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn admin_commands_see_the_stream_of_an_ephemeral_topic() {
     let world = World::new(1).await;
     let peer = world.peer(N1);
@@ -130,7 +130,8 @@ async fn admin_commands_see_the_stream_of_an_ephemeral_topic() {
 /// while later drafts find it ready.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
-    let (world, mut alice) = World::single().await;
+    let world = World::on_threads(|_| {}).await;
+    let mut alice = world.publisher(N1);
     for round in 0..20 {
         let mut sent = Vec::new();
         for n in 0..64 {
@@ -146,7 +147,7 @@ async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_late_edge_catches_up_from_the_streams_beginning() {
     let (world, mut alice) = World::single().await;
     let first = alice.commit("live.a", "a").await;
@@ -159,7 +160,7 @@ async fn a_late_edge_catches_up_from_the_streams_beginning() {
     assert_eq!(texts(&run), ["a", "b"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn rules_that_make_a_topic_durable_end_its_stream() {
     let (world, mut alice) = World::single().await;
     let mut edge = Edge::of(world.peer(N1));
@@ -175,7 +176,7 @@ async fn rules_that_make_a_topic_durable_end_its_stream() {
     assert!(receipt.position.unwrap().epoch > old.epoch);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
     let world = World::new(3).await;
     let leader = world.leader().await;
@@ -186,7 +187,7 @@ async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
     // The leader may keep accepting drafts until an election timeout has passed.
     let refused = loop {
         match alice.publish(draft("live.a", "y")).await {
-            Verdict::Placed(_) => tokio::task::yield_now().await,
+            Verdict::Placed(_) => let_time_pass().await,
             Verdict::Refused(refusal) => break Some(refusal.code),
             Verdict::Reroute(_) => break None,
         }
@@ -199,9 +200,10 @@ async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
     assert!(matches!(edge.ended().await.1, Ended::NotLeader(_)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_idle_topic_uses_no_resources_and_its_stream_continues() {
-    let world = world_with_retention(Duration::from_millis(100), Duration::from_secs(1)).await;
+    let tune = retention(Duration::from_millis(100), Duration::from_secs(1));
+    let world = World::tuned(1, tune).await;
     let peer = world.peer(N1);
     let mut alice = Publisher::of(peer);
     let mut edge = Edge::of(peer);
@@ -229,13 +231,13 @@ async fn an_idle_topic_uses_no_resources_and_its_stream_continues() {
     assert_eq!(next, last.next());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_that_was_ended_while_idle_does_not_resume() {
-    let linger = Duration::from_millis(100);
-    let world = World::tuned(1, |world| world.options.linger = linger).await;
+    let world = World::new(1).await;
     let peer = world.peer(N1);
     let head = resume(peer, "live.a", Since::Latest).await.head;
     let metrics = world.metrics(N1);
+    tokio::time::sleep(2 * world.options.linger).await;
     eventually("the stream is idle", || metrics.topics.get() == 0).await;
     delete(peer, "live.a").await;
     let resumed = resume(peer, "live.a", Since::After(head)).await;
@@ -243,7 +245,7 @@ async fn a_stream_that_was_ended_while_idle_does_not_resume() {
     assert!(matches!(resumed.answer, Answer::Gap(gap) if gap.reason == GapReason::EpochChanged));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     let world = World::new(1).await;
     let peer = world.peer(N1);
@@ -271,10 +273,10 @@ async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     assert!(restarted.epoch > attached.head.epoch);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
     let moment = Duration::from_millis(1);
-    let world = world_with_retention(moment, moment).await;
+    let world = World::tuned(1, retention(moment, moment)).await;
     let peer = world.peer(N1);
     let mut edge = Edge::of(peer);
     edge.attach("live.a", None).await;
@@ -290,22 +292,22 @@ async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
     eventually("the stream is idle", || metrics.topics.get() == 0).await;
 }
 
-/// Starts a node whose ephemeral topics keep messages for `retain_age`, and stay for `linger` when
-/// unused.
-async fn world_with_retention(linger: Duration, retain_age: Duration) -> World {
-    let world = World::tuned(1, |world| world.options.linger = linger).await;
+/// Makes ephemeral topics keep messages for `retain_age`, and stay for `linger` when unused.
+fn retention(linger: Duration, retain_age: Duration) -> impl FnOnce(&mut World) {
     let short = RuleLayer {
         retain_age: Some(retain_age),
         ..fanfare_core::testing::ephemeral()
     };
-    world.put_rule("live.*", short);
-    world
+    move |world| {
+        world.options.linger = linger;
+        world.put_rule("live.*", short);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_that_goes_idle_keeps_its_fast_path_messages() {
     let moment = Duration::from_millis(1);
-    let world = world_with_retention(moment, moment).await;
+    let world = World::on_threads(retention(moment, moment)).await;
     let peer = world.peer(N1);
     let mut alice = Publisher::of(peer);
     let mut last = alice.commit("live.a", "x").await;

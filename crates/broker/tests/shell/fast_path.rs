@@ -1,7 +1,5 @@
 //! Tests for the cases in which a leader may use a fast path, and those in which it must not.
 
-use std::time::Duration;
-
 use fanfare_core::gap::Since;
 use fanfare_core::id::NodeId;
 use fanfare_core::position::Position;
@@ -16,8 +14,7 @@ fn publish_on_fast_path(world: &World, node: NodeId) -> Option<Position> {
 
 /// Starts three nodes, and an edge that keeps the topic active at their leader.
 async fn world_with_a_topic() -> (World, NodeId, Edge) {
-    // A busy machine must not make the leader lose a follower earlier than the test intends.
-    let world = World::tuned(3, |world| world.options.election = Duration::from_secs(2)).await;
+    let world = World::new(3).await;
     let leader = world.leader().await;
     let mut edge = Edge::of(world.peer(leader));
     edge.attach("live.a", None).await;
@@ -28,7 +25,7 @@ async fn world_with_a_topic() -> (World, NodeId, Edge) {
     (world, leader, edge)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_without_a_majority_places_nothing() {
     let (world, leader, _edge) = world_with_a_topic().await;
     // Isolate the followers from each other too, so that no election ends this leadership.
@@ -43,7 +40,7 @@ async fn a_leader_without_a_majority_places_nothing() {
     assert_eq!(publish_on_fast_path(&world, leader), None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_places_nothing_during_a_handover_and_continues_if_that_fails() {
     let (world, leader, _edge) = world_with_a_topic().await;
     let (successor, replica) = next_node(leader);
@@ -75,7 +72,7 @@ async fn a_leader_places_nothing_during_a_handover_and_continues_if_that_fails()
     assert_eq!(next, Some(last.next()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_only_voter_resumes_at_once_with_the_response_of_the_normal_path() {
     let (world, mut alice) = World::single().await;
     let peer = world.peer(N1);
@@ -93,7 +90,7 @@ async fn the_only_voter_resumes_at_once_with_the_response_of_the_normal_path() {
     assert_eq!(peer.try_resume(SHARD, &inactive), None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_with_followers_never_resumes_at_once() {
     let (world, leader, _edge) = world_with_a_topic().await;
     for topic in ["news", "live.a"] {

@@ -9,8 +9,8 @@ use fanfare_core::link::{Ended, Verdict};
 use fanfare_core::testing::node;
 use fanfare_core::view::NodeState;
 
-use crate::clients::{Edge, draft, keyed};
-use crate::world::{SHARD, World, eventually, next_node, retry_transfer};
+use crate::clients::{Edge, draft};
+use crate::world::{SHARD, World, eventually, next_node};
 
 fn term(world: &World, node: NodeId) -> Term {
     world.nodes[&node].broker.status()[0].group.role.term
@@ -25,7 +25,7 @@ fn add_nodes_to_view(world: &World, leaving: &[NodeId]) {
     world.change(|view| view.nodes = nodes);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn publishers_and_edges_of_the_old_leader_learn_the_new_one_and_its_term() {
     let world = World::new(3).await;
     let (old, mut alice) = world.first_message().await;
@@ -33,9 +33,8 @@ async fn publishers_and_edges_of_the_old_leader_learn_the_new_one_and_its_term()
     let before = term(&world, old);
     let mut edge = Edge::of(world.peer(old));
     let attached = edge.attach("news", None).await;
-    let transfer = || world.nodes[&old].broker.transfer(SHARD, replica);
-    assert!(transfer());
-    let (id, why) = retry_transfer(transfer, edge.ended()).await;
+    assert!(world.nodes[&old].broker.transfer(SHARD, replica));
+    let (id, why) = edge.ended().await;
     assert_eq!(id, attached.id);
     let Ended::NotLeader(to) = why else {
         panic!("redirected for another reason: {why:?}");
@@ -52,7 +51,7 @@ async fn publishers_and_edges_of_the_old_leader_learn_the_new_one_and_its_term()
     edge.attach("news", None).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_handover_to_a_partitioned_successor_loses_nothing() {
     let world = World::new(3).await;
     let leader = world.leader().await;
@@ -60,36 +59,30 @@ async fn a_handover_to_a_partitioned_successor_loses_nothing() {
     let (cut, replica) = next_node(leader);
     world.net.cut(cut);
     let mut alice = world.publisher(leader);
+    // The successor lacks this entry, so it is never asked to lead.
+    let mut last = alice.commit("news", "first").await;
     for n in 0..40 {
-        world.nodes[&leader].broker.transfer(SHARD, replica);
-        let text = n.to_string();
-        if let Verdict::Placed(receipt) = alice.publish(keyed("news", &text, &text)).await {
-            assert!(!receipt.duplicate);
-        } else {
-            // The successor had responded recently enough to be asked, so another node leads now.
-            assert!(n < 20, "it was silent long enough");
-            return;
-        }
+        assert!(world.nodes[&leader].broker.transfer(SHARD, replica));
+        last = last.next();
+        assert_eq!(alice.commit("news", &n.to_string()).await, last);
     }
     assert_eq!(term(&world, leader), before, "it is still the leader");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_transfer_request_for_an_old_term_has_no_effect() {
     let world = World::new(3).await;
     let old = world.leader().await;
     let lead = term(&world, old);
     let (new, replica) = next_node(old);
     assert!(!world.nodes[&new].broker.transfer_in(SHARD, lead, replica));
-    let transfer = || world.nodes[&old].broker.transfer_in(SHARD, lead, replica);
-    assert!(transfer());
-    let leader = retry_transfer(transfer, world.leader_among(&[new])).await;
-    assert_eq!(leader, new);
+    assert!(world.nodes[&old].broker.transfer_in(SHARD, lead, replica));
+    world.leader_among(&[new]).await;
     let (_, third) = next_node(new);
     assert!(!world.nodes[&new].broker.transfer_in(SHARD, lead, third));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leaving_node_hands_over_and_does_not_wait_for_other_leaving_nodes() {
     let world = World::new(3).await;
     let old = world.leader().await;
@@ -99,15 +92,11 @@ async fn a_leaving_node_hands_over_and_does_not_wait_for_other_leaving_nodes() {
     let new = world.leader().await;
     assert_ne!(new, old);
     add_nodes_to_view(&world, &[1, 2, 3].map(NodeId));
-    eventually("the broker knows the view", || {
-        world.view.borrow().nodes.len() == 3
-    })
-    .await;
     world.nodes[&new].broker.hand_over_all().await;
     assert!(world.leads(new), "there is no successor");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_damaged_replica_is_not_chosen_as_the_successor() {
     let world = World::new(3).await;
     let (old, _) = world.first_message().await;

@@ -1,5 +1,4 @@
-//! Tests the broker over real consensus, with one replica on a temporary disk or three brokers in
-//! one process.
+//! Tests the broker over real consensus, with one or several brokers in one process.
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 

@@ -18,7 +18,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, join_all, pending, ready};
 use parking_lot::Mutex;
 
 use crate::clients::code;
-use crate::world::{N1, SHARD, World, eventually, eventually_async, next_node, retry_transfer};
+use crate::world::{N1, SHARD, World, eventually, eventually_async, next_node};
 
 const NOTIFICATION: &str = r#"{"notification":{"title":"Hello"}}"#;
 
@@ -117,7 +117,7 @@ impl World {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_hook_gets_its_backlog_from_the_disk_after_a_restart() {
     let mut world = World::tuned(1, |world| world.snapshot_after = 16 << 10).await;
     world.put_hook(N1, true).await;
@@ -135,7 +135,7 @@ async fn a_hook_gets_its_backlog_from_the_disk_after_a_restart() {
     assert!(world.metrics(N1).cold_reads.get() > 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_successor_repeats_nothing_that_a_hook_has_accepted() {
     let world = World::new(3).await;
     let old = world.leader().await;
@@ -144,14 +144,13 @@ async fn a_successor_repeats_nothing_that_a_hook_has_accepted() {
     world.put_hook(old, false).await;
     world.received_through(20).await;
     let (new, replica) = next_node(old);
-    let transfer = || world.nodes[&old].broker.transfer(SHARD, replica);
-    assert!(transfer());
-    retry_transfer(transfer, world.leader_among(&[new])).await;
+    assert!(world.nodes[&old].broker.transfer(SHARD, replica));
+    world.leader_among(&[new]).await;
     world.publisher(new).commit("news", "last").await;
     assert_eq!(world.received_through(21).await, Vec::from_iter(1..=21));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_batch_shrinks_after_a_timeout() {
     let world = World::new(1).await;
     let only_single = |messages| (messages == 1).then_some(SendResult::Accepted);
@@ -166,7 +165,7 @@ async fn a_batch_shrinks_after_a_timeout() {
     assert_eq!(world.received_through(2).await, [1, 2]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_pause_after_a_410_has_no_effect_if_it_arrives_after_a_resume() {
     let world = World::new(1).await;
     let gone = |_| Some(SendResult::Gone("410 Gone".to_owned()));
@@ -184,7 +183,7 @@ async fn the_pause_after_a_410_has_no_effect_if_it_arrives_after_a_resume() {
     assert!(!paused.changed(&resume, KNOWN).changed(&pause, KNOWN).paused);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_full_node_refuses_new_devices_but_renews_known_ones() {
     let limit = device("anna", 1, &["news"]).cost();
     let world = World::tuned(1, |world| world.options.push_bytes = limit).await;
@@ -209,7 +208,7 @@ async fn a_full_node_refuses_new_devices_but_renews_known_ones() {
     assert!(!world.nodes[&N1].broker.is_push_full());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_short_of_memory_refuses_new_devices_but_renews_known_ones() {
     let world = World::new(1).await;
     world.register_first().await;
@@ -223,7 +222,7 @@ async fn a_node_that_is_short_of_memory_refuses_new_devices_but_renews_known_one
     world.register(2, 0).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn concurrent_registrations_of_one_subject_cannot_exceed_its_share() {
     let limit = 3 * device("anna", 1, &["news"]).cost();
     let world = World::tuned(1, |world| world.options.push_subject_bytes = limit).await;
@@ -248,7 +247,7 @@ async fn concurrent_registrations_of_one_subject_cannot_exceed_its_share() {
     assert!(!world.nodes[&N1].broker.is_push_full());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_gone_address_is_refused_unless_it_has_registered_since_the_request() {
     let world = World::new(1).await;
     world.register_first().await;
@@ -268,7 +267,7 @@ async fn a_gone_address_is_refused_unless_it_has_registered_since_the_request() 
     assert_eq!(world.nodes[&N1].broker.push_bytes(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_call_with_a_lower_stamp_changes_nothing() {
     let world = World::new(1).await;
     world.register_first().await;
@@ -288,7 +287,7 @@ async fn a_call_with_a_lower_stamp_changes_nothing() {
     assert!(listed.devices.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_revocation_waits_for_the_view_and_keeps_old_tokens_out() {
     let world = World::new(1).await;
     world.register_first().await;
@@ -317,7 +316,7 @@ async fn a_revocation_waits_for_the_view_and_keeps_old_tokens_out() {
     assert!(matches!(&devices[..], [only] if only.id == device("anna", 2, &[]).address.id()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_receipt_above_the_head_covers_no_later_message() {
     let (world, mut alice) = World::single().await;
     world.register_first().await;

@@ -12,7 +12,7 @@ use fanfare_rpc::topics::TopicCommand;
 use tokio::sync::mpsc;
 
 use crate::clients::{code, delete};
-use crate::world::{N1, SHARD, World, next_node, retry_transfer, with_timeout};
+use crate::world::{N1, SHARD, World, next_node, with_timeout};
 
 /// The edge's end of a link for `orders.*`.
 struct Link {
@@ -81,7 +81,7 @@ fn request(after: ShardPlace) -> MatchRequest {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_link_gets_new_topics_and_messages_that_are_trimmed_at_once() {
     let (world, mut alice) = World::single().await;
     let peer = world.peer(N1);
@@ -116,7 +116,7 @@ async fn a_link_gets_new_topics_and_messages_that_are_trimmed_at_once() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_link_that_is_not_read_skips_and_does_not_delay_publishers() {
     let (world, mut alice) = World::single().await;
     alice.commit("news", "x").await;
@@ -129,7 +129,7 @@ async fn a_link_that_is_not_read_skips_and_does_not_delay_publishers() {
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_continues_at_the_place_of_the_edge() {
     let world = World::new(3).await;
     let (old, mut alice) = world.first_message().await;
@@ -139,13 +139,9 @@ async fn a_new_leader_continues_at_the_place_of_the_edge() {
         panic!("the leader refused")
     };
     alice.commit("orders.1", "x").await;
-    let transfer = || world.nodes[&old].broker.transfer(SHARD, replica);
-    assert!(transfer());
-    retry_transfer(
-        transfer,
-        link.find(|event| matches!(event, Followed::Ended { .. })),
-    )
-    .await;
+    assert!(world.nodes[&old].broker.transfer(SHARD, replica));
+    link.find(|event| matches!(event, Followed::Ended { .. }))
+        .await;
     let new = world.leader_among(&[new]).await;
     world.publisher(new).commit("orders.2", "x").await;
     let mut link = Link::open(world.peer(new), Some(at));
@@ -169,7 +165,7 @@ async fn a_new_leader_continues_at_the_place_of_the_edge() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn patterns_are_not_ready_before_the_upgrade() {
     let world = World::tuned(1, |world| world.change(|view| view.level = LEVEL - 1)).await;
     let peer = world.peer(world.first_message().await.0);

@@ -9,7 +9,7 @@ use fanfare_core::receipt::Reached;
 use crate::clients::{draft, keyed, not_placed, placed, refused};
 use crate::world::{N1, World, eventually};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn receipts_come_in_the_order_of_the_drafts() {
     let (world, mut alice) = World::single().await;
     alice.send_numbers("news", 500).await;
@@ -30,7 +30,7 @@ async fn receipts_come_in_the_order_of_the_drafts() {
     assert!(batches < 250, "{batches} batches of 500 drafts");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_duplicate_gets_the_original_position_and_a_different_payload_is_refused() {
     let (_world, mut alice) = World::single().await;
     let first = alice.publish_committed(keyed("news", "a", "k")).await;
@@ -47,7 +47,7 @@ async fn a_duplicate_gets_the_original_position_and_a_different_payload_is_refus
     assert_eq!(late.code, Code::IdempotencyExpired);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_failed_expectation_reports_the_head() {
     let (_world, mut alice) = World::single().await;
     let first = Draft {
@@ -64,7 +64,7 @@ async fn a_failed_expectation_reports_the_head() {
     assert!(alice.publish_committed(next).await.position > head);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_redirected_run_stays_closed_when_the_node_becomes_leader() {
     let mut world = World::unplaced(1).await;
     let mut alice = world.publisher(N1);
@@ -80,7 +80,7 @@ async fn a_redirected_run_stays_closed_when_the_node_becomes_leader() {
     assert_eq!(first.position.map(Position::next), second.position);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_draft_without_room_for_its_bytes_is_refused_and_not_placed() {
     let shard_bytes = 1_000;
     let world = World::tuned(1, |world| world.options.shard_bytes = shard_bytes).await;
@@ -91,7 +91,7 @@ async fn a_draft_without_room_for_its_bytes_is_refused_and_not_placed() {
     assert_eq!(world.metrics(N1).overloaded.get(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_half_closed_link_responds_to_what_was_sent_and_ends() {
     let (_world, mut alice) = World::single().await;
     alice.send_numbers("news", 10).await;
@@ -104,7 +104,7 @@ async fn a_half_closed_link_responds_to_what_was_sent_and_ends() {
     assert_eq!(count, 10);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn acked_messages_and_keys_survive_a_restart() {
     let (mut world, mut alice) = World::single().await;
     let mut last = None;
@@ -122,7 +122,7 @@ async fn acked_messages_and_keys_survive_a_restart() {
     assert_eq!(next.position, last.map(Position::next));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_drafts_and_places_none() {
     let world = World::tuned(1, |world| world.reserve = u64::MAX / 2).await;
     let mut alice = world.publisher(N1);
@@ -134,7 +134,7 @@ async fn a_full_disk_refuses_drafts_and_places_none() {
     assert_eq!(live.reached, Reached::Ephemeral);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_log_that_has_grown_is_replaced_by_a_snapshot_and_nothing_is_lost() {
     let mut world = World::tuned(1, |world| world.snapshot_after = 64 << 10).await;
     let mut alice = world.publisher(N1);

@@ -10,16 +10,16 @@ use fanfare_core::testing::{ephemeral, retain};
 use fanfare_rpc::topics::TopicCommand;
 
 use crate::clients::{Edge, Publisher, code, page, request, resume, resume_from};
-use crate::world::{N1, SHARD, World, eventually_async, with_timeout};
+use crate::world::{N1, SHARD, World, eventually_async, let_time_pass, with_timeout};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_resume_on_a_new_shard_is_retried_and_never_refused() {
     let mut world = World::unplaced(1).await;
     world.place(1);
     let first_response = async {
         loop {
             match resume_from(world.peer(N1), request("news", Since::Latest), 0).await {
-                Err(ReadError::Reroute(_)) => tokio::task::yield_now().await,
+                Err(ReadError::Reroute(_)) => let_time_pass().await,
                 response => return response,
             }
         }
@@ -28,7 +28,7 @@ async fn a_resume_on_a_new_shard_is_retried_and_never_refused() {
     assert_eq!(response.unwrap().answer, Answer::Latest);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_resume_waits_for_its_minimum_position_until_the_timeout() {
     let (world, mut alice) = World::single().await;
     let peer = world.peer(N1);
@@ -47,7 +47,7 @@ async fn a_resume_waits_for_its_minimum_position_until_the_timeout() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_position_above_the_head_is_reported_and_counted() {
     let (world, mut alice) = World::single().await;
     let peer = world.peer(N1);
@@ -69,7 +69,7 @@ async fn a_position_above_the_head_is_reported_and_counted() {
     assert_eq!(world.metrics(N1).positions_ahead.get(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn concurrent_reads_share_a_confirmation() {
     let (world, mut alice) = World::single().await;
     alice.commit("news", "a").await;
@@ -80,7 +80,7 @@ async fn concurrent_reads_share_a_confirmation() {
     assert_eq!(metrics.confirmations.get(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn pages_bring_a_reader_to_the_head() {
     let (world, mut alice) = World::single().await;
     let peer = world.peer(N1);
@@ -96,7 +96,7 @@ async fn pages_bring_a_reader_to_the_head() {
     assert_eq!((at, pages), (last, 3));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topics_are_created_listed_and_deleted() {
     let world = World::new(1).await;
     let peer = world.peer(N1);
@@ -138,7 +138,7 @@ async fn topics_are_created_listed_and_deleted() {
     assert_eq!(code(topics(get).await.unwrap_err()), Code::TopicNotFound);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topic_rules_can_change_once_every_replica_supports_it() {
     let mut world = World::unplaced(1).await;
     world.change(|view| view.level = OWN_RULES - 1);
@@ -173,7 +173,7 @@ async fn topic_rules_can_change_once_every_replica_supports_it() {
                 Ok(changed) => return changed,
                 Err(why) => assert_eq!(code(why), Code::NotReady),
             }
-            tokio::task::yield_now().await;
+            let_time_pass().await;
         }
     };
     let changed = with_timeout("the shard's level", changed).await;
@@ -184,7 +184,7 @@ async fn topic_rules_can_change_once_every_replica_supports_it() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn new_rules_of_the_view_reach_the_shard() {
     let (world, mut alice) = World::single().await;
     alice.commit_numbers("news", 10).await;
@@ -195,7 +195,7 @@ async fn new_rules_of_the_view_reach_the_shard() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_poll_reaches_the_head_that_a_session_received_for_a_missing_topic() {
     let world = World::new(1).await;
     let peer = world.peer(N1);
@@ -209,7 +209,7 @@ async fn a_poll_reaches_the_head_that_a_session_received_for_a_missing_topic() {
     assert_eq!(resume_from(peer, latest, 0).await.unwrap().head, head);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_is_never_created_by_rules_that_the_view_has_replaced() {
     let (world, mut alice) = World::single().await;
     world.put_rule("other", retain(3));

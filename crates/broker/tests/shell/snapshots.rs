@@ -3,12 +3,11 @@
 
 use fanfare_core::gap::{Answer, GapReason, Since};
 use fanfare_core::position::Position;
-use fanfare_host::{Disk as _, RealDisk};
 
 use crate::clients::{Publisher, delete, draft, keyed, page, resume};
-use crate::world::{N1, SHARD, World, eventually, next_node};
+use crate::world::{N1, SHARD, World, dir, eventually, next_node};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions() {
     let mut world = World::tuned(3, |world| world.snapshot_after = 64 << 10).await;
     let leader = world.leader().await;
@@ -81,7 +80,7 @@ async fn a_broker_restored_from_a_snapshot_knows_keys_tombstones_and_positions()
     assert_eq!((gap.reason, gap.from), (GapReason::EpochChanged, ended));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_reclaims_messages_that_are_not_retained() {
     let (mut world, mut alice) = World::single().await;
     let text = "x".repeat(50_000);
@@ -94,7 +93,7 @@ async fn a_full_disk_reclaims_messages_that_are_not_retained() {
     assert_eq!(purged(&world), 0);
     world.stop(N1).await;
     // Free space is now below the reserve, half of which snapshots may use.
-    let free = RealDisk.space(&world.disk(N1)).unwrap().free;
+    let free = world.disk.space(&dir(N1)).unwrap().free;
     world.reserve = free / 2 * 3;
     world.start(N1).await;
     eventually("the log is purged", || purged(&world) > 0).await;

@@ -1,5 +1,5 @@
-//! A test cluster in one process, with stores on a temporary disk, Raft over an in-memory network
-//! that can be partitioned, and a view that the tests modify.
+//! A test cluster on paused time, with stores in memory, Raft over a network that can be
+//! partitioned, and a view that the tests modify.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -19,11 +19,11 @@ use fanfare_core::rule::{RuleLayer, RuleTable};
 use fanfare_core::shard::{Shard, TopicDump};
 use fanfare_core::testing::{ephemeral, shard_row};
 use fanfare_core::view::{Command, ShardRow, View};
-use fanfare_host::{RealClock, Rng, SeededRng};
+use fanfare_host::simulated::{InlineDisk, PausedClock};
+use fanfare_host::{Clock as _, Disk, MemDisk, Rng, SeededRng};
 use fanfare_rpc::peer::Peer;
 use futures_util::TryStreamExt as _;
 use parking_lot::Mutex;
-use tempfile::TempDir;
 use tokio::sync::watch;
 
 use crate::clients::Publisher;
@@ -54,19 +54,9 @@ pub(crate) async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -
     done.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
 }
 
-/// Awaits the `outcome` of a transfer, and repeats its `request` meanwhile. A leader abandons a
-/// handover that a slow disk delays, and does not try again by itself.
-pub(crate) async fn retry_transfer<T>(
-    request: impl Fn() -> bool,
-    outcome: impl Future<Output = T>,
-) -> T {
-    let mut outcome = std::pin::pin!(outcome);
-    loop {
-        if let Ok(done) = tokio::time::timeout(Duration::from_secs(1), &mut outcome).await {
-            return done;
-        }
-        request();
-    }
+/// Waits for a moment between two attempts. Paused time stands still while a loop only yields.
+pub(crate) async fn let_time_pass() {
+    tokio::time::sleep(loopback::LATENCY).await;
 }
 
 /// The network between all nodes.
@@ -106,6 +96,11 @@ fn node_of(replica: ReplicaId) -> NodeId {
 pub(crate) fn next_node(node: NodeId) -> (NodeId, ReplicaId) {
     let next = node.0 % 3 + 1;
     (NodeId(next), ReplicaId(next))
+}
+
+/// Returns the data directory of a node.
+pub(crate) fn dir(node: NodeId) -> PathBuf {
+    format!("/data/{node}").into()
 }
 
 fn row(nodes: u64) -> ShardRow {
@@ -187,7 +182,9 @@ pub(crate) struct World {
     pub(crate) receiver: Arc<Receiver>,
     /// The changes of hooks that nodes have proposed, which the view does not apply.
     pub(crate) hook_changes: Arc<Mutex<Vec<HookChange>>>,
-    dir: TempDir,
+    /// The disk that has the data directories of all nodes.
+    pub(crate) disk: Arc<dyn Disk>,
+    clock: PausedClock,
     starts: u64,
 }
 
@@ -212,13 +209,22 @@ impl World {
             world.start(NodeId(node)).await;
         }
         world.place(nodes);
-        world.leader().await;
-        // A majority can elect a leader before the last replica has started.
-        eventually("every replica runs", || {
-            world.nodes.keys().all(|node| world.status(*node).is_some())
+        let leader = world.leader().await;
+        eventually("every replica has caught up", || {
+            let mut nodes = world.nodes.keys();
+            nodes.all(|node| world.chain(*node) == world.chain(leader))
         })
         .await;
         world
+    }
+
+    /// Starts one node whose disk calls run on threads, for a test of a race in real time.
+    pub(crate) async fn on_threads(tune: impl FnOnce(&mut Self)) -> Self {
+        Self::tuned(1, |world| {
+            world.disk = Arc::new(MemDisk::new());
+            tune(world);
+        })
+        .await
     }
 
     /// Starts a cluster whose shard is not placed yet.
@@ -234,7 +240,8 @@ impl World {
             tries: Arc::default(),
             receiver: Arc::default(),
             hook_changes: Arc::default(),
-            dir: tempfile::tempdir().unwrap(),
+            disk: Arc::new(InlineDisk::new(MemDisk::new(), loopback::LATENCY)),
+            clock: PausedClock::starting_at(1_790_000_000_000),
             starts: 0,
             reserve: 0,
             snapshot_after: 64 << 20,
@@ -290,6 +297,7 @@ impl World {
     pub(crate) async fn start(&mut self, node: NodeId) {
         self.starts += 1;
         let rng: Arc<dyn Rng> = Arc::new(SeededRng::new(self.starts));
+        let clock = Arc::new(PausedClock::starting_at(self.clock.wall_ms()));
         let options = StoreOptions {
             segment_bytes: 4 << 20,
             snapshot_after: self.snapshot_after,
@@ -297,10 +305,10 @@ impl World {
                 bytes: self.reserve,
                 percent: 0,
             },
-            ..StoreOptions::new(Arc::new(RealClock::new()), Arc::clone(&rng))
+            ..StoreOptions::new(clock, Arc::clone(&rng))
         };
-        let net = Arc::clone(&self.net);
-        let groups = loopback::open(self.disk(node), options, move |route| net.server(&route));
+        let (net, disk) = (Arc::clone(&self.net), Arc::clone(&self.disk));
+        let groups = loopback::open(disk, dir(node), options, move |route| net.server(&route));
         self.net.servers.lock().insert(node, groups.server.clone());
         let (tries, corruptions) = (Arc::clone(&self.tries), Arc::clone(&self.corruptions));
         let (view, hook_changes) = (self.view.clone(), Arc::clone(&self.hook_changes));
@@ -352,11 +360,6 @@ impl World {
             groups,
         };
         self.nodes.insert(node, started);
-    }
-
-    /// Returns the data directory of a node.
-    pub(crate) fn disk(&self, node: NodeId) -> PathBuf {
-        self.dir.path().join(node.to_string())
     }
 
     /// Stops a node, and keeps its disk.

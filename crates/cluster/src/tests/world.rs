@@ -171,7 +171,8 @@ impl World {
         };
         let routes = Routes::default();
         let (net, from, known) = (self.net.clone(), address.to_owned(), routes.clone());
-        let groups = loopback::open(dir.join("store"), options, move |Route { to, .. }| {
+        let real = Arc::new(RealDisk);
+        let groups = loopback::open(real, dir.join("store"), options, move |Route { to, .. }| {
             let target = known.replica(to).ok_or(TransportError::NoAddress(to))?;
             net.server(&from, &target.address)
         });

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use fanfare_consensus::barrier::Barriers;
@@ -12,6 +13,7 @@ use fanfare_consensus::{
 };
 use fanfare_core::id::{ReplicaId, ShardId, Term};
 use fanfare_core::shard::{Entry, Outcome};
+use fanfare_host::simulated::InlineDisk;
 use fanfare_host::{Disk, MemDisk, RealClock, SeededRng, read_file, replace_file};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryFutureExt as _};
@@ -25,7 +27,7 @@ use crate::replica::Replica;
 pub(super) const DIR: &str = "/replica";
 
 pub(super) fn new_disk() -> Arc<dyn Disk> {
-    let disk = MemDisk::new();
+    let disk = InlineDisk::new(MemDisk::new(), Duration::ZERO);
     disk.create_dir_all(Path::new(DIR)).unwrap();
     Arc::new(disk)
 }

@@ -163,7 +163,7 @@ fn log_without_repairs(seed: u64) -> Vec<Entry> {
     log
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn any_cuts_of_files_join_to_what_memory_and_the_readers_of_each_topic_have() {
     for seed in seeds(4) {
         let (log, rng) = (log_without_repairs(seed), SeededRng::new(seed));
@@ -207,7 +207,7 @@ async fn any_cuts_of_files_join_to_what_memory_and_the_readers_of_each_topic_hav
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reader_misses_nothing_between_lagging_replicas_and_the_live_feed() {
     for seed in seeds(8) {
         let (log, rng) = (log_without_repairs(seed), SeededRng::new(seed));
@@ -265,7 +265,7 @@ async fn filed(log: &Log) -> Node {
     node
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_gap_is_at_the_entry_of_its_last_message() {
     let mut log = log_of(&["b.1", "a.1", "b.1", "a.2", "b.1", "a.1"]);
     log.delete_message(&topic("a.1"), 1, false);
@@ -293,7 +293,7 @@ async fn a_gap_is_at_the_entry_of_its_last_message() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stop_before_a_gap_turns_it_into_a_gap_of_the_pattern() {
     let node = filed(&log_of(&["b.1", "a.1", "b.1", "b.1"])).await;
     let mut reader = Reader::new(">", 2);
@@ -307,7 +307,7 @@ async fn a_stop_before_a_gap_turns_it_into_a_gap_of_the_pattern() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_trimmed_topics_are_one_gap_and_their_other_messages_follow() {
     let mut log = log_of(&[]);
     let drafts = Vec::from_iter((0..3_000).map(|n| draft(&format!("b.{}", n % 1_500), "x")));
@@ -321,7 +321,7 @@ async fn many_trimmed_topics_are_one_gap_and_their_other_messages_follow() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn after_an_accepted_loss_a_reader_goes_back_to_the_repair() {
     let mut log = log_of(&["a.1", "a.2"]);
     log.push(Command::Repair);
@@ -335,7 +335,7 @@ async fn after_an_accepted_loss_a_reader_goes_back_to_the_repair() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_search_continues_where_a_cancelled_request_has_left_it() {
     // Listing these takes three steps, and the topics of one page take several visits.
     let names = Vec::from_iter((0..2_500).map(|n| format!("a.{n}")));

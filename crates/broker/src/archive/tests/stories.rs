@@ -51,7 +51,7 @@ fn corrupt(node: &Node, path: &Path, percent: u64) {
     file.write_all_at(&[!byte[0]], at).unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_merge_keeps_what_the_checkpoint_that_lists_it_retains() {
     let (mut node, mut log) = three_tables().await;
     let before = Node::after(&log.entries).await;
@@ -67,7 +67,7 @@ async fn a_merge_keeps_what_the_checkpoint_that_lists_it_retains() {
     node.assert_equals(&before).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_longer_age_limit_brings_nothing_back() {
     let (mut node, mut log) = three_tables().await;
     log.set_rules([("a", retain_age(10).into())]);
@@ -77,7 +77,7 @@ async fn a_longer_age_limit_brings_nothing_back() {
     assert_eq!(node.list().await[0].retained(), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_sweep_that_a_rule_change_overtakes_brings_nothing_back() {
     let (mut node, mut log) = three_tables().await;
     log.now_ms += 2 * 3_600_000;
@@ -91,7 +91,7 @@ async fn a_sweep_that_a_rule_change_overtakes_brings_nothing_back() {
     assert_eq!(node.list().await[0].retained(), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_first_flush_may_end_while_an_entry_for_a_new_topic_is_prepared() {
     let mut log = Log::at_level(ON_DISK);
     let mut node = Node::after(&log.entries).await;
@@ -102,7 +102,7 @@ async fn the_first_flush_may_end_while_an_entry_for_a_new_topic_is_prepared() {
     assert_eq!(node.list().await[0].retained(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_scrub_frees_each_table_before_it_rewrites_the_next() {
     let (mut node, mut log) = three_tables().await;
     for offset in [5, 15, 25] {
@@ -118,7 +118,7 @@ async fn a_scrub_frees_each_table_before_it_rewrites_the_next() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_scrub_needs_room_only_for_what_stays_and_begins_with_the_least() {
     let faults = Faults::default();
     let disk = Arc::new(FaultyDisk::of(new_disk(), ".msgs", faults.clone()));
@@ -164,7 +164,7 @@ async fn a_paced_scrub_does_not_keep_other_work_waiting() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replica_that_is_behind_frees_what_another_one_has_trimmed() {
     let ((mut node, _), (mut ahead, mut log)) = (three_tables().await, three_tables().await);
     log.set_rules([("a", retain(5).into())]);
@@ -195,7 +195,7 @@ async fn a_replica_that_is_behind_frees_what_another_one_has_trimmed() {
     node.assert_equals(&ahead).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_receiver_that_is_short_of_space_fetches_only_what_is_retained() {
     let (mut sender, mut log) = three_tables().await;
     log.set_rules([("a", retain(5).into())]);
@@ -210,7 +210,7 @@ async fn a_receiver_that_is_short_of_space_fetches_only_what_is_retained() {
     node.assert_equals(&sender).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_absent_record_is_damage_and_not_a_gap() {
     let ((node, _), (sound, _)) = (three_tables().await, three_tables().await);
     node.archive()
@@ -228,7 +228,7 @@ async fn an_absent_record_is_damage_and_not_a_gap() {
     node.assert_equals(&sound).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn any_bad_byte_is_healed_from_replicas_that_have_other_damage() {
     let (sound, _) = three_tables().await;
     let sources = [three_tables().await.0, three_tables().await.0];
@@ -253,7 +253,7 @@ async fn any_bad_byte_is_healed_from_replicas_that_have_other_damage() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn accepted_damage_becomes_a_gap_and_the_other_messages_stay() {
     let (mut node, _) = three_tables().await;
     corrupt(&node, &node.files("msgs")[1], 50);
@@ -297,7 +297,7 @@ async fn salvage(node: &Node, sources: &[OtherReplica]) -> Result<usize, Fault> 
     Ok(pages.iter().map(|page| page.messages.len()).sum())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn accepting_damage_keeps_what_follows_the_bad_block_of_another_replica() {
     let ((node, _), (other, _)) = (three_tables().await, three_tables().await);
     corrupt(&node, &node.files("msgs")[1], 100);
@@ -317,7 +317,7 @@ async fn accepting_damage_gives_nothing_up_while_another_replica_cannot_respond(
     assert_eq!(salvage(&node, &[unflushed.as_source()]).await.unwrap(), 30);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_table_that_does_not_fit_is_reclaimed_once_the_disk_has_room() {
     let faults = Faults::default();
     let disk = Arc::new(FaultyDisk::of(new_disk(), ".msgs", faults.clone()));
@@ -334,7 +334,7 @@ async fn a_table_that_does_not_fit_is_reclaimed_once_the_disk_has_room() {
     assert!(node.archive().tables().bytes() < before - 29_000);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_scrub_erases_deleted_and_trimmed_payloads() {
     let (mut node, mut log) = three_tables().await;
     log.publish("b.1", "of a deleted topic");
@@ -355,7 +355,7 @@ async fn a_scrub_erases_deleted_and_trimmed_payloads() {
     node.assert_equals(&Node::after(&log.entries).await).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn healing_brings_back_nothing_that_was_erased() {
     let ((mut node, mut log), (unscrubbed, _)) = (three_tables().await, three_tables().await);
     log.delete_message(&topic("a"), 15, false);
@@ -374,7 +374,7 @@ async fn healing_brings_back_nothing_that_was_erased() {
     assert!(node.stores("message 14;") && !node.stores("message 15;"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn rebuilding_rows_brings_back_no_topic_whose_removal_can_be_read() {
     let (mut node, mut log) = (Node::start(new_disk(), 0), Log::at_level(ON_DISK));
     log.publish("b.1", "of a deleted topic");
@@ -395,7 +395,7 @@ async fn rebuilding_rows_brings_back_no_topic_whose_removal_can_be_read() {
     assert_eq!(node.list().await[0].retained(), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_empty_replica_reports_no_checksum() {
     let replica = Node::after(&[]).await.replica;
     assert_eq!(replica.chains(&replica.read(), 1), []);
@@ -404,7 +404,7 @@ async fn an_empty_replica_reports_no_checksum() {
     assert_eq!(marks.iter().map(|mark| mark.index).collect::<Vec<_>>(), [0]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_scrub_finds_replaced_files_while_another_task_deletes_files() {
     let (mut node, _) = three_tables().await;
     let being_read = node.archive().tables();
@@ -418,7 +418,7 @@ async fn a_scrub_finds_replaced_files_while_another_task_deletes_files() {
     assert_eq!(node.files("rows").len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_count_knows_the_size_of_the_files_after_a_rewrite_to_the_byte() {
     let ((mut node, mut log), (mut scrubbed, _)) = (three_tables().await, three_tables().await);
     log.delete_message(&topic("a"), 15, false);
@@ -440,7 +440,7 @@ async fn a_count_knows_the_size_of_the_files_after_a_rewrite_to_the_byte() {
     assert_eq!(archive.tables().bytes(), live);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nothing_is_trimmed_for_the_dead_bytes_of_a_damaged_file() {
     let (mut node, mut log) = three_tables().await;
     log.set_rules([("a", retain(20).into())]);
@@ -453,7 +453,7 @@ async fn nothing_is_trimmed_for_the_dead_bytes_of_a_damaged_file() {
     assert!(rewritten.is_ok() && node.archive().damage().is_some());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_deletion_outdates_a_count_and_a_new_message_does_not() {
     let (mut node, mut log) = three_tables().await;
     let (_, counted) = node.archive().count(70_000).await.unwrap();
@@ -465,7 +465,7 @@ async fn a_deletion_outdates_a_count_and_a_new_message_does_not() {
     assert!(node.archive().is_outdated(&counted));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_row_with_many_deletion_marks_counts_as_many_rows_in_the_cache() {
     let (mut node, mut log) = (Node::start(new_disk(), 1 << 20), Log::at_level(ON_DISK));
     log.set_rules([("a", retain(1_000).into())]);
