@@ -7,7 +7,7 @@ use crate::{InitError, StartError};
 use fanfare_core::id::{Generation, ShardId};
 use fanfare_rpc::members::Stage;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn init_creates_a_cluster_and_every_node_gets_its_view() {
     let (_world, nodes) = World::three(1, 4).await;
     for (node, handle) in &nodes {
@@ -24,7 +24,7 @@ async fn init_creates_a_cluster_and_every_node_gets_its_view() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_single_node_forms_a_cluster() {
     let world = World::of(&[], 2);
     let node = world.boot("solo");
@@ -42,7 +42,7 @@ async fn a_single_node_forms_a_cluster() {
     assert_eq!(view.rules.max_topics, 9);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn of_five_nodes_three_vote_and_all_hold_the_view() {
     let world = World::of(&["n1", "n2", "n3", "n4", "n5"], 3);
     let nodes = world.bootstrap_cluster(8).await;
@@ -55,7 +55,7 @@ async fn of_five_nodes_three_vote_and_all_hold_the_view() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn init_requires_all_seeds_to_be_empty_and_reachable() {
     let world = World::of(&THREE, 13);
     let (n1, n2) = (world.boot("n1"), world.boot("n2"));
@@ -94,7 +94,7 @@ async fn init_requires_all_seeds_to_be_empty_and_reachable() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_interrupted_init_can_be_resumed() {
     let world = World::of(&THREE, 14);
     let nodes = THREE.map(|name| world.boot(name));
@@ -116,7 +116,7 @@ async fn an_interrupted_init_can_be_resumed() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_shard_with_a_leader_is_recorded_as_begun() {
     let (_world, nodes) = World::three(16, 3).await;
     let view = nodes[0].1.view().borrow().clone();

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::net::{Cut, Loss};
 use super::world::{
-    TIMEOUT, World, admit, apply, leader_first, refused, stop, stop_all, until, until_row,
-    until_started, wait_until,
+    TIMEOUT, World, admit, apply, leader_first, refused, several_rounds, stop, stop_all, until,
+    until_row, wait_until,
 };
 use super::{THREE, leader_report, policy};
 use crate::{AdmitError, ProposeFailed, StartError};
@@ -14,7 +14,7 @@ use fanfare_core::view::{Command, NodeState, Refusal, View};
 use fanfare_rpc::members::{CallError, Envelope, Heartbeat, ProposeError};
 use futures_util::future::join_all;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_proposal_finds_the_next_leader_when_the_first_dies() {
     let (_world, mut nodes) = World::three(4, 2).await;
     let leader = leader_first(&mut nodes);
@@ -30,13 +30,15 @@ async fn a_proposal_finds_the_next_leader_when_the_first_dies() {
     assert_ne!(nodes[0].1.leader(), Some(leader));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_proposal_whose_response_is_lost_is_not_applied_twice() {
     let (world, mut nodes) = World::three(22, 1).await;
     leader_first(&mut nodes);
     let (leader, other) = (&nodes[0].1, &nodes[1].1);
+    // The nodes report their budgets first.
+    several_rounds().await;
     world.net.lose(Loss::Outcomes, &nodes[0].0.name);
-    let before = until_started(leader, 1).await.version;
+    let before = leader.view().borrow().version;
     let lost = other.propose(&policy(8)).await;
     assert_eq!(lost, Err(ProposeFailed::Unknown));
     let view = until(other, |view| view.rules.max_topics == 8).await;
@@ -44,7 +46,7 @@ async fn a_proposal_whose_response_is_lost_is_not_applied_twice() {
     assert_eq!(apply(leader, &policy(9)).await, before + 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_partitioned_only_from_the_other_voters_looks_up_the_new_leader() {
     let (world, mut nodes) = World::three(24, 1).await;
     let old = leader_first(&mut nodes);
@@ -58,7 +60,7 @@ async fn a_leader_partitioned_only_from_the_other_voters_looks_up_the_new_leader
     until(&nodes[1].1, |view| view.rules.max_topics == 6).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_a_majority_a_proposal_fails_and_reports_its_possible_outcome() {
     let (_world, mut nodes) = World::three(5, 1).await;
     stop_all(nodes.drain(..2).collect()).await;
@@ -75,7 +77,7 @@ async fn without_a_majority_a_proposal_fails_and_reports_its_possible_outcome() 
     assert_eq!(last.view().borrow().rules.max_topics, 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_proposal_that_no_node_accepted_is_reported_as_not_proposed_at_any_timeout() {
     let (world, nodes) = World::three(25, 1).await;
     for name in THREE {
@@ -97,10 +99,10 @@ async fn a_proposal_that_no_node_accepted_is_reported_as_not_proposed_at_any_tim
     assert!(result.iter().all(sure), "{result:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_with_late_responses_and_no_heartbeats_is_not_considered_lost() {
     let mut world = World::of(&THREE, 80);
-    world.call = Duration::from_secs(6);
+    world.times.call = Duration::from_secs(6);
     let nodes = world.bootstrap_cluster(1).await;
     let (first, late) = (&nodes[0].1, nodes[2].1.identity().node);
     world.net.lose(Loss::Heartbeats, "n3");
@@ -110,7 +112,7 @@ async fn a_node_with_late_responses_and_no_heartbeats_is_not_considered_lost() {
     assert!(copies.contains_key(&late), "{copies:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_silent_node_is_suspected_and_notified_until_its_heartbeats_return() {
     let (world, mut nodes) = World::three(15, 1).await;
     let (first, id) = (nodes[0].1.clone(), nodes[2].1.identity().node);
@@ -127,12 +129,12 @@ async fn a_silent_node_is_suspected_and_notified_until_its_heartbeats_return() {
     wait_until(alive).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_voter_is_replaced_by_a_learner() {
     let world = World::of(&["n1", "n2", "n3", "n4"], 18);
     let mut nodes = world.bootstrap_cluster(2).await;
     let id = stop(&mut nodes, "n2").await.node;
-    world.wipe("n2");
+    world.remove("n2");
     let why = refused(world.boot("n2")).await;
     assert!(matches!(why, StartError::DataLoss { .. }), "{why:?}");
     let view = nodes[0].1.view().borrow().clone();
@@ -143,18 +145,18 @@ async fn a_lost_voter_is_replaced_by_a_learner() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replacement_under_the_same_name_is_another_node() {
     let (world, mut nodes) = World::three(19, 2).await;
     let old = stop(&mut nodes, "n2").await;
-    world.wipe("n2");
+    world.remove("n2");
     let why = refused(world.boot("n2")).await;
     assert!(matches!(why, StartError::DataLoss { .. }), "{why:?}");
 
     let first = &nodes[0].1;
     apply(first, &Command::RemoveNode { node: old.node }).await;
     until_row(&nodes[1].1, old.node, |row| row.state == NodeState::Gone).await;
-    world.wipe("n2");
+    world.remove("n2");
     let new = world.boot("n2");
     let admitting = async {
         wait_until(|| new.cluster.stage().is_some()).await;
@@ -181,7 +183,7 @@ async fn a_replacement_under_the_same_name_is_another_node() {
     apply(&handle, &policy(3)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_interrupted_admission_can_be_resumed() {
     let world = World::of(&["n1"], 20);
     let nodes = world.bootstrap_cluster(1).await;
@@ -194,7 +196,7 @@ async fn an_interrupted_admission_can_be_resumed() {
         assert!(matches!(cut, Err(AdmitError::Adopt(_))), "{cut:?}");
         // The node is now recorded and silent, but must not conclude that it has lost its data.
         wait_until(|| first.seen().get(&NodeId(2)).is_some_and(|seen| !seen.alive)).await;
-        world.net.wait_for_retry("n2").await;
+        several_rounds().await;
         world.net.stop_losing();
         first.admit("n2:7070").await.unwrap()
     };
@@ -202,7 +204,7 @@ async fn an_interrupted_admission_can_be_resumed() {
     assert_eq!((handle.identity().node, admitted), (NodeId(2), NodeId(2)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_second_node_is_refused_while_its_name_is_being_admitted() {
     let world = World::of(&["n1"], 25);
     let nodes = world.bootstrap_cluster(1).await;
@@ -228,7 +230,7 @@ async fn a_second_node_is_refused_while_its_name_is_being_admitted() {
     assert!(matches!(refused, Err(StartError::Stopped)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
     let (world, mut nodes) = World::three(21, 1).await;
     let third = stop(&mut nodes, "n3").await.node;
@@ -282,7 +284,7 @@ async fn a_call_for_another_node_or_from_an_old_generation_is_refused() {
     assert!(members.view(lost).await.is_ok());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_admitted_node_gets_shards_once_they_have_leaders() {
     let (world, nodes) = World::three(23, 4).await;
     let first = &nodes[0].1;

@@ -1,23 +1,22 @@
 //! Tests which restarted nodes are accepted and which are refused.
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::time::Duration;
 
 use super::net::Cut;
 use super::world::{
-    Node, World, apply, ready, refused_at_startup, stop, stop_all, until, until_row, until_started,
-    wait_until,
+    Node, World, apply, path, ready, refused_at_startup, stop, stop_all, until, until_row,
+    until_started, wait_until,
 };
 use super::{THREE, policy};
 use crate::{ClusterHandle, StartError, check_data};
+use fanfare_consensus::loopback::LATENCY;
 use fanfare_core::id::{Generation, NodeId};
 use fanfare_core::name::TopicPattern;
 use fanfare_core::rule::RuleLayer;
 use fanfare_core::view::{Command, NodeState, StoreState};
-use fanfare_host::{Disk as _, Open, RealDisk};
+use fanfare_host::{Disk as _, Open};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_node_comes_back_with_the_next_generation() {
     let (world, mut nodes) = World::three(6, 2).await;
     let id = stop(&mut nodes, "n2").await.node;
@@ -32,7 +31,7 @@ async fn a_restarted_node_comes_back_with_the_next_generation() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_recovers_after_a_full_stop() {
     let (world, nodes) = World::three(7, 2).await;
     apply(&nodes[2].1, &policy(77)).await;
@@ -45,7 +44,7 @@ async fn a_cluster_recovers_after_a_full_stop() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nodes_with_new_addresses_find_each_other_through_one_valid_seed() {
     let mut world = World::of(&THREE, 81);
     stop_all(world.bootstrap_cluster(1).await).await;
@@ -61,7 +60,7 @@ async fn nodes_with_new_addresses_find_each_other_through_one_valid_seed() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_isolated_node_reports_the_peers_it_cannot_reach() {
     let world = World::of(&THREE, 75);
     stop_all(world.bootstrap_cluster(1).await).await;
@@ -75,7 +74,7 @@ async fn an_isolated_node_reports_the_peers_it_cannot_reach() {
     wait_until(|| waits() == "cannot reach n3:7070").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_reports_that_its_advertised_address_is_wrong() {
     let (world, mut nodes) = World::three(78, 1).await;
     stop(&mut nodes, "n3").await;
@@ -97,7 +96,7 @@ async fn a_node_reports_that_its_advertised_address_is_wrong() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_node_detects_a_skewed_clock() {
     const DAY: u64 = 86_400_000;
     let mut world = World::of(&THREE, 77);
@@ -114,7 +113,7 @@ async fn every_node_detects_a_skewed_clock() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_reports_that_its_cluster_is_not_initialized() {
     let world = World::of(&THREE, 76);
     let nodes = THREE.map(|name| world.boot(name));
@@ -127,11 +126,11 @@ async fn a_node_reports_that_its_cluster_is_not_initialized() {
     assert!(nodes.iter().all(|node| !node.cluster.has_no_cluster()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_lost_its_data_does_not_suggest_init() {
     let (world, mut nodes) = World::three(81, 1).await;
     stop(&mut nodes, "n2").await;
-    world.wipe("n2");
+    world.remove("n2");
     world.net.cut("n2", Cut::All);
     // Block Raft traffic, so that its data loss cannot be recorded.
     for name in ["n1", "n3"] {
@@ -149,11 +148,11 @@ async fn a_node_that_lost_its_data_does_not_suggest_init() {
     again.kill(None).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_with_a_wiped_disk_is_refused_at_startup() {
     let (world, mut nodes) = World::three(8, 2).await;
     let id = stop(&mut nodes, "n2").await.node;
-    world.wipe("n2");
+    world.remove("n2");
     for attempt in ["recorded", "known"] {
         let why = refused_at_startup(world.boot("n2")).await;
         let lost = matches!(why, StartError::DataLoss { node, .. } if node == id);
@@ -164,36 +163,35 @@ async fn a_node_with_a_wiped_disk_is_refused_at_startup() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_lost_only_its_log_is_refused_at_startup() {
     let (world, mut nodes) = World::three(9, 2).await;
     let id = stop(&mut nodes, "n3").await.node;
-    std::fs::remove_dir_all(world.dir("n3").join("store")).unwrap();
+    world.remove("n3/store");
     let why = refused_at_startup(world.boot("n3")).await;
     assert!(matches!(why, StartError::LogLost { .. }), "{why:?}");
     until_row(&nodes[0].1, id, |row| row.store == StoreState::DataLoss).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_log_without_its_marker_is_not_touched() {
     let (world, mut nodes) = World::three(10, 1).await;
     stop(&mut nodes, "n1").await;
-    let dir = world.dir("n1");
-    for path in RealDisk.list(&dir).unwrap() {
-        if path.is_file() {
-            RealDisk.remove(&path).unwrap();
+    for entry in world.disk.list(&path("n1")).unwrap() {
+        if !entry.ends_with("store") {
+            world.remove(entry);
         }
     }
     let why = refused_at_startup(world.boot("n1")).await;
     assert!(matches!(why, StartError::MarkerLost { .. }), "{why:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_with_the_disk_of_another_node_does_not_start() {
     let (world, mut nodes) = World::three(11, 2).await;
     stop_all(nodes.split_off(1)).await;
     // An operator can run this check before starting the node.
-    let check = |name| check_data(&RealDisk, &world.dir("n3"), "", name);
+    let check = |name| check_data(&world.disk, &path("n3"), "", name);
     assert!(
         matches!(check("n2"), Err(StartError::AnotherNode { found, .. }) if found == "n3"),
         "the disk of n3 was accepted for n2"
@@ -210,7 +208,7 @@ async fn a_node_with_the_disk_of_another_node_does_not_start() {
     assert_eq!(second.identity().generation, Generation(2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_second_node_with_the_name_of_a_live_one_is_refused_without_harm() {
     let world = World::of(&["n1", "n2"], 12);
     let nodes = world.bootstrap_cluster(1).await;
@@ -227,7 +225,7 @@ async fn a_second_node_with_the_name_of_a_live_one_is_refused_without_harm() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_drain_is_seen_by_all_and_ends_with_the_next_start() {
     let (world, mut nodes) = World::three(17, 1).await;
     let (node, handle) = nodes.remove(0);
@@ -239,13 +237,9 @@ async fn a_drain_is_seen_by_all_and_ends_with_the_next_start() {
     until_row(&nodes[0].1, id, |row| row.state == NodeState::Active).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn corrupt_metadata_of_a_running_node_is_rewritten_from_memory() {
-    let mut world = World::of(&THREE, 12);
-    // Use a long election timeout, so that the leader does not change before it finds the
-    // corruption.
-    world.election = Duration::from_secs(1);
-    let mut nodes = world.bootstrap_cluster(2).await;
+    let (world, mut nodes) = World::three(12, 2).await;
     stop(&mut nodes, "n3").await;
     let pattern = "rots.while.it.runs";
     let rule = Command::PutRule {
@@ -263,10 +257,11 @@ async fn corrupt_metadata_of_a_running_node_is_rewritten_from_memory() {
         true => (&handles.0, &handles.1, &two.name),
         false => (&handles.1, &handles.0, &one.name),
     };
-    flip(&world.dir(name).join("store/log"), pattern);
+    flip(&world, name, pattern);
     // The next leader reads the entry for the node that returns.
     while leads(leader) {
         leader.hand_over().await;
+        tokio::time::sleep(LATENCY).await;
     }
     let away = world.boot("n3").join().await;
     let of_it = |(at, _): (&TopicPattern, _)| at.as_str() == pattern;
@@ -274,12 +269,11 @@ async fn corrupt_metadata_of_a_running_node_is_rewritten_from_memory() {
     apply(successor, &policy(77)).await;
 }
 
-/// Flips a bit of `text` in the log in `dir`.
-fn flip(dir: &Path, text: &str) {
-    for path in RealDisk.list(dir).unwrap() {
-        let file = RealDisk.open(&path, Open::Write).unwrap();
-        let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-        file.read_exact_at(&mut bytes, 0).unwrap();
+/// Flips a bit of `text` in the log of the node `name`.
+fn flip(world: &World, name: &str, text: &str) {
+    for segment in world.disk.list(&path(name).join("store/log")).unwrap() {
+        let file = world.disk.open(&segment, Open::Write).unwrap();
+        let bytes = world.read(segment);
         let found = bytes.windows(text.len()).position(|w| w == text.as_bytes());
         if let Some(at) = found {
             return file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
@@ -288,7 +282,7 @@ fn flip(dir: &Path, text: &str) {
     panic!("the log has no {text}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_initialized_by_mistake_reports_it_once_its_seeds_are_corrected() {
     let mut world = World::of(&THREE, 84);
     let _others = world.bootstrap_cluster(1).await;

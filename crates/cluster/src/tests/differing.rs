@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::world::{World, wait_until};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nodes_name_the_one_whose_metadata_differs() {
     let (_world, nodes) = World::three(91, 1).await;
     let shared = |at: usize| &nodes[at].0.cluster.shared;
@@ -30,7 +30,7 @@ async fn nodes_name_the_one_whose_metadata_differs() {
     wait_until(|| remarks(2).contains("n1") && remarks(2).contains("n2")).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn heartbeats_are_built_while_views_are_being_published() {
     let (_world, nodes) = World::three(92, 1).await;
     let (done, finished) = mpsc::channel();
@@ -45,6 +45,7 @@ async fn heartbeats_are_built_while_views_are_being_published() {
         }
         done.send(heartbeats.join().is_ok())
     });
-    // The runtime's only thread waits here, because a task of the node would join the deadlock.
+    // The runtime's only thread waits here in real time, because a task of the node would join the
+    // deadlock.
     assert_eq!(finished.recv_timeout(Duration::from_secs(120)), Ok(true));
 }

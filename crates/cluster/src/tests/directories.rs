@@ -1,44 +1,19 @@
 //! Tests data directories that are incomplete or are stale copies.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "simulates manual changes and missing mounts"
-)]
-
-use std::io::ErrorKind;
-use std::path::Path;
 use std::time::Duration;
 
 use super::net::Cut;
-use super::world::{Nodes, World, apply, leader_first, ready, refused, stop, until, wait_until};
+use super::world::{
+    Nodes, World, apply, leader_first, path, ready, refused, several_rounds, stop, until,
+    wait_until,
+};
 use super::{THREE, policy};
 use crate::StartError;
 use crate::renewals::Renewed;
 use fanfare_consensus::{Identity, StoreMismatch};
 use fanfare_core::id::Generation;
 use fanfare_core::view::{StoreState, View};
-use fanfare_host::RealDisk;
 use fanfare_rpc::members::{Envelope, Heartbeat};
-
-/// Recursively copies a directory, replacing `to`.
-fn copy(from: &Path, to: &Path) {
-    if to.exists() {
-        std::fs::remove_dir_all(to).unwrap();
-    }
-    std::fs::create_dir(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let path = entry.unwrap().path();
-        let to = to.join(path.file_name().unwrap());
-        match path.is_dir() {
-            true => copy(&path, &to),
-            false => match std::fs::copy(&path, &to) {
-                // A running node has renamed this temporary file in the meantime.
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                copied => drop(copied.unwrap()),
-            },
-        }
-    }
-}
 
 /// Creates a cluster of three nodes, and stops n2.
 async fn n2_stopped(seed: u64) -> (World, Nodes) {
@@ -54,73 +29,68 @@ async fn join_then_stop(world: &World, name: &str) {
     node.kill(Some(handle)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_is_refused_until_its_missing_log_is_restored() {
     let (world, _nodes) = n2_stopped(60).await;
-    let store = world.dir("n2").join("store");
-    let aside = world.dir("aside");
-    copy(&store.join("log"), &aside);
-    std::fs::remove_dir_all(store.join("log")).unwrap();
+    world.copy("n2/store/log", "aside");
+    world.remove("n2/store/log");
     let why = refused(world.boot("n2")).await;
     let StartError::LogLost { why, .. } = why else {
         panic!("{why:?}")
     };
     assert!(matches!(why, StoreMismatch::LogGone { .. }), "{why:?}");
-    copy(&aside, &store.join("log"));
+    world.copy("aside", "n2/store/log");
     join_then_stop(&world, "n2").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_metadata_replica_continues_without_its_directory() {
     let (world, _nodes) = n2_stopped(61).await;
-    std::fs::remove_dir_all(world.dir("n2").join("store/replicas")).unwrap();
+    world.remove("n2/store/replicas");
     join_then_stop(&world, "n2").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_starts_without_its_view_hint() {
     let (world, _nodes) = n2_stopped(62).await;
-    std::fs::remove_file(crate::hint::path(&world.dir("n2"))).unwrap();
+    let hint = crate::hint::path(&path("n2"));
+    world.remove(&hint);
     join_then_stop(&world, "n2").await;
     // A hint from another cluster is ignored too.
     let other = World::of(&THREE, 63);
     drop(other.bootstrap_cluster(1).await);
-    let foreign = crate::hint::path(&other.dir("n3"));
-    std::fs::copy(foreign, crate::hint::path(&world.dir("n2"))).unwrap();
+    world.write(hint, &other.read(crate::hint::path(&path("n3"))));
     join_then_stop(&world, "n2").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_marker_can_be_restored_from_the_log_directory_or_a_backup() {
     let (world, _nodes) = n2_stopped(64).await;
-    let marker = world.dir("n2").join("identity");
-    let old = world.dir("old");
-    std::fs::copy(&marker, &old).unwrap();
+    world.copy("n2/identity", "old");
     join_then_stop(&world, "n2").await;
     join_then_stop(&world, "n2").await;
-    std::fs::remove_file(&marker).unwrap();
+    world.remove("n2/identity");
     let why = refused(world.boot("n2")).await;
-    let copy = world.dir("n2").join("store/log/identity");
+    let copy = path("n2/store/log/identity");
     let message = why.to_string();
     assert!(
         message.contains(&format!("cp {}", copy.display())),
         "{message}"
     );
-    std::fs::copy(&copy, &marker).unwrap();
+    world.copy(copy, "n2/identity");
     join_then_stop(&world, "n2").await;
-    std::fs::copy(&old, &marker).unwrap();
+    world.copy("old", "n2/identity");
     let handle = world.boot("n2").join().await;
     assert_eq!(handle.identity().generation, Generation(5));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_directory_restored_from_a_backup_never_runs() {
     let (world, nodes) = n2_stopped(65).await;
-    let (dir, backup) = (world.dir("n2"), world.dir("backup"));
-    copy(&dir, &backup);
+    world.copy("n2", "backup");
     // After one more start, the backup's next generation equals the current one.
     join_then_stop(&world, "n2").await;
-    copy(&backup, &dir);
+    world.copy("backup", "n2");
     for _ in 0..4 {
         let why = refused(world.boot("n2")).await;
         let (first, second) = (Generation(1), Generation(2));
@@ -132,10 +102,10 @@ async fn a_directory_restored_from_a_backup_never_runs() {
     apply(&nodes[0].1, &policy(5)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_copy_is_refused_while_its_original_runs() {
     let (world, nodes) = World::three(66, 1).await;
-    copy(&world.dir("n2"), &world.dir("twin"));
+    world.copy("n2", "twin");
     for _ in 0..3 {
         let why = refused(world.twin_of("n2")).await;
         assert!(
@@ -166,9 +136,9 @@ fn min_known_renewals(nodes: &Nodes, start: Identity) -> u64 {
 async fn outdated_twin(world: &World, nodes: &mut Nodes) -> (Identity, u64) {
     let last = nodes[1].1.identity();
     wait_until(|| min_known_renewals(nodes, last) > 0).await;
-    copy(&world.dir("n2"), &world.dir("twin"));
+    world.copy("n2", "twin");
     // Read the count from the copy, because the others may not have received it yet.
-    let copied = Renewed::read(&RealDisk, &world.dir("twin")).unwrap().count;
+    let copied = Renewed::read(&world.disk, &path("twin")).unwrap().count;
     // The copy runs into the original once, as a service that keeps restarting would.
     let why = refused(world.twin_of("n2")).await;
     assert!(matches!(why, StartError::Copied { .. }), "{why:?}");
@@ -184,7 +154,7 @@ async fn assert_twin_is_outdated(world: &World) {
     assert!(outdated, "{why:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_copy_of_a_running_node_is_refused_while_the_original_is_down() {
     let (world, mut nodes) = World::three(73, 1).await;
     outdated_twin(&world, &mut nodes).await;
@@ -196,7 +166,7 @@ async fn a_copy_of_a_running_node_is_refused_while_the_original_is_down() {
     assert!(matches!(why, StartError::OldCopy { .. }), "{why:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_copy_is_refused_after_a_rolling_restart_of_the_other_nodes() {
     let (world, mut nodes) = World::three(82, 1).await;
     let (last, copied) = outdated_twin(&world, &mut nodes).await;
@@ -207,7 +177,7 @@ async fn a_copy_is_refused_after_a_rolling_restart_of_the_other_nodes() {
     assert_twin_is_outdated(&world).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_copy_is_refused_even_if_its_heartbeat_arrives_first() {
     let (world, mut nodes) = World::three(78, 1).await;
     let (last, _) = outdated_twin(&world, &mut nodes).await;
@@ -230,49 +200,41 @@ async fn a_copy_is_refused_even_if_its_heartbeat_arrives_first() {
     assert_twin_is_outdated(&world).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_current_log_is_accepted_with_stale_files_restored_next_to_it() {
     let (world, nodes) = n2_stopped(79).await;
-    let (dir, old) = (world.dir("n2"), world.dir("old"));
-    std::fs::create_dir(&old).unwrap();
-    let files = ["identity", "renewed"];
-    for file in files {
-        std::fs::copy(dir.join(file), old.join(file)).unwrap();
-    }
+    world.copy("n2", "old");
     let node = world.boot("n2");
     let handle = node.join().await;
     let last = handle.identity();
     wait_until(|| min_known_renewals(&nodes, last) > 0).await;
     node.kill(Some(handle)).await;
-    for file in files {
-        std::fs::copy(old.join(file), dir.join(file)).unwrap();
-    }
+    world.copy("old/identity", "n2/identity");
+    world.copy("old/renewed", "n2/renewed");
     join_then_stop(&world, "n2").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_renews_its_directory_constantly_recovers_from_every_crash() {
     let mut world = World::of(&THREE, 74);
-    world.renew = Duration::from_millis(100);
+    world.times.renew = Duration::from_millis(100);
     let mut nodes = world.bootstrap_cluster(1).await;
     stop(&mut nodes, "n2").await;
     for _ in 0..5 {
         join_then_stop(&world, "n2").await;
     }
     // Without the renewal file, the count is not checked.
-    std::fs::remove_file(world.dir("n2").join("renewed")).unwrap();
+    world.remove("n2/renewed");
     join_then_stop(&world, "n2").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_copy_started_in_isolation_is_refused_on_reconnect() {
-    let (mut world, nodes) = n2_stopped(67).await;
-    let (dir, backup) = (world.dir("n2"), world.dir("backup"));
-    copy(&dir, &backup);
+    let (world, nodes) = n2_stopped(67).await;
+    world.copy("n2", "backup");
     join_then_stop(&world, "n2").await;
-    copy(&backup, &dir);
+    world.copy("backup", "n2");
     // The node is isolated for longer than it waits for a response.
-    world.call = Duration::from_millis(100);
     world.net.cut("n2", Cut::All);
     let node = world.boot("n2");
     let handle = node.start().await.unwrap();
@@ -292,67 +254,59 @@ async fn a_copy_started_in_isolation_is_refused_on_reconnect() {
 }
 
 /// Starts a node several times while it is isolated.
-async fn start_alone(world: &mut World, name: &str) {
+async fn start_alone(world: &World, name: &str) {
     world.net.cut(name, Cut::All);
-    // Shorten its wait for a response.
-    let call = std::mem::replace(&mut world.call, Duration::from_millis(100));
     for _ in 0..3 {
         let node = world.boot(name);
         let handle = node.start().await.unwrap();
-        world.net.wait_for_retry(name).await;
+        several_rounds().await;
         node.kill(Some(handle)).await;
     }
-    world.call = call;
     world.net.cut(name, Cut::Nothing);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn isolated_restarts_do_not_make_a_stale_copy_acceptable() {
-    let (mut world, _nodes) = n2_stopped(71).await;
-    let (dir, backup, newest) = (world.dir("n2"), world.dir("backup"), world.dir("newest"));
-    copy(&dir, &backup);
+    let (world, _nodes) = n2_stopped(71).await;
+    world.copy("n2", "backup");
     join_then_stop(&world, "n2").await;
-    copy(&dir, &newest);
-    copy(&backup, &dir);
-    start_alone(&mut world, "n2").await;
+    world.copy("n2", "newest");
+    world.copy("backup", "n2");
+    start_alone(&world, "n2").await;
     let why = refused(world.boot("n2")).await;
     assert!(matches!(why, StartError::OldCopy { .. }), "{why:?}");
     // The real directory still works after as many isolated starts.
-    copy(&newest, &dir);
-    start_alone(&mut world, "n2").await;
+    world.copy("newest", "n2");
+    start_alone(&world, "n2").await;
     join_then_stop(&world, "n2").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_real_directory_is_accepted_after_a_start_with_an_empty_one() {
     let (world, nodes) = n2_stopped(68).await;
-    let (dir, aside) = (world.dir("n2"), world.dir("aside"));
-    copy(&dir, &aside);
+    world.copy("n2", "aside");
     // Simulate a volume that is not mounted.
-    world.wipe("n2");
+    world.remove("n2");
     for _ in 0..2 {
         let why = refused(world.boot("n2")).await;
         assert!(matches!(why, StartError::DataLoss { .. }), "{why:?}");
     }
     let store = |view: &View| view.node_named("n2").unwrap().store;
     until(&nodes[0].1, |view| store(view) == StoreState::DataLoss).await;
-    copy(&aside, &dir);
+    world.copy("aside", "n2");
     join_then_stop(&world, "n2").await;
     until(&nodes[0].1, |view| store(view) == StoreState::ReadWrite).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_partitioned_node_clears_its_data_loss_state_on_reconnect() {
     let (world, nodes) = World::three(69, 1).await;
     world.net.cut("n2", Cut::All);
     let store = |view: &View| view.node_named("n2").unwrap().store;
-    // Another machine with this name is refused while the real node counts as alive. After that,
-    // the disk is recorded as missing.
-    loop {
-        if let StartError::DataLoss { .. } = refused(world.twin_of("n2")).await {
-            break;
-        }
-    }
+    // Another machine with this name waits while the real node counts as alive. After that, the
+    // disk is recorded as missing.
+    let why = refused(world.twin_of("n2")).await;
+    assert!(matches!(why, StartError::DataLoss { .. }), "{why:?}");
     until(&nodes[0].1, |view| store(view) == StoreState::DataLoss).await;
     world.net.cut("n2", Cut::Nothing);
     for (_, handle) in &nodes {
@@ -363,13 +317,13 @@ async fn a_partitioned_node_clears_its_data_loss_state_on_reconnect() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rolled_back_metadata_replica_is_replaced() {
     let (world, mut nodes) = World::three(70, 1).await;
     leader_first(&mut nodes);
     let (name, old) = (nodes[1].0.name.clone(), nodes[1].1.status());
-    let (store, kept) = (world.dir(&name).join("store"), world.dir("kept"));
-    copy(&store, &kept);
+    let store = format!("{name}/store");
+    world.copy(&store, "kept");
     for topic_limit in 1..20 {
         apply(&nodes[0].1, &policy(topic_limit)).await;
     }
@@ -379,7 +333,7 @@ async fn a_rolled_back_metadata_replica_is_replaced() {
     let id = handle.identity().node;
     let before = handle.view().borrow().meta_on(id);
     stop(&mut nodes, &name).await;
-    copy(&kept, &store);
+    world.copy("kept", store);
     let handle = world.boot(&name).start().await.unwrap();
     let view = until(&handle, |view| {
         view.meta_on(id) > before && view.nodes[&id].generation == Generation(2)

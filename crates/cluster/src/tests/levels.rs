@@ -1,29 +1,25 @@
 //! Tests upgrades: what a node reports, when the feature level rises, and which binaries may start.
 
-use super::world::{World, apply, refused, refused_at_startup, stop, until, wait_until};
+use super::world::{World, apply, path, refused, refused_at_startup, stop, until, wait_until};
 use super::{THREE, leader_report, policy};
 use crate::{StartError, hint};
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::level::KNOWN;
 use fanfare_core::view::{Command, Outcome, Refusal};
 
-#[tokio::test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the test edits a node's files directly"
-)]
+#[tokio::test(start_paused = true)]
 async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     let mut world = World::of(&THREE, 21);
     let mut nodes = world.bootstrap_cluster(2).await;
     let raise = Command::SetLevel { level: KNOWN + 1 };
     world.level = KNOWN + 1;
-    let hint = hint::path(&world.dir("n1"));
+    let hint = hint::path(&path("n1"));
     let mut stale = Vec::new();
     for (at, name) in THREE.into_iter().enumerate() {
         let handle = world.restart(&mut nodes, name).await;
         let id = handle.identity().node;
         until(&handle, |view| view.nodes[&id].level == KNOWN + 1).await;
-        stale = std::fs::read(&hint).unwrap();
+        stale = world.read(&hint);
         let result = handle.propose(&raise).await.unwrap();
         match at {
             2 => assert!(matches!(result, Outcome::Done { .. }), "{result:?}"),
@@ -47,7 +43,7 @@ async fn raising_the_level_needs_all_nodes_and_locks_out_older_binaries() {
     assert_binary_too_old(&refused_at_startup(world.boot("n1")).await);
     // A node that was killed before it saved the hint learns the level from the group, and must
     // still exit.
-    std::fs::write(&hint, stale).unwrap();
+    world.write(&hint, &stale);
     assert_binary_too_old(&refused(world.boot("n1")).await);
     // The other nodes continue without it.
     apply(&nodes[1].1, &policy(5)).await;
@@ -60,7 +56,7 @@ fn assert_binary_too_old(why: &StartError) {
     assert_eq!((*level, *known), (KNOWN + 1, KNOWN));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
     let mut world = World::of(&THREE, 22);
     world.level = 1;
@@ -90,7 +86,7 @@ async fn a_level_1_cluster_uses_no_level_2_commands_or_fields() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_disk_budget_reaches_the_view_after_the_upgrade_without_a_restart() {
     let mut world = World::of(&["n1"], 26);
     world.level = 8;
@@ -105,7 +101,7 @@ async fn the_disk_budget_reaches_the_view_after_the_upgrade_without_a_restart() 
     until(&handle, |view| view.nodes[&id].history_disk >= 7_000).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_budget_that_changes_while_a_node_runs_reaches_the_others() {
     let mut world = World::of(&THREE, 25);
     world.history_budget = 7_000;
@@ -118,7 +114,7 @@ async fn a_budget_that_changes_while_a_node_runs_reaches_the_others() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn below_level_9_a_memory_budget_under_the_stored_size_waits_for_confirmation() {
     let mut world = World::of(&["n1"], 27);
     (world.level, world.history_budget) = (8, 7_000);
@@ -142,7 +138,7 @@ async fn below_level_9_a_memory_budget_under_the_stored_size_waits_for_confirmat
     wait_until(|| handle.unconfirmed_budget().is_none()).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn raising_to_level_2_is_refused_while_a_replica_moves() {
     let shard = ShardId(0);
     let mut world = World::of(&["n1"], 24);

@@ -1,7 +1,9 @@
 //! Tests nodes that join by themselves and nodes that leave permanently.
 
 use super::net::Loss;
-use super::world::{Nodes, World, apply, refused_at_startup, until, wait_until, with_timeout};
+use super::world::{
+    Nodes, World, apply, refused_at_startup, several_rounds, until, wait_until, with_timeout,
+};
 use super::{THREE, leader_report};
 use crate::{Admission, StartError};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
@@ -9,7 +11,7 @@ use fanfare_core::testing::add_node;
 use fanfare_core::view::{Command, NodeState, Outcome, Refusal, View};
 use fanfare_rpc::members::ReplicaStatus;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_empty_node_that_finds_a_cluster_joins_it() {
     let world = World::of(&THREE, 40).admitting(Admission::Open);
     let nodes = world.bootstrap_cluster(2).await;
@@ -25,7 +27,7 @@ async fn an_empty_node_that_finds_a_cluster_joins_it() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_admitted_node_starts_even_if_its_join_request_gets_no_response() {
     let world = World::of(&THREE, 44).admitting(Admission::Open);
     let _nodes = world.bootstrap_cluster(1).await;
@@ -36,12 +38,12 @@ async fn an_admitted_node_starts_even_if_its_join_request_gets_no_response() {
     assert_eq!(handle.identity().node, NodeId(4));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_closed_cluster_does_not_admit_nodes_automatically() {
     let (world, nodes) = World::three(41, 2).await;
     let new = world.boot("n4");
     let waiting = async {
-        world.net.wait_for_retry("n4").await;
+        several_rounds().await;
         assert_eq!(nodes[0].1.view().borrow().nodes.len(), 3);
         new.stop();
     };
@@ -49,7 +51,7 @@ async fn a_closed_cluster_does_not_admit_nodes_automatically() {
     assert!(matches!(started, Err(StartError::Stopped)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refused_node_reports_the_reason() {
     let world = World::of(&THREE, 42).admitting(Admission::Open);
     let nodes = world.bootstrap_cluster(2).await;
@@ -92,17 +94,18 @@ async fn move_until_gone(nodes: &Nodes, node: NodeId) {
         if view.nodes[&node].state == NodeState::Gone {
             return;
         }
+        let mut next = view.version + 1;
         for row in view.shards.iter().filter(|row| !row.leaving.is_empty()) {
             let replicas: Vec<ReplicaId> = row.leaving.iter().map(|r| r.id).collect();
             let shard = row.id;
-            apply(handle, &Command::Left { shard, replicas }).await;
+            next = apply(handle, &Command::Left { shard, replicas }).await;
         }
         mover.replicas.send_replace(reports(&view));
-        until(handle, |now| now.version > view.version).await;
+        until(handle, |now| now.version >= next).await;
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_departing_node_gives_up_all_replicas_and_is_removed() {
     let world = World::of(&["n1", "n2", "n3", "n4"], 43);
     let nodes = world.bootstrap_cluster(4).await;

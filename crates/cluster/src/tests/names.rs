@@ -1,9 +1,7 @@
 //! Tests two clusters with different names, and addresses that lead from one to the other.
 
-use fanfare_host::RealDisk;
-
 use super::THREE;
-use super::world::{World, refused, stop, until};
+use super::world::{World, path, refused, stop, until};
 use crate::{Admission, InitError, StartError, check_data};
 
 /// Asserts that the error names both clusters.
@@ -13,7 +11,7 @@ fn assert_wrong_cluster(why: &StartError) {
     assert!(other, "{why:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_whose_seeds_point_to_another_cluster_does_not_join_it() {
     let mut world = World::of(&THREE, 80).admitting(Admission::Open);
     world.cluster = "prod";
@@ -27,7 +25,7 @@ async fn a_node_whose_seeds_point_to_another_cluster_does_not_join_it() {
     world.boot("n4").join().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_cluster_name_comes_from_other_members_if_the_seed_has_none() {
     let mut world = World::of(&THREE, 81).admitting(Admission::Open);
     world.cluster = "prod";
@@ -43,7 +41,7 @@ async fn the_cluster_name_comes_from_other_members_if_the_seed_has_none() {
     world.boot("n5").join().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_whose_members_report_no_name_still_admits_nodes() {
     let mut world = World::of(&THREE, 82).admitting(Admission::Open);
     let nodes = world.bootstrap_cluster(1).await;
@@ -52,7 +50,7 @@ async fn a_cluster_whose_members_report_no_name_still_admits_nodes() {
     until(&nodes[0].1, |view| view.node_named("n4").is_some()).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn data_is_not_served_under_another_clusters_name() {
     let mut world = World::of(&[], 83);
     world.cluster = "prod";
@@ -62,8 +60,8 @@ async fn data_is_not_served_under_another_clusters_name() {
     node.kill(Some(handle.unwrap())).await;
     world.cluster = "staging";
     // An operator can run this check before stopping the node.
-    let dir = world.dir("solo");
-    let check = |dir, cluster| check_data(&RealDisk, dir, cluster, "solo");
+    let dir = path("solo");
+    let check = |dir, cluster| check_data(&world.disk, dir, cluster, "solo");
     assert!(matches!(
         check(&dir, "staging"),
         Err(StartError::OtherName { .. })
@@ -79,7 +77,7 @@ async fn data_is_not_served_under_another_clusters_name() {
     world.boot("solo").join().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nodes_with_different_cluster_names_do_not_form_a_cluster() {
     let mut world = World::of(&["n1", "n2"], 84);
     world.cluster = "prod";

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_consensus::loopback::LATENCY;
 use fanfare_consensus::{RaftServer, TransportError};
 use fanfare_core::id::NodeId;
 use fanfare_core::repair::Copies;
@@ -16,7 +17,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::world::{address, wait_until};
+use super::world::address;
 
 /// The registry of reachable nodes by address.
 #[derive(Clone, Default)]
@@ -53,8 +54,6 @@ struct NetState {
     lag: Duration,
     /// The blocked traffic, by address.
     cut: BTreeMap<String, Cut>,
-    /// The number of `identify` requests that each node has sent, by name.
-    identified: BTreeMap<String, usize>,
 }
 
 impl Net {
@@ -85,14 +84,6 @@ impl Net {
 
     pub(super) fn unplug(&self, address: &str) {
         self.0.lock().up.remove(address);
-    }
-
-    /// Waits until a node has completed a new round of `identify` requests.
-    pub(super) async fn wait_for_retry(&self, name: &str) {
-        let identified = || self.0.lock().identified.get(name).copied().unwrap_or(0);
-        let before = identified();
-        // The first request may already have its response, so wait for later ones.
-        wait_until(|| identified() > before + 2).await;
     }
 
     fn members(&self, from: &str, to: &str) -> Result<Arc<dyn Members>, CallError> {
@@ -140,24 +131,27 @@ impl Dial for Caller {
     }
 }
 
+impl Remote {
+    /// Returns the node that is at the address when a request arrives.
+    fn reach(&self) -> BoxFuture<'static, Result<Arc<dyn Members>, CallError>> {
+        let (net, from, to) = (self.net.clone(), self.from.clone(), self.address.clone());
+        tokio::time::sleep(LATENCY)
+            .map(move |()| net.members(&from, &to))
+            .boxed()
+    }
+}
+
 impl Members for Remote {
     fn identify(&self, name: String) -> BoxFuture<'static, Result<NodeInfo, CallError>> {
-        let up = self.net.members(&self.from, &self.address);
-        *self
-            .net
-            .0
-            .lock()
-            .identified
-            .entry(name.clone())
-            .or_default() += 1;
-        async move { up?.identify(name).await }.boxed()
+        let up = self.reach();
+        async move { up.await?.identify(name).await }.boxed()
     }
 
     fn adopt(&self, adopt: Adopt) -> BoxFuture<'static, Result<(), AdoptError>> {
         let lost = self.net.loses(Loss::Adoptions, &self.address);
-        let up = self.net.members(&self.from, &self.address);
+        let up = self.reach();
         async move {
-            match up {
+            match up.await {
                 Ok(members) if !lost => members.adopt(adopt).await,
                 Ok(_) => Err(AdoptError::Call(CallError::NoAnswer)),
                 Err(error) => Err(AdoptError::Call(error)),
@@ -168,9 +162,9 @@ impl Members for Remote {
 
     fn join(&self, info: NodeInfo) -> BoxFuture<'static, Result<NodeId, JoinError>> {
         let lost = self.net.loses(Loss::Joins, &self.address);
-        let up = self.net.members(&self.from, &self.address);
+        let up = self.reach();
         async move {
-            let response = up.map_err(JoinError::Call)?.join(info).await;
+            let response = up.await.map_err(JoinError::Call)?.join(info).await;
             match lost {
                 true => std::future::pending().await,
                 false => response,
@@ -187,9 +181,11 @@ impl Members for Remote {
     ) -> BoxFuture<'static, Result<Outcome, ProposeError>> {
         let lost = self.net.loses(Loss::Outcomes, &self.address);
         let lag = self.net.0.lock().lag;
-        let up = self.net.members(&self.from, &self.address);
+        let up = self.reach();
         async move {
-            let members = up.map_err(|error| ProposeError::Unreachable(error.to_string()))?;
+            let members = up
+                .await
+                .map_err(|error| ProposeError::Unreachable(error.to_string()))?;
             let response = members.propose(envelope, command, within).await;
             tokio::time::sleep(lag).await;
             if lost {
@@ -206,23 +202,23 @@ impl Members for Remote {
         envelope: Envelope,
         heartbeat: Heartbeat,
     ) -> BoxFuture<'static, Result<Heartbeat, CallError>> {
-        let up = self.net.members(&self.from, &self.address);
+        let up = self.reach();
         let loses = |address| self.net.loses(Loss::Heartbeats, address);
         let lost = loses(&self.from) || loses(&self.address);
         async move {
             match lost {
                 true => Err(CallError::NoAnswer),
-                false => up?.heartbeat(envelope, heartbeat).await,
+                false => up.await?.heartbeat(envelope, heartbeat).await,
             }
         }
         .boxed()
     }
 
     fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Copies, CallError>> {
-        let up = self.net.members(&self.from, &self.address);
+        let up = self.reach();
         let lag = self.net.0.lock().lag;
         async move {
-            let copies = up?.copies(envelope).await;
+            let copies = up.await?.copies(envelope).await;
             tokio::time::sleep(lag).await;
             copies
         }
@@ -230,7 +226,7 @@ impl Members for Remote {
     }
 
     fn view(&self, envelope: Envelope) -> BoxFuture<'static, Result<Arc<View>, CallError>> {
-        let up = self.net.members(&self.from, &self.address);
-        async move { up?.view(envelope).await }.boxed()
+        let up = self.reach();
+        async move { up.await?.view(envelope).await }.boxed()
     }
 }

@@ -27,7 +27,7 @@ async fn assert_exits_and_is_refused(
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_removed_during_a_partition_stops_on_reconnect() {
     let (world, mut nodes) = World::three(50, 1).await;
     let cut_off = nodes.remove(1);
@@ -42,7 +42,7 @@ async fn a_node_removed_during_a_partition_stops_on_reconnect() {
     assert_exits_and_is_refused(&world, cut_off, &Refusal::NodeGone { node }).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_stays_while_the_successor_of_a_lost_replica_does_not_vote() {
     let (_world, nodes) = World::three(58, 1).await;
     let (shard, handle) = (ShardId(0), &nodes[0].1);
@@ -60,7 +60,7 @@ async fn a_node_stays_while_the_successor_of_a_lost_replica_does_not_vote() {
     assert_eq!(result, Outcome::Refused(needed));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nodes_removed_during_a_partition_do_not_form_a_second_cluster() {
     let (world, mut nodes) = World::three(51, 1).await;
     let (_first, handle) = nodes.remove(0);
@@ -80,7 +80,7 @@ async fn nodes_removed_during_a_partition_do_not_form_a_second_cluster() {
     apply(&handle, &policy(6)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_is_not_removed_after_its_removal_was_reported_as_cancelled() {
     let mut world = World::of(&["n1", "n2", "n3", "n4"], 52);
     let (stopped, mut stops) = mpsc::channel(4);
@@ -118,7 +118,7 @@ async fn a_node_is_not_removed_after_its_removal_was_reported_as_cancelled() {
 }
 
 /// The node is one of its own seeds, so it reaches itself before it has an identity.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_rejoins_under_its_old_name_is_not_treated_as_a_copy() {
     let world = World::of(&THREE, 59).admitting(Admission::Open);
     let mut nodes = world.bootstrap_cluster(1).await;
@@ -129,7 +129,7 @@ async fn a_node_that_rejoins_under_its_old_name_is_not_treated_as_a_copy() {
     for (_, handle) in &nodes {
         until(handle, |view| view.nodes[&node].state == NodeState::Gone).await;
     }
-    world.wipe("n3");
+    world.remove("n3");
     let rejoined = world.boot("n3");
     let handle = rejoined.join().await;
     assert_ne!(handle.identity().node, node);

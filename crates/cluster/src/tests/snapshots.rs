@@ -3,7 +3,7 @@
 use super::world::{World, admit, until, wait_until};
 use super::{THREE, policy};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_joins_late_learns_the_view_by_a_snapshot() {
     let mut world = World::of(&THREE, 31);
     world.snapshot_after = 2 << 10;

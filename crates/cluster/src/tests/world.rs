@@ -1,19 +1,18 @@
-//! An in-process test cluster, with real Raft groups on real disks.
+//! A test cluster on paused time, with real Raft groups, production timeouts and a disk in memory.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_consensus::barrier::Barriers;
-use fanfare_consensus::{
-    GroupConfig, GroupId, Identity, Reserve, Route, StoreOptions, TransportError, loopback,
-};
-use fanfare_core::id::{Generation, NodeId, ReplicaId};
+use fanfare_consensus::loopback::{self, LATENCY};
+use fanfare_consensus::{Identity, Route, StoreOptions, TransportError};
+use fanfare_core::id::{Generation, NodeId};
 use fanfare_core::view::{self, Addresses, Command, Outcome, View};
-use fanfare_host::{Clock, RealClock, RealDisk, Rng, SeededRng};
+use fanfare_host::simulated::{InlineDisk, PausedClock};
+use fanfare_host::{Clock as _, Disk, MemDisk, Rng, SeededRng, create_replacing, read_file};
 use fanfare_rpc::members::ReplicaStatus;
-use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -24,12 +23,17 @@ use crate::{
 };
 
 /// A timeout that only a hung test exceeds.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Awaits a future, and panics after [`TIMEOUT`].
 pub(super) async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -> T {
     let done = tokio::time::timeout(TIMEOUT, work).await;
     done.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
+}
+
+/// Lets every node run several rounds, for a test of what must not happen in them.
+pub(super) async fn several_rounds() {
+    tokio::time::sleep(5 * Times::default().round).await;
 }
 
 /// The running nodes of a test.
@@ -39,7 +43,9 @@ pub(super) type Nodes = Vec<(Node, ClusterHandle)>;
 pub(super) struct World {
     pub(super) net: Net,
     names: Vec<&'static str>,
-    disks: tempfile::TempDir,
+    /// The disk that has the data directories of all nodes.
+    pub(super) disk: MemDisk,
+    clock: PausedClock,
     rng: Arc<dyn Rng>,
     /// The size of the metadata log that triggers a snapshot.
     pub(super) snapshot_after: u64,
@@ -50,34 +56,12 @@ pub(super) struct World {
     pub(super) cluster: &'static str,
     /// The seeds, which default to all nodes.
     pub(super) seeds: Option<Vec<&'static str>>,
-    /// The minimum election timeout.
-    pub(super) election: Duration,
-    /// The timeout for one request to another node.
-    pub(super) call: Duration,
-    /// The interval at which a node renews its data directory.
-    pub(super) renew: Duration,
+    pub(super) times: Times,
     /// How many milliseconds each node's wall clock is ahead.
     pub(super) ahead: BTreeMap<&'static str, u64>,
     /// The barriers of nodes that start from now on.
     pub(super) barriers: Barriers,
     admission: Admission,
-}
-
-/// A clock whose wall time is ahead by a fixed offset.
-struct OffsetClock(RealClock, u64);
-
-impl Clock for OffsetClock {
-    fn now(&self) -> Duration {
-        self.0.now()
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.0.wall_ms() + self.1
-    }
-
-    fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
-        self.0.sleep_until(at)
-    }
 }
 
 /// One running instance of a node.
@@ -93,21 +77,29 @@ pub(super) fn address(name: &str) -> String {
     format!("{name}:7070")
 }
 
+/// Returns the absolute path of a file. Each node's data directory has the node's name.
+pub(super) fn path(name: impl AsRef<Path>) -> PathBuf {
+    Path::new("/data").join(name)
+}
+
 impl World {
     pub(super) fn of(names: &[&'static str], seed: u64) -> Self {
         Self {
             net: Net::default(),
             names: names.to_vec(),
-            disks: tempfile::tempdir().unwrap(),
+            disk: MemDisk::new(),
+            clock: PausedClock::starting_at(1_790_000_000_000),
             rng: Arc::new(SeededRng::new(seed)),
             snapshot_after: 64 << 20,
             level: fanfare_core::level::KNOWN,
             history_budget: 0,
             cluster: "",
             seeds: None,
-            election: Duration::from_millis(150),
-            call: Duration::from_millis(1_000),
-            renew: Duration::from_secs(3_600),
+            times: Times {
+                // This is so long that a node only renews its directory on request.
+                renew: Duration::from_secs(3_600),
+                ..Times::default()
+            },
             ahead: BTreeMap::new(),
             barriers: Barriers::default(),
             admission: Admission::Closed,
@@ -124,11 +116,6 @@ impl World {
     /// Sets whether the nodes admit others.
     pub(super) fn admitting(self, admission: Admission) -> Self {
         Self { admission, ..self }
-    }
-
-    /// Returns the data directory of a node.
-    pub(super) fn dir(&self, name: &str) -> PathBuf {
-        self.disks.path().join(name)
     }
 
     /// Boots a node on its own disk.
@@ -158,29 +145,26 @@ impl World {
 
     fn boot_at(&self, name: &str, disk: &str, address: &str, advertised: &str) -> Node {
         let ahead = self.ahead.get(name).copied().unwrap_or_default();
-        let clock: Arc<dyn Clock> = Arc::new(OffsetClock(RealClock::new(), ahead));
-        let dir = self.dir(disk);
+        let clock = Arc::new(PausedClock::starting_at(self.clock.wall_ms() + ahead));
+        let dir = path(disk);
+        let disk: Arc<dyn Disk> = Arc::new(InlineDisk::new(self.disk.clone(), LATENCY));
         let options = StoreOptions {
             segment_bytes: 1 << 20,
             snapshot_after: self.snapshot_after,
-            reserve: Reserve {
-                bytes: 0,
-                percent: 0,
-            },
             ..StoreOptions::new(clock, Arc::clone(&self.rng))
         };
         let routes = Routes::default();
         let (net, from, known) = (self.net.clone(), address.to_owned(), routes.clone());
-        let real = Arc::new(RealDisk);
-        let groups = loopback::open(real, dir.join("store"), options, move |Route { to, .. }| {
+        let find = move |Route { to, .. }| {
             let target = known.replica(to).ok_or(TransportError::NoAddress(to))?;
             net.server(&from, &target.address)
-        });
+        };
+        let groups = loopback::open(Arc::clone(&disk), dir.join("store"), options, find);
         let server = groups.server.clone();
         let (replicas, reported) = watch::channel(Vec::new());
         let deps = Deps {
             groups,
-            disk: Arc::new(RealDisk),
+            disk,
             dir,
             dial: Arc::new(Caller {
                 net: self.net.clone(),
@@ -197,28 +181,10 @@ impl World {
             barriers: self.barriers.clone(),
             stop: CancellationToken::new(),
         };
-        let millis = Duration::from_millis;
         let seeds = self.seeds.as_ref().unwrap_or(&self.names);
         let config = Config {
             cluster: self.cluster.to_owned(),
-            group: GroupConfig {
-                heartbeat: millis(50),
-                append_timeout: millis(1_000),
-                ..GroupConfig::new(GroupId::Meta, ReplicaId(0)).with_election_timeout(self.election)
-            },
-            times: Times {
-                heartbeat: millis(50),
-                suspect: millis(500),
-                away: millis(60_000),
-                stable_period: millis(100),
-                round: millis(50),
-                call: self.call,
-                retry: millis(20),
-                propose: millis(5_000),
-                // By default this is so long that a node only renews on request.
-                renew: self.renew,
-                init: millis(20_000),
-            },
+            times: self.times,
             admission: self.admission,
             history_budget: self.history_budget,
             ..Config::new(
@@ -251,6 +217,7 @@ impl World {
         let handles: Vec<ClusterHandle> = handles.into_iter().map(Result::unwrap).collect();
         for handle in &handles {
             ready(handle).await.unwrap();
+            until_started(handle, 1).await;
         }
         nodes.into_iter().zip(handles).collect()
     }
@@ -264,9 +231,39 @@ impl World {
         handle
     }
 
-    /// Empties a node's disk.
-    pub(super) fn wipe(&self, name: &str) {
-        std::fs::remove_dir_all(self.dir(name)).unwrap();
+    pub(super) fn read(&self, file: impl AsRef<Path>) -> Vec<u8> {
+        read_file(&self.disk, &path(file), u64::from(u32::MAX)).unwrap()
+    }
+
+    pub(super) fn write(&self, file: impl AsRef<Path>, bytes: &[u8]) {
+        let file = create_replacing(&self.disk, &path(file)).unwrap();
+        file.write_all_at(bytes, 0).unwrap();
+    }
+
+    /// Removes a file, or a directory with all its contents.
+    pub(super) fn remove(&self, name: impl AsRef<Path>) {
+        let path = path(name);
+        let Ok(entries) = self.disk.list(&path) else {
+            return self.disk.remove(&path).unwrap();
+        };
+        entries.into_iter().for_each(|entry| self.remove(entry));
+        self.disk.remove_dir(&path).unwrap();
+    }
+
+    /// Copies a file, or a directory with all its contents, replacing `to`.
+    pub(super) fn copy(&self, from: impl AsRef<Path>, to: impl AsRef<Path>) {
+        let (from, to) = (path(from), path(to));
+        let Ok(entries) = self.disk.list(&from) else {
+            return self.write(to, &self.read(from));
+        };
+        if self.disk.list(&to).is_ok() {
+            self.remove(&to);
+        }
+        self.disk.create_dir_all(&to).unwrap();
+        for entry in entries {
+            let to = to.join(entry.file_name().unwrap());
+            self.copy(entry, to);
+        }
     }
 }
 
@@ -403,7 +400,7 @@ pub(super) async fn until_started(handle: &ClusterHandle, times: u64) -> Arc<Vie
 pub(super) async fn wait_until(mut holds: impl FnMut() -> bool) {
     let waiting = async {
         while !holds() {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(LATENCY).await;
         }
     };
     with_timeout("a condition", waiting).await;
