@@ -2,19 +2,18 @@
 //! early clients to retry.
 
 use std::io;
-use std::path::{Path, PathBuf};
 
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::message::{ContentType, Draft};
 use fanfare_core::readiness::Reason;
 use fanfare_core::rule::RuleLayer;
+use fanfare_host::simulated::{InlineDisk, Machine, Network, PausedClock};
 use fanfare_host::{
-    Clock, Connector, DirLock, Disk, Faults, FaultyDisk, File, Listener, MemDisk, Open, Operation,
-    RealClock, RealDisk, SeededRng, Space, Stream, Tasks, TcpConnector, TcpListener, VolatileDisk,
+    Clock as _, Connector as _, Disk, Faults, FaultyDisk, Listener, MemDisk, Operation, RealClock,
+    RealDisk, SeededRng, StallGuard, Tasks, VolatileDisk,
 };
 use fanfare_rpc::client::{ClientSettings, PublicClient};
 use fanfare_rpc::received::CallError;
-use futures_util::future::BoxFuture;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
@@ -25,63 +24,13 @@ const PROMPT_STOP: Duration = Duration::from_millis(500);
 const GRACE: Duration = Duration::from_secs(10);
 /// Far longer than any step of a test takes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The latency of the network and of disks.
+const LATENCY: Duration = Duration::from_millis(1);
 
-/// An in-memory disk whose calls need no time and no thread, so that a test stays on one thread
-/// with paused time. If a real directory is given, that one is locked instead of its own.
-struct InstantDisk(VolatileDisk, Option<PathBuf>);
-
-impl Disk for InstantDisk {
-    fn lag(&self) -> Option<Duration> {
-        Some(Duration::ZERO)
-    }
-    fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>> {
-        self.0.open(path, how)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.0.rename(from, to)
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.0.remove(path)
-    }
-    fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.remove_dir(path)
-    }
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.0.create_dir_all(path)
-    }
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.sync_dir(path)
-    }
-    fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
-        self.0.list(path)
-    }
-    fn space(&self, path: &Path) -> io::Result<Space> {
-        self.0.space(path)
-    }
-    fn lock(&self, dir: &Path, make: bool) -> io::Result<DirLock> {
-        match &self.1 {
-            Some(dir) => RealDisk.lock(dir, make),
-            None => self.0.lock(dir, make),
-        }
-    }
-}
-
-/// Connects only to the given addresses. A restarted node also tries its former port, which may now
-/// belong to another test's node, whose shutdown would then wait for that connection.
-struct RestrictedConnector(Vec<String>);
-
-impl Connector for RestrictedConnector {
-    fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Stream>> {
-        match self.0.iter().any(|allowed| allowed == address) {
-            true => TcpConnector.connect(address),
-            false => Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }),
-        }
-    }
-}
-
-/// A node with the disk that loses power when its process ends.
+/// A node with the machine and the disk that lose power when its process ends.
 struct Process {
     node: Node,
+    machine: Machine,
     disk: VolatileDisk,
 }
 
@@ -90,35 +39,58 @@ impl Process {
     async fn stopped(self) -> Duration {
         let clock = RealClock::new();
         self.node.shutdown(GRACE).await;
+        self.machine.power_off();
         self.disk.kill();
         clock.now()
     }
 }
 
-async fn deps(disk: impl Disk) -> Deps {
+fn listen(machine: &Machine) -> Box<dyn Listener> {
+    machine.listen(([127, 0, 0, 1], 0).into()).unwrap()
+}
+
+fn deps(machine: &Machine, disk: impl Disk) -> Deps {
     Deps {
+        clock: Arc::new(PausedClock::starting_at(1_790_000_000_000)),
         rng: Arc::new(SeededRng::new(7)),
         disk: Arc::new(disk),
-        ..testing::deps().await
+        connector: Arc::new(machine.clone()),
+        listeners: Listeners {
+            edge: listen(machine),
+            grpc: listen(machine),
+            peer: listen(machine),
+            ops: listen(machine),
+        },
     }
 }
 
-async fn start(disk: &MemDisk, seeds: &[String], mode: Mode) -> Process {
+async fn start(network: &Network, disk: &MemDisk, seeds: Vec<String>, mode: Mode) -> Process {
     let config = Config {
-        seeds: seeds.to_vec(),
+        seeds,
         ..testing::config()
     };
-    let disk = VolatileDisk::new(Arc::new(disk.clone()));
-    let mut deps = deps(InstantDisk(disk.clone(), None)).await;
-    let own = deps.listeners.addresses().unwrap().peer;
-    deps.connector = Arc::new(RestrictedConnector([seeds, &[own]].concat()));
-    let node = Node::start(config, deps, mode).await.unwrap();
-    Process { node, disk }
+    let machine = network.machine();
+    let disk = VolatileDisk::new(Arc::new(InlineDisk::new(disk.clone(), LATENCY)));
+    let node = Node::start(config, deps(&machine, disk.clone()), mode);
+    Process {
+        node: node.await.unwrap(),
+        machine,
+        disk,
+    }
+}
+
+/// Starts an empty node, and returns it with its seed, which never responds.
+async fn start_with_a_silent_seed() -> (Process, Box<dyn Listener>) {
+    let network = Network::new(LATENCY);
+    let seed = listen(&network.machine());
+    let seeds = vec![seed.local_addr().unwrap().to_string()];
+    let process = start(&network, &MemDisk::new(), seeds, Mode::default()).await;
+    (process, seed)
 }
 
 /// Returns the raw response to a `GET` request.
-async fn get(listener: &str, path: &str) -> String {
-    let mut stream = TcpConnector.connect(listener).await.unwrap();
+async fn get(from: &Machine, listener: &str, path: &str) -> String {
+    let mut stream = from.connect(listener).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut response = String::new();
@@ -130,7 +102,7 @@ async fn get(listener: &str, path: &str) -> String {
 }
 
 /// Stops a node after `step` steps of its startup. Returns true if startup had completed by then.
-async fn stopped_at(step: u32, disk: &MemDisk) -> bool {
+async fn stopped_at(step: u32, network: &Network, disk: &MemDisk) -> bool {
     let (steps, mut taken) = watch::channel(0_u32);
     // No failure is injected. The hook only counts the steps of startup.
     let fail_points = FailPoints::new(move |at| {
@@ -144,7 +116,7 @@ async fn stopped_at(step: u32, disk: &MemDisk) -> bool {
         fail_points,
         ..Mode::default()
     };
-    let process = start(disk, &[], mode).await;
+    let process = start(network, disk, Vec::new(), mode).await;
     let is_up = tokio::select! { biased;
         ready = process.node.ready() => {
             ready.map_err(|fatal| fatal.0).unwrap();
@@ -160,7 +132,7 @@ async fn stopped_at(step: u32, disk: &MemDisk) -> bool {
 #[tokio::test(start_paused = true)]
 async fn a_node_can_be_stopped_at_every_step_of_its_first_start() {
     let mut step = 1;
-    while !stopped_at(step, &MemDisk::new()).await {
+    while !stopped_at(step, &Network::new(LATENCY), &MemDisk::new()).await {
         step += 1;
     }
     assert!(step > 10, "{step} steps");
@@ -168,34 +140,32 @@ async fn a_node_can_be_stopped_at_every_step_of_its_first_start() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_can_be_stopped_at_every_step_of_a_later_start() {
-    let disk = MemDisk::new();
+    let (network, disk) = (Network::new(LATENCY), MemDisk::new());
     let mut step = 1;
-    while !stopped_at(step, &disk).await {
+    while !stopped_at(step, &network, &disk).await {
         step += 1;
     }
     // The interrupted startup resumes and completes.
-    assert!(stopped_at(u32::MAX, &disk).await);
+    assert!(stopped_at(u32::MAX, &network, &disk).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_waits_for_its_cluster_can_be_stopped() {
-    // This seed accepts connections but never responds.
-    let seed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let seeds = [seed.local_addr().unwrap().to_string()];
-    let process = start(&MemDisk::new(), &seeds, Mode::default()).await;
+    let (process, seed) = start_with_a_silent_seed().await;
+    let seed_address = seed.local_addr().unwrap().to_string();
     let ready = process.node.ready();
     let waits = tokio::time::timeout(Duration::from_secs(60), ready).await;
     assert!(waits.is_err(), "it has no cluster");
     // That seed may have a cluster, and creating another would split the nodes.
     let why = process.node.health().explain().unwrap_err();
-    let whom = format!("cannot reach {}: if they have one", seeds[0]);
+    let whom = format!("cannot reach {seed_address}: if they have one");
     assert!(why.contains(&whom), "{why}");
     // Clients get the same advice, but without the addresses of other nodes.
     let edge = process.node.addresses().edge.clone();
-    let response = get(&edge, "/v1/poll?topic=news").await;
+    let response = get(&process.machine, &edge, "/v1/poll?topic=news").await;
     assert!(response.contains("\"field\":\"cluster\""), "{response}");
     assert!(
-        response.contains("fanfare cluster init") && !response.contains(&seeds[0]),
+        response.contains("fanfare cluster init") && !response.contains(&seed_address),
         "{response}"
     );
     let took = process.stopped().await;
@@ -206,10 +176,13 @@ async fn a_node_that_waits_for_its_cluster_can_be_stopped() {
 #[tokio::test(start_paused = true)]
 async fn a_node_whose_log_does_not_close_keeps_its_directory_locked() {
     let (dir, faults) = (tempfile::tempdir().unwrap(), Faults::default());
-    let volatile = VolatileDisk::new(Arc::new(MemDisk::new()));
-    let quick = InstantDisk(volatile, Some(dir.path().to_owned()));
-    let config = testing::config();
-    let deps = deps(FaultyDisk::new(Arc::new(quick), faults.clone())).await;
+    let config = Config {
+        data: dir.path().into(),
+        ..testing::config()
+    };
+    // Only a real directory can be locked.
+    let disk = FaultyDisk::new(Arc::new(InlineDisk::new(RealDisk, LATENCY)), faults.clone());
+    let deps = deps(&Network::new(LATENCY).machine(), disk);
     let mode = Mode {
         init: Some(1),
         ..Mode::default()
@@ -224,14 +197,12 @@ async fn a_node_whose_log_does_not_close_keeps_its_directory_locked() {
     assert_eq!(refused, io::ErrorKind::WouldBlock);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_starting_node_asks_clients_to_retry() {
-    let seed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let seeds = [seed.local_addr().unwrap().to_string()];
-    let process = start(&MemDisk::new(), &seeds, Mode::default()).await;
+    let (process, _seed) = start_with_a_silent_seed().await;
     let client = PublicClient::connect(
         &process.node.addresses().grpc,
-        Arc::new(TcpConnector),
+        Arc::new(process.machine.clone()),
         Tasks::default(),
         ClientSettings::default(),
     );
@@ -256,26 +227,34 @@ async fn a_starting_node_asks_clients_to_retry() {
     process.stopped().await;
 }
 
-#[tokio::test]
-async fn a_recovering_node_is_live_but_not_ready() {
+/// Returns a disk that blocks the thread that creates a file until the guard is dropped. Paused
+/// time would stand still meanwhile.
+fn disk_stalled_in_real_time() -> (FaultyDisk, StallGuard) {
     let faults = Faults::default();
     let hung = faults.hold(Operation::Create);
-    let deps = deps(FaultyDisk::new(Arc::new(MemDisk::new()), faults)).await;
+    (FaultyDisk::new(Arc::new(MemDisk::new()), faults), hung)
+}
+
+#[tokio::test]
+async fn a_recovering_node_is_live_but_not_ready() {
+    let (disk, hung) = disk_stalled_in_real_time();
+    let machine = Network::new(LATENCY).machine();
+    let deps = deps(&machine, disk);
     let Addresses { edge, ops, .. } = deps.listeners.addresses().unwrap();
     let config = testing::config();
     let requests = async {
-        let lives = get(&ops, "/healthz").await;
+        let lives = get(&machine, &ops, "/healthz").await;
         assert!(lives.ends_with("\r\n\r\nok\n"), "{lives}");
         let why = format!("\r\n\r\nnot ready: {}\n", Reason::Recovering);
         for (listener, path) in [(&ops, "/readyz"), (&edge, "/v1/ready")] {
-            let ready = get(listener, path).await;
+            let ready = get(&machine, listener, path).await;
             assert!(
                 ready.starts_with("HTTP/1.1 503 ") && ready.ends_with(&why),
                 "{ready}"
             );
         }
         // Requests for other paths wait until recovery has finished.
-        let counts = get(&ops, "/metrics");
+        let counts = get(&machine, &ops, "/metrics");
         let ((), counts) = tokio::join!(async { drop(hung) }, counts);
         assert!(counts.contains("fanfare_ready 0"), "{counts}");
     };
