@@ -1,18 +1,15 @@
-//! A scripted server on loopback, and a network with a wall clock that tests can advance.
+//! A scripted server on a simulated network, for tests with paused time.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use fanfare_core::device::WebAddress;
-use fanfare_host::{
-    Clock, Counter, Listener as _, RealClock, TcpConnector, TcpListener, TlsConnector,
-};
-use futures_util::future::BoxFuture;
+use fanfare_host::simulated::{self, Machine, PausedClock};
+use fanfare_host::{Counter, Listener, TlsConnector};
 use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -49,25 +46,21 @@ pub(crate) fn browser() -> WebAddress {
     }
 }
 
-struct TestClock(RealClock, Arc<AtomicU64>);
+/// Returns a listener on a free port, and its URL.
+pub(crate) fn listen(machine: &Machine) -> (Box<dyn Listener>, String) {
+    let listener = machine.listen(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    (listener, url)
+}
 
-impl Clock for TestClock {
-    fn now(&self) -> Duration {
-        self.0.now()
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.1.load(Ordering::Relaxed)
-    }
-
-    fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
-        self.0.sleep_until(at)
-    }
+pub(crate) async fn pass_minutes(minutes: u64) {
+    tokio::time::sleep(Duration::from_secs(minutes * 60)).await;
 }
 
 /// Serves HTTP/1.1 and HTTP/2 without TLS.
 pub(crate) struct Server {
     pub(crate) url: String,
+    pub(crate) machine: Machine,
     pub(crate) network: Arc<Network>,
     /// The network has one descriptor of its own, and may borrow two of these four.
     pub(crate) incoming: Arc<Semaphore>,
@@ -75,19 +68,19 @@ pub(crate) struct Server {
     pub(crate) requests: Mutex<Vec<HeaderMap>>,
     pub(crate) hangs: Notify,
     script: Mutex<VecDeque<(u16, String)>>,
-    wall_ms: Arc<AtomicU64>,
 }
 
 impl Server {
-    pub(crate) async fn start() -> Arc<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (wall_ms, incoming) = (Arc::<AtomicU64>::default(), Arc::new(Semaphore::new(4)));
+    pub(crate) fn start() -> Arc<Self> {
+        let machine = simulated::Network::new(Duration::from_millis(1)).machine();
+        let (listener, url) = listen(&machine);
+        let incoming = Arc::new(Semaphore::new(4));
         let server = Arc::new(Self {
-            url: format!("http://{}", listener.local_addr().unwrap()),
+            url,
             network: Arc::new(Network {
-                clock: Arc::new(TestClock(RealClock::new(), Arc::clone(&wall_ms))),
-                connector: Arc::new(TcpConnector),
-                tls: TlsConnector::new(Arc::new(TcpConnector)),
+                clock: Arc::new(PausedClock::starting_at(0)),
+                connector: Arc::new(machine.clone()),
+                tls: TlsConnector::new(Arc::new(machine.clone())),
                 descriptors: Descriptors::new(1, Arc::clone(&incoming)),
                 tasks: TaskTracker::new(),
                 stop: CancellationToken::new(),
@@ -98,7 +91,7 @@ impl Server {
             requests: Mutex::default(),
             hangs: Notify::new(),
             script: Mutex::default(),
-            wall_ms,
+            machine,
         });
         TaskTracker::new().spawn(Arc::clone(&server).accept(listener));
         server
@@ -109,11 +102,7 @@ impl Server {
         self.script.lock().push_back((status, body.to_owned()));
     }
 
-    pub(crate) fn pass_minutes(&self, minutes: u64) {
-        self.wall_ms.fetch_add(minutes * 60_000, Ordering::Relaxed);
-    }
-
-    async fn accept(self: Arc<Self>, listener: TcpListener) {
+    async fn accept(self: Arc<Self>, listener: Box<dyn Listener>) {
         while let Ok((stream, _)) = listener.accept().await {
             self.connections.inc();
             let server = Arc::clone(&self);

@@ -1,24 +1,20 @@
 //! Tests the reuse and the limits of connections.
 
-use fanfare_host::{Listener as _, TcpListener};
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
-use crate::testing::{HANG, Server};
+use crate::testing::{HANG, Server, listen, pass_minutes};
 
-fn options(alpn: Alpn) -> Options {
-    Options {
+fn start(alpn: Alpn) -> (Arc<Server>, Client) {
+    let server = Server::start();
+    let options = Options {
         alpn,
         public_names: true,
         body_timeout: Duration::from_secs(60),
         max_age: MAX_AGE,
-    }
-}
-
-async fn start(alpn: Alpn) -> (Arc<Server>, Client) {
-    let server = Server::start().await;
-    let client = Client::new(&server.network, options(alpn));
+    };
+    let client = Client::new(&server.network, options);
     (server, client)
 }
 
@@ -28,10 +24,10 @@ async fn post(client: &Client, url: &str) -> Result<Response, Error> {
         .await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_is_reused_until_a_request_on_it_is_abandoned() {
     for alpn in [Alpn::Http1, Alpn::Http2] {
-        let (server, client) = start(alpn).await;
+        let (server, client) = start(alpn);
         server.script(429, "try later");
         server.script(HANG, "");
         assert_eq!(post(&client, &server.url).await.unwrap().status, 429);
@@ -44,23 +40,21 @@ async fn a_connection_is_reused_until_a_request_on_it_is_abandoned() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_in_constant_use_is_replaced_at_its_maximum_age() {
     for alpn in [Alpn::Http1, Alpn::Http2] {
-        let (server, client) = start(alpn).await;
+        let (server, client) = start(alpn);
         for connections in [1, 1, 1, 2] {
             assert_eq!(post(&client, &server.url).await.unwrap().status, 200);
             assert_eq!(server.connections.get(), connections);
-            tokio::time::pause();
-            tokio::time::advance(MAX_AGE / 3).await;
-            tokio::time::resume();
+            tokio::time::sleep(MAX_AGE / 3).await;
         }
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_server_error_ends_the_use_of_an_http2_connection_but_not_its_other_requests() {
-    let (server, client) = start(Alpn::Http2).await;
+    let (server, client) = start(Alpn::Http2);
     server.script(HANG, "");
     server.script(500, "broken");
     let others = async {
@@ -75,44 +69,40 @@ async fn a_server_error_ends_the_use_of_an_http2_connection_but_not_its_other_re
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_burst_shares_http2_connections() {
-    let (server, client) = start(Alpn::Http2).await;
+    let (server, client) = start(Alpn::Http2);
     for response in join_all((0..250).map(|_| post(&client, &server.url))).await {
         assert_eq!(response.unwrap().status, 200);
     }
     assert!(server.connections.get() <= 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn half_of_the_incoming_descriptors_are_borrowed_and_returned_when_idle() {
-    let (server, client) = start(Alpn::Http1).await;
+    let (server, client) = start(Alpn::Http1);
     let responses = join_all((0..4).map(|_| post(&client, &server.url))).await;
     assert!(matches!(
         responses[..],
         [Ok(_), Ok(_), Ok(_), Err(Error::NoDescriptor)]
     ));
     assert_eq!(server.incoming.available_permits(), 2);
-    tokio::time::pause();
-    server.network.clock.sleep(Duration::from_secs(60)).await;
+    pass_minutes(1).await;
     assert_eq!(server.incoming.available_permits(), 4);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_the_beginning_of_a_long_response_is_read() {
-    let (server, client) = start(Alpn::Http1).await;
+    let (server, client) = start(Alpn::Http1);
     server.script(200, &"x".repeat(1 << 20));
     assert_eq!(post(&client, &server.url).await.unwrap().body.len(), 4_096);
     assert!(post(&client, &server.url).await.unwrap().body.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_status_counts_although_its_body_never_ends() {
-    let mut options = options(Alpn::Http1);
-    options.body_timeout = Duration::from_millis(10);
-    let client = Client::new(&Server::start().await.network, options);
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (server, client) = start(Alpn::Http1);
+    let (listener, url) = listen(&server.machine);
     let serve = async {
         let (mut stream, _) = listener.accept().await?;
         stream.read_u8().await?;
@@ -124,21 +114,20 @@ async fn a_status_counts_although_its_body_never_ends() {
     closed.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_name_with_a_private_address_is_not_contacted() {
-    let (server, client) = start(Alpn::Http1).await;
+    let (server, client) = start(Alpn::Http1);
     let response = post(&client, &server.url.replace("127.0.0.1", "localhost")).await;
     assert!(matches!(response, Err(Error::NotPublic)));
     assert_eq!(server.connections.get(), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_the_server_did_not_process_is_sent_on_three_connections() {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     const GOAWAY_BEFORE_ANY_STREAM: [u8; 17] = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-    let (_server, client) = start(Alpn::Http2).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (server, client) = start(Alpn::Http2);
+    let (listener, url) = listen(&server.machine);
     let mut streams = Vec::new();
     let serve = async {
         while let Ok((mut stream, _)) = listener.accept().await {

@@ -12,7 +12,7 @@ use fanfare_host::within;
 use serde_json::json;
 
 use super::*;
-use crate::testing::{HANG, PRIVATE_KEY, Server, browser};
+use crate::testing::{HANG, PRIVATE_KEY, Server, browser, pass_minutes};
 
 const GRANT: &str = r#"{"access_token":"abc","expires_in":3599}"#;
 
@@ -50,8 +50,8 @@ fn web_account() -> WebAccount {
     }
 }
 
-async fn start(account: fn(&Server) -> Account) -> (Arc<Server>, Providers) {
-    let server = Server::start().await;
+fn start(account: fn(&Server) -> Account) -> (Arc<Server>, Providers) {
+    let server = Server::start();
     let providers = Providers::new(Arc::clone(&server.network));
     assert!(providers.install(account(&server)));
     (server, providers)
@@ -73,12 +73,12 @@ fn retry(error: &str, seconds: u64) -> SendResult {
     SendResult::Retry { error, after }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn apns_gets_a_new_token_after_50_minutes_and_a_retry_after_15() {
-    let (server, providers) = start(apns).await;
+    let (server, providers) = start(apns);
     let request = request(PushAddress::Apns("ab".to_owned()));
     for minutes in [0, 49, 1] {
-        server.pass_minutes(minutes);
+        pass_minutes(minutes).await;
         assert!(!providers.install(apns(&server)));
         assert_eq!(providers.send(&request).await, SendResult::Accepted);
     }
@@ -90,9 +90,9 @@ async fn apns_gets_a_new_token_after_50_minutes_and_a_retry_after_15() {
     assert_eq!(providers.send(&request).await, retry("503 Shutdown", 900));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn fcm_is_retried_no_sooner_than_google_asks() {
-    let (server, providers) = start(fcm).await;
+    let (server, providers) = start(fcm);
     let request = request(PushAddress::FcmToken("a".to_owned()));
     for status in [200, 429, 502, HANG] {
         server.script(status, GRANT);
@@ -102,21 +102,14 @@ async fn fcm_is_retried_no_sooner_than_google_asks() {
         retry("429 Too Many Requests", 60)
     );
     assert_eq!(providers.send(&request).await, retry("502 Bad Gateway", 10));
-    let sending = within(
-        &*server.network.clock,
-        REQUEST_TIMEOUT,
-        providers.send(&request),
-    );
-    let (result, ()) = tokio::join!(sending, async {
-        server.hangs.notified().await;
-        tokio::time::pause();
-    });
+    let clock = &*server.network.clock;
+    let result = within(clock, REQUEST_TIMEOUT, providers.send(&request)).await;
     assert_eq!(result, Some(retry("timeout: no response within 15 s", 10)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn concurrent_requests_share_the_renewal_of_an_oauth_token_and_its_failure() {
-    let (server, providers) = start(fcm).await;
+    let (server, providers) = start(fcm);
     let request = request(PushAddress::FcmToken("a".to_owned()));
     let send_two = async || tokio::join!(providers.send(&request), providers.send(&request));
     server.script(200, GRANT);
@@ -124,33 +117,29 @@ async fn concurrent_requests_share_the_renewal_of_an_oauth_token_and_its_failure
         send_two().await,
         (SendResult::Accepted, SendResult::Accepted)
     );
-    server.pass_minutes(56);
-    // A failure is shared for only a second. Paused time stands still while a blocking task runs.
-    let (_running, ended) = std::sync::mpsc::channel::<()>();
-    server.network.tasks.spawn_blocking(move || ended.recv());
-    tokio::time::pause();
+    pass_minutes(56).await;
     server.script(400, r#"{"error":"invalid_grant"}"#);
     let failure = retry("cannot get an OAuth token: 400 invalid_grant", 10);
     assert_eq!(send_two().await, (failure.clone(), failure));
     assert_eq!(server.requests.lock().len(), 4);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_vapid_token_is_kept_for_each_origin_until_an_hour_before_it_expires() {
-    let server = Server::start().await;
+    let server = Server::start();
     let web = web::WebPush::new(web_account(), &server.network);
     let token = |origin| web.token(origin).unwrap().header;
     let first = token("https://a.example");
     assert_ne!(token("https://b.example"), first);
-    server.pass_minutes(659);
+    pass_minutes(659).await;
     assert_eq!(token("https://a.example"), first);
-    server.pass_minutes(1);
+    pass_minutes(1).await;
     assert_ne!(token("https://a.example"), first);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_endpoint_whose_host_is_no_longer_listed_gets_nothing() {
-    let (server, providers) = start(|_| Account::Web(web_account())).await;
+    let (server, providers) = start(|_| Account::Web(web_account()));
     let mut address = browser();
     address.endpoint = server.url.replace("http", "https");
     let result = providers.send(&request(PushAddress::Web(address))).await;
@@ -158,10 +147,10 @@ async fn an_endpoint_whose_host_is_no_longer_listed_gets_nothing() {
     assert_eq!(server.connections.get(), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn apns_is_asked_once_more_on_a_new_connection_after_an_error_of_the_connection() {
     for (status, reason) in [(500, "InternalServerError"), (400, "IdleTimeout")] {
-        let (server, providers) = start(apns).await;
+        let (server, providers) = start(apns);
         let request = request(PushAddress::Apns("ab".to_owned()));
         let body = json!({ "reason": reason }).to_string();
         server.script(status, &body);
@@ -175,9 +164,9 @@ async fn apns_is_asked_once_more_on_a_new_connection_after_an_error_of_the_conne
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn apns_removes_only_a_device_that_has_not_registered_since_its_token_ended() {
-    let (server, providers) = start(apns).await;
+    let (server, providers) = start(apns);
     let request = request(PushAddress::Apns("ab".to_owned()));
     for (timestamp, is_gone) in [
         (json!(4_999), false),
@@ -191,9 +180,9 @@ async fn apns_removes_only_a_device_that_has_not_registered_since_its_token_ende
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn fcm_invalidates_a_token_only_if_the_error_is_about_the_token() {
-    let (server, providers) = start(fcm).await;
+    let (server, providers) = start(fcm);
     let request = request(PushAddress::FcmToken("a".to_owned()));
     let field = |name| json!([{ "fieldViolations": [{ "field": name }] }]);
     let bad_token = "The registration token is not a valid FCM registration token";
