@@ -51,7 +51,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn queued_values_are_batched_in_order() {
         let (tx, rx) = mpsc::channel(10);
         for n in 0..3 {
@@ -65,7 +65,7 @@ mod tests {
         assert_eq!(out.next().await, None);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_batch_is_closed_by_its_bytes() {
         let (tx, rx) = mpsc::channel(10);
         for n in [600_000_u64, 600_000, 2_000_000, 1] {

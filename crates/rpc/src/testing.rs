@@ -1,6 +1,5 @@
-//! Helpers shared by this crate's tests: a loopback server, a cluster view and sample values.
+//! Helpers shared by this crate's tests: a simulated network, a cluster view and sample values.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,8 @@ use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId
 use fanfare_core::position::Position;
 use fanfare_core::testing::node;
 use fanfare_core::view::{Addresses, NodeState, StoreState, View};
-use fanfare_host::{Connector as _, Listener as _, TcpConnector, TcpListener};
+use fanfare_host::Listener;
+use fanfare_host::simulated::{Machine, Network};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
@@ -21,16 +21,23 @@ use crate::members::{HandOver, Heartbeat, Known, NodeInfo, ReplicaStatus, Stage}
 use crate::roster::{SessionRow, SessionTopic};
 use crate::server::Routes;
 
+/// Returns the simulated machine on which the servers and clients of this thread's test run.
+pub(crate) fn machine() -> Machine {
+    thread_local! {
+        static MACHINE: Machine = Network::new(Duration::from_millis(1)).machine();
+    }
+    MACHINE.with(Machine::clone)
+}
+
 /// A server that runs until it is dropped.
 pub(crate) struct Served {
-    pub(crate) address: SocketAddr,
+    pub(crate) address: String,
     _accepting: AbortOnDropHandle<()>,
 }
 
 /// Serves `routes` over HTTP/2 on a free port.
-pub(crate) async fn serve(routes: Routes) -> Served {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
+pub(crate) fn serve(routes: Routes) -> Served {
+    let (listener, address) = silent();
     let service = TowerToHyperService::new(routes.into_axum_router());
     let tasks = TaskTracker::new();
     let connections = tasks.clone();
@@ -53,13 +60,8 @@ pub(crate) async fn serve(routes: Routes) -> Served {
 }
 
 /// Returns an address on which nothing listens.
-pub(crate) async fn nowhere() -> String {
-    let (listener, address) = silent().await;
-    // The end that closes first stays in `TIME_WAIT`, so no other test gets this port.
-    let client = TcpConnector.connect(&address).await.unwrap();
-    drop(listener.accept().await.unwrap());
-    drop(client);
-    address
+pub(crate) fn nowhere() -> String {
+    silent().1
 }
 
 pub(crate) fn identity(node: u64) -> Identity {
@@ -128,8 +130,8 @@ pub(crate) fn session_row() -> SessionRow {
 }
 
 /// Returns a listener that accepts connections but never reads from them, and its address.
-pub(crate) async fn silent() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+pub(crate) fn silent() -> (Box<dyn Listener>, String) {
+    let listener = machine().listen(([127, 0, 0, 1], 0).into()).unwrap();
     let address = listener.local_addr().unwrap().to_string();
     (listener, address)
 }

@@ -1,4 +1,4 @@
-//! Tests with two nodes over loopback. The second serves a scripted broker, and the first calls it.
+//! Tests with two simulated nodes. The second serves a scripted broker, and the first calls it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use fanfare_core::repair::{Copies, Copy};
 use fanfare_core::shard::Toll;
 use fanfare_core::testing::{self, draft, publish_request};
 use fanfare_core::view::{Command, NodeState, Outcome, View};
-use fanfare_host::{Connector, TcpConnector};
+use fanfare_host::Connector;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -38,7 +38,7 @@ use crate::peer::{Peer, Peers as _, Read};
 use crate::raft::{RaftCall, RaftError, RaftHandler, RaftRoute};
 use crate::server::{PeerServices, peer_routes};
 use crate::testing::{
-    LocalState, Served, identity, local_state, node_info, nowhere, serve, silent, view,
+    LocalState, Served, identity, local_state, machine, node_info, nowhere, serve, silent, view,
 };
 use crate::topics::{Preview, TopicCommand, TopicRow};
 
@@ -351,7 +351,7 @@ impl Pair {
     }
 
     fn members(&self) -> Arc<dyn Members> {
-        self.clients.members(&self.served.address.to_string())
+        self.clients.members(&self.served.address)
     }
 
     /// Opens a publish link to node 2.
@@ -372,12 +372,9 @@ fn services(script: &Arc<Script>, callee: &LocalState) -> PeerServices {
     }
 }
 
-fn clients(
-    caller: &LocalState,
-    connector: Arc<dyn Connector>,
-    settings: ClientSettings,
-) -> PeerClients {
+fn clients(caller: &LocalState, connector: Arc<dyn Connector>) -> PeerClients {
     let (own, local) = (Arc::new(Script::default()), caller.local.clone());
+    let settings = ClientSettings::default();
     PeerClients::new(own, local, connector, TaskTracker::new(), settings)
 }
 
@@ -390,30 +387,15 @@ fn envelope(to: u64) -> Envelope {
     }
 }
 
-/// Returns a pair whose calls do not time out on a busy machine.
-async fn pair() -> Pair {
-    pair_with_timeout(Duration::from_secs(30)).await
-}
-
-/// Returns a pair with this timeout for short requests, and twice as much for long ones.
-async fn pair_with_timeout(short_timeout: Duration) -> Pair {
+fn pair() -> Pair {
     let script = Arc::new(Script::default());
-    let callee = local_state(2, view(&[(1, nowhere().await), (2, nowhere().await)]));
-    let served = serve(peer_routes(services(&script, &callee))).await;
+    let callee = local_state(2, view(&[(1, nowhere()), (2, nowhere())]));
+    let served = serve(peer_routes(services(&script, &callee)));
     let caller = local_state(
         1,
-        view(&[
-            (1, nowhere().await),
-            (2, served.address.to_string()),
-            (3, nowhere().await),
-        ]),
+        view(&[(1, nowhere()), (2, served.address.clone()), (3, nowhere())]),
     );
-    let settings = ClientSettings {
-        short_timeout,
-        long_timeout: short_timeout * 2,
-        ..Default::default()
-    };
-    let clients = clients(&caller, Arc::new(TcpConnector), settings);
+    let clients = clients(&caller, Arc::new(machine()));
     Pair {
         clients,
         caller,

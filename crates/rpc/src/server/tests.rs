@@ -18,13 +18,14 @@ use fanfare_core::repair::{Copy, Findings, Verdict};
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, Rules};
 use fanfare_core::shard::{At, RuleChange, Toll};
 use fanfare_core::testing::{self, shard_row, topic, trimmed};
-use fanfare_host::TcpConnector;
-use futures_util::future::FutureExt as _;
+use fanfare_host::Connector as _;
+use futures_util::future::{FutureExt as _, TryFutureExt as _};
+use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::TaskTracker;
-use tonic::transport::Channel;
+use tonic::transport::{Channel, Endpoint};
 use tonic_types::{RpcStatusExt as _, StatusExt as _};
 
 use super::{Health, PublicServices, public_routes};
@@ -39,7 +40,7 @@ use crate::public::{
     RepairRequest, Sample, ShardStatus, StreamDraft, StreamReplies, StreamReply, SubscribeRequest,
     Subscribed, Subscriber, TopicAdmin, TopicDump, Upgraded,
 };
-use crate::testing::{Served, serve, view};
+use crate::testing::{Served, machine, serve, view};
 use crate::topics::{Preview, TopicInfo, TopicRow};
 
 mod admin;
@@ -398,12 +399,12 @@ struct Public {
 
 impl Public {
     fn client(&self) -> PublicClient {
-        client(&self.served.address.to_string())
+        client(&self.served.address)
     }
 }
 
 fn client(address: &str) -> PublicClient {
-    let (connector, settings) = (Arc::new(TcpConnector), ClientSettings::default());
+    let (connector, settings) = (Arc::new(machine()), ClientSettings::default());
     PublicClient::connect(address, connector, TaskTracker::new(), settings).unwrap()
 }
 
@@ -423,12 +424,12 @@ async fn public() -> Public {
         max_message: 1 << 20,
     };
     let (routes, health) = public_routes(services).unwrap();
-    let served = serve(routes).await;
-    let address = format!("http://{}", served.address);
-    let channel = tonic::transport::Endpoint::from_shared(address)
-        .unwrap()
-        .connect()
-        .await;
+    let served = serve(routes);
+    let address = served.address.clone();
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+    let dial =
+        tower::service_fn(move |_: http::Uri| machine().connect(&address).map_ok(TokioIo::new));
+    let channel = endpoint.connect_with_connector(dial).await;
     Public {
         script,
         channel: channel.unwrap(),

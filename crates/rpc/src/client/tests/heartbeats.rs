@@ -60,25 +60,16 @@ impl Raft for Scripted {
 
 /// Connects node 1 to node 2 at `address`.
 fn connected(address: String) -> (PeerClients, At) {
-    connected_with_timeout(address, ClientSettings::default().short_timeout)
-}
-
-/// Like [`connected`], with a custom response timeout.
-fn connected_with_timeout(address: String, short_timeout: Duration) -> (PeerClients, At) {
     let caller = local_state(1, view(&[(2, address)]));
-    let settings = ClientSettings {
-        short_timeout,
-        ..ClientSettings::default()
-    };
-    let clients = clients(&caller, Arc::new(TcpConnector), settings);
+    let clients = clients(&caller, Arc::new(machine()));
     let at = clients.at(NodeId(2)).unwrap();
     (clients, at)
 }
 
-async fn scripted() -> (PeerClients, At, Sent, Served) {
+fn scripted() -> (PeerClients, At, Sent, Served) {
     let (to_test, sent) = mpsc::channel(16);
-    let served = serve(Routes::new(RaftServer::new(Scripted(to_test)))).await;
-    let (clients, at) = connected(served.address.to_string());
+    let served = serve(Routes::new(RaftServer::new(Scripted(to_test))));
+    let (clients, at) = connected(served.address.clone());
     (clients, at, sent, served)
 }
 
@@ -132,9 +123,9 @@ fn assert_unreachable(result: &Result<Bytes, RaftError>) {
     assert!(unreachable, "{result:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn concurrent_heartbeats_share_one_message_and_each_gets_its_response() {
-    let (clients, at, mut sent, _served) = scripted().await;
+    let (clients, at, mut sent, _served) = scripted();
     for _ in 0..3 {
         let heartbeats = (0..50).map(|replica| heartbeat(&clients, &at, replica));
         let responding = async {
@@ -157,9 +148,9 @@ async fn concurrent_heartbeats_share_one_message_and_each_gets_its_response() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_heartbeat_without_a_response_blocks_no_other() {
-    let (clients, at, mut sent, _served) = scripted().await;
+    let (clients, at, mut sent, _served) = scripted();
     let silent = heartbeat(&clients, &at, 7);
     let others = join_all((10..20).map(|replica| heartbeat(&clients, &at, replica)));
     let responding = async {
@@ -182,9 +173,9 @@ async fn a_heartbeat_without_a_response_blocks_no_other() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn beyond_the_bound_a_heartbeat_is_refused_at_once() {
-    let (_listener, address) = silent().await;
+    let (_listener, address) = silent();
     let (clients, at) = connected(address);
     let mut heartbeats: FuturesUnordered<_> = (0..2_049)
         .map(|replica| heartbeat(&clients, &at, replica))
@@ -196,9 +187,9 @@ async fn beyond_the_bound_a_heartbeat_is_refused_at_once() {
     assert!(heartbeat(&clients, &at, 1).await.is_err());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_never_responds_is_sent_no_more_than_the_bound() {
-    let (clients, at, mut sent, _served) = scripted().await;
+    let (clients, at, mut sent, _served) = scripted();
     let mut reached = 0;
     while reached < 4_096 {
         let given_up = join_all((0..512).map(|replica| heartbeat(&clients, &at, replica)));
@@ -211,9 +202,9 @@ async fn a_node_that_never_responds_is_sent_no_more_than_the_bound() {
     assert_unreachable(&heartbeat(&clients, &at, 1).await);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_closed_stream_fails_and_the_next_heartbeat_opens_another() {
-    let (clients, at, mut sent, _served) = scripted().await;
+    let (clients, at, mut sent, _served) = scripted();
     let ending = async {
         let (_, reply) = sent.recv().await.unwrap();
         reply
@@ -226,10 +217,9 @@ async fn a_closed_stream_fails_and_the_next_heartbeat_opens_another() {
     assert_next_gets_response(&clients, &at, &mut sent).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_silent_stream_is_replaced() {
-    let (_, _, mut sent, served) = scripted().await;
-    let (clients, at) = connected_with_timeout(served.address.to_string(), Duration::from_secs(2));
+    let (clients, at, mut sent, _served) = scripted();
     let first = heartbeat(&clients, &at, 1);
     let receiving = async { sent.recv().await.unwrap() };
     let (response, _open) = tokio::join!(first, receiving);
@@ -237,16 +227,16 @@ async fn a_silent_stream_is_replaced() {
     assert_next_gets_response(&clients, &at, &mut sent).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_that_never_opens_fails_and_is_retried() {
-    let (_listener, address) = silent().await;
-    let (clients, at) = connected_with_timeout(address, Duration::from_millis(100));
+    let (_listener, address) = silent();
+    let (clients, at) = connected(address);
     for _ in 0..2 {
         assert_eq!(heartbeat(&clients, &at, 1).await, Err(RaftError::Timeout));
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_without_the_stream_is_probed_once_and_then_gets_single_calls() {
     let script = Arc::new(Script::default());
     let services = services(&script, &local_state(2, view(&[])));
@@ -260,8 +250,8 @@ async fn a_node_without_the_stream_is_probed_once_and_then_gets_single_calls() {
     let routes = peer_routes(services)
         .into_axum_router()
         .route_service("/fanfare.peer.v1.Raft/Heartbeats", older);
-    let served = serve(Routes::from(routes)).await;
-    let (clients, at) = connected(served.address.to_string());
+    let served = serve(Routes::from(routes));
+    let (clients, at) = connected(served.address);
     for _ in 0..2 {
         let heartbeats = join_all((1..20).map(|replica| heartbeat(&clients, &at, replica)));
         for (nth, response) in heartbeats.await.into_iter().enumerate() {
@@ -271,9 +261,9 @@ async fn a_node_without_the_stream_is_probed_once_and_then_gets_single_calls() {
     assert_eq!(probes.load(Ordering::SeqCst), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_replica_responds_or_is_reported_absent_and_a_hung_one_blocks_none() {
-    let pair = pair().await;
+    let pair = pair();
     let at = pair.at(2);
     let hangs = heartbeat(&pair.clients, &at, 98);
     let going_on = async {
@@ -296,9 +286,9 @@ async fn each_replica_responds_or_is_reported_absent_and_a_hung_one_blocks_none(
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_open_stream_is_refused_once_the_node_identity_changes() {
-    let pair = pair().await;
+    let pair = pair();
     let at = pair.at(2);
     assert!(heartbeat(&pair.clients, &at, 7).await.is_ok());
     let again = Identity {
@@ -321,9 +311,9 @@ async fn an_open_stream_is_refused_once_the_node_identity_changes() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn closing_the_listener_ends_the_stream_and_its_pending_heartbeats() {
-    let pair = pair().await;
+    let pair = pair();
     let at = pair.at(2);
     assert!(heartbeat(&pair.clients, &at, 7).await.is_ok());
     let hangs = heartbeat(&pair.clients, &at, 98);

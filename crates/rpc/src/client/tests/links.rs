@@ -4,9 +4,9 @@ use fanfare_core::testing::resume_request;
 
 use super::*;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_publish_link_keeps_its_order_and_responds_after_the_half_close() {
-    let pair = pair().await;
+    let pair = pair();
     let (drafts, mut responses) = pair.publish();
     let sending = async {
         for seq in 0..2_000 {
@@ -25,9 +25,9 @@ async fn a_publish_link_keeps_its_order_and_responds_after_the_half_close() {
     tokio::join!(sending, receiving);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn redirects_and_refusals_arrive_unchanged() {
-    let pair = pair().await;
+    let pair = pair();
     let (drafts, mut responses) = pair.publish();
     let refusal = Refusal::for_publish(Code::StorageFull, "no room");
     for (shard, verdict) in [
@@ -39,15 +39,15 @@ async fn redirects_and_refusals_arrive_unchanged() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unsent_drafts_are_reported_as_not_placed() {
-    let pair = pair().await;
+    let pair = pair();
     assert_drafts_are_rerouted(&*pair.peer(3), 3).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_sent_draft_without_a_response_is_unknown_when_the_link_ends() {
-    let pair = pair().await;
+    let pair = pair();
     let (drafts, mut responses) = pair.publish();
     drafts.send(request(1, 99)).await.unwrap();
     drafts.send(request(2, 0)).await.unwrap();
@@ -56,9 +56,9 @@ async fn a_sent_draft_without_a_response_is_unknown_when_the_link_ends() {
     assert_eq!(responses.recv().await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_delivery_link_carries_runs_and_names_the_edge() {
-    let pair = pair().await;
+    let pair = pair();
     let (messages, rx) = mpsc::channel(16);
     let mut words = pair.peer(2).deliver(NodeId(1), rx);
     let attach = |id| Attach {
@@ -84,9 +84,9 @@ async fn a_delivery_link_carries_runs_and_names_the_edge() {
     assert_eq!(words.recv().await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reads_return_one_result_per_request() {
-    let pair = pair().await;
+    let pair = pair();
     let peer = pair.peer(2);
     let request = resume_request("news", Since::Latest);
     let responses = peer
@@ -116,9 +116,9 @@ async fn reads_return_one_result_per_request() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_to_a_hung_node_times_out_at_the_deadline() {
-    let pair = pair_with_timeout(Duration::from_millis(300)).await;
+    let pair = pair();
     let peer = pair.peer(2);
     let request = resume_request("news", Since::Latest);
     let responses = peer.resume_from(ShardId(99), vec![request], 50).await;
@@ -133,23 +133,23 @@ async fn a_call_to_a_hung_node_times_out_at_the_deadline() {
     assert_eq!(refusal.code, Code::OutcomeUnknown);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_local_peer_needs_no_connection_and_removed_nodes_have_no_peer() {
-    let pair = pair().await;
+    let pair = pair();
     let redirect = pair.peer(1).leader(ShardId(6)).await;
     assert_eq!(redirect.leader, Some(NodeId(6)));
     assert!(pair.clients.peer(NodeId(8)).is_none());
-    let mut later = view(&[(1, nowhere().await), (2, pair.served.address.to_string())]);
+    let mut later = view(&[(1, nowhere()), (2, pair.served.address.clone())]);
     later.nodes.get_mut(&NodeId(2)).unwrap().state = NodeState::Gone;
     pair.caller.view.send(Arc::new(later)).unwrap();
     assert!(pair.clients.peer(NodeId(2)).is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_link_that_a_node_never_opens_ends_and_no_draft_was_taken() {
-    let (_listener, address) = silent().await;
-    let pair = pair_with_timeout(Duration::from_millis(300)).await;
-    let there = view(&[(1, nowhere().await), (2, address)]);
+    let (_listener, address) = silent();
+    let pair = pair();
+    let there = view(&[(1, nowhere()), (2, address)]);
     pair.caller.view.send(Arc::new(there)).unwrap();
     let peer = pair.peer(2);
     let (_messages, rx) = mpsc::channel(16);
@@ -158,9 +158,9 @@ async fn a_link_that_a_node_never_opens_ends_and_no_draft_was_taken() {
     assert_eq!(words.recv().await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_publish_link_ends_when_its_receiver_is_dropped() {
-    let pair = pair().await;
+    let pair = pair();
     let (drafts, mut responses) = pair.publish();
     drafts.send(request(1, 0)).await.unwrap();
     assert_eq!(responses.recv().await.unwrap().seq, 1);

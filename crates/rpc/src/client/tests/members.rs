@@ -2,9 +2,9 @@
 
 use super::*;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn remote_members_respond_like_local_ones() {
-    let pair = pair().await;
+    let pair = pair();
     let members = pair.members();
     assert_eq!(members.identify("n1".to_owned()).await, Ok(info()));
     let adopt = |node| Adopt {
@@ -65,9 +65,9 @@ async fn remote_members_respond_like_local_ones() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_proposal_is_unknown_only_if_it_was_sent() {
-    let pair = pair().await;
+    let pair = pair();
     let remove = Command::RemoveNode { node: NodeId(4) };
     let within = Duration::from_millis(50);
     let members = pair.members();
@@ -75,7 +75,7 @@ async fn a_proposal_is_unknown_only_if_it_was_sent() {
         members.propose(envelope(2), remove.clone(), within).await,
         Err(ProposeError::Unknown)
     );
-    for address in [nowhere().await, "no address".to_owned()] {
+    for address in [nowhere(), "no address".to_owned()] {
         let members = pair.clients.members(&address);
         let failed = members.propose(envelope(2), remove.clone(), within).await;
         assert!(
@@ -90,9 +90,9 @@ async fn a_proposal_is_unknown_only_if_it_was_sent() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_reports_its_copies() {
-    let pair = pair().await;
+    let pair = pair();
     let reported = pair.members().copies(envelope(2)).await.unwrap();
     assert_eq!(reported.damaged, [ReplicaId(2)]);
     let copies = reported.copies;

@@ -13,7 +13,7 @@ struct Dns(Mutex<String>);
 
 impl Connector for Dns {
     fn connect(&self, _name: &str) -> BoxFuture<'static, io::Result<Stream>> {
-        TcpConnector.connect(&self.0.lock())
+        machine().connect(&self.0.lock())
     }
 }
 
@@ -28,7 +28,7 @@ async fn eventually(what: &str, request: impl AsyncFn() -> bool) {
     assert!(done.is_ok(), "{what} still goes to the wrong node");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_lane_dials_again_after_another_node_has_responded() {
     let nodes = || view(&[(1, "n1:7070".to_owned()), (2, NAME.to_owned())]);
     let script = Arc::new(Script::default());
@@ -37,10 +37,10 @@ async fn every_lane_dials_again_after_another_node_has_responded() {
         local_state(2, nodes()),
         local_state(3, nodes()),
     );
-    let right = serve(peer_routes(services(&script, &second))).await;
-    let wrong = serve(peer_routes(services(&script, &third))).await;
-    let dns = Arc::new(Dns(Mutex::new(wrong.address.to_string())));
-    let clients = clients(&caller, dns.clone(), ClientSettings::default());
+    let right = serve(peer_routes(services(&script, &second)));
+    let wrong = serve(peer_routes(services(&script, &third)));
+    let dns = Arc::new(Dns(Mutex::new(wrong.address)));
+    let clients = clients(&caller, dns.clone());
     let at = clients.at(NodeId(2)).unwrap();
     let peer = clients.peer(NodeId(2)).unwrap();
     let within = Duration::from_secs(10);
@@ -74,24 +74,24 @@ async fn every_lane_dials_again_after_another_node_has_responded() {
     };
     assert!(!links().await && !heartbeat().await && !bulk().await);
 
-    *dns.0.lock() = right.address.to_string();
+    *dns.0.lock() = right.address;
     eventually("a question", links).await;
     eventually("a heartbeat", heartbeat).await;
     eventually("a snapshot", bulk).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn membership_requests_dial_again_after_another_node_has_responded() {
-    let pair = pair().await;
-    let dns = Arc::new(Dns(Mutex::new(pair.served.address.to_string())));
-    let clients = clients(&pair.caller, dns.clone(), ClientSettings::default());
+    let pair = pair();
+    let dns = Arc::new(Dns(Mutex::new(pair.served.address.clone())));
+    let clients = clients(&pair.caller, dns.clone());
     let (third, fourth) = (clients.members("n3:7070"), clients.members("n4:7070"));
     let heartbeat = async || third.heartbeat(envelope(3), Heartbeat::default()).await;
     assert!(matches!(heartbeat().await, Err(CallError::NotForMe { .. })));
     assert_eq!(fourth.identify(String::new()).await, Ok(info()));
 
     // Node 2 keeps its connections open, so only a new one can fail to connect.
-    *dns.0.lock() = nowhere().await;
+    *dns.0.lock() = nowhere();
     eventually("a heartbeat", async || {
         matches!(heartbeat().await, Err(CallError::Unreachable(_)))
     })

@@ -76,9 +76,9 @@ async fn follow_once(peer: &dyn Peer) -> Vec<Followed> {
     all
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn events_and_matches_arrive_unchanged() {
-    let pair = pair().await;
+    let pair = pair();
     let peer = pair.peer(2);
     assert_eq!(
         follow_once(&*peer).await,
@@ -87,18 +87,11 @@ async fn events_and_matches_arrive_unchanged() {
     assert_eq!(peer.matching(search()).await, Ok(matches(&search())));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_of_an_older_release_is_not_ready() {
-    let old = serve(Routes::default()).await;
-    let caller = local_state(
-        1,
-        view(&[(1, nowhere().await), (2, old.address.to_string())]),
-    );
-    let settings = ClientSettings {
-        short_timeout: Duration::from_secs(30),
-        ..Default::default()
-    };
-    let clients = clients(&caller, Arc::new(TcpConnector), settings);
+    let old = serve(Routes::default());
+    let caller = local_state(1, view(&[(1, nowhere()), (2, old.address)]));
+    let clients = clients(&caller, Arc::new(machine()));
     let peer = clients.peer(NodeId(2)).unwrap();
     let (shard, why) = (FOLLOW.shard, ReadError::Refused(needs_upgrade()));
     assert_eq!(peer.matching(search()).await, Err(why.clone()));

@@ -4,24 +4,19 @@ use super::*;
 
 /// Makes a Raft call with the body `v` to a replica on a node.
 async fn call(pair: &Pair, node: u64, replica: u64) -> Result<Bytes, RaftError> {
-    call_with(pair, node, replica, false, Duration::from_secs(5)).await
+    call_with(pair, node, replica, false).await
 }
 
-async fn call_with(
-    pair: &Pair,
-    node: u64,
-    replica: u64,
-    bulk: bool,
-    within: Duration,
-) -> Result<Bytes, RaftError> {
+async fn call_with(pair: &Pair, node: u64, replica: u64, bulk: bool) -> Result<Bytes, RaftError> {
     let (route, body) = (route(replica), Bytes::from_static(b"v"));
     let call = RaftCall { route, body, bulk };
+    let within = Duration::from_secs(5);
     pair.clients.raft(&pair.at(node), call, within).await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_for_another_start_of_the_node_is_refused_before_anything_is_sent() {
-    let pair = pair().await;
+    let pair = pair();
     let again = Identity {
         generation: Generation(4),
         ..identity(2)
@@ -32,9 +27,9 @@ async fn a_call_for_another_start_of_the_node_is_refused_before_anything_is_sent
     assert_eq!(call(&pair, 2, 7).await.unwrap(), "\x01v");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_generation_newer_than_the_view_is_called_once_the_node_reports_it() {
-    let pair = pair().await;
+    let pair = pair();
     let known = pair.at(2).generation;
     let later = |by| Generation(known.0 + by);
     let again = Identity {
@@ -47,16 +42,16 @@ async fn a_generation_newer_than_the_view_is_called_once_the_node_reports_it() {
     assert_eq!(pair.at(2).generation, later(1));
     assert_eq!(peer().leader(ShardId(3)).await.leader, Some(NodeId(3)));
     // The view catches up, and then moves to a later generation.
-    let mut newer = view(&[(1, nowhere().await), (2, pair.served.address.to_string())]);
+    let mut newer = view(&[(1, nowhere()), (2, pair.served.address.clone())]);
     newer.nodes.get_mut(&NodeId(2)).unwrap().generation = later(2);
     pair.caller.view.send(Arc::new(newer)).unwrap();
     assert_eq!(pair.at(2).generation, later(2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_abandoned_pipeline_is_not_opened() {
-    let (_listener, address) = silent().await;
-    let pair = pair().await;
+    let (_listener, address) = silent();
+    let pair = pair();
     let at = At {
         address,
         ..pair.at(2)
@@ -66,13 +61,13 @@ async fn an_abandoned_pipeline_is_not_opened() {
     bodies.closed().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn another_node_at_the_address_is_refused_and_named() {
-    let pair = pair().await;
-    let address = pair.served.address.to_string();
+    let pair = pair();
+    let address = pair.served.address.clone();
     pair.caller
         .view
-        .send(Arc::new(view(&[(1, nowhere().await), (3, address)])))
+        .send(Arc::new(view(&[(1, nowhere()), (3, address)])))
         .unwrap();
     let response = call(&pair, 3, 7).await;
     let Err(RaftError::Misdirected(refused)) = response else {
@@ -84,23 +79,22 @@ async fn another_node_at_the_address_is_refused_and_named() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn raft_calls_succeed_are_refused_or_time_out() {
-    let pair = pair().await;
+    let pair = pair();
     for bulk in [false, true] {
-        let response = call_with(&pair, 2, 7, bulk, Duration::from_secs(5)).await;
+        let response = call_with(&pair, 2, 7, bulk).await;
         assert_eq!(response.unwrap(), "\x01v");
     }
     assert_eq!(call(&pair, 2, 99).await, Err(RaftError::NotHere));
-    let hangs = call_with(&pair, 2, 98, false, Duration::from_millis(100)).await;
-    assert_eq!(hangs, Err(RaftError::Timeout));
+    assert_eq!(call(&pair, 2, 98).await, Err(RaftError::Timeout));
     let unknown = call(&pair, 3, 7).await;
     assert!(matches!(unknown, Err(RaftError::Refused(_))), "{unknown:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_pipeline_responds_in_request_order() {
-    let pair = pair().await;
+    let pair = pair();
     let (bodies, rx) = mpsc::channel(4);
     let mut responses = pair.clients.raft_pipeline(&pair.at(2), route(7), false, rx);
     let sending = async {
@@ -118,9 +112,9 @@ async fn a_pipeline_responds_in_request_order() {
     tokio::join!(sending, receiving);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_pipeline_ends_with_its_first_error() {
-    let pair = pair().await;
+    let pair = pair();
     let (bodies, rx) = mpsc::channel(4);
     let mut responses = pair
         .clients

@@ -13,7 +13,7 @@ fn seconds(seconds: i64) -> Option<prost_types::Duration> {
     Some(prost_types::Duration { seconds, nanos: 0 })
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topics_are_created_described_listed_and_deleted() {
     let public = public().await;
     let mut admin = TopicAdminClient::new(public.channel.clone());
@@ -72,7 +72,7 @@ async fn topics_are_created_described_listed_and_deleted() {
     admin.delete(delete).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field() {
     let public = public().await;
     let mut admin = TopicAdminClient::new(public.channel.clone());
@@ -120,7 +120,7 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
     assert_eq!(bad_field(admin.delete_rule(delete("a*"))).await, "pattern");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_view_reports_leaders_and_lagging_replicas() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
@@ -148,7 +148,7 @@ async fn the_view_reports_leaders_and_lagging_replicas() {
     assert_eq!(samples[0].head, at(12));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn node_changes_reach_the_service_intact() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
@@ -190,7 +190,7 @@ async fn node_changes_reach_the_service_intact() {
     assert_eq!(*public.script.changes.lock(), expected);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dump_has_every_topic_and_every_row() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
@@ -207,7 +207,7 @@ async fn a_dump_has_every_topic_and_every_row() {
     assert!(offsets.into_iter().eq(1..=25_000));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reflection_lists_the_services_in_both_versions() {
     let public = public().await;
     let call = v1::ServerReflectionRequest {
@@ -250,7 +250,7 @@ async fn reflection_lists_the_services_in_both_versions() {
     ));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn health_reports_the_node_status() {
     let public = public().await;
     let mut client = HealthClient::new(public.channel.clone());
@@ -274,7 +274,7 @@ async fn health_reports_the_node_status() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_repair_reports_its_findings_and_result() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
@@ -289,7 +289,7 @@ async fn a_repair_reports_its_findings_and_result() {
     assert!(!response.done);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_upgrade_reports_the_new_level() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
@@ -300,7 +300,7 @@ async fn an_upgrade_reports_the_new_level() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rule_change_preview_reaches_the_service_intact() {
     use pb::weigh_rules_request::Change;
     let public = public().await;

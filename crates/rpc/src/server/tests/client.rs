@@ -32,7 +32,7 @@ fn request(to: &str) -> SubscribeRequest {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_draft_is_acked_or_refused_with_all_details() {
     let public = public().await;
     let client = public.client().authorized("Bearer x").unwrap();
@@ -48,9 +48,9 @@ async fn a_draft_is_acked_or_refused_with_all_details() {
     assert_eq!(callers[0].authorization.as_deref(), Some("Bearer x"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refused_connection_means_nothing_was_sent() {
-    let client = client(&nowhere().await);
+    let client = client(&nowhere());
     let failed = client
         .publish(draft("news"), Duration::from_secs(2))
         .await
@@ -58,7 +58,7 @@ async fn a_refused_connection_means_nothing_was_sent() {
     assert!(matches!(failed, CallError::NotSent(_)), "{failed}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_responds_to_many_drafts_and_then_ends_in_order() {
     let public = public().await;
     let client = public.client();
@@ -78,7 +78,7 @@ async fn a_stream_responds_to_many_drafts_and_then_ends_in_order() {
     assert_eq!(got, rows.map(expected));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_broken_stream_is_distinguished_from_a_finished_one() {
     let public = public().await;
     let client = public.client();
@@ -91,7 +91,7 @@ async fn a_broken_stream_is_distinguished_from_a_finished_one() {
     ));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_session_delivers_its_events_in_order() {
     let public = public().await;
     let client = public.client();
@@ -125,7 +125,7 @@ async fn a_session_delivers_its_events_in_order() {
     assert!(matches!(refused, CallError::Refused(r) if r.code == Code::Forbidden));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_admin_client_decodes_the_responses() {
     let public = public().await;
     let client = public.client();
@@ -155,7 +155,7 @@ async fn the_admin_client_decodes_the_responses() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_client_requests_a_repair_and_decodes_its_findings() {
     let public = public().await;
     let client = public.client();

@@ -46,7 +46,7 @@ impl HookAdmin for Echo {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_update_tells_an_absent_setting_from_zero_and_false() {
     let public = public().await;
     let mut update = HookUpdate::new("orders");

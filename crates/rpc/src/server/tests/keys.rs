@@ -71,7 +71,7 @@ impl KeyAdmin for Arc<Script> {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_key_is_created_listed_and_revoked() {
     let public = public().await;
     let client = public.client();
@@ -84,7 +84,7 @@ async fn a_key_is_created_listed_and_revoked() {
     assert!(matches!(unknown, Err(CallError::Refused(_))), "{unknown:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_revocation_is_made_listed_and_lifted() {
     let public = public().await;
     let client = public.client();

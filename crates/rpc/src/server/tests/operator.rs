@@ -163,7 +163,7 @@ fn counts() -> NodeCounts {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn sessions_come_in_pages_and_are_ended_by_subject() {
     let public = public().await;
     let client = public.client();

@@ -19,7 +19,7 @@ impl OutboxAdmin for Arc<Script> {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_status_of_the_outbox_reaches_the_client_whole() {
     let public = public().await;
     assert_eq!(public.client().outbox_status().await, Ok(failing()));

@@ -21,7 +21,7 @@ async fn publish(public: &Public, draft: pb::Draft) -> Result<pb::Receipt, tonic
     Ok(response.into_inner().receipt.unwrap())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_placed_draft_gets_a_receipt() {
     let public = public().await;
     let keyed = pb::Draft {
@@ -41,7 +41,7 @@ async fn a_placed_draft_gets_a_receipt() {
     assert_eq!(publish(&public, draft("news")).await.unwrap().dedup, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_service_receives_the_caller_and_the_deadline() {
     let public = public().await;
     let mut client = PublisherClient::new(public.channel.clone());
@@ -59,7 +59,7 @@ async fn the_service_receives_the_caller_and_the_deadline() {
     assert_eq!(*public.script.withins.lock(), [Duration::from_secs(2)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refusal_has_its_code_outcome_and_retry_delay() {
     let public = public().await;
     let status = publish(&public, draft("full")).await.unwrap_err();
@@ -71,7 +71,7 @@ async fn a_refusal_has_its_code_outcome_and_retry_delay() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bad_drafts_are_refused_by_their_field() {
     let public = public().await;
     let bad = |change: fn(&mut pb::Draft)| {
@@ -129,7 +129,7 @@ async fn bad_drafts_are_refused_by_their_field() {
     assert_eq!(bad_field(empty).await, "draft");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_expectation_of_an_empty_topic_passes() {
     let public = public().await;
     let first = pb::Draft {
@@ -166,12 +166,12 @@ async fn open() -> (
     (public, drafts, responses)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_responds_in_order_and_after_the_half_close() {
     assert_all_are_placed("news", 3_000).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reading_stops_while_too_much_is_pending() {
     assert_all_are_placed("hoard", 2 * MAX_STREAM_DRAFTS as u64).await;
 }
@@ -199,7 +199,7 @@ async fn assert_all_are_placed(name: &str, count: u64) {
     tokio::join!(sending, receiving);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_draft_fails_alone_and_gets_its_response_in_order() {
     let (public, drafts, mut responses) = open().await;
     let bad = |name: &str| pb::Draft {
@@ -233,7 +233,7 @@ async fn an_invalid_draft_fails_alone_and_gets_its_response_in_order() {
     ));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_that_the_edge_ends_leaves_the_rest_unknown() {
     let (_public, drafts, mut responses) = open().await;
     drafts.send(sent(1, draft("crash"))).await.unwrap();
@@ -245,7 +245,7 @@ async fn a_stream_that_the_edge_ends_leaves_the_rest_unknown() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_with_bad_credentials_is_refused_as_a_whole() {
     let public = public().await;
     let (_drafts, rx) = mpsc::channel(8);

@@ -49,7 +49,7 @@ impl HistoryAdmin for Arc<Script> {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn storage_and_scrubs_reach_the_client_whole() {
     let public = public().await;
     let client = public.client();

@@ -44,7 +44,7 @@ fn offsets(items: &pb::Items) -> Vec<u64> {
     items.items.iter().map(offset).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_session_receives_subscribed_items_and_disconnect() {
     let public = public().await;
     let request = of(vec![start("news")]);
@@ -109,7 +109,7 @@ async fn a_session_receives_subscribed_items_and_disconnect() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_requests_are_refused_with_their_field() {
     let public = public().await;
     let since = |at| {
@@ -149,7 +149,7 @@ async fn invalid_requests_are_refused_with_their_field() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refused_session_says_which_topic() {
     let public = public().await;
     let request = of(vec![start("vault")]);
@@ -158,7 +158,7 @@ async fn a_refused_session_says_which_topic() {
     assert_eq!(refusal_in(&status).topic, Some(topic("vault")));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_page_has_its_gap_first_and_a_cursor_to_continue_from() {
     let public = public().await;
     let mut client = HistoryClient::new(public.channel.clone());
