@@ -215,7 +215,7 @@ mod tests {
     use crate::endpoint::Endpoints;
     use crate::testing::machine;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_empty_subject_does_not_disconnect_every_session() {
         let admin = Admin::new(machine(), &Endpoints::default());
         let overview = Overview {

@@ -5,7 +5,8 @@ mod server;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_host::{FastClock, SeededRng};
+use fanfare_host::SeededRng;
+use fanfare_host::simulated::PausedClock;
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::{Received, ReceivedMessage};
 use fanfare_protocol::secret::Secret;
@@ -20,8 +21,8 @@ use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
-use parking_lot::Mutex;
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::endpoint::Endpoints;
@@ -31,7 +32,7 @@ use crate::outbox::PublishError;
 use crate::publisher::PublishOptions;
 use crate::server_error::Ending;
 
-pub(crate) use server::{FakeSocket, Replies, Server, nowhere, offline, replies, text};
+pub(crate) use server::{FakeSocket, LATENCY, Replies, Server, nowhere, offline, replies, text};
 
 pub(crate) fn draft(topic: &str, key: Option<&'static str>) -> Draft {
     Draft {
@@ -133,18 +134,13 @@ pub(crate) fn gap(topic: &str, reason: &str, from: &str, to: &str) -> Received {
     Received::read(&json).unwrap()
 }
 
-/// Returns a machine with real sockets, seeded randomness, and a clock that runs 40 times as fast.
+/// Returns a machine on the simulated network, with seeded randomness and a clock that follows
+/// paused time.
 pub(crate) fn machine() -> Machine {
     Machine {
-        clock: Arc::new(FastClock::new(40)),
-        ..real_time()
-    }
-}
-
-/// Like `machine`, with the real clock, for tests that must not time out on a slow machine.
-pub(crate) fn real_time() -> Machine {
-    Machine {
+        clock: Arc::new(PausedClock::starting_at(1_772_360_130_000)),
         chance: Arc::new(SeededRng::new(7)),
+        connector: Arc::new(server::localhost()),
         ..Machine::real()
     }
 }
@@ -164,7 +160,7 @@ pub(crate) type FakeResponse = Response<BoxBody<Bytes, std::io::Error>>;
 /// A fake node that responds from a script and records the requests.
 pub(crate) struct FakeEdge {
     pub(crate) server: Server,
-    recorded: Arc<Mutex<Vec<Recorded>>>,
+    recorded: watch::Sender<Vec<Recorded>>,
 }
 
 /// The parts of a request that tests check.
@@ -219,24 +215,22 @@ impl Recorded {
 
 impl FakeEdge {
     /// `script` is given the number of the request, from 0.
-    pub(crate) async fn start(
-        script: impl Fn(usize) -> FakeResponse + Send + Sync + 'static,
-    ) -> Self {
-        Self::routes(move |number, _| script(number)).await
+    pub(crate) fn start(script: impl Fn(usize) -> FakeResponse + Send + Sync + 'static) -> Self {
+        Self::routes(move |number, _| script(number))
     }
 
     /// `script` is given the path and query, too.
-    pub(crate) async fn routes(
+    pub(crate) fn routes(
         script: impl Fn(usize, &str) -> FakeResponse + Send + Sync + 'static,
     ) -> Self {
-        Self::requests(move |number, request| script(number, &request.uri)).await
+        Self::requests(move |number, request| script(number, &request.uri))
     }
 
     /// Like `start`, but `script` is given the whole request, too.
-    pub(crate) async fn requests(
+    pub(crate) fn requests(
         script: impl Fn(usize, &Recorded) -> FakeResponse + Send + Sync + 'static,
     ) -> Self {
-        let recorded = Arc::new(Mutex::new(Vec::new()));
+        let recorded = watch::Sender::new(Vec::<Recorded>::new());
         let (script, kept) = (Arc::new(script), recorded.clone());
         let server = Server::start(move |_, stream| {
             let (script, recorded) = (script.clone(), kept.clone());
@@ -249,19 +243,15 @@ impl FakeEdge {
                         headers: parts.headers,
                         body: body.collect().await?.to_bytes(),
                     };
-                    let number = {
-                        let mut recorded = recorded.lock();
-                        recorded.push(request.clone());
-                        recorded.len() - 1
-                    };
+                    let number = recorded.borrow().len();
+                    recorded.send_modify(|all| all.push(request.clone()));
                     Ok::<_, hyper::Error>(script(number, &request))
                 }
             });
             Builder::new(TokioExecutor::new())
                 .serve_connection(TokioIo::new(stream), service)
                 .into_owned()
-        })
-        .await;
+        });
         Self { server, recorded }
     }
 
@@ -270,19 +260,25 @@ impl FakeEdge {
         Endpoints::read(&urls, &[]).unwrap()
     }
 
+    /// Waits until at least `count` requests have arrived.
+    pub(crate) async fn wait_for_requests(&self, count: usize) {
+        let mut recorded = self.recorded.subscribe();
+        recorded.wait_for(|all| all.len() >= count).await.unwrap();
+    }
+
     pub(crate) fn received_requests(&self) -> Vec<Recorded> {
-        self.recorded.lock().clone()
+        self.recorded.borrow().clone()
     }
 
     /// Returns the path and query of each request.
     pub(crate) fn uris(&self) -> Vec<String> {
-        let recorded = self.recorded.lock();
+        let recorded = self.recorded.borrow();
         recorded.iter().map(|one| one.uri.clone()).collect()
     }
 
     /// Returns a header of the request with this number.
     pub(crate) fn header(&self, number: usize, name: &str) -> http::HeaderValue {
-        self.recorded.lock()[number].headers[name].clone()
+        self.recorded.borrow()[number].headers[name].clone()
     }
 }
 

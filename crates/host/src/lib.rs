@@ -30,8 +30,6 @@ mod tls;
 mod usage;
 mod volatile;
 
-#[cfg(any(test, feature = "testing"))]
-pub use clock::FastClock;
 pub use clock::{Clock, RealClock, within};
 pub use count::{Counter, Gauge, Histogram, HistogramSnapshot};
 #[cfg(unix)]

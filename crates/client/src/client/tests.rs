@@ -14,8 +14,8 @@ use super::publish::MAX_PENDING;
 use super::*;
 use crate::item::Item;
 use crate::testing::{
-    FakeEdge, FakeResponse, Renewing, ack_json, cut_after, machine, message_json, nowhere, offline,
-    poll, problem, respond, silent_after,
+    FakeEdge, FakeResponse, Renewing, ack_json, cut_after, machine, message_json, offline, poll,
+    problem, respond, silent_after,
 };
 use crate::{Outcome, Pending, Position};
 
@@ -56,13 +56,12 @@ fn assert_error(error: &Error, code: &str, outcome: Outcome) {
     assert_eq!((error.code(), error.outcome()), (code, outcome), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn where_no_web_socket_gets_through_messages_go_over_http() {
     let edge = FakeEdge::requests(|_, request| match request.uri.starts_with("/v1/ws") {
         true => respond(404, "<h1>Not found</h1>"),
         false => request.ack_all(),
-    })
-    .await;
+    });
     let client = client(&[&edge]).token("secret");
     let publish = client.publish("news", json!({"home": 2}));
     let publish = publish.event("score").tag("lang", "en").key("goal-2");
@@ -78,14 +77,13 @@ async fn where_no_web_socket_gets_through_messages_go_over_http() {
     assert_eq!(requests[1].body, r#"{"home":2}"#);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_subscription_begins_when_confirmed_and_resumes_after_a_cut() {
     let edge = FakeEdge::routes(|number, uri| match number {
         _ if uri.starts_with("/v1/ws") => respond(404, "<h1>Not found</h1>"),
         1 => cut_after(&[SUBSCRIBED, &event(41), &event(42)]),
         _ => silent_after(&[SUBSCRIBED, &event(42), &event(43)]),
-    })
-    .await;
+    });
     let client = client(&[&edge]);
     let subscribe = client.subscribe("news").since(Since::Last(1));
     let mut news = subscribe.await.unwrap();
@@ -107,15 +105,15 @@ async fn a_subscription_begins_when_confirmed_and_resumes_after_a_cut() {
     assert!(uris[2].contains("from=7-42"), "{uris:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refused_subscription_fails_at_once_and_permanently() {
-    let edge = FakeEdge::start(|_| refusal("forbidden", "give_up")).await;
+    let edge = FakeEdge::start(|_| refusal("forbidden", "give_up"));
     let refused = client(&[&edge]).subscribe("news").await.err().unwrap();
     assert_eq!(refused.code(), "forbidden");
     assert_eq!(refused.to_string(), "forbidden: no");
 
     let ended = "event: $disconnect\ndata: {\"type\":\"disconnect\",\"code\":\"disconnected\",\"advice\":\"give_up\",\"detail\":\"\"}\n\n";
-    let edge = FakeEdge::start(move |_| silent_after(&[SUBSCRIBED, ended])).await;
+    let edge = FakeEdge::start(move |_| silent_after(&[SUBSCRIBED, ended]));
     let client = client(&[&edge]).transports([Transport::Sse]);
     let news = client.subscribe("news").await.unwrap();
     let reported: Vec<_> = news
@@ -127,13 +125,12 @@ async fn a_refused_subscription_fails_at_once_and_permanently() {
     assert_error(&reported[0], "disconnected", Outcome::None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_waits_for_an_earlier_subscription_but_not_forever() {
     let edge = FakeEdge::routes(|_, uri| match uri.starts_with("/v1/sse") {
         true => silent_after(&[": hb\n\n"]),
         false => respond(200, &ack_json("news", 45)),
-    })
-    .await;
+    });
     let client = client(&[&edge]).transports([Transport::Sse]);
     let clock = client.0.settings.machine.clock.clone();
     let began = clock.now();
@@ -155,15 +152,14 @@ async fn a_message_waits_for_an_earlier_subscription_but_not_forever() {
     assert!(edge.uris()[0].starts_with("/v1/sse"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn flush_returns_the_first_unobserved_failure() {
     let edge = FakeEdge::requests(|_, request| {
         request.respond(|text| match text {
             "two" | "three" => Err(problem("forbidden", "give_up")),
             _ => Ok(ack_json("news", 45)),
         })
-    })
-    .await;
+    });
     let client = over_http(machine(), &edge);
     client.flush().await.unwrap();
     let mut lines = Vec::new();
@@ -180,20 +176,17 @@ async fn flush_returns_the_first_unobserved_failure() {
     client.flush().await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn close_settles_pending_messages_and_refuses_new_ones() {
     let edge = FakeEdge::routes(|_, uri| match uri.starts_with("/v1/sse") {
         true => silent_after(&[SUBSCRIBED]),
         false => silent_after(&[r#"{"topic":"#]),
-    })
-    .await;
+    });
     let client = client(&[&edge]).transports([Transport::Sse]);
     let mut news = client.subscribe("news").await.unwrap();
     let mut sent = client.publish("news", "one").submit().await.unwrap();
     let mut unsent = client.publish("news", "two").submit().await.unwrap();
-    while edge.received_requests().len() < 2 {
-        tokio::task::yield_now().await;
-    }
+    edge.wait_for_requests(2).await;
     client.close().await.unwrap();
     let reported = [sent.outcome().await, unsent.outcome().await]
         .map(|result| Error::from(result.unwrap_err()));
@@ -205,9 +198,9 @@ async fn close_settles_pending_messages_and_refuses_new_ones() {
     client.close().await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unpolled_message_blocks_neither_other_messages_nor_close() {
-    let client = Client::with(machine(), offline().await);
+    let client = Client::with(machine(), offline());
     // Each message is polled once and then ignored.
     let mut left: Vec<_> = (0..80)
         .map(|_| client.publish("news", "left").submit().boxed())
@@ -220,10 +213,10 @@ async fn an_unpolled_message_blocks_neither_other_messages_nor_close() {
     client.close().await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_without_credentials_is_signed_out() {
     let expired = "event: $disconnect\ndata: {\"type\":\"disconnect\",\"code\":\"token_expired\",\"advice\":\"reauthenticate\",\"detail\":\"\"}\n\n";
-    let edge = FakeEdge::start(move |_| silent_after(&[SUBSCRIBED, expired])).await;
+    let edge = FakeEdge::start(move |_| silent_after(&[SUBSCRIBED, expired]));
     let mut machine = machine();
     machine.tokens = Arc::new(Renewing(None));
     let client = over_http(machine, &edge);
@@ -234,27 +227,27 @@ async fn a_client_without_credentials_is_signed_out() {
     assert_error(&refused, "signed_out", Outcome::NotPlaced);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_thousand_messages_may_wait_and_no_more() {
-    let client = Client::new(&nowhere().await).unwrap();
+    let client = Client::with(machine(), offline());
     let publish = |_| client.publish("news", "hi").into_future();
     let mut waiting: FuturesUnordered<_> = (0..=MAX_PENDING).map(publish).collect();
     let refused = waiting.next().await.unwrap().unwrap_err();
     assert_error(&refused, "too_many", Outcome::NotPlaced);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_time_out_if_no_node_is_reachable() {
-    let client = Client::with(machine(), offline().await).timeout(Duration::from_secs(3));
+    let client = Client::with(machine(), offline()).timeout(Duration::from_secs(3));
     for error in errors_of_all_calls(&client).await {
         assert!(matches!(error, Error::Unreachable(_)), "{error}");
         assert_eq!(error.outcome(), Outcome::NotPlaced);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_argument_is_named_and_never_sent() {
-    let client = Client::new("http://127.0.0.1:1").unwrap();
+    let client = Client::with(machine(), offline());
     let wrong = [
         client.publish("two words", "hi").await,
         client.publish("news", "hi").event("open").await,
@@ -280,7 +273,7 @@ async fn an_invalid_argument_is_named_and_never_sent() {
     ));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn older_messages_are_read_a_page_at_a_time() {
     let edge = FakeEdge::start(|number| match number {
         0 => poll(&[message(42), message(43)], false, "C"),
@@ -290,8 +283,7 @@ async fn older_messages_are_read_a_page_at_a_time() {
             let gap = json!({"type": "gap", "topic": "news", "reason": "trimmed", "from": "7-0", "to": "7-39", "missed": 39});
             poll(&[gap, message(40)], false, "C")
         }
-    })
-    .await;
+    });
     let client = client(&[&edge]);
     let positions = |page: &crate::Page| -> Vec<String> {
         let shown = page.items.iter().map(|item| item.position().to_string());

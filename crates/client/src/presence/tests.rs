@@ -6,15 +6,14 @@ use serde_json::{Value, json};
 
 use super::visitor::ending::capped_delay;
 use crate::testing::{
-    FakeEdge, FakeSocket, cut_after, machine, real_time, replies, respond, silent_after,
-    welcome_json,
+    FakeEdge, FakeSocket, cut_after, machine, replies, respond, silent_after, welcome_json,
 };
 use crate::{Client, Endpoints, Member, Transport, back_off};
 
 const ALIVE: &str = ":\n\n";
 
 fn over_sse(edges: &[&FakeEdge]) -> Client {
-    Client::with(real_time(), FakeEdge::endpoints(edges)).transports([Transport::Sse])
+    Client::with(machine(), FakeEdge::endpoints(edges)).transports([Transport::Sse])
 }
 
 fn subscribed(head: &str) -> String {
@@ -46,7 +45,7 @@ fn invalid(field: &str) -> String {
     json!({"code": "invalid_argument", "advice": "give_up", "field": field}).to_string()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn neither_the_backlog_nor_a_gap_causes_joins_and_leaves() {
     let edge = FakeEdge::start(|_| {
         let ben = json!({"count": 2, "guests": 0, "joined": [{"id": "ben"}]});
@@ -62,8 +61,7 @@ async fn neither_the_backlog_nor_a_gap_causes_joins_and_leaves() {
             &list("8-1", &["anna", "ben"]),
             &list("8-2", &["anna", "cem"]),
         ])
-    })
-    .await;
+    });
     let mut chat = over_sse(&[&edge]).members("chat").await.unwrap();
     assert_eq!(ids(chat.here()), ["anna", "ben"]);
     assert_eq!(chat.count(), Some(2));
@@ -72,19 +70,17 @@ async fn neither_the_backlog_nor_a_gap_causes_joins_and_leaves() {
     assert_eq!(ids(&change.left), ["ben"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_visit_joins_again_at_another_node_with_its_newest_data() {
     let first = FakeEdge::start(|number| match number {
         0 => silent_after(&[ALIVE]),
         _ => cut_after(&[ALIVE]),
-    })
-    .await;
+    });
     let (joined, mut joins) = tokio::sync::mpsc::channel(16);
     let second = FakeEdge::routes(move |_, uri| {
         joined.try_send(uri.to_owned()).unwrap();
         silent_after(&[ALIVE])
-    })
-    .await;
+    });
     let client = over_sse(&[&first, &second]);
     let mut visit = client.join("chat").member("anna").data(&1).await.unwrap();
     visit.update(&2).await.unwrap();
@@ -98,21 +94,17 @@ async fn a_visit_joins_again_at_another_node_with_its_newest_data() {
     assert_eq!(visit.ended().await.code(), "closed");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_visit_leaves_a_node_that_hangs() {
-    let hanging = FakeEdge::start(|_| silent_after(&[ALIVE])).await;
+    let hanging = FakeEdge::start(|_| silent_after(&[ALIVE]));
     let refusal = r#"{"code":"forbidden","advice":"give_up"}"#;
-    let other = FakeEdge::start(|_| respond(403, refusal)).await;
-    let client = Client::with(machine(), FakeEdge::endpoints(&[&hanging, &other]));
-    let why = match client.transports([Transport::Sse]).join("chat").await {
-        Ok(visit) => visit.ended().await,
-        // On a busy machine, the fast clock may leave no time for the first response.
-        Err(why) => why,
-    };
-    assert_eq!(why.code(), "forbidden");
+    let other = FakeEdge::start(|_| respond(403, refusal));
+    let client = over_sse(&[&hanging, &other]);
+    let visit = client.join("chat").await.unwrap();
+    assert_eq!(visit.ended().await.code(), "forbidden");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_that_only_asks_for_a_retry_has_not_joined() {
     let not_ready = json!({"type": "disconnect", "code": "not_ready", "advice": "reroute"});
     let not_ready = format!("event: $disconnect\ndata: {not_ready}\n\n");
@@ -120,19 +112,17 @@ async fn a_stream_that_only_asks_for_a_retry_has_not_joined() {
         0 => silent_after(&[&format!("retry: 800\n{not_ready}")]),
         1 => silent_after(&["retry: 800\n", &not_ready]),
         _ => respond(403, r#"{"code":"forbidden","advice":"give_up"}"#),
-    })
-    .await;
+    });
     let refused = over_sse(&[&edge]).join("chat").await.err();
     assert_eq!(refused.unwrap().code(), "forbidden");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_visit_outlives_data_that_is_refused() {
     let edge = FakeEdge::routes(|_, uri| match uri.contains("data=2") {
         true => respond(400, &invalid("data")),
         false => silent_after(&[ALIVE]),
-    })
-    .await;
+    });
     let client = over_sse(&[&edge]);
     let mut visit = client.join("chat").member("anna").data(&1).await.unwrap();
     let refused = visit.update(&2).await.unwrap_err();
@@ -151,9 +141,9 @@ fn the_rejoin_delay_is_random_and_at_most_four_seconds() {
     assert_eq!(capped_delay(Duration::ZERO, 7), Duration::ZERO);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_presence_arguments_are_not_sent() {
-    let edge = FakeEdge::start(|_| respond(500, "")).await;
+    let edge = FakeEdge::start(|_| respond(500, ""));
     let client = over_sse(&[&edge]);
     let (large, no_members) = ("x".repeat(1_024), [""; 0]);
     let errors = [
@@ -174,13 +164,12 @@ async fn invalid_presence_arguments_are_not_sent() {
     assert!(edge.received_requests().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_older_node_is_named_as_such_over_http() {
     let edge = FakeEdge::routes(|_, uri| match uri.starts_with("/v1/members") {
         true => respond(404, r#"{"code":"no_route","advice":"give_up"}"#),
         false => respond(400, &invalid("join")),
-    })
-    .await;
+    });
     let client = over_sse(&[&edge]);
     let refusal = client.who("chat").await.unwrap_err();
     assert_eq!(refusal.code(), "unsupported");
@@ -188,30 +177,28 @@ async fn an_older_node_is_named_as_such_over_http() {
     assert_eq!(client.join("chat").await.err(), Some(refusal));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_older_node_is_named_as_such_over_grpc() {
     let older = FakeEdge::start(|_| {
         let unimplemented = http::Response::builder()
             .header("content-type", "application/grpc")
             .header("grpc-status", "12");
         unimplemented.body(Default::default()).unwrap()
-    })
-    .await;
+    });
     let endpoints = Endpoints::read(&[], &[&older.server.url]).unwrap();
-    let client = Client::with(real_time(), endpoints);
+    let client = Client::with(machine(), endpoints);
     let result = client.who("chat").await;
     assert_eq!(result.unwrap_err().code(), "unsupported");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_older_node_is_known_by_its_welcome() {
     let refusal = json!({"type": "error", "id": 2, "code": "forbidden", "advice": "give_up"});
     let older = FakeSocket::start(move |_, frame| match frame["type"] == "hello" {
         true => replies(&[welcome_json(&[]), refusal.clone()]),
         false => replies(&[]),
-    })
-    .await;
-    let client = Client::with(real_time(), older.server.endpoints());
+    });
+    let client = Client::with(machine(), older.server.endpoints());
     let errors = [
         client.join("chat").await.err(),
         client.members("chat").await.err(),
@@ -221,7 +208,7 @@ async fn an_older_node_is_known_by_its_welcome() {
     assert_eq!(codes, ["unsupported", "unsupported", "forbidden"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_long_list_of_ids_is_split_until_a_proxy_accepts_it() {
     let edge = FakeEdge::routes(|_, uri| {
         if uri.len() > 4_000 {
@@ -232,8 +219,7 @@ async fn a_long_list_of_ids_is_split_until_a_proxy_accepts_it() {
         let list =
             json!({"topic": "chat", "count": 250, "guests": 0, "members": members, "more": false});
         respond(200, &list.to_string())
-    })
-    .await;
+    });
     let client = over_sse(&[&edge]);
     let wanted: Vec<String> = (0..100).map(|n| format!("{n:0>120}")).collect();
     let page = client.who("chat").among(&wanted).await.unwrap();

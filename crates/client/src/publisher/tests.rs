@@ -17,7 +17,7 @@ use tokio_util::task::TaskTracker;
 use super::*;
 use crate::testing::{
     FakeEdge, Renewing, Server, ack_json, cut_after, draft, failure, machine, nowhere, options_via,
-    problem, real_time, respond,
+    problem, respond,
 };
 
 /// What a fake node does with the n-th draft it gets.
@@ -92,7 +92,7 @@ struct Served {
     server: Server,
 }
 
-async fn node(script: Script) -> Served {
+fn node(script: Script) -> Served {
     let node = Node {
         script,
         got: Arc::default(),
@@ -110,8 +110,7 @@ async fn node(script: Script) -> Served {
         Builder::new(TokioExecutor::new())
             .serve_connection(TokioIo::new(stream), service.clone())
             .into_owned()
-    })
-    .await;
+    });
     Served { node, server }
 }
 
@@ -137,10 +136,10 @@ fn payloads(drafts: &[Draft]) -> Vec<String> {
     drafts.iter().map(text).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_drafts_are_in_flight_and_keep_their_order() {
-    let served = node(|_, _| Act::Place).await;
-    let publisher = Publisher::start(real_time(), grpc(&[&served]), PublishOptions::default());
+    let served = node(|_, _| Act::Place);
+    let publisher = Publisher::start(machine(), grpc(&[&served]), PublishOptions::default());
     let mut pending = Vec::new();
     for n in 1..=300 {
         pending.push(publisher.submit(numbered(n)).await.unwrap());
@@ -162,14 +161,13 @@ async fn many_drafts_are_in_flight_and_keep_their_order() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_broken_stream_is_opened_again_with_the_same_drafts_keys_and_order() {
     let served = node(|number, _| match number {
         1 => Act::Break,
         2 => Act::Duplicate,
         _ => Act::Place,
-    })
-    .await;
+    });
     let publisher = Publisher::start(machine(), grpc(&[&served]), PublishOptions::default());
     let mut first = publisher.submit(numbered(1)).await.unwrap();
     let mut second = publisher.submit(numbered(2)).await.unwrap();
@@ -185,14 +183,13 @@ async fn a_broken_stream_is_opened_again_with_the_same_drafts_keys_and_order() {
     assert_eq!(last, ["m1", "m2"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unknown_outcome_is_retried_and_a_refusal_is_reported() {
     let served = node(|number, _| match number {
         1 => Act::Refuse(Code::OutcomeUnknown),
         2 => Act::Place,
         _ => Act::Refuse(Code::IdempotencyMismatch),
-    })
-    .await;
+    });
     let publisher = Publisher::start(machine(), grpc(&[&served]), PublishOptions::default());
     let acked = publisher.publish(numbered(1)).await.unwrap();
     assert_eq!(acked.position, Some(Position::new(7, 2)));
@@ -201,9 +198,9 @@ async fn an_unknown_outcome_is_retried_and_a_refusal_is_reported() {
     assert_eq!(served.got().len(), 3, "a definite failure is not repeated");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_a_key_an_unknown_draft_is_sent_once() {
-    let served = node(|_, _| Act::Break).await;
+    let served = node(|_, _| Act::Break);
     let options = PublishOptions {
         keys: false,
         ..PublishOptions::default()
@@ -213,26 +210,26 @@ async fn without_a_key_an_unknown_draft_is_sent_once() {
     assert_eq!(served.got().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leaving_nodes_drafts_go_to_the_next_one() {
-    let leaving = node(|_, _| Act::Refuse(Code::Draining)).await;
-    let staying = node(|_, _| Act::Place).await;
+    let leaving = node(|_, _| Act::Refuse(Code::Draining));
+    let staying = node(|_, _| Act::Place);
     let endpoints = grpc(&[&leaving, &staying]);
     let publisher = Publisher::start(machine(), endpoints, PublishOptions::default());
     publisher.publish(numbered(1)).await.unwrap();
     assert_eq!(payloads(&staying.got()), ["m1"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_draft_is_unreachable_if_no_node_listens() {
-    let endpoints = Endpoints::read(&[], &[nowhere().await]).unwrap();
+    let endpoints = Endpoints::read(&[], &[nowhere()]).unwrap();
     let publisher = Publisher::start(machine(), endpoints, PublishOptions::default());
     assert_eq!(failure(publisher.publish(numbered(1)).await), "unreachable");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropping_the_publisher_lets_its_drafts_end_and_then_its_task() {
-    let served = node(|_, _| Act::Place).await;
+    let served = node(|_, _| Act::Place);
     let machine = machine();
     let publisher = Publisher::start(machine.clone(), grpc(&[&served]), PublishOptions::default());
     let mut pending = publisher.submit(numbered(1)).await.unwrap();
@@ -242,7 +239,7 @@ async fn dropping_the_publisher_lets_its_drafts_end_and_then_its_task() {
     machine.tasks.wait().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn over_http_an_unknown_draft_is_repeated_with_the_age_of_its_key() {
     let edge = FakeEdge::start(|number| match number {
         0 => respond(
@@ -253,8 +250,7 @@ async fn over_http_an_unknown_draft_is_repeated_with_the_age_of_its_key() {
         2 => respond(503, &problem("no_quorum", "retry_later")),
         3 => respond(200, &ack_json("news", 45)),
         _ => respond(413, &problem("payload_too_large", "give_up")),
-    })
-    .await;
+    });
     let publisher = Publisher::start(machine(), edge.server.endpoints(), options_via(Via::Http));
     let acked = publisher.publish(numbered(1)).await.unwrap();
     assert_eq!(acked.position, Some(Position::new(7, 45)));
@@ -272,13 +268,13 @@ async fn over_http_an_unknown_draft_is_repeated_with_the_age_of_its_key() {
     assert_eq!(failure(refused), "payload_too_large");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_draft_whose_token_has_ended_goes_with_the_next_one() {
     let script: Script = |number, _| match number {
         1 => Act::Refuse(Code::TokenExpired),
         _ => Act::Place,
     };
-    let served = node(script).await;
+    let served = node(script);
     let mut machine = machine();
     machine.tokens = Arc::new(Renewing(Some("new")));
     let publisher = Publisher::start(machine, grpc(&[&served]), PublishOptions::default());
@@ -287,13 +283,12 @@ async fn a_draft_whose_token_has_ended_goes_with_the_next_one() {
     assert_eq!(shown, "Bearer old, Bearer new");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_draft_that_failed_for_its_token_stops_the_next_one_of_its_topic() {
     let served = node(|_, draft| match draft.content.payload == "m1" {
         true => Act::Refuse(Code::TokenExpired),
         false => Act::Place,
-    })
-    .await;
+    });
     let mut machine = machine();
     machine.tokens = Arc::new(Renewing(Some("new")));
     let mut options = PublishOptions::default();

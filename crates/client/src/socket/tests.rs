@@ -5,38 +5,37 @@ use std::time::Duration;
 use fanfare_protocol::json::server_frame::IN_ORDER;
 use serde_json::{Value, json};
 
-use super::*;
 use crate::line::Via;
 use crate::publisher::Publisher;
 use crate::testing::{
-    FakeSocket, Replies, Server, ack_frame, draft, failure, machine, options_via, real_time,
-    replies, welcome_json,
+    FakeSocket, Replies, Server, ack_frame, draft, failure, machine, options_via, replies,
+    welcome_json,
 };
 
 /// Starts a fake node. `script` is given the number of the connection, and a `publish` frame.
-async fn edge(script: fn(usize, &Value) -> Replies) -> FakeSocket {
+fn edge(script: fn(usize, &Value) -> Replies) -> FakeSocket {
     FakeSocket::start(move |number, frame| match frame["type"] == "hello" {
         true => replies(&[welcome_json(&[IN_ORDER])]),
         false => script(number, frame),
     })
-    .await
 }
 
-fn publisher(machine: Machine, edge: &FakeSocket) -> Publisher {
-    Publisher::start(machine, edge.server.endpoints(), options_via(Via::Ws))
+fn publisher(edge: &FakeSocket) -> Publisher {
+    Publisher::start(machine(), edge.server.endpoints(), options_via(Via::Ws))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn drafts_are_acked_and_refused_one_by_one() {
     let edge = edge(|_, draft| {
         replies(&[match draft["key"].as_str() {
             Some("a") => ack_frame(draft, 1),
             Some("c") => ack_frame(draft, 2),
-            _ => json!({"type": "error", "id": draft["id"], "code": "forbidden", "outcome": "not_placed", "advice": "give_up"}),
+            _ => {
+                json!({"type": "error", "id": draft["id"], "code": "forbidden", "outcome": "not_placed", "advice": "give_up"})
+            }
         }])
-    })
-    .await;
-    let publisher = publisher(real_time(), &edge);
+    });
+    let publisher = publisher(&edge);
     let mut pending = Vec::new();
     for key in ["a", "b", "c"] {
         pending.push(publisher.submit(draft("news", Some(key))).await.unwrap());
@@ -49,15 +48,14 @@ async fn drafts_are_acked_and_refused_one_by_one() {
     assert_eq!(publisher.sent_again(), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn after_a_cut_a_draft_is_sent_again_with_its_key() {
     let edge = edge(|number, draft| match (number, draft["key"] == "a") {
         (_, true) => replies(&[ack_frame(draft, 1)]),
         (0, false) => None,
         (_, false) => replies(&[ack_frame(draft, 2)]),
-    })
-    .await;
-    let publisher = publisher(machine(), &edge);
+    });
+    let publisher = publisher(&edge);
     publisher.publish(draft("news", Some("a"))).await.unwrap();
     assert_eq!(publisher.sent_again(), 0);
     let acked = publisher.publish(draft("news", Some("b"))).await.unwrap();
@@ -68,14 +66,13 @@ async fn after_a_cut_a_draft_is_sent_again_with_its_key() {
     assert_eq!(keys, ["a", "b", "b"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_draft_times_out_if_the_node_does_not_respond() {
     let silent = Server::start(|_, stream| async move {
         let _open = stream;
         std::future::pending::<()>().await;
-    })
-    .await;
-    let machine = real_time();
+    });
+    let machine = machine();
     let clock = machine.clock.clone();
     let mut options = options_via(Via::Ws);
     options.patience.refused = Duration::from_millis(100);

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::testing::{FakeEdge, FakeResponse, cut_after, real_time, respond, silent_after};
+use crate::testing::{FakeEdge, FakeResponse, cut_after, machine, respond, silent_after};
 
 fn topics_of(uri: &str) -> Vec<&str> {
     let pairs = uri.split(['?', '&']);
@@ -31,7 +31,7 @@ async fn outcome(
         transports: transports.to_vec(),
         ..SubscribeOptions::new(topics.iter().map(|name| name.parse().unwrap()).collect())
     };
-    let mut subscriber = Subscriber::new(real_time(), FakeEdge::endpoints(&[edge]), options);
+    let mut subscriber = Subscriber::new(machine(), FakeEdge::endpoints(&[edge]), options);
     let (mut attached, mut refused) = (BTreeSet::new(), Vec::new());
     while attached.len() + refused.len() < topics.len() {
         match subscriber.next().await.unwrap() {
@@ -43,13 +43,12 @@ async fn outcome(
     (attached.len(), refused)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topics_are_spread_over_more_requests_until_a_proxy_takes_their_urls() {
     let edge = FakeEdge::routes(|_, uri| match uri.len() > 4_000 {
         true => respond(414, "<h1>URI too long</h1>"),
         false => subscribed(uri),
-    })
-    .await;
+    });
     let topics: Vec<String> = (0..100).map(|n| format!("org.{n:080}")).collect();
     let (attached, _) = outcome(&edge, &[Transport::Sse], &topics).await;
     assert_eq!(attached, 100);
@@ -57,30 +56,28 @@ async fn topics_are_spread_over_more_requests_until_a_proxy_takes_their_urls() {
     assert!(requests.len() <= 6 && requests.iter().all(|one| one.uri.len() < 8_000));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_the_topics_beyond_the_limit_fail_even_if_the_node_names_none() {
     let edge = FakeEdge::routes(|_, uri| match topics_of(uri).len() > 2 {
         true => respond(400, r#"{"code":"limit_exceeded","advice":"give_up"}"#),
         false => subscribed(uri),
-    })
-    .await;
+    });
     let topics = ["a", "b", "c", "d"].map(str::to_owned);
     let (attached, refused) = outcome(&edge, &[Transport::Sse], &topics).await;
     assert_eq!((attached, refused.join(" ").as_str()), (2, "d c"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_403_of_a_proxy_is_not_final_before_every_transport_was_tried() {
     let edge = FakeEdge::routes(|_, uri| match uri.starts_with("/v1/sse") {
         true => subscribed(uri),
         false => respond(403, "<h1>Forbidden</h1>"),
-    })
-    .await;
+    });
     let transports = [Transport::Ws, Transport::Tail, Transport::Sse];
     assert_eq!(outcome(&edge, &transports, &["news".to_owned()]).await.0, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refusal_whose_body_is_cut_is_not_final() {
     let edge = FakeEdge::routes(|number, uri| match number {
         0 => {
@@ -89,21 +86,20 @@ async fn a_refusal_whose_body_is_cut_is_not_final() {
             refusal
         }
         _ => subscribed(uri),
-    })
-    .await;
+    });
     let (attached, _) = outcome(&edge, &[Transport::Sse], &["news".to_owned()]).await;
     assert_eq!(attached, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_error_for_a_missing_topic_names_it() {
     let refusal = r#"{"code":"topic_not_found","advice":"give_up","topic":"nwes"}"#;
-    let edge = FakeEdge::routes(move |_, _| respond(404, refusal)).await;
+    let edge = FakeEdge::routes(move |_, _| respond(404, refusal));
     let options = SubscribeOptions {
         transports: vec![Transport::Sse],
         ..SubscribeOptions::new(vec!["nwes".parse().unwrap()])
     };
-    let mut subscriber = Subscriber::new(real_time(), FakeEdge::endpoints(&[&edge]), options);
+    let mut subscriber = Subscriber::new(machine(), FakeEdge::endpoints(&[&edge]), options);
     let error = crate::Error::from(subscriber.next().await.unwrap_err());
     assert!(error.to_string().ends_with(" (nwes)"), "{error}");
 }

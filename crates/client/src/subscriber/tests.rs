@@ -1,4 +1,4 @@
-//! Tests of a subscriber against fake nodes, with a fast clock.
+//! Tests of a subscriber against fake nodes.
 
 use fanfare_protocol::json::Reason;
 use fanfare_types::position::Position;
@@ -9,8 +9,8 @@ use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 
 use super::*;
 use crate::testing::{
-    FakeEdge, FakeSocket, Server, cut_after, items_json, machine, message_json, offline, poll,
-    problem, real_time, replies, respond, silent_after, subscribed_json, text, welcome_json,
+    FakeEdge, FakeSocket, LATENCY, Server, cut_after, items_json, machine, message_json, offline,
+    poll, problem, replies, respond, silent_after, subscribed_json, text, welcome_json,
 };
 
 fn news() -> TopicName {
@@ -53,13 +53,12 @@ fn at(offset: u64) -> Position {
     Position::new(7, offset)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cut_event_stream_is_resumed_after_the_last_item_processed() {
     let edge = FakeEdge::start(|number| match number {
         0 => cut_after(&[SUBSCRIBED, &sse("C42", 42)]),
         _ => silent_after(&[SUBSCRIBED, &sse("C42", 42), &sse("C43", 43)]),
-    })
-    .await;
+    });
     let mut subscriber = subscriber(machine(), &edge.server, Transport::Sse);
     assert_eq!(
         items(&mut subscriber, 2).await,
@@ -78,7 +77,7 @@ async fn a_cut_event_stream_is_resumed_after_the_last_item_processed() {
     assert_eq!(subscriber.cursor(), Some("C43"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn half_a_write_is_resumed_from_the_old_cursor_and_what_was_done_is_dropped() {
     let line = |topic, offset| format!("{}\n", message_json(topic, offset));
     let subscribed = |topic, cursor| {
@@ -94,8 +93,7 @@ async fn half_a_write_is_resumed_from_the_old_cursor_and_what_was_done_is_droppe
             0 => cut_after(&[&begin, &write]),
             _ => silent_after(&[&begin, &write, &format!("{last}\n")]),
         }
-    })
-    .await;
+    });
     let mut options = options(&[Transport::Tail]);
     options.topics.push("chat".parse().unwrap());
     let mut subscriber = Subscriber::new(machine(), edge.server.endpoints(), options);
@@ -111,7 +109,7 @@ async fn half_a_write_is_resumed_from_the_old_cursor_and_what_was_done_is_droppe
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_poll_continues_from_the_last_and_gaps_are_delivered() {
     let gap = json!({"type": "gap", "topic": "news", "reason": "eclipse", "from": "7-41", "to": "7-90", "missed": 49});
     let edge = FakeEdge::start(move |number| match number {
@@ -119,8 +117,7 @@ async fn each_poll_continues_from_the_last_and_gaps_are_delivered() {
         1 => respond(503, r#"{"code":"not_ready","advice":"reroute"}"#),
         2 => poll(std::slice::from_ref(&gap), false, "C90"),
         _ => poll(&[message_json("news", 91)], false, "C91"),
-    })
-    .await;
+    });
     let options = SubscribeOptions {
         progress: "C40\n7-40 news\n".parse().unwrap(),
         ..options(&[Transport::LongPoll, Transport::Poll])
@@ -150,10 +147,10 @@ async fn each_poll_continues_from_the_last_and_gaps_are_delivered() {
     assert!(uris[3].ends_with("cursor=C90"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_leaves_is_left_at_once_for_the_next_address() {
-    let leaving = FakeEdge::start(|_| silent_after(&[SUBSCRIBED, DRAINING])).await;
-    let staying = FakeEdge::start(|_| silent_after(&[&sse("C42", 42)])).await;
+    let leaving = FakeEdge::start(|_| silent_after(&[SUBSCRIBED, DRAINING]));
+    let staying = FakeEdge::start(|_| silent_after(&[&sse("C42", 42)]));
     let endpoints = FakeEdge::endpoints(&[&leaving, &staying]);
     let mut subscriber = Subscriber::new(machine(), endpoints, options(&[Transport::Sse]));
     let mut waits = Vec::new();
@@ -168,13 +165,12 @@ async fn a_node_that_leaves_is_left_at_once_for_the_next_address() {
     assert!(staying.uris()[0].ends_with("&cursor=C41"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_silent_session_is_given_up_after_two_heartbeats_and_five_seconds() {
     let edge = FakeEdge::start(|number| match number {
         0 => silent_after(&[SUBSCRIBED]),
         _ => silent_after(&[&sse("C42", 42)]),
-    })
-    .await;
+    });
     let machine = machine();
     let clock = machine.clock.clone();
     let mut subscriber = subscriber(machine, &edge.server, Transport::Sse);
@@ -183,15 +179,14 @@ async fn a_silent_session_is_given_up_after_two_heartbeats_and_five_seconds() {
     let Ok(Event::Resuming { why, .. }) = subscriber.next().await else {
         panic!("still there")
     };
-    let waited = clock.now() - attached_at;
-    assert!(waited >= Duration::from_secs(34), "{waited:?}");
+    assert_eq!(clock.now() - attached_at, Duration::from_secs(35));
     assert_eq!(why.to_string(), "nothing was received for 35 s");
     assert_eq!(items(&mut subscriber, 1).await, [at(42)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_permanent_refusal_stops_the_subscriber() {
-    let edge = FakeEdge::start(|_| respond(403, &problem("forbidden", "give_up"))).await;
+    let edge = FakeEdge::start(|_| respond(403, &problem("forbidden", "give_up")));
     let mut subscriber = subscriber(machine(), &edge.server, Transport::Tail);
     let Err(Stopped::Told(server_error)) = subscriber.next().await else {
         panic!("another event")
@@ -200,13 +195,13 @@ async fn a_permanent_refusal_stops_the_subscriber() {
     assert_eq!(edge.received_requests().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_first_contact_times_out() {
     let options = SubscribeOptions {
         first_contact: Some(Duration::from_secs(5)),
         ..options(&[Transport::Ws, Transport::Sse])
     };
-    let mut subscriber = Subscriber::new(machine(), offline().await, options);
+    let mut subscriber = Subscriber::new(machine(), offline(), options);
     let stopped = loop {
         match subscriber.next().await {
             Ok(Event::Resuming { .. }) => {}
@@ -218,15 +213,14 @@ async fn the_first_contact_times_out() {
 }
 
 /// Starts a WebSocket node that sends the n-th script on the n-th connection, after its `hello`.
-async fn socket_edge(scripts: Vec<Vec<WsMessage>>) -> FakeSocket {
+fn socket_edge(scripts: Vec<Vec<WsMessage>>) -> FakeSocket {
     FakeSocket::start(move |number, frame| match frame["type"] == "hello" {
         true => scripts.get(number).cloned(),
         false => replies(&[]),
     })
-    .await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_socket_sends_hello_subscribes_and_resumes_from_its_cursor() {
     let begin = [welcome_json(&[]), subscribed_json("news", "C41")].map(|frame| text(&frame));
     let close = WsMessage::Close(Some(CloseFrame {
@@ -235,7 +229,7 @@ async fn a_socket_sends_hello_subscribes_and_resumes_from_its_cursor() {
     }));
     let first = [begin.clone(), [text(&items_json(42)), close]];
     let second = [begin, [WsMessage::Ping("x".into()), text(&items_json(43))]];
-    let edge = socket_edge(vec![first.concat(), second.concat()]).await;
+    let edge = socket_edge(vec![first.concat(), second.concat()]);
     let mut subscriber = subscriber(machine(), &edge.server, Transport::Ws);
     assert_eq!(items(&mut subscriber, 2).await, [at(42), at(43)]);
     let hellos = edge.received(&["hello"], 2).await;
@@ -251,13 +245,13 @@ async fn a_socket_sends_hello_subscribes_and_resumes_from_its_cursor() {
     assert_eq!(hellos[1]["cursor"], "C42");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_disconnect_while_resubscribing_forgets_no_topic() {
     let subscribed = |topic, cursor| text(&subscribed_json(topic, cursor));
     let close = || WsMessage::Close(None);
     let both = vec![subscribed("news", "C1"), subscribed("chat", "C2"), close()];
     let one = vec![subscribed("news", "C3"), close()];
-    let edge = socket_edge(vec![both, one, Vec::new()]).await;
+    let edge = socket_edge(vec![both, one, Vec::new()]);
     let mut options = options(&[Transport::Ws]);
     options.topics.push("chat".parse().unwrap());
     let mut subscriber = Subscriber::new(machine(), edge.server.endpoints(), options);
@@ -268,10 +262,10 @@ async fn a_disconnect_while_resubscribing_forgets_no_topic() {
     assert_eq!([&hellos[1]["cursor"], &hellos[2]["cursor"]], ["C2", "C2"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_ended_topic_is_reported_and_not_requested_again() {
     let ended = json!({"type": "unsubscribed", "topic": "news", "code": "topic_not_found", "advice": "give_up", "detail": "deleted"});
-    let edge = socket_edge(vec![vec![text(&ended)]]).await;
+    let edge = socket_edge(vec![vec![text(&ended)]]);
     let mut subscriber = subscriber(machine(), &edge.server, Transport::Ws);
     let Ok(Event::TopicEnded(end)) = subscriber.next().await else {
         panic!("another event")
@@ -280,34 +274,32 @@ async fn an_ended_topic_is_reported_and_not_requested_again() {
     assert_eq!(subscriber.next().await, Err(Stopped::NoTopics));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_subscriber_connects_even_if_next_keeps_being_cancelled() {
     let edge = FakeEdge::start(|number| match number {
         0 => poll(&[], false, "C41"),
         _ => poll(&[message_json("news", 42)], false, "C42"),
-    })
-    .await;
-    let mut subscriber = subscriber(real_time(), &edge.server, Transport::LongPoll);
+    });
+    let mut subscriber = subscriber(machine(), &edge.server, Transport::LongPoll);
     loop {
         // This is too short for anything to finish.
         let event = subscriber.next().now_or_never();
         match event.transpose().unwrap() {
             Some(Event::Message(_)) => break,
-            Some(_) | None => tokio::task::yield_now().await,
+            Some(_) | None => tokio::time::sleep(LATENCY).await,
         }
     }
     assert_eq!(edge.received_requests().len(), 2, "no request was given up");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_topic_has_its_own_start_in_a_url_unless_the_node_is_too_old_for_that() {
     let old =
         r#"{"code":"invalid_argument","advice":"give_up","field":"from","detail":"given twice"}"#;
     let edge = FakeEdge::start(move |number| match number {
         0 => respond(400, old),
         _ => silent_after(&[&sse("C42", 42)]),
-    })
-    .await;
+    });
     let options = SubscribeOptions {
         topics: vec![news(), "chat".parse().unwrap()],
         progress: "last:5 chat\n".parse().unwrap(),
@@ -323,10 +315,10 @@ async fn each_topic_has_its_own_start_in_a_url_unless_the_node_is_too_old_for_th
     assert_eq!(uris[..2], expected);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_retry_just_before_a_cut_skips_the_backoff() {
-    let edge = FakeEdge::start(|_| cut_after(&[SUBSCRIBED])).await;
-    let mut subscriber = subscriber(real_time(), &edge.server, Transport::Sse);
+    let edge = FakeEdge::start(|_| cut_after(&[SUBSCRIBED]));
+    let mut subscriber = subscriber(machine(), &edge.server, Transport::Sse);
     let mut waits = Vec::new();
     while waits.len() < 6 {
         match subscriber.next().await.unwrap() {
@@ -338,11 +330,11 @@ async fn a_retry_just_before_a_cut_skips_the_backoff() {
     assert_eq!(waits, [Duration::ZERO; 6]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_retry_detects_a_dead_connection_within_seconds() {
     let (subscribed, item) = (text(&subscribed_json("news", "C41")), text(&items_json(42)));
-    let edge = socket_edge(vec![vec![subscribed.clone()], vec![subscribed, item]]).await;
-    let machine = real_time();
+    let edge = socket_edge(vec![vec![subscribed.clone()], vec![subscribed, item]]);
+    let machine = machine();
     let clock = machine.clock.clone();
     let mut subscriber = subscriber(machine, &edge.server, Transport::Ws);
     assert!(matches!(subscriber.next().await, Ok(Event::Attached(_))));

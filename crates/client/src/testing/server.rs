@@ -1,8 +1,10 @@
-//! The listener of all fake nodes, and a fake node that speaks WebSocket.
+//! The simulated network, the listener of all fake nodes, and a fake node that speaks WebSocket.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use fanfare_host::{Connector as _, Listener as _, Stream, TcpConnector, TcpListener};
+use fanfare_host::simulated::{Machine, Network};
+use fanfare_host::{Listener, Stream};
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -12,6 +14,24 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::endpoint::Endpoints;
 
+/// How long bytes take to arrive.
+pub(crate) const LATENCY: Duration = Duration::from_millis(1);
+
+/// Returns the simulated machine on which the nodes and clients of this thread's test run.
+pub(super) fn localhost() -> Machine {
+    thread_local! {
+        static MACHINE: Machine = Network::new(LATENCY).machine();
+    }
+    MACHINE.with(Machine::clone)
+}
+
+/// Returns a listener on a free port, and its URL.
+fn listen() -> (Box<dyn Listener>, String) {
+    let listener = localhost().listen(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    (listener, url)
+}
+
 /// A listener on a free port. It accepts connections until it is dropped.
 pub(crate) struct Server {
     pub(crate) url: String,
@@ -20,11 +40,10 @@ pub(crate) struct Server {
 
 impl Server {
     /// Runs `serve` in a task for each connection, with the connection's number, from 0.
-    pub(crate) async fn start<F: Future<Output: Send> + Send + 'static>(
+    pub(crate) fn start<F: Future<Output: Send> + Send + 'static>(
         serve: impl Fn(usize, Stream) -> F + Send + 'static,
     ) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
+        let (listener, url) = listen();
         let accepting = TaskTracker::new().spawn(async move {
             let connections = TaskTracker::new();
             for number in 0.. {
@@ -44,19 +63,13 @@ impl Server {
 }
 
 /// Returns a URL at which nothing listens.
-pub(crate) async fn nowhere() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    // The end that closes first stays in `TIME_WAIT`, so no other test gets this port.
-    let client = TcpConnector.connect(&address).await.unwrap();
-    drop(listener.accept().await.unwrap());
-    drop(client);
-    format!("http://{address}")
+pub(crate) fn nowhere() -> String {
+    listen().1
 }
 
 /// Returns the endpoints of a node that is down.
-pub(crate) async fn offline() -> Endpoints {
-    Endpoints::read(&[nowhere().await], &[]).unwrap()
+pub(crate) fn offline() -> Endpoints {
+    Endpoints::read(&[nowhere()], &[]).unwrap()
 }
 
 /// The messages with which a `FakeSocket` responds to a frame. `None` cuts the connection.
@@ -79,9 +92,7 @@ pub(crate) struct FakeSocket {
 
 impl FakeSocket {
     /// `script` is given the number of the connection, from 0, and the frame.
-    pub(crate) async fn start(
-        script: impl Fn(usize, &Value) -> Replies + Send + Sync + 'static,
-    ) -> Self {
+    pub(crate) fn start(script: impl Fn(usize, &Value) -> Replies + Send + Sync + 'static) -> Self {
         let (script, received) = (Arc::new(script), watch::Sender::new(Vec::new()));
         let log = received.clone();
         let server = Server::start(move |number, stream| {
@@ -110,8 +121,7 @@ impl FakeSocket {
                 }
                 Some(())
             }
-        })
-        .await;
+        });
         Self { server, received }
     }
 

@@ -3,10 +3,9 @@
 use http_body_util::BodyExt as _;
 
 use super::*;
-use crate::testing::real_time;
 use crate::{Admin, AdminError, PatternRules, RuleLayer, TopicPattern};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_admin_calls_that_an_older_node_lacks_are_refused_as_unsupported() {
     let older = FakeEdge::routes(|_, uri| {
         // An empty message answers the ping that precedes each call.
@@ -24,10 +23,9 @@ async fn the_admin_calls_that_an_older_node_lacks_are_refused_as_unsupported() {
             body.with_trailers(std::future::ready(Some(Ok(trailers))))
                 .boxed_unsync()
         })
-    })
-    .await;
+    });
     let endpoints = Endpoints::read(&[], &[&older.server.url]).unwrap();
-    let admin = Admin::new(real_time(), &endpoints);
+    let admin = Admin::new(machine(), &endpoints);
     let mut rules = PatternRules::default();
     rules.retain_last = Some(1);
     let errors = [
@@ -46,17 +44,17 @@ async fn the_admin_calls_that_an_older_node_lacks_are_refused_as_unsupported() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn history_is_unsupported_on_an_older_node() {
-    let older = FakeEdge::start(|_| respond(404, &problem("no_route", "give_up"))).await;
+    let older = FakeEdge::start(|_| respond(404, &problem("no_route", "give_up")));
     let error = client(&[&older]).history("news").await.unwrap_err();
     assert_eq!(error.code(), "unsupported");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_page_from_a_proxy_does_not_count_as_a_deletion() {
     for body in ["<h1>Sign in</h1>", "{}"] {
-        let proxy = FakeEdge::start(move |_| respond(200, body)).await;
+        let proxy = FakeEdge::start(move |_| respond(200, body));
         let error = client(&[&proxy]).delete_topic("news").await.unwrap_err();
         assert_eq!(error.code(), "outcome_unknown");
     }

@@ -3,18 +3,17 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
-use crate::testing::{Recorded, draft, options_via, real_time};
+use crate::testing::{Recorded, draft, options_via};
 
 /// An edge without a quorum until the flag is set, and a client that publishes to it over HTTP.
-async fn outage() -> (FakeEdge, Client, Arc<AtomicBool>) {
+fn outage() -> (FakeEdge, Client, Arc<AtomicBool>) {
     let is_over = Arc::new(AtomicBool::new(false));
     let flag = is_over.clone();
     let edge = FakeEdge::requests(move |_, request| match flag.load(Ordering::SeqCst) {
         true => request.ack_all(),
         false => respond(503, &problem("no_quorum", "retry_later")),
-    })
-    .await;
-    let client = over_http(real_time(), &edge).timeout(Duration::from_millis(1_500));
+    });
+    let client = over_http(machine(), &edge).timeout(Duration::from_millis(1_500));
     (edge, client, is_over)
 }
 
@@ -28,9 +27,9 @@ async fn settled(client: &Client) {
     publisher.drafts.open.wait_for_earlier().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unobserved_failure_stops_the_next_message_of_its_topic_once() {
-    let (edge, client, is_over) = outage().await;
+    let (edge, client, is_over) = outage();
     // The future is dropped after its first poll, as by a timeout or a `select!`.
     assert!(
         client
@@ -49,11 +48,11 @@ async fn an_unobserved_failure_stops_the_next_message_of_its_topic_once() {
     client.publish("news", "again").await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_whose_connection_a_proxy_refuses_stops_the_next_one() {
-    let edge = FakeEdge::start(|_| respond(404, "<h1>No backend</h1>")).await;
+    let edge = FakeEdge::start(|_| respond(404, "<h1>No backend</h1>"));
     let options = options_via(crate::Via::Ws);
-    let publisher = Publisher::start(real_time(), edge.server.endpoints(), options);
+    let publisher = Publisher::start(machine(), edge.server.endpoints(), options);
     drop(publisher.submit(draft("news", None)).await.unwrap());
     publisher.drafts.open.wait_for_earlier().await;
 
@@ -61,9 +60,9 @@ async fn a_message_whose_connection_a_proxy_refuses_stops_the_next_one() {
     assert!(next.is_err_and(|error| error.is_earlier_failed()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_writer_sends_nothing_after_a_failure() {
-    let (edge, client, is_over) = outage().await;
+    let (edge, client, is_over) = outage();
     let mut writer = client.stream("news");
     writer.write("lost").await.unwrap();
     settled(&client).await;
@@ -75,11 +74,10 @@ async fn a_writer_sends_nothing_after_a_failure() {
     client.flush().await.expect("the writer has reported it");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_that_is_too_large_fails_alone_but_ends_a_stream() {
-    let (edge, client, is_over) = outage().await;
+    let (edge, client, is_over) = outage();
     is_over.store(true, Ordering::SeqCst);
-    let client = client.timeout(Duration::from_secs(60));
     let large = "x".repeat(1_100_000);
     let messages = [("news", "a"), ("news", &large), ("a b", "c"), ("news", "d")];
     let failed = client.publish_many(messages).await.unwrap_err();
@@ -98,9 +96,9 @@ async fn a_message_that_is_too_large_fails_alone_but_ends_a_stream() {
     assert!(!was_sent(&edge, "done") && !was_sent(&edge, &large));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn in_an_outage_publish_many_does_not_try_every_message() {
-    let (edge, client, _) = outage().await;
+    let (edge, client, _) = outage();
     let messages = (0..5_000).map(|n| (format!("user.{n}"), n.to_string()));
     let failed = client.publish_many(messages).await.unwrap_err();
     assert_eq!(failed.failures().count(), 5_000);
@@ -108,7 +106,7 @@ async fn in_an_outage_publish_many_does_not_try_every_message() {
     assert!(!was_sent(&edge, "4999"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_that_is_too_large_for_a_proxy_fails_alone() {
     for (status, code) in [(413, "payload_too_large"), (414, "http_414")] {
         let edge = FakeEdge::requests(move |_, request| {
@@ -116,9 +114,8 @@ async fn a_message_that_is_too_large_for_a_proxy_fails_alone() {
                 true => respond(status, "<h1>Too large</h1>"),
                 false => request.ack_all(),
             }
-        })
-        .await;
-        let client = over_http(real_time(), &edge);
+        });
+        let client = over_http(machine(), &edge);
         // One message is queued behind it, and one is published after its unobserved failure.
         drop(client.publish("news", "large").submit().await.unwrap());
         client.publish("news", "queued").await.unwrap();
@@ -132,16 +129,15 @@ async fn a_message_that_is_too_large_for_a_proxy_fails_alone() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_writer_sends_nothing_behind_a_message_whose_key_is_refused() {
     let edge = FakeEdge::requests(|_, request| {
         request.respond(|text| match text {
             "keyed" => Err(problem("idempotency_mismatch", "give_up")),
             _ => Ok(ack_json("news", 45)),
         })
-    })
-    .await;
-    let mut writer = over_http(real_time(), &edge).stream("news");
+    });
+    let mut writer = over_http(machine(), &edge).stream("news");
     writer.write("first").await.unwrap();
     writer.write("keyed").key("used").await.unwrap();
     let failure = writer.write("later").await.unwrap_err();

@@ -1,9 +1,10 @@
 //! After a logout, the application gets nothing that was received for the user who has left.
 
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::testing::{Recorded, held_back, real_time};
+use crate::testing::{LATENCY, Recorded, held_back};
 
 /// A client, and the token that its function returns.
 struct App {
@@ -13,7 +14,7 @@ struct App {
 
 impl App {
     fn of_anna(edge: &FakeEdge) -> Self {
-        Self::new(over_http(real_time(), edge))
+        Self::new(over_http(machine(), edge))
     }
 
     /// Gives the client a token function, which returns Anna's token at first.
@@ -55,13 +56,12 @@ async fn next(subscription: &mut Subscription) -> String {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_logout_ends_an_unread_private_subscription_even_if_the_next_user_may_read_it() {
     let edge = FakeEdge::requests(|_, request| match user(request) {
         "" => refusal("unauthenticated", "reauthenticate"),
         _ => three_messages(),
-    })
-    .await;
+    });
     let app = App::of_anna(&edge);
     let mut news = app.read_one().await;
     app.switch_to("").await;
@@ -70,9 +70,9 @@ async fn a_logout_ends_an_unread_private_subscription_even_if_the_next_user_may_
     assert_eq!(news.position(), Position::new(7, 41));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_public_subscription_continues_after_the_last_message_that_was_read() {
-    let edge = FakeEdge::start(|_| three_messages()).await;
+    let edge = FakeEdge::start(|_| three_messages());
     let app = App::of_anna(&edge);
     let mut news = app.read_one().await;
     app.switch_to("").await;
@@ -83,15 +83,14 @@ async fn a_public_subscription_continues_after_the_last_message_that_was_read() 
     assert!(user(&resumed) == "ben" && resumed.uri.contains("from=7-41"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unread_messages_are_dropped_while_the_next_user_has_no_valid_token() {
     let edge = FakeEdge::requests(|_, request| match user(request) {
         "anna" => three_messages(),
         "" => respond(502, "<h1>Bad gateway</h1>"),
         "expired" => refusal("token_expired", "reauthenticate"),
         _ => refusal("forbidden", "give_up"),
-    })
-    .await;
+    });
     let app = App::of_anna(&edge);
     let mut news = app.read_one().await;
     // The logout succeeds although no node can check the subscription.
@@ -99,29 +98,24 @@ async fn unread_messages_are_dropped_while_the_next_user_has_no_valid_token() {
     app.switch_to("expired").await;
     let mut page = app.client.page("other").into_future();
     while app.client.token_error().is_none() {
-        assert!(futures_util::poll!(&mut page).is_pending());
-        tokio::task::yield_now().await;
+        assert!(timeout(LATENCY, &mut page).await.is_err());
     }
     assert_eq!(next(&mut news).now_or_never(), None);
     app.switch_to("ben").await;
     assert_eq!(next(&mut news).await, "forbidden");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_page_that_arrives_after_the_logout_is_requested_again() {
-    let (requested, release) = (CancellationToken::new(), CancellationToken::new());
-    let (on_request, released) = (requested.clone(), release.clone());
-    let edge = FakeEdge::requests(move |_, request| {
-        on_request.cancel();
-        match user(request) {
-            "anna" => held_back(poll(&[message(43)], false, "C"), released.clone()),
-            _ => refusal("unauthenticated", "reauthenticate"),
-        }
-    })
-    .await;
+    let release = CancellationToken::new();
+    let released = release.clone();
+    let edge = FakeEdge::requests(move |_, request| match user(request) {
+        "anna" => held_back(poll(&[message(43)], false, "C"), released.clone()),
+        _ => refusal("unauthenticated", "reauthenticate"),
+    });
     let app = App::of_anna(&edge);
     let logout = async {
-        requested.cancelled().await;
+        edge.wait_for_requests(1).await;
         app.switch_to("").await;
         release.cancel();
     };
@@ -129,18 +123,18 @@ async fn a_page_that_arrives_after_the_logout_is_requested_again() {
     assert_eq!(page.unwrap_err().code(), "unauthenticated");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_that_is_no_longer_polled_does_not_block_a_refresh() {
-    let edge = FakeEdge::start(|_| silent_after(&[SUBSCRIBED])).await;
+    let edge = FakeEdge::start(|_| silent_after(&[SUBSCRIBED]));
     let app = App::of_anna(&edge);
     let mut news = app.client.subscribe("news").await.unwrap().into_stream();
     assert!(news.next().now_or_never().is_none());
     app.switch_to("anna-renewed").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn waiting_messages_and_open_streams_fail_at_logout() {
-    let app = App::new(Client::with(real_time(), offline().await));
+    let app = App::new(Client::with(machine(), offline()));
     app.switch_to("anna").await;
     let mut writer = app.client.stream("chat");
     let mut waiting = app.client.publish("news", "hi").submit().await.unwrap();
@@ -151,23 +145,19 @@ async fn waiting_messages_and_open_streams_fail_at_logout() {
     assert_eq!(writer.end("done").await.unwrap_err().code(), "signed_out");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_deletion_is_not_sent_again_for_the_next_user() {
     let cases = [
         (200, r#"{"deleted":true}"#.to_owned(), None),
         (503, problem("no_quorum", "retry_later"), Some("signed_out")),
     ];
     for (status, body, code) in cases {
-        let (requested, release) = (CancellationToken::new(), CancellationToken::new());
-        let (on_request, released) = (requested.clone(), release.clone());
-        let edge = FakeEdge::start(move |_| {
-            on_request.cancel();
-            held_back(respond(status, &body), released.clone())
-        })
-        .await;
+        let release = CancellationToken::new();
+        let released = release.clone();
+        let edge = FakeEdge::start(move |_| held_back(respond(status, &body), released.clone()));
         let app = App::of_anna(&edge);
         let switch = async {
-            requested.cancelled().await;
+            edge.wait_for_requests(1).await;
             app.switch_to("").await;
             app.switch_to("ben").await;
             release.cancel();

@@ -2,21 +2,20 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use fanfare_host::{Clock, Connector, RealClock, Stream, within};
+use fanfare_host::{Clock, Connector, Stream, within};
 use tokio::runtime::Builder;
 
 use super::*;
-use crate::testing::real_time;
 
-async fn acking() -> FakeEdge {
-    FakeEdge::start(|_| respond(200, &ack_json("news", 45))).await
+fn acking() -> FakeEdge {
+    FakeEdge::start(|_| respond(200, &ack_json("news", 45)))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_token_function_that_panics_and_then_hangs_is_called_again() {
-    let edge = acking().await;
+    let edge = acking();
     let calls = AtomicUsize::new(0);
-    let client = over_http(machine(), &edge).timeout(Duration::from_secs(3_600));
+    let client = over_http(machine(), &edge);
     let client = client.token_from(move || match calls.fetch_add(1, Ordering::SeqCst) {
         0 => panic!("no session"),
         1 => std::future::pending().boxed(),
@@ -27,10 +26,10 @@ async fn a_token_function_that_panics_and_then_hangs_is_called_again() {
     assert_eq!(client.token_error(), None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_key_is_trimmed_and_an_illegal_one_is_refused_without_being_repeated() {
-    let edge = acking().await;
-    let client = over_http(real_time(), &edge);
+    let edge = acking();
+    let client = over_http(machine(), &edge);
     client
         .clone()
         .token("key\r\n")
@@ -46,19 +45,20 @@ async fn a_key_is_trimmed_and_an_illegal_one_is_refused_without_being_repeated()
     assert_eq!(edge.received_requests().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nodes_are_reached_under_a_path() {
-    let edge = acking().await;
-    let client = Client::new(&format!("{}/push/", edge.server.url)).unwrap();
-    let client = client.transports([Transport::Sse]);
+    let edge = acking();
+    let endpoints = Endpoints::read(&[format!("{}/push/", edge.server.url)], &[]).unwrap();
+    let client = Client::with(machine(), endpoints).transports([Transport::Sse]);
     client.publish("news", "hi").await.unwrap();
     assert!(edge.uris()[0].starts_with("/push/v1/publish?"));
 }
 
+/// This test runs on real time, because runtimes cannot share paused time.
 #[tokio::test]
 async fn a_client_outlives_the_runtime_that_first_used_it() {
-    let edge = acking().await;
-    let client = over_http(real_time(), &edge)
+    let edge = acking();
+    let client = over_http(machine(), &edge)
         .token_from(|| std::future::ready(Ok::<_, String>("t1".to_owned())));
     let program = move || {
         let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
@@ -88,10 +88,10 @@ impl Connector for Faulty {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_panic_in_the_background_fails_its_message_with_the_cause() {
-    let edge = acking().await;
-    let mut machine = real_time();
+    let edge = acking();
+    let mut machine = machine();
     machine.connector = Arc::new(Faulty(AtomicUsize::new(0), machine.connector));
     let client = over_http(machine, &edge);
     let error = client.publish("news", "hi").await.unwrap_err();
@@ -101,36 +101,35 @@ async fn a_panic_in_the_background_fails_its_message_with_the_cause() {
 
 /// A laptop's clock: only the wall time advances during sleep.
 struct Laptop {
-    real: RealClock,
+    inner: Arc<dyn Clock>,
     slept_ms: AtomicU64,
 }
 
 impl Clock for Laptop {
     fn now(&self) -> Duration {
-        self.real.now()
+        self.inner.now()
     }
 
     fn wall_ms(&self) -> u64 {
-        self.real.wall_ms() + self.slept_ms.load(Ordering::SeqCst)
+        self.inner.wall_ms() + self.slept_ms.load(Ordering::SeqCst)
     }
 
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
-        self.real.sleep_until(at)
+        self.inner.sleep_until(at)
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn after_sleep_a_connection_is_replaced_without_waiting_for_its_heartbeat() {
     let edge = FakeEdge::start(|number| match number {
         0 => silent_after(&[SUBSCRIBED]),
         _ => silent_after(&[SUBSCRIBED, &event(41)]),
-    })
-    .await;
+    });
+    let mut machine = machine();
     let clock = Arc::new(Laptop {
-        real: RealClock::new(),
+        inner: machine.clock,
         slept_ms: AtomicU64::new(0),
     });
-    let mut machine = real_time();
     machine.clock = clock.clone();
     // Without the sleep, the dead connection would be kept for two hours.
     let client = over_http(machine, &edge).heartbeat(Duration::from_secs(3_600));
@@ -140,12 +139,9 @@ async fn after_sleep_a_connection_is_replaced_without_waiting_for_its_heartbeat(
     assert_eq!(item.unwrap().unwrap().to_string(), "7-41 news m41");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_page_whose_url_is_too_long_is_not_repeated() {
-    let edge = FakeEdge::start(|_| respond(414, "<h1>Too long</h1>")).await;
-    let error = over_http(real_time(), &edge)
-        .page("news")
-        .await
-        .unwrap_err();
+    let edge = FakeEdge::start(|_| respond(414, "<h1>Too long</h1>"));
+    let error = over_http(machine(), &edge).page("news").await.unwrap_err();
     assert_eq!((error.code(), edge.uris().len()), ("http_414", 1));
 }

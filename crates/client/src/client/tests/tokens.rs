@@ -4,13 +4,11 @@ use std::future::ready;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
-use crate::testing::{
-    FakeSocket, ack_frame, items_json, real_time, replies, subscribed_json, welcome_json,
-};
+use crate::testing::{FakeSocket, ack_frame, items_json, replies, subscribed_json, welcome_json};
 
 /// Starts a fake node on which the first token is valid for four seconds. Once the next one has
 /// arrived, the first connection gets a message.
-async fn edge() -> FakeSocket {
+fn edge() -> FakeSocket {
     FakeSocket::start(|number, frame| {
         let refreshed = json!({"type": "refreshed", "id": frame["id"]});
         match frame["type"].as_str().unwrap() {
@@ -27,15 +25,14 @@ async fn edge() -> FakeSocket {
             other => panic!("what is `{other}`?"),
         }
     })
-    .await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_connections_switch_to_one_new_token_before_the_old_one_expires() {
-    let edge = edge().await;
+    let edge = edge();
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = calls.clone();
-    let client = Client::with(real_time(), edge.server.endpoints()).token_from(move || {
+    let client = Client::with(machine(), edge.server.endpoints()).token_from(move || {
         let call = counted.fetch_add(1, Ordering::Relaxed);
         // The first call fails, and the token of a file ends with a line feed.
         ready(match call {
@@ -60,9 +57,9 @@ async fn all_connections_switch_to_one_new_token_before_the_old_one_expires() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_time_out_if_there_is_never_a_token() {
-    let edge = edge().await;
+    let edge = edge();
     let none = || ready(Err::<String, _>("the login service is down"));
     let client = Client::with(machine(), edge.server.endpoints())
         .timeout(Duration::from_secs(3))
@@ -80,19 +77,19 @@ async fn calls_time_out_if_there_is_never_a_token() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_function_without_a_token_has_signed_out() {
-    let edge = edge().await;
+    let edge = edge();
     let none = || ready(Ok::<Option<String>, String>(None));
     let client = Client::with(machine(), edge.server.endpoints()).token_from(none);
     let error = client.subscribe("news").await.err().unwrap();
     assert_eq!(error.code(), "signed_out");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn retry_checks_the_connection() {
-    let edge = edge().await;
-    let client = Client::with(real_time(), edge.server.endpoints()).token("t1");
+    let edge = edge();
+    let client = Client::with(machine(), edge.server.endpoints()).token("t1");
     let mut news = client.subscribe("news").await.unwrap();
     client.retry();
     tokio::select! { biased;

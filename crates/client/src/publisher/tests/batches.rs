@@ -32,7 +32,7 @@ async fn publish_with(
 ) -> Vec<Result<Acked, PublishError>> {
     let mut options = options_via(Via::Http);
     options.keys = keys;
-    let (mut machine, release) = (real_time(), CancellationToken::new());
+    let (mut machine, release) = (machine(), CancellationToken::new());
     machine.tokens = Arc::new(Withheld(release.clone()));
     let publisher = Publisher::start(machine, FakeEdge::endpoints(&[edge]), options);
     let mut pending = Vec::new();
@@ -61,18 +61,18 @@ fn received(edge: &FakeEdge, filter: impl Fn(&Recorded) -> bool) -> Vec<String> 
     requests.flat_map(|request| request.texts()).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_long_queue_needs_few_requests_and_keeps_its_order() {
-    let edge = FakeEdge::requests(|_, request| request.ack_all()).await;
+    let edge = FakeEdge::requests(|_, request| request.ack_all());
     let sent = texts(250, 3);
     assert!(publish_all(&edge, &sent).await.iter().all(Result::is_ok));
     assert_eq!(received(&edge, |_| true), sent);
     assert!(edge.uris().len() <= 2, "{:?}", edge.uris());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_batch_stays_below_a_megabyte() {
-    let edge = FakeEdge::requests(|_, request| request.ack_all()).await;
+    let edge = FakeEdge::requests(|_, request| request.ack_all());
     let outcomes = publish_all(&edge, &texts(40, 60_000)).await;
     assert!(outcomes.iter().all(Result::is_ok));
     let requests = edge.received_requests();
@@ -80,14 +80,13 @@ async fn a_batch_stays_below_a_megabyte() {
     assert!(requests.iter().all(|one| one.body.len() < 1_000_000));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_batch_is_split_after_a_413_and_only_the_oversized_message_fails() {
     let fits = |request: &Recorded| request.body.len() <= 2_000;
     let edge = FakeEdge::requests(move |_, request| match fits(request) {
         true => request.ack_all(),
         false => respond(413, "<h1>Too large</h1>"),
-    })
-    .await;
+    });
     let mut sent = texts(60, 100);
     sent[30] = "x".repeat(3_000);
     let mut outcomes = publish_all(&edge, &sent).await;
@@ -103,20 +102,19 @@ async fn a_batch_is_split_after_a_413_and_only_the_oversized_message_fails() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn messages_go_one_by_one_through_a_proxy_that_refuses_batches() {
     let edge = FakeEdge::requests(|_, request| match request.is_batch() {
         true => respond(404, "<h1>Not found</h1>"),
         false => request.ack_all(),
-    })
-    .await;
+    });
     let sent = texts(20, 2);
     assert!(publish_all(&edge, &sent).await.iter().all(Result::is_ok));
     assert_eq!(received(&edge, |request| !request.is_batch()), sent);
     assert!(edge.received_requests().iter().any(Recorded::is_batch));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lines_without_a_response_are_sent_again_in_order_and_with_their_keys() {
     let was_cut = AtomicBool::new(false);
     let edge = FakeEdge::requests(move |_, request| {
@@ -125,8 +123,7 @@ async fn lines_without_a_response_are_sent_again_in_order_and_with_their_keys() 
             return respond(200, &format!("{{\"index\":0,\"ack\":{ack}}}\n{{\"ind"));
         }
         request.ack_all()
-    })
-    .await;
+    });
     let outcomes = publish_all(&edge, &texts(20, 2)).await;
     assert!(outcomes.iter().all(Result::is_ok));
 
@@ -139,7 +136,7 @@ async fn lines_without_a_response_are_sent_again_in_order_and_with_their_keys() 
     assert_eq!(later[0].headers["idempotency-key"], key);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refused_line_is_reported_as_it_would_be_alone() {
     let refusal =
         r#"{"status":412,"code":"expectation_failed","outcome":"not_placed","advice":"give_up"}"#;
@@ -148,8 +145,7 @@ async fn a_refused_line_is_reported_as_it_would_be_alone() {
             "07" => Err(refusal.to_owned()),
             _ => Ok(ack_json("news", 45)),
         })
-    })
-    .await;
+    });
     let mut outcomes = publish_all(&edge, &texts(20, 2)).await;
     let Err(PublishError::Refused(error)) = outcomes.remove(7) else {
         panic!("not refused")
@@ -159,7 +155,7 @@ async fn a_refused_line_is_reported_as_it_would_be_alone() {
     assert!(outcomes.iter().all(Result::is_ok));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refused_message_with_ack_none_is_not_overtaken() {
     let stored = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let (kept, was_refused) = (stored.clone(), AtomicBool::new(false));
@@ -172,15 +168,14 @@ async fn a_refused_message_with_ack_none_is_not_overtaken() {
             kept.lock().push(text.to_owned());
             Ok(ack_json("news", 45))
         })
-    })
-    .await;
+    });
     let sent = texts(20, 2);
     let outcomes = publish_with(&edge, &sent, Ack::None, true).await;
     assert!(outcomes.iter().all(Result::is_ok));
     assert_eq!(*stored.lock(), sent);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lines_that_a_proxy_may_have_forwarded_are_never_reported_as_not_placed() {
     for (status, may_be_stored) in [(413, true), (400, true), (404, false), (431, false)] {
         let was_rejected = AtomicBool::new(false);
@@ -189,21 +184,19 @@ async fn lines_that_a_proxy_may_have_forwarded_are_never_reported_as_not_placed(
                 return respond(status, "<h1>Rejected</h1>");
             }
             request.respond(|_| Err(problem("invalid_argument", "give_up")))
-        })
-        .await;
+        });
         let outcomes = publish_all(&edge, &texts(20, 2)).await;
         let is_unknown = matches!(outcomes[10], Err(PublishError::Unknown(_)));
         assert_eq!(is_unknown, may_be_stored, "{status}: {:?}", outcomes[10]);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_message_without_a_key_reaches_a_proxy_with_a_size_limit_only_once() {
     let edge = FakeEdge::requests(|_, request| match request.body.len() <= 500 {
         true => request.ack_all(),
         false => respond(413, "<h1>Too large</h1>"),
-    })
-    .await;
+    });
     let sent = texts(20, 100);
     let outcomes = publish_with(&edge, &sent, Ack::Committed, false).await;
     assert!(outcomes.iter().all(Result::is_ok));
