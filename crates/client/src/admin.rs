@@ -7,16 +7,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fanfare_protocol::json::Received;
-use fanfare_rpc::client::{Overviews, PublicClient};
+use fanfare_rpc::client::PublicClient;
 use fanfare_rpc::edges::SHARED_CERTIFICATE_NAME;
-use fanfare_rpc::keys::{KeyRow, MadeKey, NewKey};
-use fanfare_rpc::outbox::OutboxStatus;
-use fanfare_rpc::public::{
-    Changed, ClusterChange, HistoryRequest, Repair, RepairRequest, Sample, Upgraded,
-};
+use fanfare_rpc::public::HistoryRequest;
 use fanfare_rpc::received::{CallError, NodeOverview, Overview};
-use fanfare_rpc::topics::{TopicInfo, TopicRow};
-use fanfare_rpc::trace::{ClusterTrace, TraceQuery};
 use fanfare_types::code::Code;
 use fanfare_types::id::{NodeId, ShardId};
 use fanfare_types::level::ON_DISK;
@@ -31,6 +25,15 @@ use crate::failover::Failover;
 use crate::machine::{Machine, authorize};
 use crate::server_error::{AdminError, ServerError, UNIMPLEMENTED, admin_error};
 use crate::transport::grpc::received;
+
+pub use fanfare_rpc::client::Overviews;
+pub use fanfare_rpc::keys::{KeyRow, MadeKey, NewKey};
+pub use fanfare_rpc::outbox::{OutboxState, OutboxStatus};
+pub use fanfare_rpc::public::{Changed, ClusterChange, Repair, RepairRequest, Sample, Upgraded};
+pub use fanfare_rpc::topics::{TopicInfo, TopicRow};
+pub use fanfare_rpc::trace::{ClusterTrace, TraceCoverage, TraceCursor, TraceEntry, TraceQuery};
+pub use hooks::*;
+pub use revocations::*;
 
 /// The number of topics in one page of a list.
 const PAGE_SIZE: u32 = 1_000;

@@ -120,7 +120,7 @@ mod vectors_tests;
 #[doc = include_str!("../README.md")]
 struct Readme;
 
-pub use admin::Admin;
+pub use admin::*;
 pub use client::{
     Client, IntoPublish, Publish, PublishManyError, Subscribe, SubscribePattern, Write, Writer,
 };
@@ -141,19 +141,8 @@ pub use fanfare_protocol::spelling::{AnswerKind, Named, Spelled};
 /// For `fanfare sub --from`. It is not covered by the compatibility promise.
 #[doc(hidden)]
 pub use fanfare_protocol::start::parse as parse_start;
-pub use fanfare_rpc::client::Overviews;
-pub use fanfare_rpc::hooks::{
-    DevicePage, DeviceQuery, DeviceRow, HookList, HookRow, HookSecret, HookState, HookUpdate,
-    NewHook,
-};
-pub use fanfare_rpc::keys::{
-    KeyRow, MadeKey, NewKey, NewRevocation, Revocation, RevocationPage, RevocationQuery,
-    RevocationRow,
-};
-pub use fanfare_rpc::outbox::{OutboxState, OutboxStatus};
 /// The former name of [`RepairRequest`].
 pub use fanfare_rpc::public::RepairRequest as RepairWish;
-pub use fanfare_rpc::public::{Changed, ClusterChange, Repair, RepairRequest, Sample, Upgraded};
 pub use fanfare_rpc::received::{
     Metadata, NodeOverview, Overview, ReplicaOverview, ShardOverview, Survey,
 };
@@ -162,8 +151,6 @@ pub use fanfare_rpc::roster::{
     SessionRow, SessionTopic, SessionsAsked, SessionsPage, SessionsWish, Target, Whom,
 };
 pub use fanfare_rpc::storage::{NodeStorage, ScrubStatus};
-pub use fanfare_rpc::topics::{TopicInfo, TopicRow};
-pub use fanfare_rpc::trace::{ClusterTrace, TraceCoverage, TraceCursor, TraceEntry, TraceQuery};
 pub use fanfare_types::code::{Advice, Code, Outcome};
 pub use fanfare_types::delivery::call::BlockedTopic;
 pub use fanfare_types::gap::{BadSince, Since, TrimmedBy};

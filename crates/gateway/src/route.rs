@@ -24,6 +24,9 @@ pub(crate) struct Route {
     /// True if the path is compared before axum is asked, which saves four allocations for each
     /// request. The path must have no parameters.
     pub(crate) frequent: bool,
+    /// True if the operator's console may use the route. Streams must not set this, because the ops
+    /// port has few connections to spare.
+    pub(crate) console: bool,
     /// Renders the refusals of the handler, the rate limit and the readiness check.
     pub(crate) render_error: RenderError,
     /// True if `render_error` also renders the refusal of a host, a method or an origin.
@@ -95,12 +98,18 @@ impl Route {
             streaming: false,
             rate_limited: true,
             frequent: false,
+            console: false,
             render_error: |request, refusal| problem(refusal, request.id),
             renders_all_errors: false,
             refuse_upgraded: None,
             origins: OriginRule::Edge,
             while_starting: None,
         }
+    }
+
+    pub(crate) fn for_console(mut self) -> Self {
+        self.console = true;
+        self
     }
 
     /// Refuses a request that does not reach the handler, in the format of this route.

@@ -34,6 +34,8 @@ pub struct Routes {
     router: Router,
     /// The [frequent](Route::frequent) routes, which `router` has too.
     frequent: Vec<Arc<Endpoint>>,
+    /// The paths that the [console](Route::console) may use.
+    console: Vec<String>,
     /// Each path with its methods, as listed in `Allow`.
     #[cfg(test)]
     pub(crate) list: Vec<(String, &'static str)>,
@@ -52,6 +54,7 @@ impl Routes {
                 .without_v07_checks()
                 .fallback_service(fallback),
             frequent: Vec::new(),
+            console: Vec::new(),
             #[cfg(test)]
             list: Vec::new(),
         }
@@ -85,6 +88,9 @@ impl Routes {
     fn insert(&mut self, path: &str, route: Route, handler: Handler) {
         #[cfg(test)]
         self.list.push((path.to_owned(), route.allow));
+        if route.console {
+            self.console.push(path.to_owned());
+        }
         let endpoint = Arc::new(Endpoint {
             gateway: self.gateway.clone(),
             path: path.into(),
@@ -143,6 +149,11 @@ pub struct HttpRouter(Arc<Routes>);
 impl HttpRouter {
     pub(crate) fn new(routes: Routes) -> Self {
         Self(Arc::new(routes))
+    }
+
+    /// Returns the paths that the operator's console may use.
+    pub fn console_paths(&self) -> &[String] {
+        &self.0.console
     }
 
     /// Handles a request. Unlike [`Service::call`], this needs no mutable reference.

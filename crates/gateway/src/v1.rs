@@ -1,7 +1,7 @@
 //! Version 1 of fanfare's own protocol. To add a route, write its module and list it in
 //! [`add_routes`].
 
-mod admin;
+pub(crate) mod admin;
 mod batch;
 mod delete;
 mod encode;

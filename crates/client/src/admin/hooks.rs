@@ -1,7 +1,8 @@
 //! The admin client's methods for webhooks and push devices.
 
-use fanfare_rpc::hooks::{
-    DevicePage, DeviceQuery, DeviceRow, HookList, HookSecret, HookUpdate, NewHook,
+pub use fanfare_rpc::hooks::{
+    DevicePage, DeviceQuery, DeviceRow, HookList, HookRow, HookSecret, HookState, HookUpdate,
+    NewHook,
 };
 
 use super::{Admin, explain_older_node};

@@ -1,6 +1,8 @@
 //! The admin client's methods for revoking the tokens of users.
 
-use fanfare_rpc::keys::{NewRevocation, Revocation, RevocationPage, RevocationQuery};
+pub use fanfare_rpc::keys::{
+    NewRevocation, Revocation, RevocationPage, RevocationQuery, RevocationRow,
+};
 use fanfare_types::name::TopicPattern;
 
 use super::{Admin, explain_older_node};

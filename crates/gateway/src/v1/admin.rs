@@ -1,9 +1,9 @@
 //! The admin routes. They translate between JSON and the services that gRPC uses too.
 
-mod hooks;
-mod revocations;
+pub(crate) mod hooks;
+pub(crate) mod revocations;
 mod rules;
-mod sessions;
+pub(crate) mod sessions;
 mod topics;
 
 use std::net::SocketAddr;
@@ -15,57 +15,21 @@ use bytes::Bytes;
 use fanfare_core::receipt::Refusal;
 use fanfare_protocol::query::AdminQuery;
 use fanfare_rpc::public::Caller;
-use http::Method;
 use http::header::{AUTHORIZATION, COOKIE};
 use serde_json::Value;
 
-use super::{delete, json_body};
+use super::json_body;
 use crate::AdminServices;
 use crate::call::Call;
-use crate::route::{Rejection, Route};
+use crate::route::Rejection;
 use crate::router::Routes;
 
 pub(super) fn add_routes(routes: &mut Routes) {
-    let collection = || Route::allowing("GET, HEAD, PUT, DELETE, OPTIONS");
-    routes.add(
-        "/v1/topics",
-        collection(),
-        async |call: Call, body| match call.method {
-            Method::PUT => handle(call, body, topics::create).await,
-            // The grant `delete` is enough for this method only.
-            Method::DELETE => delete::topic(call).await,
-            _ => handle(call, body, topics::list).await,
-        },
-    );
-    routes.add(
-        "/v1/rules",
-        collection(),
-        async |call: Call, body| match call.method {
-            Method::PUT => handle(call, body, rules::put).await,
-            Method::DELETE => handle(call, body, rules::delete).await,
-            _ => handle(call, body, rules::list).await,
-        },
-    );
-    routes.add(
-        "/v1/revocations",
-        Route::allowing("GET, HEAD, DELETE, OPTIONS"),
-        async |call: Call, body| match call.method {
-            Method::DELETE => handle(call, body, revocations::lift).await,
-            _ => handle(call, body, revocations::list).await,
-        },
-    );
-    routes.add("/v1/sessions", Route::get(), |call, body| {
-        handle(call, body, sessions::list)
-    });
-    routes.add("/v1/disconnect", Route::post(), |call, body| {
-        handle(call, body, sessions::disconnect)
-    });
-    routes.add("/v1/hooks", Route::get(), |call, body| {
-        handle(call, body, hooks::list)
-    });
-    routes.add("/v1/trace", Route::get(), |call, body| {
-        handle(call, body, sessions::trace)
-    });
+    hooks::add_routes(routes);
+    revocations::add_routes(routes);
+    rules::add_routes(routes);
+    sessions::add_routes(routes);
+    topics::add_routes(routes);
 }
 
 /// The request of an administrator.

@@ -11,7 +11,8 @@ use crate::route::{Rejection, Route};
 use crate::router::Routes;
 
 pub(super) fn add_routes(routes: &mut Routes) {
-    routes.add("/v1/messages", Route::delete(), |call, _| message(call));
+    let route = Route::delete().for_console();
+    routes.add("/v1/messages", route, |call, _| message(call));
 }
 
 async fn message(call: Call) -> Result<Response, Rejection> {

@@ -11,7 +11,8 @@ use crate::route::{Rejection, Route};
 use crate::router::Routes;
 
 pub(super) fn add_routes(routes: &mut Routes) {
-    routes.add("/v1/history", Route::get(), |call, _| page(call));
+    let route = Route::get().for_console();
+    routes.add("/v1/history", route, |call, _| page(call));
 }
 
 async fn page(call: Call) -> Result<Response, Rejection> {

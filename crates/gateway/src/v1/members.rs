@@ -20,7 +20,7 @@ pub(super) fn add_routes(routes: &mut Routes) {
         render_error,
         ..Route::get()
     };
-    routes.add("/v1/members", route, |call, _| list(call));
+    routes.add("/v1/members", route.for_console(), |call, _| list(call));
 }
 
 async fn list(call: Call) -> Result<Response, Rejection> {

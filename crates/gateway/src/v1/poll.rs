@@ -33,7 +33,7 @@ pub(super) fn add_routes(routes: &mut Routes) {
         ..Route::get()
     };
     let cache = Arc::new(ResponseCache::default());
-    routes.add("/v1/poll", route, move |call, _| {
+    routes.add("/v1/poll", route.for_console(), move |call, _| {
         poll(call, Arc::clone(&cache))
     });
 }

@@ -32,7 +32,7 @@ pub(super) fn add_routes(routes: &mut Routes) {
         frequent: true,
         ..route()
     };
-    routes.add("/v1/publish", route, publish);
+    routes.add("/v1/publish", route.for_console(), publish);
 }
 
 /// Returns the policy of the routes that publish. Their errors always state an outcome.

@@ -18,7 +18,7 @@ use crate::route::{Rejection, Route};
 use crate::router::Routes;
 
 pub(super) fn add_routes(routes: &mut Routes) {
-    routes.add("/v1/revoke", Route::post(), revoke);
+    routes.add("/v1/revoke", Route::post().for_console(), revoke);
 }
 
 async fn revoke(call: Call, body: Body) -> Result<Response, Rejection> {

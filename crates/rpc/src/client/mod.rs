@@ -1,7 +1,6 @@
 //! gRPC clients: pooled connections to other nodes for `Peer`, Raft and `Members` calls, and a
 //! client for the public services.
 
-mod admin;
 mod batch_queue;
 mod batched;
 mod channel;
@@ -14,17 +13,18 @@ mod link;
 mod members;
 mod peer;
 mod pool;
-mod public;
+pub(crate) mod public;
 mod raft;
 mod remote;
 
-pub use admin::Overviews;
 pub use channel::ClientSettings;
 pub(crate) use channel::MAX_MESSAGE;
 pub(crate) use failure::not_connected;
 pub use generations::At;
 pub use pool::PeerClients;
 pub use public::{Events, PublicClient, Responses};
+
+pub use crate::admin::grpc::Overviews;
 
 #[cfg(test)]
 mod tests;

@@ -33,9 +33,9 @@ const GRACE: Duration = Duration::from_secs(1);
 /// first use and reopened after a failure.
 #[derive(Clone, Debug)]
 pub struct PublicClient {
-    pub(super) channel: Channel,
+    pub(crate) channel: Channel,
     authorization: Option<MetadataValue<Ascii>>,
-    pub(super) settings: ClientSettings,
+    pub(crate) settings: ClientSettings,
 }
 
 impl PublicClient {
@@ -72,7 +72,7 @@ impl PublicClient {
         })
     }
 
-    pub(super) fn request<T>(&self, body: T) -> tonic::Request<T> {
+    pub(crate) fn request<T>(&self, body: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(body);
         if let Some(value) = &self.authorization {
             request
@@ -168,7 +168,7 @@ fn stream_request(sent: StreamDraft) -> pb::PublishStreamRequest {
 
 /// Awaits the response to a call, or the headers of a stream. It waits slightly longer than
 /// `within`, so that the server's deadline expires first.
-pub(super) async fn await_response<T>(
+pub(crate) async fn await_response<T>(
     within: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
 ) -> Result<T, CallError> {

@@ -1,27 +1,19 @@
-//! Conversions for cluster administration: the view, samples and dumps.
+//! Conversions for cluster administration: the view and dumps.
 
 use fanfare_core::id::NodeId;
 use fanfare_core::placement::meta_voters;
 use fanfare_core::position::Epoch;
-use fanfare_core::view::{Addresses, Node, Replica, ShardRow};
+use fanfare_core::view::{Node, Replica, ShardRow};
 
 use super::edges::edge_overview;
 use super::id_bytes;
-use super::wire::{Wire, wire};
+use super::wire::Wire;
 use crate::pb::v1 as pb;
-use crate::public::{Changed, ClusterStatus, Sample, ShardStatus, TopicDump, Upgraded};
+use crate::public::{ClusterStatus, ShardStatus, TopicDump};
 use crate::received::{NodeOverview, ReplicaOverview, ShardOverview};
 
 /// The rows per message of a dump, well below any message size limit.
 const DUMP_ROWS: usize = 10_000;
-
-wire! {
-    Addresses = pb::Addresses { peer, edge, grpc, ops }
-    Sample = pb::TopicSample { topic, epoch, start, head }
-    Vec<Sample> as samples = pb::SampleResponse { samples }
-    Changed = pb::NodeChange { node, version }
-    Upgraded = pb::UpgradeClusterResponse { level, known, raised }
-}
 
 impl From<ClusterStatus> for pb::ClusterView {
     fn from(status: ClusterStatus) -> Self {

@@ -7,6 +7,7 @@ use super::{Malformed, required};
 use crate::inspect::{
     AdapterRequest, AppliedRules, InspectResponse, KnownNode, NodeReport, NodeRequest, NodeResponse,
 };
+use crate::outbox::OutboxReport;
 use crate::pb::peer as pb;
 use crate::pb::peer::node_request::{self, Request};
 use crate::pb::peer::node_response;
@@ -16,6 +17,7 @@ wire! {
     KnownNode = pb::inspect_response::Edge { id, name, alive }
     TracePage = node_response::Trace { events, since_ms, next }
     NodeReport = node_response::Report { counts in Required, not_ready, remarks }
+    OutboxReport = node_response::Outbox { term, status in Required }
     AppliedRules = node_response::Rules { shards }
     NodeResponse as response = pb::NodeResponse { response in Required }
 }

@@ -11,14 +11,11 @@ pub(crate) mod edges;
 mod golden_tests;
 mod heartbeat;
 pub(crate) mod history;
-mod hooks;
 mod inspect;
-mod keys;
 pub(crate) mod link;
 mod matching;
 pub(crate) mod membership;
 pub(crate) mod message;
-mod outbox;
 pub(crate) mod presence;
 pub(crate) mod raft;
 pub(crate) mod read;
@@ -29,13 +26,11 @@ pub(crate) mod roster;
 mod rules;
 pub(crate) mod session;
 pub(crate) mod shard_topics;
-mod storage;
 pub mod stored;
 #[cfg(test)]
 mod testing;
 mod time;
 pub(crate) mod topics;
-mod trace;
 mod view_refusal;
 pub(crate) mod wire;
 

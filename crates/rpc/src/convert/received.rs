@@ -255,6 +255,7 @@ impl TryFrom<pb::PageResponse> for GrpcPage {
 }
 
 wire! {
+    Addresses = pb::Addresses { peer, edge, grpc, ops }
     Metadata = pb::Metadata { leader, voters }
     NodeOverview = pb::Node {
         id, generation, state in Lenient, addresses, name, store in Lenient, departing, heir, alive, meta_voter, full, slow_disk, data_gone,

@@ -1,40 +1,12 @@
-//! Conversions for a node's sessions, clients and metrics.
-
-use fanfare_core::pace::Pace;
+//! Conversions for the requests about a node's sessions and clients, which are validated.
 
 use super::Malformed;
-use super::wire::{Millis, Unindexed, Wire, wire, wire_inner};
+use super::wire::Wire;
 use crate::pb::v1 as pb;
-use crate::roster::{
-    ClientOrder, ClientRow, ClientsPage, NodeCounts, SESSIONS_PAGE, SessionInfo, SessionRow,
-    SessionTopic, SessionsAsked, SessionsPage, Target, Whom,
-};
+use crate::roster::{ClientOrder, SESSIONS_PAGE, SessionsAsked, Target, Whom};
 
 /// The default page size.
 const DEFAULT_PAGE: u32 = 100;
-
-wire! {
-    Whom = pb::SessionFilter { subject, topic, address, agent }
-    SessionInfo as {
-        row: SessionRow {
-            session, node, transport, subject, topics, topic_count, lag, waiting_bytes, delivered, age: age_ms
-        },
-        address, agent, quiet: quiet_ms, name, joins, patterns
-    } = pb::Session {
-        session, node, transport, subject, topics in Unindexed, topic_count, lag, waiting_bytes, delivered, age_ms in Millis,
-        address, agent, quiet_ms in Millis, name, joins, patterns
-    }
-    SessionsPage<SessionInfo> as { sessions, next: next_page_token } = pb::ListSessionsResponse { sessions, next_page_token }
-    // The number of sessions that were told to disconnect.
-    u64 as sessions = pb::DisconnectResponse { sessions }
-    SessionTopic = pb::SessionTopic { topic, position, lag }
-    ClientsPage = pb::ListClientsResponse { clients, total }
-    ClientRow = pb::Client { address, agent, subject, sessions, delivered, waiting_bytes, published, name }
-    Pace as { messages, bytes, over: over_ms } = pb::Pace { messages, bytes, over_ms in Millis }
-    NodeCounts as { node, at: at_ms, values } = pb::NodeMetrics { node, at_ms in Millis, values }
-}
-
-wire_inner! { default: Pace = pb::Pace }
 
 impl TryFrom<pb::ListSessionsRequest> for SessionsAsked {
     type Error = Malformed;
@@ -174,8 +146,11 @@ pub(crate) fn clients_request_to_pb(order: ClientOrder, limit: usize) -> pb::Lis
 mod tests {
     use std::time::Duration;
 
+    use fanfare_core::pace::Pace;
+
     use super::*;
     use crate::convert::testing::round_trip;
+    use crate::roster::{ClientRow, ClientsPage, SessionInfo, SessionsPage};
     use crate::testing::session_row;
 
     #[test]

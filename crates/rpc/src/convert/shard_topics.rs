@@ -18,7 +18,6 @@ use crate::topics::{Deletion, Preview, TopicCommand, TopicInfo, TopicRow};
 wire! {
     (ShardId, TopicCommand) as (shard, command) = pb::TopicsRequest { shard, command in Required }
     Toll = pb::Toll { topics, others, losing, messages }
-    Toll = crate::pb::v1::WeighRulesResponse { topics, others, losing, messages }
     Result<Toll, ReadError> as result = pb::WeighAnswer { result in Required }
     (ShardId, Deletion) as (shard, Deletion { topic, epoch, offsets, announce })
         = pb::DeletionRequest { shard, topic, epoch, offsets, announce }

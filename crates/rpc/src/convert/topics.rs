@@ -4,26 +4,16 @@ use std::time::Duration;
 
 use fanfare_core::gap::TrimmedBy;
 use fanfare_core::message::Ack;
-use fanfare_core::name::TopicPattern;
 use fanfare_core::position::Epoch;
 use fanfare_core::receipt::Reached;
 use fanfare_core::rule::{Class, Html, PatternRules, RuleLayer, Rules, Slow};
 use fanfare_core::view::{NodeState, StoreState};
 
 use super::history::page_limit;
-use super::wire::{Wire, wire, wire_inner};
+use super::wire::Wire;
 use super::{Malformed, required, topic};
 use crate::pb::v1 as pb;
-use crate::public::ListTopics;
-use crate::topics::{TopicInfo, TopicRow};
-
-wire! {
-    fanfare_core::rule::CreatePolicy as explicit = pb::CreatePolicy { explicit }
-    (TopicPattern, PatternRules) as (pattern, rules) = pb::Rule { pattern, rules }
-    Vec<(TopicPattern, PatternRules)> as rules = pb::ListRulesResponse { rules }
-}
-
-wire_inner! { default: PatternRules = pb::Rules }
+use crate::topics::{ListTopics, TopicInfo, TopicRow};
 
 /// Implements [`Wire`] for public enums, with `UNSPECIFIED` for `None`.
 macro_rules! public_enums {

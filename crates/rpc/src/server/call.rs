@@ -19,30 +19,30 @@ const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
 const MAX_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The result of a gRPC method.
-pub(super) type Rpc<T> = Result<Response<T>, Status>;
+pub(crate) type Rpc<T> = Result<Response<T>, Status>;
 
 /// Assigns request IDs to the calls of one service, and rejects malformed calls.
-pub(super) struct CallContext {
-    pub(super) request_ids: Arc<dyn Fn() -> String + Send + Sync>,
-    pub(super) gate: Gate,
-    pub(super) purpose: Purpose,
+pub(crate) struct CallContext {
+    pub(crate) request_ids: Arc<dyn Fn() -> String + Send + Sync>,
+    pub(crate) gate: Gate,
+    pub(crate) purpose: Purpose,
 }
 
 /// The gRPC service for an implementation `S` of one of the public traits.
-pub(super) struct Handler<S: ?Sized> {
-    pub(super) service: Arc<S>,
-    pub(super) calls: CallContext,
+pub(crate) struct Handler<S: ?Sized> {
+    pub(crate) service: Arc<S>,
+    pub(crate) calls: CallContext,
 }
 
 impl CallContext {
-    pub(super) fn serve<S: ?Sized>(self, service: Arc<S>) -> Handler<S> {
+    pub(crate) fn serve<S: ?Sized>(self, service: Arc<S>) -> Handler<S> {
         let calls = self;
         Handler { service, calls }
     }
 
     /// Returns the context for a call of an admin service that a grant for the topic allows too.
     /// Such a caller must learn what is malformed, and not that it lacks `admin`.
-    pub(super) fn without_admin(&self) -> Self {
+    pub(crate) fn without_admin(&self) -> Self {
         Self {
             request_ids: Arc::clone(&self.request_ids),
             gate: Arc::clone(&self.gate),
@@ -51,7 +51,7 @@ impl CallContext {
     }
 
     /// Splits a request into its caller and its message.
-    pub(super) fn take<T>(&self, request: Request<T>) -> (Caller, T) {
+    pub(crate) fn take<T>(&self, request: Request<T>) -> (Caller, T) {
         let mut credentials = request.metadata().get_all("authorization").iter();
         let (header, second) = (credentials.next(), credentials.next());
         let agent = request.metadata().get("user-agent");
@@ -83,7 +83,7 @@ impl CallContext {
     }
 
     /// Decodes a request with `read`, passes it to the handler, and converts any error to a status.
-    pub(super) async fn decode_and_handle<Raw, Decoded, Output, Handled>(
+    pub(crate) async fn decode_and_handle<Raw, Decoded, Output, Handled>(
         &self,
         request: Request<Raw>,
         read: impl FnOnce(Raw) -> Result<Decoded, Malformed>,
@@ -99,7 +99,7 @@ impl CallContext {
     }
 
     /// Like [`Self::decode_and_handle`], but also converts the result to a gRPC response.
-    pub(super) async fn respond<Raw, Decoded, Output, Handled, Encoded: From<Output>>(
+    pub(crate) async fn respond<Raw, Decoded, Output, Handled, Encoded: From<Output>>(
         &self,
         request: Request<Raw>,
         read: impl FnOnce(Raw) -> Result<Decoded, Malformed>,
@@ -119,7 +119,7 @@ fn truncate_agent(text: &str) -> String {
 }
 
 /// Returns the time remaining until the caller's deadline.
-pub(super) fn deadline(metadata: &MetadataMap) -> Duration {
+pub(crate) fn deadline(metadata: &MetadataMap) -> Duration {
     let requested = metadata
         .get("grpc-timeout")
         .and_then(|value| value.to_str().ok())
@@ -146,7 +146,7 @@ fn parse_timeout(raw: &str) -> Option<Duration> {
 }
 
 /// Returns a function that converts a refusal to a status with the request ID.
-pub(super) fn refused(id: &str) -> impl Fn(Refusal) -> Status {
+pub(crate) fn refused(id: &str) -> impl Fn(Refusal) -> Status {
     move |refusal| status(&refusal, id)
 }
 

@@ -2,10 +2,8 @@
 //! connections.
 
 mod batched;
-mod call;
-mod cluster;
+pub(crate) mod call;
 mod edges;
-mod hooks;
 mod inspect;
 mod members;
 mod peer;
@@ -13,7 +11,6 @@ mod publisher;
 mod raft;
 mod reads;
 mod subscriber;
-mod topics;
 mod window;
 
 use std::sync::Arc;

@@ -14,29 +14,14 @@ use super::ConsoleState;
 /// The header for the admin credential, because `Authorization` carries `ops.token`.
 const ADMIN_AUTHORIZATION: &str = "fanfare-admin-authorization";
 
-/// The routes below `/v1` that the page uses. Streams are left out, because the ops port has few
-/// connections to spare.
-const ROUTES: [&str; 12] = [
-    "disconnect",
-    "history",
-    "hooks",
-    "members",
-    "messages",
-    "poll",
-    "publish",
-    "revoke",
-    "rules",
-    "sessions",
-    "topics",
-    "trace",
-];
-
 pub(super) async fn to_gateway(
     State(console): State<Arc<ConsoleState>>,
     Path(route): Path<String>,
     request: Request,
 ) -> Response {
-    let Some(request) = rewrite(&route, request) else {
+    let path = format!("/v1/{route}");
+    let is_allowed = console.gateway.console_paths().contains(&path);
+    let Some(request) = rewrite(&path, request).filter(|_| is_allowed) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let responding = console.gateway.respond(request);
@@ -50,15 +35,14 @@ pub(super) async fn to_gateway(
     response
 }
 
-/// Builds the request for the gateway, or returns `None` for an unknown route. It has no `Host` or
-/// `Origin`, which the gate has checked by the rules of the ops port, and no cookies.
-fn rewrite(route: &str, request: Request) -> Option<Request> {
-    let route = ROUTES.into_iter().find(|known| *known == route)?;
+/// Builds the request for the gateway. It has no `Host` or `Origin`, which the gate has checked by
+/// the rules of the ops port, and no cookies.
+fn rewrite(path: &str, request: Request) -> Option<Request> {
     let (parts, body) = request.into_parts();
     let query = parts.uri.query().unwrap_or_default();
     let mut inner = Request::builder()
         .method(parts.method)
-        .uri(format!("/v1/{route}?{query}"))
+        .uri(format!("{path}?{query}"))
         .extension(ConsoleRequest);
     if let Some(peer) = parts.extensions.get::<ConnectInfo<SocketAddr>>() {
         inner = inner.extension(*peer);
@@ -91,19 +75,12 @@ mod tests {
     #[test]
     fn the_gateway_gets_the_admin_credential_and_no_other() {
         let others = [("authorization", "Bearer ops"), ("cookie", "fanfare=user")];
-        let inner = rewrite("history", request(&others)).unwrap();
+        let inner = rewrite("/v1/history", request(&others)).unwrap();
         assert_eq!(inner.uri(), "/v1/history?topic=a%2Bb");
         assert!(inner.headers().is_empty());
 
         let both = [others[0], (ADMIN_AUTHORIZATION, "Bearer admin")];
-        let inner = rewrite("history", request(&both)).unwrap();
+        let inner = rewrite("/v1/history", request(&both)).unwrap();
         assert_eq!(inner.headers()[header::AUTHORIZATION], "Bearer admin");
-    }
-
-    #[test]
-    fn streams_are_not_forwarded() {
-        for route in ["ws", "sse", "tail", "poll/../ws"] {
-            assert!(rewrite(route, request(&[])).is_none(), "{route}");
-        }
     }
 }

@@ -4,13 +4,28 @@ use fanfare_core::code::Code;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::PatternRules;
+use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::AdminCall;
+use super::{AdminCall, handle};
 use crate::admin_json;
+use crate::call::Call;
+use crate::route::Route;
+use crate::router::Routes;
 use crate::v1::json_body::{self, invalid};
 
-pub(super) async fn list(call: AdminCall) -> Result<Value, Refusal> {
+pub(super) fn add_routes(routes: &mut Routes) {
+    let route = Route::allowing("GET, HEAD, PUT, DELETE, OPTIONS").for_console();
+    routes.add("/v1/rules", route, async |call: Call, body| {
+        match call.method {
+            Method::PUT => handle(call, body, put).await,
+            Method::DELETE => handle(call, body, delete).await,
+            _ => handle(call, body, list).await,
+        }
+    });
+}
+
+async fn list(call: AdminCall) -> Result<Value, Refusal> {
     call.query(&[])?;
     let topics = &call.services.topics;
     let rules = topics.list_rules(call.caller()).await?;
@@ -23,7 +38,7 @@ pub(super) async fn list(call: AdminCall) -> Result<Value, Refusal> {
     }))
 }
 
-pub(super) async fn put(call: AdminCall) -> Result<Value, Refusal> {
+async fn put(call: AdminCall) -> Result<Value, Refusal> {
     let pattern = call.query(&["pattern"])?.pattern()?;
     let rules = parse(&call.body, ("pattern", pattern.as_str()))?;
     let response = describe(&pattern, &rules);
@@ -33,7 +48,7 @@ pub(super) async fn put(call: AdminCall) -> Result<Value, Refusal> {
     Ok(response)
 }
 
-pub(super) async fn delete(call: AdminCall) -> Result<Value, Refusal> {
+async fn delete(call: AdminCall) -> Result<Value, Refusal> {
     let pattern = call.query(&["pattern"])?.pattern()?;
     let topics = &call.services.topics;
     let deleted = match topics.delete_rule(call.caller(), pattern.clone()).await {

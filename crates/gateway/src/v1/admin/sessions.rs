@@ -1,21 +1,36 @@
 //! `/v1/sessions`, `/v1/disconnect` and `/v1/trace`, which cover all nodes.
 
+use std::time::Duration;
+
 use fanfare_core::code::Code;
-use fanfare_core::name::BadTopicName;
+use fanfare_core::name::{BadTopicName, TopicName};
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::inspect::SessionQuery;
-use fanfare_rpc::roster::{SESSIONS_PAGE, Target, Unresponsive, Whom, parse_session_id};
-use fanfare_rpc::trace::TraceQuery;
+use fanfare_rpc::roster::{
+    SESSIONS_PAGE, SessionInfo, Target, Unresponsive, Whom, parse_session_id,
+};
+use fanfare_rpc::trace::{TraceEntry, TraceQuery};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::AdminCall;
-use crate::admin_json::{self, time};
+use super::{AdminCall, handle};
+use crate::admin_json::time;
+use crate::route::Route;
+use crate::router::Routes;
 use crate::v1::json_body::{self, invalid};
 
 const DEFAULT_PAGE: u32 = 100;
 
-pub(super) async fn list(call: AdminCall) -> Result<Value, Refusal> {
+pub(super) fn add_routes(routes: &mut Routes) {
+    let (get, post) = (|| Route::get().for_console(), Route::post().for_console());
+    routes.add("/v1/sessions", get(), |call, body| handle(call, body, list));
+    routes.add("/v1/disconnect", post, |call, body| {
+        handle(call, body, disconnect)
+    });
+    routes.add("/v1/trace", get(), |call, body| handle(call, body, trace));
+}
+
+async fn list(call: AdminCall) -> Result<Value, Refusal> {
     let query = call.query(&["subject", "topic", "after", "limit"])?;
     let mut whom = Whom::default();
     whom.subject = query.get("subject").map(str::to_owned);
@@ -31,13 +46,13 @@ pub(super) async fn list(call: AdminCall) -> Result<Value, Refusal> {
     let page = service.all_sessions(call.caller(), query).await?;
     let sessions = page.sessions.iter();
     Ok(json!({
-        "sessions": sessions.map(|(node, info)| admin_json::session(node, info)).collect::<Value>(),
+        "sessions": sessions.map(|(node, info)| session(node, info)).collect::<Value>(),
         "more": page.more,
         "unresponsive": unresponsive(&page.unresponsive),
     }))
 }
 
-pub(super) async fn disconnect(call: AdminCall) -> Result<Value, Refusal> {
+async fn disconnect(call: AdminCall) -> Result<Value, Refusal> {
     call.query(&[])?;
     let (service, target) = (&call.services.sessions, target(&call.body)?);
     let (closed, missing) = service.disconnect_all(call.caller(), target).await?;
@@ -80,7 +95,7 @@ fn target(body: &[u8]) -> Result<Target, Refusal> {
     }
 }
 
-pub(super) async fn trace(call: AdminCall) -> Result<Value, Refusal> {
+async fn trace(call: AdminCall) -> Result<Value, Refusal> {
     let query = call.query(&["subject", "after", "limit"])?;
     let after = query.get("after").map(str::parse).transpose();
     let query = TraceQuery {
@@ -93,7 +108,7 @@ pub(super) async fn trace(call: AdminCall) -> Result<Value, Refusal> {
     let (entries, nodes) = (trace.entries.iter(), trace.nodes.iter());
     let nodes = nodes.map(|row| json!({ "node": row.node, "since": time(row.since_ms) }));
     Ok(json!({
-        "events": entries.map(|entry| admin_json::event(&subject, entry)).collect::<Value>(),
+        "events": entries.map(|entry| event(&subject, entry)).collect::<Value>(),
         "more": trace.more,
         "cursor": trace.cursor.to_string(),
         "since": trace.since_ms().map(time),
@@ -105,4 +120,68 @@ pub(super) async fn trace(call: AdminCall) -> Result<Value, Refusal> {
 fn unresponsive(nodes: &[Unresponsive]) -> Value {
     let describe = |row: &Unresponsive| json!({ "node": row.node, "reason": row.reason });
     nodes.iter().map(describe).collect()
+}
+
+/// Describes a session on the node with this name.
+pub fn session(node: &str, info: &SessionInfo) -> Value {
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let topics = info.topics.iter().map(|topic| {
+        json!({
+            "topic": topic.topic.as_str(),
+            "position": topic.position.to_string(),
+            "lag": topic.lag,
+        })
+    });
+    json!({
+        "session": info.session,
+        "node": node,
+        "node_id": info.node.0,
+        "transport": info.transport,
+        "subject": info.subject,
+        "topics": topics.collect::<Value>(),
+        "topic_count": info.topic_count,
+        "patterns": info.patterns,
+        "lag": info.lag,
+        "waiting_bytes": info.waiting_bytes,
+        "delivered": info.delivered,
+        "age_ms": millis(info.age),
+        "address": info.address,
+        "agent": info.agent,
+        "name": info.name,
+        "joins": info.joins.iter().map(TopicName::as_str).collect::<Value>(),
+        "quiet_ms": info.quiet.map(millis),
+    })
+}
+
+/// Describes an event of a trace, without the members that do not apply to it.
+pub fn event(subject: &str, TraceEntry { node, event }: &TraceEntry) -> Value {
+    let positions = event.positions.iter();
+    let positions: Value = positions
+        .map(|(topic, at)| (topic.clone(), at.to_string()))
+        .collect();
+    let is_repeated = event.count > 1;
+    without_nulls(json!({
+        "time": time(event.time_ms),
+        "node": node,
+        "kind": event.kind.as_str(),
+        "subject": subject,
+        "session": event.session,
+        "transport": event.transport,
+        "address": event.address,
+        "client": event.client,
+        "topic": event.topic,
+        "position": event.position.map(|position| position.to_string()),
+        "code": event.code,
+        "detail": event.detail,
+        "positions": (!event.positions.is_empty()).then_some(positions),
+        "count": is_repeated.then_some(event.count),
+        "last_time": is_repeated.then(|| time(event.last_ms)),
+    }))
+}
+
+fn without_nulls(mut object: Value) -> Value {
+    if let Some(members) = object.as_object_mut() {
+        members.retain(|_, value| !value.is_null());
+    }
+    object
 }

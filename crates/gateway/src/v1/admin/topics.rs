@@ -6,16 +6,33 @@ use fanfare_core::rule::PatternRules;
 use fanfare_protocol::spelling::Spelled as _;
 use fanfare_rpc::public::ListTopics;
 use fanfare_rpc::topics::TopicRow;
+use http::Method;
 use serde_json::{Value, json};
 
-use super::{AdminCall, rules};
+use super::{AdminCall, handle, rules};
 use crate::admin_json;
+use crate::call::Call;
+use crate::route::Route;
+use crate::router::Routes;
+use crate::v1::delete;
 use crate::v1::json_body::invalid;
 
 const DEFAULT_PAGE: u32 = 100;
 const MAX_PAGE: u32 = 1_000;
 
-pub(super) async fn list(call: AdminCall) -> Result<Value, Refusal> {
+pub(super) fn add_routes(routes: &mut Routes) {
+    let route = Route::allowing("GET, HEAD, PUT, DELETE, OPTIONS").for_console();
+    routes.add("/v1/topics", route, async |call: Call, body| {
+        match call.method {
+            Method::PUT => handle(call, body, create).await,
+            // The grant `delete` is enough for this method only.
+            Method::DELETE => delete::topic(call).await,
+            _ => handle(call, body, list).await,
+        }
+    });
+}
+
+async fn list(call: AdminCall) -> Result<Value, Refusal> {
     let query = call.query(&["prefix", "after", "limit"])?;
     let (prefix, limit) = (
         query.get("prefix").unwrap_or(""),
@@ -67,7 +84,7 @@ fn last_name_before(prefix: &str) -> Option<TopicName> {
     })
 }
 
-pub(super) async fn create(call: AdminCall) -> Result<Value, Refusal> {
+async fn create(call: AdminCall) -> Result<Value, Refusal> {
     let name = call.query(&["topic"])?.topic("topic")?;
     let name = name.ok_or_else(|| invalid("topic", "this parameter is required"))?;
     let rules = match call.body.is_empty() {

@@ -63,7 +63,7 @@ const lastTime = (event) => event.last_time ?? event.time;
 /** Returns the topics and patterns that a user subscribed to, the latest first. @param {TraceEvent[]} events @param {Session[]} sessions */
 export function subscribedNames(events, sessions) {
   const past = events.flatMap(({ kind, topic, positions = {} }) => (kind === "subscribed" && topic) || Object.keys(positions));
-  const open = sessions.flatMap(({ topics, patterns }) => [...topics.map(({ topic }) => topic), ...patterns]);
+  const open = sessions.flatMap(({ topics, patterns = [] }) => [...topics.map(({ topic }) => topic), ...patterns]);
   return [...new Set([...open, ...past.reverse()])];
 }
 
@@ -84,7 +84,7 @@ function failures(events) {
   return [...new Set(failed.map(({ code }) => code))].map(/** @returns {Finding} */ (code) => {
     const alike = failed.filter((event) => event.code === code);
     const [{ kind, detail }] = alike;
-    const what = { gap: "the user was told that messages are missing", refused: "a request was refused" }[kind] ?? "the session was ended";
+    const what = { gap: "the user was told that messages are missing", refused: "a request was refused" }[String(kind)] ?? "the session was ended";
     const quoted = detail && kind !== "gap" ? "The user was told: " : "";
     const other = kind === "gap" ? OTHER_GAP : { title: "Refused request", advice: `\`fanfare errors ${code}\` explains this error.` };
     return {

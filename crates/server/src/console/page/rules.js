@@ -43,6 +43,7 @@ export function topicRulesCard(name, signal) {
     const [topic, { rules, defaults }] = await Promise.all([findTopic(name, signal), request("v1/rules", {}, { signal })]);
     // Only the most specific pattern applies, and that is the last one.
     const matching = rules.findLast(({ pattern }) => matches(pattern, name));
+    /** @type {Rules} */
     const effective = { ...defaults, ...matching, ...topic?.rules };
     /** @param {string} rule */
     function source(rule) {

@@ -25,7 +25,7 @@ export function confirmDisconnect(target, onDone) {
 }
 
 /** @param {Session} session */
-function subscriptions({ topics, topic_count, patterns, lag }) {
+function subscriptions({ topics, topic_count, patterns = [], lag }) {
   const shown = [...patterns, ...topics.map(({ topic }) => topic)].slice(0, SHOWN_TOPICS);
   const others = patterns.length + topic_count - shown.length;
   return shown.length > 0 &&

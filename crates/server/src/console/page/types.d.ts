@@ -4,6 +4,13 @@ type Tone = "good" | "warn" | "bad" | "plain";
 type Child = Node | string | false | null | undefined;
 type Rules = Record<string, string | number>;
 
+type Admin = import("fanfare-client/admin").Admin;
+type Topic = import("fanfare-client/admin").Topic;
+type Session = import("fanfare-client/admin").Session;
+type Trace = import("fanfare-client/admin").Trace;
+type TraceEvent = import("fanfare-client/admin").TraceEvent & { last_time?: string };
+type Unresponsive = Trace["unresponsive"];
+
 /** Builds a page. `signal` is aborted when the operator leaves it. */
 type View = (query: URLSearchParams, signal: AbortSignal) => Child[];
 
@@ -26,17 +33,6 @@ interface Overview {
   nodes: NodeRow[];
 }
 
-interface Topic {
-  topic: string;
-  class: string;
-  start: string;
-  head: string;
-  messages: number;
-  bytes: number;
-  rules: Rules;
-  own: Rules;
-}
-
 interface Message {
   type: "message";
   position: string;
@@ -48,40 +44,6 @@ interface Message {
   data?: unknown;
   data_base64?: string;
 }
-
-interface Session {
-  session: string;
-  node: string;
-  transport: string;
-  subject: string | null;
-  address: string | null;
-  agent: string | null;
-  name: string | null;
-  topics: { topic: string; position: string; lag: number | null }[];
-  topic_count: number;
-  patterns: string[];
-  lag: number;
-  age_ms: number;
-}
-
-interface TraceEvent {
-  time: string;
-  node: string;
-  kind: string;
-  session?: string;
-  transport?: string;
-  address?: string;
-  client?: string;
-  topic?: string;
-  position?: string;
-  code?: string;
-  detail?: string;
-  count?: number;
-  last_time?: string;
-  positions?: Record<string, string>;
-}
-
-type Unresponsive = { node: string; reason: string }[];
 
 interface Hook {
   name: string;
@@ -100,28 +62,19 @@ interface Hook {
   blocked?: { topic: string; position: string; failing_ms: number; error: string }[];
 }
 
-interface Trace {
-  events: TraceEvent[];
-  more: boolean;
-  since: string | null;
-  unresponsive: Unresponsive;
-}
+/** An admin route responds with the result of the JavaScript client's method of the same name. */
+type AdminResponses = { [Name in keyof Admin as `v1/${Name}`]: Awaited<ReturnType<Admin[Name]>> };
 
 /** The response of each route. */
-interface Responses {
+interface Responses extends Omit<AdminResponses, "v1/rules"> {
   overview: Overview;
-  "v1/disconnect": { closed: number; unresponsive: Unresponsive };
   "v1/history": { items: Message[]; more: boolean; before?: string };
   "v1/members": { count: number; guests: number; members: { id: string; data?: unknown }[]; more: boolean };
   "v1/messages": { deleted: boolean };
   "v1/poll": { items: unknown[]; more: boolean; cursor: string };
   "v1/publish": { position: string };
-  "v1/revoke": { revoked_ms: number };
   "v1/rules": { rules: (Rules & { pattern: string })[]; defaults: Rules; create: string };
-  "v1/sessions": { sessions: Session[]; more: boolean; unresponsive: Unresponsive };
-  "v1/topics": { topics: Topic[]; more: boolean };
   "v1/hooks": { hooks: Hook[]; missing_shards: number[] };
-  "v1/trace": Trace;
 }
 
 interface JSON {

@@ -13,6 +13,9 @@ use fanfare_core::network::Network;
 use fanfare_core::pace::Pace;
 use fanfare_core::position::Position;
 
+use crate::convert::wire::{Millis, Unindexed, wire, wire_inner};
+use crate::pb::v1 as pb;
+
 /// A request to list sessions by subject or topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionsWish {
@@ -330,3 +333,26 @@ pub struct NodeCounts {
     /// The values by metric name, without the prefix.
     pub values: BTreeMap<String, u64>,
 }
+
+wire! {
+    Whom = pb::SessionFilter { subject, topic, address, agent }
+    SessionInfo as {
+        row: SessionRow {
+            session, node, transport, subject, topics, topic_count, lag, waiting_bytes, delivered, age: age_ms
+        },
+        address, agent, quiet: quiet_ms, name, joins, patterns
+    } = pb::Session {
+        session, node, transport, subject, topics in Unindexed, topic_count, lag, waiting_bytes, delivered, age_ms in Millis,
+        address, agent, quiet_ms in Millis, name, joins, patterns
+    }
+    SessionsPage<SessionInfo> as { sessions, next: next_page_token } = pb::ListSessionsResponse { sessions, next_page_token }
+    // The number of sessions that were told to disconnect.
+    u64 as sessions = pb::DisconnectResponse { sessions }
+    SessionTopic = pb::SessionTopic { topic, position, lag }
+    ClientsPage = pb::ListClientsResponse { clients, total }
+    ClientRow = pb::Client { address, agent, subject, sessions, delivered, waiting_bytes, published, name }
+    Pace as { messages, bytes, over: over_ms } = pb::Pace { messages, bytes, over_ms in Millis }
+    NodeCounts as { node, at: at_ms, values } = pb::NodeMetrics { node, at_ms in Millis, values }
+}
+
+wire_inner! { default: Pace = pb::Pace }

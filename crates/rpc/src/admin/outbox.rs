@@ -3,6 +3,8 @@
 use fanfare_core::id::Term;
 
 use crate::caller::{Caller, Reply};
+use crate::convert::wire::{wire, wire_names};
+use crate::pb::v1 as pb;
 
 /// Reports on the outbox. The implementation must check that the caller has the `admin` grant.
 pub trait OutboxAdmin: Send + Sync + 'static {
@@ -41,4 +43,12 @@ pub struct OutboxReport {
     /// The term in which it leads shard 0, or 0. A node that does not lead is `Ok` or `Off`.
     pub term: Term,
     pub status: OutboxStatus,
+}
+
+wire! {
+    OutboxStatus = pb::OutboxStatus { state, node, waiting, failed, last_error }
+}
+
+wire_names! {
+    OutboxState = pb::OutboxState { Off, Ok, Failing }
 }

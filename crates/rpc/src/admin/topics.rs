@@ -1,4 +1,4 @@
-//! Commands and results for administering the topics of one shard, in core types.
+//! `fanfare.v1.TopicAdmin`, and the commands with which it reaches the topics of one shard.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -8,8 +8,86 @@ use fanfare_core::level::OFFLINE;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::{Class, Definition, PatternRules, PushAfter, RuleLayer, Rules};
-use fanfare_core::shard::RuleChange;
+use fanfare_core::rule::{
+    Class, CreatePolicy, Definition, PatternRules, PushAfter, RuleLayer, Rules,
+};
+use fanfare_core::shard::{RuleChange, Toll};
+
+use crate::caller::{Caller, Reply};
+use crate::convert::wire::{wire, wire_inner};
+use crate::pb::v1 as pb;
+
+/// `fanfare.v1.TopicAdmin`. The implementation must check that the caller has the `admin` grant.
+pub trait TopicAdmin: Send + Sync + 'static {
+    /// Creates a topic. Fails with `topic_exists` if it already exists with different rules.
+    fn create(&self, caller: Caller, name: TopicName, rules: RuleLayer) -> Reply<TopicRow>;
+
+    /// Describes a topic.
+    fn get(&self, caller: Caller, name: TopicName) -> Reply<TopicRow>;
+
+    /// Lists topics, sorted by name.
+    fn list(&self, caller: Caller, request: ListTopics) -> Reply<Vec<TopicRow>>;
+
+    /// Deletes a topic. If `epoch` is given, the topic must be in that epoch.
+    fn delete(&self, caller: Caller, name: TopicName, epoch: Option<Epoch>) -> Reply<()>;
+
+    /// Deletes messages of a topic, and returns how many were newly deleted.
+    fn delete_messages(
+        &self,
+        caller: Caller,
+        topic: TopicName,
+        positions: Vec<Position>,
+        announce: bool,
+    ) -> Reply<u64>;
+
+    /// Changes a topic's own rules. With `whole`, replaces all of them, and otherwise only those
+    /// that are set in `rules`.
+    fn set_rules(
+        &self,
+        caller: Caller,
+        name: TopicName,
+        rules: RuleLayer,
+        whole: bool,
+    ) -> Reply<TopicRow>;
+
+    /// Returns the impact that a rule change would have on existing topics.
+    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<Toll>;
+
+    /// Sets the rules for all topics that match `pattern`.
+    fn put_rule(&self, caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()>;
+
+    /// Deletes the rules of a pattern. It is not an error if there are none.
+    fn delete_rule(&self, caller: Caller, pattern: TopicPattern) -> Reply<()>;
+
+    /// Returns all patterns and their rules, from the least to the most specific.
+    fn list_rules(&self, caller: Caller) -> Reply<Vec<(TopicPattern, PatternRules)>>;
+
+    /// Returns the rules of a durable topic for which no pattern sets any.
+    fn defaults(&self, caller: Caller) -> Reply<Rules>;
+
+    /// Changes those defaults that are set in `rules`, and returns all of them.
+    fn set_defaults(&self, caller: Caller, rules: RuleLayer) -> Reply<Rules>;
+
+    /// Waits briefly until all shards use the current rules.
+    fn await_rules(&self, caller: Caller) -> Reply<()>;
+
+    /// Fails if `put_rule` would refuse these rules as invalid.
+    fn check_rule(&self, caller: Caller, rules: PatternRules) -> Reply<()>;
+
+    /// Returns whether topics are created by their first message, after setting that to `new`.
+    fn create_policy(&self, caller: Caller, new: Option<CreatePolicy>) -> Reply<CreatePolicy>;
+}
+
+/// A request to list topics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListTopics {
+    /// `None` matches all topics.
+    pub pattern: Option<TopicPattern>,
+    /// Only list names that sort after this one.
+    pub after: Option<TopicName>,
+    /// The maximum number of topics, 1–1000. Fewer are returned only if there are no more.
+    pub limit: u32,
+}
 
 /// A change whose impact on existing topics is to be estimated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -191,3 +269,12 @@ pub struct TopicInfo {
     pub bytes: u64,
     pub rules: Rules,
 }
+
+wire! {
+    CreatePolicy as explicit = pb::CreatePolicy { explicit }
+    (TopicPattern, PatternRules) as (pattern, rules) = pb::Rule { pattern, rules }
+    Vec<(TopicPattern, PatternRules)> as rules = pb::ListRulesResponse { rules }
+    Toll = pb::WeighRulesResponse { topics, others, losing, messages }
+}
+
+wire_inner! { default: PatternRules = pb::Rules }

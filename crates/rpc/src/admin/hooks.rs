@@ -9,6 +9,8 @@ use fanfare_core::id::ShardId;
 use fanfare_core::name::{TopicName, TopicPattern};
 
 use crate::caller::{Caller, Reply};
+use crate::convert::wire::{Millis, Unindexed, wire, wire_names};
+use crate::pb::v1 as pb;
 
 /// Manages webhooks. The implementation must check that the caller has the `admin` grant.
 pub trait HookAdmin: Send + Sync + 'static {
@@ -257,4 +259,30 @@ impl From<call::DevicePage> for DevicePage {
             next_page_token: page.through.map(|id| id.to_string()),
         }
     }
+}
+
+wire! {
+    NewHook = pb::CreateHookRequest { name, url, topics in Unindexed, presence in Unindexed, batch, parallel }
+    HookUpdate = pb::UpdateHookRequest { name, url, batch, parallel, paused }
+    HookSecret = pb::HookSecret { name, secret, retention }
+    HookRetention as { pattern, presence, ephemeral, age: age_ms, count, bytes } = pb::HookRetention {
+        pattern, presence, ephemeral, age_ms in Millis, count, bytes
+    }
+    HookList = pb::ListHooksResponse { hooks, missing_shards }
+    HookRow = pb::Hook { name, url, topics, presence, batch, parallel, state, lag, oldest_ms, missed, last_error, blocked, blocked_topics, made, changed }
+    Stamp = pb::HookStamp { wall_ms, by }
+    BlockedTopic = pb::BlockedTopic { topic, position, failing_ms, error }
+    DeviceRow = pb::PushDevice { id, kind, topics, last_error, subject, registered_ms }
+    DeviceQuery = pb::DeviceQuery { subject, device, topics in Unindexed, before_ms, page_token }
+    DevicePage = pb::DevicePage { devices, next_page_token }
+    Vec<DeviceRow> as devices = pb::ListDevicesResponse { devices }
+    String as name = pb::RotateHookRequest { name }
+    String as name = pb::DeleteHookRequest { name }
+    String as subject = pb::ListDevicesRequest { subject }
+    () as () = pb::UpdateHookResponse {}
+    () as () = pb::DeleteHookResponse {}
+}
+
+wire_names! {
+    HookState = pb::HookState { Ok, Paused, Failing }
 }

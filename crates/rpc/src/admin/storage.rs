@@ -5,6 +5,8 @@ use std::time::Duration;
 use fanfare_core::id::{Generation, ShardId};
 
 use crate::caller::{Caller, Reply};
+use crate::convert::wire::{Millis, wire};
+use crate::pb::v1 as pb;
 
 /// Maintains the history files. The implementation must check that the caller has the `admin`
 /// grant.
@@ -64,4 +66,19 @@ pub struct ScrubStatus {
     pub scrubbed: u32,
     /// What the last finished scrub could not verify or erase.
     pub problems: Vec<String>,
+}
+
+wire! {
+    NodeStorage as {
+        level, disk_bytes, disk_budget_bytes, memory_bytes, free_bytes, scrub_age: scrub_age_ms, damage,
+        unconfirmed_budget_bytes, unconfirmed_budget_loss
+    } = pb::NodeStorage {
+        level, disk_bytes, disk_budget_bytes, memory_bytes, free_bytes, scrub_age_ms in Millis, damage,
+        unconfirmed_budget_bytes, unconfirmed_budget_loss
+    }
+    (ShardId, String) as (shard, detail) = pb::Damage { shard, detail }
+    ScrubStatus = pb::ScrubStatus { generation, requested, finished, replicas, scrubbed, problems }
+    u64 as topics = pb::AcceptDamageResponse { topics }
+    u64 as bytes = pb::ConfirmBudgetRequest { bytes }
+    () as () = pb::ConfirmBudgetResponse {}
 }

@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use fanfare_core::activity::TraceEvent;
+use fanfare_core::activity::{TraceEvent, TraceKind};
 use fanfare_core::id::NodeId;
+use fanfare_core::position::Position;
 
 use crate::caller::{Caller, Reply};
+use crate::convert::Malformed;
+use crate::convert::wire::{Required, Wire, texts, wire};
+use crate::pb::v1 as pb;
 use crate::roster::Unresponsive;
 
 /// Collects traces. The implementation must check that the caller has the `admin` grant.
@@ -94,4 +98,42 @@ pub struct TraceEntry {
 pub struct TraceCoverage {
     pub node: String,
     pub since_ms: u64,
+}
+
+wire! {
+    TraceQuery = pb::GetTraceRequest { subject, after, limit }
+    ClusterTrace = pb::Trace { entries, more, cursor, nodes, unresponsive }
+    TraceEntry = pb::trace::Entry { node, event in Required }
+    TraceCoverage = pb::trace::Coverage { node, since_ms }
+    Unresponsive = pb::UnresponsiveNode { node, reason }
+    TraceEvent = pb::TraceEvent {
+        seq, time_ms, kind, session, transport, address, client, topic, position, code, detail, positions, count, last_ms
+    }
+    (String, Position) as (topic, position) = pb::trace_event::Written { topic, position }
+    String as subject = pb::EraseTraceRequest { subject }
+    Vec<String> as unresponsive = pb::EraseTraceResponse { unresponsive }
+}
+
+texts! {
+    TraceCursor: |text| TraceCursor::from_wire(text.to_owned());
+}
+
+impl Wire<String> for TraceCursor {
+    fn to_wire(&self) -> String {
+        self.to_string()
+    }
+
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
+        raw.parse::<Self>().map_err(|why| Malformed::new("", why))
+    }
+}
+
+impl Wire<String> for TraceKind {
+    fn to_wire(&self) -> String {
+        self.as_str().to_owned()
+    }
+
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
+        Self::parse(&raw).ok_or_else(|| Malformed::unknown(""))
+    }
 }

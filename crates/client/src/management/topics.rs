@@ -1,0 +1,122 @@
+//! Topics and rules.
+
+use std::fmt::Display;
+
+use http::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{Management, Paged, Request};
+
+impl Management {
+    /// Lists a page of topics, sorted by name.
+    pub fn topics(&self) -> Request<Topics> {
+        self.request(Method::GET, "topics")
+    }
+
+    /// Creates a topic with rules of its own. It is not an error if it exists with these rules.
+    pub fn create_topic(&self, topic: impl Display, rules: &RuleSet) -> Request<Topic> {
+        self.request(Method::PUT, "topics")
+            .with("topic", topic)
+            .body(&json!(rules))
+    }
+
+    /// Lists the rules of all patterns, and the defaults.
+    pub fn rules(&self) -> Request<RuleList> {
+        self.request(Method::GET, "rules")
+    }
+
+    /// Replaces the rules of a pattern. Rules that are `None` are unset.
+    pub fn set_rule(&self, pattern: impl Display, rules: &RuleSet) -> Request<Rule> {
+        self.request(Method::PUT, "rules")
+            .with("pattern", pattern)
+            .body(&json!(rules))
+    }
+
+    /// Removes the rules of a pattern. It is not an error if it has none.
+    pub fn delete_rule(&self, pattern: impl Display) -> Request<Deleted> {
+        self.request(Method::DELETE, "rules")
+            .with("pattern", pattern)
+    }
+}
+
+impl Paged for Topics {}
+
+impl Request<Topics> {
+    /// Lists only topics whose names begin with this text.
+    pub fn prefix(self, prefix: impl Display) -> Self {
+        self.with("prefix", prefix)
+    }
+}
+
+/// The rules of a pattern or topic (protocol section 10). Durations are text such as `30d`, and
+/// sizes are in bytes. Start from `RuleSet::default()`, in which all are unset.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RuleSet {
+    pub class: Option<String>,
+    pub retain_count: Option<u64>,
+    pub retain_bytes: Option<u64>,
+    pub retain_age: Option<String>,
+    pub retain_last: Option<u64>,
+    pub max_payload: Option<u64>,
+    pub slow: Option<String>,
+    pub slow_lag: Option<u64>,
+    pub dedup_age: Option<String>,
+    pub html: Option<String>,
+    pub forget_after: Option<String>,
+    // Nodes of earlier releases refuse the name, even with `null`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub push_after: Option<String>,
+}
+
+/// A pattern and its rules.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Rule {
+    pub pattern: String,
+    #[serde(flatten)]
+    pub rules: RuleSet,
+}
+
+/// All rules of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct RuleList {
+    /// The least specific pattern is first.
+    pub rules: Vec<Rule>,
+    pub defaults: RuleSet,
+    /// `on_use` if a publish creates its topic, and otherwise `explicit`.
+    pub create: String,
+}
+
+/// The confirmation that a pattern has no rules any more.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Deleted {
+    pub pattern: String,
+}
+
+/// A page of topics.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Topics {
+    pub topics: Vec<Topic>,
+    pub more: bool,
+}
+
+/// A topic and what it retains.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Topic {
+    pub topic: String,
+    pub class: String,
+    pub start: String,
+    pub head: String,
+    pub messages: u64,
+    pub bytes: u64,
+    /// The rules in effect.
+    pub rules: RuleSet,
+    /// The rules that it was created with.
+    pub own: RuleSet,
+}
