@@ -18,7 +18,7 @@ use fanfare_core::receipt::Refusal;
 use futures_util::future::BoxFuture;
 
 pub(crate) use api_key::key_digest;
-pub use api_key::new_key;
+pub use api_key::{looks_like_key, new_key};
 pub use claims::{Claims, MAX_PATTERNS, Templates, TokenRules, is_template, patterns};
 pub use keys::{BadKey, Keys};
 pub use signed::{Signed, verify};

@@ -13,7 +13,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{Command, View};
 use fanfare_edge::Operator;
 use fanfare_edge::config::Revoker;
-use fanfare_edge::token::MAX_PATTERNS;
+use fanfare_edge::token::{MAX_PATTERNS, looks_like_key};
 use fanfare_host::Clock;
 use fanfare_rpc::keys::{NewRevocation, Revocation};
 use fanfare_rpc::public::Reply;
@@ -31,8 +31,6 @@ use crate::remarks::Remarks;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A revocation must outlast its way to every node, and the next check of each session there.
 const MIN_DURATION: Duration = Duration::from_secs(10);
-/// The length of every API key, with its prefix.
-const KEY_LENGTH: usize = 47;
 
 /// Tells the time as if the wall clock had not been set since this node started.
 #[derive(Clone, Copy)]
@@ -121,7 +119,7 @@ pub(super) fn check_argument(subject: &str) -> Result<(), Refusal> {
 /// Refuses an API key in place of a subject or a name. It would stay valid, and appear in the audit
 /// log and the list of revocations.
 pub(super) fn check_is_no_key(text: &str, field: &'static str) -> Result<(), Refusal> {
-    if !(text.starts_with("ffk_") && text.len() == KEY_LENGTH) {
+    if !looks_like_key(text) {
         return Ok(());
     }
     let why = "this is an API key, and it is still valid: find its name with `fanfare token key list`, \
