@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use fanfare_protocol::json::Received;
 use fanfare_rpc::client::PublicClient;
-use fanfare_rpc::edges::SHARED_CERTIFICATE_NAME;
-use fanfare_rpc::public::HistoryRequest;
+use fanfare_rpc::public::{HistoryRequest, SHARED_CERTIFICATE_NAME};
 use fanfare_rpc::received::{CallError, NodeOverview, Overview};
 use fanfare_types::code::Code;
 use fanfare_types::id::{NodeId, ShardId};

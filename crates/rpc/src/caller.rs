@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use fanfare_core::receipt::Refusal;
+use fanfare_types::receipt::Refusal;
 use futures_util::future::BoxFuture;
 
 /// The future result of a service method: a response or a refusal.

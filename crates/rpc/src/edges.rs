@@ -3,9 +3,6 @@
 use fanfare_core::edge_nodes::{EdgeNode, EdgeReport, StorageStatus, ViewUpdate};
 use futures_util::stream::BoxStream;
 
-/// The node name in the certificate that all edge nodes of a cluster may share.
-pub const SHARED_CERTIFICATE_NAME: &str = "edge";
-
 /// Marks a call whose connection presented the certificate that edge nodes share.
 #[derive(Clone, Copy, Debug)]
 pub struct SharedCertificate;

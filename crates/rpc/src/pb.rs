@@ -13,16 +13,19 @@ pub(crate) mod v1 {
 }
 
 /// The `fanfare.v1.Subscriber` server that sends pre-encoded responses.
+#[cfg(feature = "node")]
 pub(crate) mod subscriber {
     include!(concat!(env!("OUT_DIR"), "/subscriber/fanfare.v1.rs"));
 }
 
 /// The protocol between nodes, package `fanfare.peer.v1`.
+#[cfg(feature = "node")]
 pub(crate) mod peer {
     include!(concat!(env!("OUT_DIR"), "/peer/fanfare.peer.v1.rs"));
 }
 
 /// The stored formats, package `fanfare.stored.v1`.
+#[cfg(feature = "node")]
 pub(crate) mod stored {
     tonic::include_proto!("fanfare.stored.v1");
 }

@@ -5,21 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::code::{Advice, Code};
-use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::{Answer, Page};
-use fanfare_core::message::Draft;
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::Position;
-use fanfare_core::presence::{Join, MemberList, MemberQuery};
-use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_core::rule::Class;
-use fanfare_core::seek::{Before, StartAt};
+use fanfare_types::code::{Advice, Code};
+use fanfare_types::cursor::Cursor;
+use fanfare_types::gap::{Answer, Page};
+use fanfare_types::message::Draft;
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::position::Position;
+use fanfare_types::presence::{Join, MemberList, MemberQuery};
+use fanfare_types::receipt::{Receipt, Refusal};
+use fanfare_types::rule::Class;
+use fanfare_types::seek::{Before, StartAt};
 use tokio::sync::mpsc;
 
 pub use crate::admin::cluster::*;
 pub use crate::admin::topics::{ListTopics, TopicAdmin};
 pub use crate::caller::{Caller, Gate, Purpose, Remote, Reply};
+
+/// The node name in the certificate that all edge nodes of a cluster may share.
+pub const SHARED_CERTIFICATE_NAME: &str = "edge";
 
 /// `fanfare.v1.Publisher`.
 pub trait Publisher: Send + Sync + 'static {

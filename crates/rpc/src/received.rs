@@ -3,15 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_core::code::{Advice, Code, Outcome};
-use fanfare_core::gap::GapReason;
-use fanfare_core::id::{Generation, NodeId, ReplicaId, Term};
-use fanfare_core::message::Message;
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::Position;
-use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::Class;
-use fanfare_core::view::{Addresses, NodeState, StoreState};
+use fanfare_types::code::{Advice, Code, Outcome};
+use fanfare_types::gap::GapReason;
+use fanfare_types::id::{Generation, NodeId, ReplicaId, Term};
+use fanfare_types::message::Message;
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::node::{Addresses, NodeState, StoreState};
+use fanfare_types::position::Position;
+use fanfare_types::receipt::Refusal;
+use fanfare_types::rule::Class;
 
 pub use crate::public::Metadata;
 use crate::storage::NodeStorage;

@@ -14,7 +14,7 @@ use fanfare_host::{
     BadCertificate, Certificate, Cleartext, Clock, Connector, Credentials, Disk, Listener,
     MutualConnector, Stream, TlsAcceptor, run_blocking,
 };
-use fanfare_rpc::edges::SHARED_CERTIFICATE_NAME;
+use fanfare_rpc::public::SHARED_CERTIFICATE_NAME;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::watch;

@@ -5,6 +5,7 @@
 //! The Rust client exports many of these types. Their items that are hidden from the documentation
 //! are for `fanfare_core`, and are not covered by the compatibility promise.
 
+pub mod activity;
 pub mod address;
 pub mod code;
 pub mod cursor;

@@ -37,3 +37,41 @@ pub enum Verdict {
     /// The group can be re-bootstrapped from this copy.
     Ready { node: NodeId, replica: ReplicaId },
 }
+
+/// The state of a group, and whether it can be repaired.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Findings {
+    /// The reachable copies, the best first.
+    pub copies: Vec<(NodeId, Copy)>,
+    /// The number of voters.
+    pub voters: usize,
+    /// Nodes with a voter that did not respond and are not known to be lost.
+    pub silent: Vec<NodeId>,
+    pub verdict: Verdict,
+}
+
+impl Findings {
+    /// Returns the number of voters among the copies. The others are learners or former members.
+    #[must_use]
+    pub fn voting_copies(&self) -> usize {
+        let mut reported = self.copies.iter().map(|(_, copy)| &copy.voters);
+        let voters = reported.find(|voters| !voters.is_empty());
+        let votes =
+            |(_, copy): &&(NodeId, Copy)| voters.is_none_or(|all| all.contains(&copy.replica));
+        self.copies.iter().filter(votes).count().min(self.voters)
+    }
+
+    /// Returns true if a leader claims a majority that the survey did not reach, so the survey
+    /// should be repeated. Either the leader is about to notice the loss, or only the surveying
+    /// node is cut off.
+    #[must_use]
+    pub fn needs_another_survey(&self) -> bool {
+        let reached = |id: &&ReplicaId| self.copies.iter().any(|(_, copy)| copy.replica == **id);
+        let mut leaders = self.copies.iter().filter(|(_, copy)| copy.serves);
+        matches!(self.verdict, Verdict::Serves { .. })
+            && leaders.all(|(_, copy)| {
+                let voters = &copy.voters;
+                voters.iter().filter(reached).count() * 2 <= voters.len()
+            })
+    }
+}

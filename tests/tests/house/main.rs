@@ -14,7 +14,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("core", &["types"]),
     ("host", &[]),
     ("protocol", &["types"]),
-    ("rpc", &["core", "host"]),
+    ("rpc", &["types", "core", "host"]),
     ("consensus", &["core", "host"]),
     ("cluster", &["core", "host", "consensus", "rpc"]),
     ("broker", &["core", "host", "consensus", "rpc", "store"]),
@@ -133,6 +133,18 @@ fn no_crate_imports_a_neighbour_or_a_higher_layer() {
             }
         }
     }
+}
+
+/// Features decide this, so it asks cargo instead of reading the manifests.
+#[test]
+fn the_rust_client_is_built_without_core() {
+    let arguments = "tree --frozen --package fanfare-client --edges normal,build --prefix none";
+    let mut cargo = std::process::Command::new(env!("CARGO"));
+    cargo.args(arguments.split(' ')).current_dir(root());
+    let output = cargo.output().unwrap();
+    let tree = String::from_utf8_lossy(&output.stdout);
+    assert!(tree.contains("fanfare-types "), "{output:?}");
+    assert!(!tree.contains("fanfare-core "), "{tree}");
 }
 
 #[test]

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+pub use fanfare_types::activity::{TraceEvent, TraceKind};
+
 use crate::id::NodeId;
 use crate::name::TopicName;
 use crate::position::Position;
@@ -21,78 +23,6 @@ const MAX_SUBJECT_BYTES: usize = 1 << 20;
 const REPEAT_WINDOW_MS: u64 = 120_000;
 /// A subject's polls may replace all of its events at most once in this time.
 const MIN_TURNOVER_MS: u64 = 10_000;
-
-/// The kind of a trace event.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum TraceKind {
-    #[default]
-    Connected,
-    Subscribed,
-    Refused,
-    Gap,
-    Disconnected,
-    /// A device was registered or removed.
-    Device,
-    PushSent,
-    PushSkipped,
-    PushFailed,
-}
-
-impl TraceKind {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Connected => "connected",
-            Self::Subscribed => "subscribed",
-            Self::Refused => "refused",
-            Self::Gap => "gap",
-            Self::Disconnected => "disconnected",
-            Self::Device => "device",
-            Self::PushSent => "push_sent",
-            Self::PushSkipped => "push_skipped",
-            Self::PushFailed => "push_failed",
-        }
-    }
-
-    /// Parses the result of [`as_str`](Self::as_str).
-    pub fn parse(text: &str) -> Option<Self> {
-        let all = [
-            Self::Connected,
-            Self::Subscribed,
-            Self::Refused,
-            Self::Gap,
-            Self::Disconnected,
-            Self::Device,
-            Self::PushSent,
-            Self::PushSkipped,
-            Self::PushFailed,
-        ];
-        all.into_iter().find(|kind| kind.as_str() == text)
-    }
-}
-
-/// An event as operators see it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TraceEvent {
-    /// Increases with each event of a node, also across its restarts.
-    pub seq: u64,
-    pub time_ms: u64,
-    pub kind: TraceKind,
-    pub session: Option<String>,
-    pub transport: Option<String>,
-    pub address: Option<IpAddr>,
-    pub client: Option<String>,
-    /// A topic or a pattern.
-    pub topic: Option<String>,
-    pub position: Option<Position>,
-    /// An error code, the reason for a gap, or the result of a subscription.
-    pub code: Option<String>,
-    pub detail: Option<String>,
-    /// The last position that a disconnected session was sent in each topic.
-    pub positions: Vec<(String, Position)>,
-    /// How often the event occurred, from `time_ms` to `last_ms`.
-    pub count: u32,
-    pub last_ms: u64,
-}
 
 /// The events of one subject on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use fanfare_core::edge_nodes::EdgeStatus;
-use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
-use fanfare_core::name::TopicName;
-use fanfare_core::position::{Epoch, Offset, Position};
-use fanfare_core::readiness::Reason;
-use fanfare_core::receipt::Refusal;
-use fanfare_core::repair::Findings;
-use fanfare_core::rule::Class;
-use fanfare_core::view::View;
+#[cfg(feature = "node")]
+use fanfare_core::{edge_nodes::EdgeStatus, readiness::Reason, view::View};
+use fanfare_types::id::{NodeId, ReplicaId, ShardId, Term};
+use fanfare_types::name::TopicName;
+use fanfare_types::position::{Epoch, Offset, Position};
+use fanfare_types::receipt::Refusal;
+use fanfare_types::replica::Findings;
+use fanfare_types::rule::Class;
 use tokio::sync::mpsc;
 
 use crate::caller::{Caller, Reply};
@@ -26,9 +25,11 @@ use crate::storage::{HistoryAdmin, NodeStorage};
 use crate::trace::TraceAdmin;
 
 /// A stream of cluster statuses. A refusal gives the reason why it ends.
+#[cfg(feature = "node")]
 pub type Statuses = mpsc::Receiver<Result<ClusterStatus, Refusal>>;
 
 /// `fanfare.v1.ClusterAdmin`. The implementation must check that the caller has the `admin` grant.
+#[cfg(feature = "node")]
 pub trait ClusterAdmin: KeyAdmin + HistoryAdmin + OutboxAdmin + TraceAdmin {
     /// Returns the cluster as this node sees it.
     fn view(&self, caller: Caller) -> Reply<ClusterStatus>;
@@ -129,6 +130,7 @@ pub struct Upgraded {
 }
 
 /// The view, together with the live status of nodes and shards.
+#[cfg(feature = "node")]
 #[derive(Clone, Debug)]
 pub struct ClusterStatus {
     pub view: Arc<View>,

@@ -20,6 +20,7 @@ macro_rules! service {
         )* }
         by_hand { $($by_hand:tt)* }
     ) => {
+        #[cfg(feature = "node")]
         #[tonic::async_trait]
         impl pb::$module::$service for Handler<dyn $service> {
             $(async fn $rpc(&self, request: tonic::Request<pb::$request>) -> Rpc<pb::$response> {

@@ -3,9 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
+#[cfg(feature = "node")]
 use fanfare_core::credential::{ApiKey, Revocations, Revoked};
+#[cfg(feature = "node")]
 use fanfare_core::grant::Grants;
-use fanfare_core::name::TopicPattern;
+use fanfare_types::name::TopicPattern;
 
 use crate::caller::{Caller, Reply};
 use crate::convert::Malformed;
@@ -93,6 +95,7 @@ impl RevocationQuery {
     pub const MAX_LIMIT: u32 = 1_000;
 
     /// Returns the page, with the dates that apply at `wall_ms`.
+    #[cfg(feature = "node")]
     pub fn page(&self, all: &Revocations, wall_ms: u64) -> RevocationPage {
         let limit = match self.limit {
             0 => Self::MAX_LIMIT,
@@ -255,6 +258,7 @@ impl Wire<Lifetime> for Option<Duration> {
     }
 }
 
+#[cfg(feature = "node")]
 impl From<&ApiKey> for KeyRow {
     fn from(key: &ApiKey) -> Self {
         let ApiKey {

@@ -1,6 +1,6 @@
 //! The part of `fanfare.v1.ClusterAdmin` that reports on the PostgreSQL outbox.
 
-use fanfare_core::id::Term;
+use fanfare_types::id::Term;
 
 use crate::caller::{Caller, Reply};
 use crate::convert::wire::{wire, wire_names};

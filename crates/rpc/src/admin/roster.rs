@@ -7,11 +7,11 @@ use std::net::IpAddr;
 use std::ops::Deref;
 use std::time::Duration;
 
-use fanfare_core::id::NodeId;
-use fanfare_core::name::TopicName;
-use fanfare_core::network::Network;
-use fanfare_core::pace::Pace;
-use fanfare_core::position::Position;
+use fanfare_types::id::NodeId;
+use fanfare_types::name::TopicName;
+use fanfare_types::network::Network;
+use fanfare_types::pace::Pace;
+use fanfare_types::position::Position;
 
 use crate::convert::wire::{Millis, Unindexed, wire, wire_inner};
 use crate::pb::v1 as pb;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fanfare_core::id::{Generation, ShardId};
+use fanfare_types::id::{Generation, ShardId};
 
 use crate::caller::{Caller, Reply};
 use crate::convert::wire::{Millis, wire};

@@ -3,15 +3,15 @@
 use std::ops::Deref;
 use std::time::Duration;
 
-use fanfare_core::code::Code;
-use fanfare_core::level::OFFLINE;
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::{Epoch, Offset, Position};
-use fanfare_core::receipt::Refusal;
-use fanfare_core::rule::{
+use fanfare_types::code::Code;
+use fanfare_types::level::OFFLINE;
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::position::{Epoch, Offset, Position};
+use fanfare_types::receipt::Refusal;
+use fanfare_types::rule::{
     Class, CreatePolicy, Definition, PatternRules, PushAfter, RuleLayer, Rules,
 };
-use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_types::rule_change::{RuleChange, Toll};
 
 use crate::caller::{Caller, Reply};
 use crate::convert::wire::{wire, wire_inner};

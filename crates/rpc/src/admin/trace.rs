@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use fanfare_core::activity::{TraceEvent, TraceKind};
-use fanfare_core::id::NodeId;
-use fanfare_core::position::Position;
+use fanfare_types::activity::{TraceEvent, TraceKind};
+use fanfare_types::id::NodeId;
+use fanfare_types::position::Position;
 
 use crate::caller::{Caller, Reply};
 use crate::convert::Malformed;

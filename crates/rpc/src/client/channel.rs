@@ -1,6 +1,7 @@
 //! Lazy HTTP/2 connections, opened through the node's connector. Each target gets three, so that
 //! neither bulk transfers nor messages delay a heartbeat.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +9,8 @@ use fanfare_host::{Connector, Stream, Tasks};
 use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint};
 
-use super::batch_queue::BatchQueue;
-use super::failure::NotConnected;
-use super::lane::Lane;
+#[cfg(feature = "node")]
+use super::{batch_queue::BatchQueue, lane::Lane};
 
 /// The timeouts of connections to other nodes.
 #[derive(Clone, Debug)]
@@ -60,6 +60,7 @@ pub(crate) struct Dialer {
 }
 
 /// The connections to one generation of a node at one address.
+#[cfg(feature = "node")]
 #[derive(Clone)]
 pub(crate) struct Lanes {
     pub(crate) raft: Lane,
@@ -74,6 +75,7 @@ pub(crate) struct Lanes {
 
 impl Dialer {
     /// Creates lazy connections to `address`. Returns `None` if it is not `HOST:PORT`.
+    #[cfg(feature = "node")]
     pub(crate) fn lanes(&self, address: &str) -> Option<Lanes> {
         Some(Lanes {
             raft: self.lane(address)?,
@@ -86,6 +88,7 @@ impl Dialer {
 
     /// Creates a connection to the node at `address` that is reopened if the wrong process
     /// responds.
+    #[cfg(feature = "node")]
     pub(crate) fn lane(&self, address: &str) -> Option<Lane> {
         let endpoint = self.endpoint(address)?;
         let (dialer, address) = (self.clone(), address.to_owned());
@@ -142,4 +145,34 @@ where
     fn execute(&self, task: F) {
         self.0.spawn(task);
     }
+}
+
+/// A failure to connect, which means that the request was not sent. tonic keeps only the text of an
+/// error, so this one is recognized by its prefix.
+#[derive(Debug, thiserror::Error)]
+enum NotConnected {
+    #[error("{REFUSED}{0}")]
+    Refused(String),
+    #[error("{NOT_CONNECTED}{0}")]
+    Failed(String),
+}
+
+const NOT_CONNECTED: &str = "not connected: ";
+pub(super) const REFUSED: &str = "not accepted: ";
+
+impl From<io::Error> for NotConnected {
+    fn from(error: io::Error) -> Self {
+        match error.kind() == io::ErrorKind::ConnectionRefused {
+            true => Self::Refused(error.to_string()),
+            false => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+/// Returns the reason if a call failed because no connection could be made.
+pub(crate) fn not_connected(status: &tonic::Status) -> Option<&str> {
+    let unavailable = status.code() == tonic::Code::Unavailable && status.details().is_empty();
+    let after = |prefix| status.message().strip_prefix(prefix);
+    let why = after(NOT_CONNECTED).or_else(|| after(REFUSED));
+    why.filter(|_| unavailable)
 }

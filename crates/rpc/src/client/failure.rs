@@ -1,8 +1,8 @@
 //! Errors and timeouts of calls to other nodes.
 
-use std::io;
 use std::time::Duration;
 
+use super::channel::{REFUSED, not_connected};
 use crate::convert::Malformed;
 use crate::identity::Misdirected;
 
@@ -82,34 +82,4 @@ pub(super) fn or_if_unknown<T>(
         Err(status) if status.code() == tonic::Code::Unimplemented => Ok(response().into()),
         other => other,
     }
-}
-
-/// A failure to connect, which means that the request was not sent. tonic keeps only the text of an
-/// error, so this one is recognized by its prefix.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum NotConnected {
-    #[error("{REFUSED}{0}")]
-    Refused(String),
-    #[error("{NOT_CONNECTED}{0}")]
-    Failed(String),
-}
-
-const NOT_CONNECTED: &str = "not connected: ";
-const REFUSED: &str = "not accepted: ";
-
-impl From<io::Error> for NotConnected {
-    fn from(error: io::Error) -> Self {
-        match error.kind() == io::ErrorKind::ConnectionRefused {
-            true => Self::Refused(error.to_string()),
-            false => Self::Failed(error.to_string()),
-        }
-    }
-}
-
-/// Returns the reason if a call failed because no connection could be made.
-pub(crate) fn not_connected(status: &tonic::Status) -> Option<&str> {
-    let unavailable = status.code() == tonic::Code::Unavailable && status.details().is_empty();
-    let after = |prefix| status.message().strip_prefix(prefix);
-    let why = after(NOT_CONNECTED).or_else(|| after(REFUSED));
-    why.filter(|_| unavailable)
 }

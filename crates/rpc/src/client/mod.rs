@@ -1,26 +1,40 @@
 //! gRPC clients: pooled connections to other nodes for `Peer`, Raft and `Members` calls, and a
 //! client for the public services.
 
+#[cfg(feature = "node")]
 mod batch_queue;
+#[cfg(feature = "node")]
 mod batched;
 mod channel;
+#[cfg(feature = "node")]
 mod edges;
+#[cfg(feature = "node")]
 mod failure;
+#[cfg(feature = "node")]
 mod generations;
+#[cfg(feature = "node")]
 mod inspect;
+#[cfg(feature = "node")]
 mod lane;
+#[cfg(feature = "node")]
 mod link;
+#[cfg(feature = "node")]
 mod members;
+#[cfg(feature = "node")]
 mod peer;
+#[cfg(feature = "node")]
 mod pool;
 pub(crate) mod public;
+#[cfg(feature = "node")]
 mod raft;
+#[cfg(feature = "node")]
 mod remote;
 
 pub use channel::ClientSettings;
-pub(crate) use channel::MAX_MESSAGE;
-pub(crate) use failure::not_connected;
+pub(crate) use channel::{MAX_MESSAGE, not_connected};
+#[cfg(feature = "node")]
 pub use generations::At;
+#[cfg(feature = "node")]
 pub use pool::PeerClients;
 pub use public::{Events, PublicClient, Responses};
 

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::message::Draft;
-use fanfare_core::presence::{MemberList, MemberQuery};
-use fanfare_core::receipt::Receipt;
 use fanfare_host::{Connector, Tasks};
+use fanfare_types::message::Draft;
+use fanfare_types::presence::{MemberList, MemberQuery};
+use fanfare_types::receipt::Receipt;
 use futures_util::StreamExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

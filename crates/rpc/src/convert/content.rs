@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fanfare_core::gap::TrimmedBy;
 use fanfare_core::message::{
-    Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
+    BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
 };
 use fanfare_core::position::Position;
-use fanfare_core::rule::{Class, CreatePolicy, Html, RuleLayer, RuleTable, Slow};
+use fanfare_core::rule::{Class, Html, RuleLayer, RuleTable, Slow};
 
 use super::rules::{rule, rule_to_pb};
 use super::wire::{Nanos, Wire, wire};
@@ -243,34 +243,6 @@ impl Wire<u32> for Class {
     fn from_wire(raw: u32) -> Result<Self, Malformed> {
         Option::from_wire(raw)?.ok_or(Malformed::unknown(""))
     }
-}
-
-/// Implements [`Wire`] for enums with two variants that are encoded as a `bool`.
-macro_rules! bool_enums {
-    ($($core:ident { $off:ident, $on:ident })*) => { $(
-        impl Wire<bool> for $core {
-            fn to_wire(&self) -> bool {
-                match self {
-                    Self::$off => false,
-                    Self::$on => true,
-                }
-            }
-
-            fn from_wire(raw: bool) -> Result<Self, Malformed> {
-                Ok(match raw {
-                    false => Self::$off,
-                    true => Self::$on,
-                })
-            }
-        }
-    )* };
-}
-
-bool_enums! {
-    Ack { Committed, None }
-    CreatePolicy { OnUse, Explicit }
-    Html { Escape, Verbatim }
-    Slow { CatchUp, Conflate }
 }
 
 impl Wire<pb::RuleTable> for RuleTable {

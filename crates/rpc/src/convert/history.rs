@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use fanfare_core::gap::Page;
-use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
-use fanfare_core::seek::Before;
+use fanfare_types::gap::Page;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::Position;
+use fanfare_types::seek::Before;
 
 use super::message::{gap_to_pb, message_to_pb, stream_position};
 use super::session::{after_or_first, conflicts, is_unset, only_true};

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::{Advice, Code, Outcome};
 use fanfare_core::gap::Policy;
 use fanfare_core::id::ShardId;
 use fanfare_core::link::{
@@ -76,39 +75,6 @@ wire_oneof! {
 wire_names! {
     Class = pb::Class { Durable, Ephemeral }
     Reached = pb::Reached { None, Ephemeral, Durable }
-}
-
-impl Wire<String> for Code {
-    fn to_wire(&self) -> String {
-        self.as_str().to_owned()
-    }
-
-    /// Decodes an unknown code from a newer node as `internal`. The outcome is kept, so that the
-    /// client does not conclude more from the refusal than it should.
-    fn from_wire(raw: String) -> Result<Self, Malformed> {
-        Ok(Self::by_name(&raw).unwrap_or(Self::Internal))
-    }
-}
-
-/// Implements [`Wire`] for enums that are encoded by the names that `core` gives them.
-macro_rules! named {
-    ($($core:ident { $($name:ident),* })*) => { $(
-        impl Wire<String> for $core {
-            fn to_wire(&self) -> String {
-                self.as_str().to_owned()
-            }
-
-            fn from_wire(raw: String) -> Result<Self, Malformed> {
-                let known = [$(Self::$name),*].into_iter().find(|one| one.as_str() == raw);
-                known.ok_or(Malformed::unknown(""))
-            }
-        }
-    )* };
-}
-
-named! {
-    Advice { GiveUp, RetryLater, RetrySameKey, Reroute, Reauthenticate }
-    Outcome { None, NotPlaced, Unknown }
 }
 
 impl Wire<Option<pb::Run>> for Live {

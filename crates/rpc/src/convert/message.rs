@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fanfare_core::code::Code;
-use fanfare_core::gap::{Gap, GapReason};
-use fanfare_core::message::{
+use fanfare_types::code::Code;
+use fanfare_types::gap::{Gap, GapReason};
+use fanfare_types::message::{
     Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
 };
-use fanfare_core::name::TopicName;
-use fanfare_core::position::{Epoch, Offset, Position};
-use fanfare_core::receipt::Receipt;
+use fanfare_types::name::TopicName;
+use fanfare_types::position::{Epoch, Offset, Position};
+use fanfare_types::receipt::Receipt;
 
 use super::time::time_to_pb;
 use super::wire::{Wire, wire};

@@ -3,21 +3,34 @@
 //! Every struct is destructured completely, so that a new field breaks the build. An invalid value
 //! is rejected with the path of its field.
 
+#[cfg(feature = "node")]
 pub(crate) mod cluster;
+#[cfg(feature = "node")]
 pub(crate) mod content;
+#[cfg(feature = "node")]
 mod delivery;
+#[cfg(feature = "node")]
 pub(crate) mod edges;
 #[cfg(test)]
 mod golden_tests;
+#[cfg(feature = "node")]
 mod heartbeat;
 pub(crate) mod history;
+#[cfg(feature = "node")]
 mod inspect;
+#[cfg(feature = "node")]
 pub(crate) mod link;
+#[cfg(feature = "node")]
 mod matching;
+#[cfg(feature = "node")]
 pub(crate) mod membership;
 pub(crate) mod message;
 pub(crate) mod presence;
+#[cfg(feature = "node")]
+mod presence_link;
+#[cfg(feature = "node")]
 pub(crate) mod raft;
+#[cfg(feature = "node")]
 pub(crate) mod read;
 pub(crate) mod received;
 pub(crate) mod refusal;
@@ -25,21 +38,24 @@ pub(crate) mod repair;
 pub(crate) mod roster;
 mod rules;
 pub(crate) mod session;
+#[cfg(feature = "node")]
 pub(crate) mod shard_topics;
+#[cfg(feature = "node")]
 pub mod stored;
 #[cfg(test)]
 mod testing;
 mod time;
 pub(crate) mod topics;
+#[cfg(feature = "node")]
 mod view_refusal;
 pub(crate) mod wire;
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use fanfare_core::code::Code;
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::receipt::Refusal;
+use fanfare_types::code::Code;
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::receipt::Refusal;
 
 /// An invalid message: the offending field and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -137,7 +153,7 @@ impl From<Malformed> for tonic::Status {
 /// Parses a topic name, or fails with `invalid_topic`.
 pub(crate) fn topic(raw: &str, field: &'static str) -> Result<TopicName, Malformed> {
     raw.parse()
-        .map_err(|bad: fanfare_core::name::BadTopicName| {
+        .map_err(|bad: fanfare_types::name::BadTopicName| {
             Malformed::new(field, bad.explain(raw)).code(Code::InvalidTopic)
         })
 }
@@ -145,7 +161,7 @@ pub(crate) fn topic(raw: &str, field: &'static str) -> Result<TopicName, Malform
 /// Parses a topic pattern, or fails with `invalid_argument`.
 pub(crate) fn pattern(raw: &str, field: &'static str) -> Result<TopicPattern, Malformed> {
     raw.parse()
-        .map_err(|bad: fanfare_core::name::BadTopicName| Malformed::new(field, bad.to_string()))
+        .map_err(|bad: fanfare_types::name::BadTopicName| Malformed::new(field, bad.to_string()))
 }
 
 /// Unwraps a required field.

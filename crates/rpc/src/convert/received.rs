@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::{Advice, Outcome};
-use fanfare_core::gap::{GapReason, TrimmedBy};
-use fanfare_core::id::NodeId;
-use fanfare_core::view::Addresses;
+use fanfare_types::code::{Advice, Outcome};
+use fanfare_types::gap::{GapReason, TrimmedBy};
+use fanfare_types::id::NodeId;
+use fanfare_types::node::Addresses;
 use tonic_types::{ErrorDetails, RpcStatusExt as _, StatusExt as _};
 
 use super::message::{message_from_pb, stream_position};

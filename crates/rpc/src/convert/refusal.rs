@@ -4,13 +4,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use fanfare_core::code::{Code, Outcome};
-use fanfare_core::receipt::Refusal;
+use fanfare_types::code::{Advice, Code, Outcome};
+use fanfare_types::receipt::Refusal;
 use prost::Message as _;
 use prost_types::Any;
 use tonic_types::{BadRequest, ErrorDetails, ErrorInfo, RequestInfo, RetryInfo, pb};
 
-use super::topic;
+use super::wire::Wire;
+use super::{Malformed, topic};
 
 /// The domain of every `ErrorInfo` that fanfare sends.
 pub(crate) const DOMAIN: &str = "fanfare";
@@ -112,6 +113,39 @@ pub(crate) fn parse_refusal(details: &ErrorDetails, message: &str) -> Option<Ref
         head: info.metadata.get("head").and_then(|head| head.parse().ok()),
         retry_after_ms: retry.and_then(|delay| u64::try_from(delay.as_millis()).ok()),
     })
+}
+
+impl Wire<String> for Code {
+    fn to_wire(&self) -> String {
+        self.as_str().to_owned()
+    }
+
+    /// Decodes an unknown code from a newer node as `internal`. The outcome is kept, so that the
+    /// client does not conclude more from the refusal than it should.
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
+        Ok(Self::by_name(&raw).unwrap_or(Self::Internal))
+    }
+}
+
+/// Implements [`Wire`] for enums that are encoded by the names that `core` gives them.
+macro_rules! named {
+    ($($core:ident { $($name:ident),* })*) => { $(
+        impl Wire<String> for $core {
+            fn to_wire(&self) -> String {
+                self.as_str().to_owned()
+            }
+
+            fn from_wire(raw: String) -> Result<Self, Malformed> {
+                let known = [$(Self::$name),*].into_iter().find(|one| one.as_str() == raw);
+                known.ok_or(Malformed::unknown(""))
+            }
+        }
+    )* };
+}
+
+named! {
+    Advice { GiveUp, RetryLater, RetrySameKey, Reroute, Reauthenticate }
+    Outcome { None, NotPlaced, Unknown }
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! Conversions for the repair of a group that has lost its majority.
 
-use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
-use fanfare_core::repair::{Copy, Findings, Verdict};
-use fanfare_core::shard::At;
+use fanfare_types::id::{NodeId, ReplicaId, ShardId, Term};
+use fanfare_types::replica::{At, Copy, Findings, Verdict};
 
 use super::wire::wire;
 use super::{Malformed, required};
+#[cfg(feature = "node")]
 use crate::pb::peer;
 use crate::pb::v1 as pb;
 use crate::public::{Repair, RepairRequest};
@@ -13,6 +13,7 @@ use crate::public::{Repair, RepairRequest};
 /// The maximum number of nodes that may be named as lost, which is more than any cluster has.
 const MAX_LOST: usize = 1_000;
 
+#[cfg(feature = "node")]
 wire! {
     Copy = peer::Copy { shard, replica, last, voters, serves }
     At = peer::LogPosition { term, index }

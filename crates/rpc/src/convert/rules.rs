@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use fanfare_core::name::TopicPattern;
-use fanfare_core::rule::{PatternRules, PushAfter, RuleLayer};
+use fanfare_types::name::TopicPattern;
+use fanfare_types::rule::{PatternRules, PushAfter, RuleLayer};
 
 use super::wire::{Nanos, Wire};
 use super::{Malformed, pattern};
-use crate::pb::{stored, v1};
+#[cfg(feature = "node")]
+use crate::pb::stored;
+use crate::pb::v1;
 
+#[cfg(feature = "node")]
 pub(crate) fn rule_to_pb(pattern: &TopicPattern, rules: &PatternRules) -> stored::Rule {
     let pattern = pattern.as_str().to_owned();
     stored::Rule {
@@ -17,12 +20,14 @@ pub(crate) fn rule_to_pb(pattern: &TopicPattern, rules: &PatternRules) -> stored
     }
 }
 
+#[cfg(feature = "node")]
 pub(crate) fn rule(raw: stored::Rule) -> Result<(TopicPattern, PatternRules), Malformed> {
     let which = pattern(&raw.pattern, "pattern");
     let rules = raw.try_into()?;
     Ok((which?, rules))
 }
 
+#[cfg(feature = "node")]
 impl From<&PatternRules> for stored::Rule {
     fn from(rules: &PatternRules) -> Self {
         let Nanos(forget_after_ns) = rules.forget_after.to_wire();
@@ -38,6 +43,7 @@ impl From<&PatternRules> for stored::Rule {
     }
 }
 
+#[cfg(feature = "node")]
 impl TryFrom<stored::Rule> for PatternRules {
     type Error = Malformed;
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::{Answer, Since};
-use fanfare_core::name::TopicPattern;
-use fanfare_core::position::Position;
-use fanfare_core::seek::StartAt;
-use fanfare_core::wildcard;
+use fanfare_types::cursor::Cursor;
+use fanfare_types::gap::{Answer, Since};
+use fanfare_types::name::TopicPattern;
+use fanfare_types::position::Position;
+use fanfare_types::seek::StartAt;
+use fanfare_types::wildcard;
 
 use super::message::stream_position;
 use super::time::{requested_time, time_to_pb};

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use fanfare_core::gap::TrimmedBy;
-use fanfare_core::message::Ack;
-use fanfare_core::position::Epoch;
-use fanfare_core::receipt::Reached;
-use fanfare_core::rule::{Class, Html, PatternRules, RuleLayer, Rules, Slow};
-use fanfare_core::view::{NodeState, StoreState};
+use fanfare_types::gap::TrimmedBy;
+use fanfare_types::message::Ack;
+use fanfare_types::node::{NodeState, StoreState};
+use fanfare_types::position::Epoch;
+use fanfare_types::receipt::Reached;
+use fanfare_types::rule::{Class, Html, PatternRules, RuleLayer, Rules, Slow};
 
 use super::history::page_limit;
 use super::wire::Wire;

@@ -10,20 +10,21 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::code::Code;
-use fanfare_core::credential::KeyDigest;
-use fanfare_core::cursor::{BadCursor, Cursor};
-use fanfare_core::hook::HookId;
-use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
-use fanfare_core::link::AttachId;
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::network::Network;
-use fanfare_core::position::{Epoch, Offset, Position};
-use fanfare_core::presence::link::Claimant;
-use fanfare_core::shard::Secret;
+#[cfg(feature = "node")]
+use fanfare_core::{credential::KeyDigest, link::AttachId, presence::link::Claimant};
+use fanfare_types::code::Code;
+use fanfare_types::cursor::{BadCursor, Cursor};
+use fanfare_types::hook::HookId;
+use fanfare_types::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
+use fanfare_types::message::Ack;
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::network::Network;
+use fanfare_types::position::{Epoch, Offset, Position};
+use fanfare_types::rule::{CreatePolicy, Html, Slow};
+use fanfare_types::secret::Secret;
 
 use super::{Malformed, id_bytes, id128, pattern, required, topic};
-use crate::pb::{stored, v1};
+use crate::pb::v1;
 pub(crate) use tables::{wire, wire_inner, wire_names, wire_one, wire_oneof, wire_value};
 
 /// Converts a value to and from its protobuf representation `P`.
@@ -168,8 +169,6 @@ macro_rules! keys {
 
 identity_conversions!(bool, i64, u32, u64, Bytes, String, BTreeMap<String, u64>);
 numbers!(
-    AttachId: u64,
-    Claimant: u64,
     Epoch: u64,
     Generation: u64,
     HookId: u64,
@@ -180,9 +179,40 @@ numbers!(
     Term: u64,
 );
 long_ids!(ClusterId, DiskId);
+#[cfg(feature = "node")]
+numbers!(AttachId: u64, Claimant: u64);
+#[cfg(feature = "node")]
 keys! {
     Secret: "secret", "must have 32 bytes";
     KeyDigest: "key.digest", "must have 32 bytes";
+}
+
+/// Implements [`Wire`] for enums with two variants that are encoded as a `bool`.
+macro_rules! bool_enums {
+    ($($core:ident { $off:ident, $on:ident })*) => { $(
+        impl Wire<bool> for $core {
+            fn to_wire(&self) -> bool {
+                match self {
+                    Self::$off => false,
+                    Self::$on => true,
+                }
+            }
+
+            fn from_wire(raw: bool) -> Result<Self, Malformed> {
+                Ok(match raw {
+                    false => Self::$off,
+                    true => Self::$on,
+                })
+            }
+        }
+    )* };
+}
+
+bool_enums! {
+    Ack { Committed, None }
+    CreatePolicy { OnUse, Explicit }
+    Html { Escape, Verbatim }
+    Slow { CatchUp, Conflate }
 }
 
 /// A 128-bit hash.
@@ -305,7 +335,9 @@ macro_rules! positions {
     )* };
 }
 
-positions!(stored::Position, v1::Position);
+positions!(v1::Position);
+#[cfg(feature = "node")]
+positions!(crate::pb::stored::Position);
 
 impl<T: Wire<P>, P> Wire<Option<P>> for Option<T> {
     fn to_wire(&self) -> Option<P> {

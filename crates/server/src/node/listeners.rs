@@ -12,10 +12,11 @@ use fanfare_gateway::PollShortcut;
 use fanfare_host::{Listener, PeerCertificate};
 use fanfare_http::{ClientLimits, Limits, accept};
 use fanfare_rpc::client::ClientSettings;
-use fanfare_rpc::edges::{SHARED_CERTIFICATE_NAME, SharedCertificate};
+use fanfare_rpc::edges::SharedCertificate;
 use fanfare_rpc::identity::Local;
 use fanfare_rpc::proof::Proof;
 use fanfare_rpc::public::Remote;
+use fanfare_rpc::public::SHARED_CERTIFICATE_NAME;
 use fanfare_rpc::server::{EdgeService, PeerServices, Routes, peer_routes};
 use std::net::SocketAddr;
 

@@ -2,21 +2,18 @@
 
 use std::time::Duration;
 
-use fanfare_core::id::ShardId;
-use fanfare_core::name::TopicName;
+use fanfare_types::id::ShardId;
+use fanfare_types::name::TopicName;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::admin::cluster::{
-    Changed, ClusterAdmin, ClusterChange, Repair, RepairRequest, Sample, Upgraded,
-};
+use crate::admin::cluster::{Changed, ClusterChange, Repair, RepairRequest, Sample, Upgraded};
 use crate::caller::Caller;
 use crate::client::MAX_MESSAGE;
 use crate::client::public::{PublicClient, await_response};
-use crate::convert::cluster::dump_to_pb;
 use crate::convert::repair::{repair, repair_request};
 use crate::convert::roster::{clients_request_from_pb, clients_request_to_pb};
 use crate::convert::{Malformed, topic};
@@ -30,9 +27,14 @@ use crate::received::{CallError, Overview, Survey};
 use crate::roster::{
     ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsAsked, SessionsPage, Target,
 };
-use crate::server::call::{Handler, Rpc, refused};
 use crate::storage::ScrubStatus;
 use crate::trace::{ClusterTrace, TraceQuery};
+#[cfg(feature = "node")]
+use crate::{
+    admin::cluster::ClusterAdmin,
+    convert::cluster::dump_to_pb,
+    server::call::{Handler, Rpc, refused},
+};
 
 /// The timeout for a repair. The server reads a whole copy before it responds.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
@@ -188,6 +190,7 @@ service! {
     }
 }
 
+#[cfg(feature = "node")]
 impl Handler<dyn ClusterAdmin> {
     async fn change<Raw>(
         &self,

@@ -13,6 +13,7 @@ use crate::hooks::{
 use crate::pb::v1 as pb;
 use crate::pb::v1::hook_admin_client::HookAdminClient;
 use crate::received::CallError;
+#[cfg(feature = "node")]
 use crate::server::call::{Handler, Rpc};
 
 /// The server may wait for elections, and only its response has the secret.

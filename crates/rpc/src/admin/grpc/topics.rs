@@ -1,10 +1,10 @@
 //! Both ends of `fanfare.v1.TopicAdmin`. They are written by hand, because most of its calls have
 //! several arguments, or validate rules.
 
-use fanfare_core::name::{TopicName, TopicPattern};
-use fanfare_core::position::{Epoch, Position};
-use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
-use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::position::{Epoch, Position};
+use fanfare_types::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
+use fanfare_types::rule_change::{RuleChange, Toll};
 use tonic::transport::Channel;
 use tonic::{Request, Response};
 
@@ -16,6 +16,7 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::topic_admin_client::TopicAdminClient;
 use crate::pb::v1::topic_admin_server::TopicAdmin as Service;
 use crate::received::CallError;
+#[cfg(feature = "node")]
 use crate::server::call::{Handler, Rpc};
 use crate::topics::{ListTopics, Preview, TopicAdmin, TopicRow};
 
@@ -62,6 +63,7 @@ fn change(raw: pb::WeighRulesRequest) -> Result<Preview, Malformed> {
     Ok(Preview::Rules(change))
 }
 
+#[cfg(feature = "node")]
 #[tonic::async_trait]
 impl Service for Handler<dyn TopicAdmin> {
     async fn create(&self, request: Request<pb::CreateTopicRequest>) -> Rpc<pb::Topic> {
