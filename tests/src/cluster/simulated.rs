@@ -144,10 +144,8 @@ impl Nodes {
 
     async fn ready(&self, at: usize) -> Result<()> {
         let outcome = || async {
-            self.with(at, |node| {
-                let outcome = node.ready().now_or_never();
-                outcome.with_context(|| format!("{:?}", node.health().explain()))
-            })?
+            self.with(at, |node| node.ready().now_or_never())?
+                .context("it starts")
         };
         let outcome = wait::until("the node to be ready", LIMIT, outcome).await?;
         outcome.map_err(|fatal| anyhow!("n{} ended: {:#}", at + 1, fatal.0))

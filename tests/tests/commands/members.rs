@@ -1,7 +1,6 @@
 //! `fanfare members`, `fanfare sub --join`, and the grant `presence` in tokens and keys.
 
 use anyhow::{Result, ensure};
-use fanfare_client::Client;
 use fanfare_server::config::{Auth, Hidden};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;

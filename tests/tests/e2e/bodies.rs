@@ -11,7 +11,7 @@ const LARGE: usize = 1_000_000;
 
 #[test]
 fn every_refusal_reaches_its_client_and_the_next_request_is_served() -> Result<()> {
-    Cluster::run(1, async |cluster| {
+    Cluster::run_real(1, async |cluster| {
         let photo = vec![b'x'; LARGE];
         let text = "Content-Type: text/plain\r\n";
         let foreign = "Origin: http://evil.example\r\n";

@@ -1,7 +1,7 @@
 //! The Rust client against three nodes, one of which dies.
 
 use anyhow::{Result, bail};
-use fanfare_client::{Client, Item, Position, Since, Subscription, distance};
+use fanfare_client::{Item, Position, Since, Subscription, distance};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::machine;

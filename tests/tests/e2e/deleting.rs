@@ -2,7 +2,7 @@
 
 use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
-use fanfare_client::{Client, Position};
+use fanfare_client::Position;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;

@@ -1,7 +1,7 @@
 //! Payloads of up to 1 MiB, for the topics and the clients that the rule `max_payload` allows.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fanfare_client::{Client, Item};
+use fanfare_client::Item;
 use fanfare_server::config::{Auth, Hidden};
 use fanfare_tests::cluster::{Cluster, Setup, authorized};
 use fanfare_tests::wait::within;

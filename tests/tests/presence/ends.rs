@@ -12,7 +12,8 @@ use fanfare_tests::wire::http;
 use fanfare_tests::wire::machine;
 use serde_json::json;
 use socket2::{SockFilter, SockRef};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -23,7 +24,14 @@ use crate::support::TIMEOUT;
 
 /// An SSE stream that has joined.
 async fn sse(edge: &str, name: &str) -> Result<Stream> {
-    let mut stream = machine::connect(edge).await?;
+    sse_over(machine::connect(edge).await?, edge, name).await
+}
+
+async fn sse_over<S: AsyncRead + AsyncWrite + Unpin>(
+    mut stream: S,
+    edge: &str,
+    name: &str,
+) -> Result<S> {
     let request = format!(
         "GET /v1/sse?topic=news&join={TOPIC}&member={name} HTTP/1.1\r\nHost: {edge}\r\n\r\n"
     );
@@ -87,12 +95,12 @@ async fn relay(
 
 #[test]
 fn a_silent_member_is_removed_in_time_and_one_that_polls_once_a_minute_stays() -> Result<()> {
-    Cluster::run(1, async |cluster| {
+    Cluster::run_real(1, async |cluster| {
         let edge = cluster.node(0).edge.clone();
         let follower = Follower::start(std::slice::from_ref(&edge)).await?;
         let (address, passes, _relay) = relay(edge.clone()).await?;
         let _swallowed = Person::join(&[address.to_string()], "websocket").await?;
-        let deaf = sse(&edge, "sse").await?;
+        let deaf = sse_over(TcpStream::connect(&edge).await?, &edge, "sse").await?;
         let poll =
             async |query: &str| http::get(&edge, &format!("/v1/poll?join={TOPIC}&{query}")).await;
         let mut minute = tokio::time::interval(Duration::from_secs(60));

@@ -8,7 +8,7 @@ mod sessions;
 mod starting;
 mod streams;
 #[path = "../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the other tests use the rest")]
+#[expect(dead_code, reason = "the other tests use the rest")]
 mod support;
 mod survive;
 

@@ -313,7 +313,7 @@ fn s39_a_flood_of_empty_frames_ends_the_session() -> Result<()> {
             // A busy machine may have no leader for a moment.
             let open = || ws::raw(edge, "topic=public.news");
             let (stream, _) = until("a session", TIMEOUT, open).await?;
-            let (mut read, mut write) = stream.into_split();
+            let (mut read, mut write) = tokio::io::split(stream);
             let sent = async {
                 // It may be closed before all is sent.
                 write.write_all(&flood).await.ok();

@@ -1,7 +1,6 @@
 //! Clients that send or read very slowly. Each is disconnected at its timeout, learns which one
 //! where possible, and leaks nothing. The timeouts here are shorter than any realistic setting.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -346,7 +345,7 @@ fn s59_a_client_that_ignores_pings_is_dropped_but_a_slow_one_is_not() -> Result<
         let edge = &cluster.node(0).edge;
         // This client reads everything and sends nothing.
         let (mut mute, _) = ws::raw(edge, "topic=quiet&heartbeat=5").await?;
-        let mut slow = narrow(edge, "busy&heartbeat=5").await?;
+        let mut slow = ws::stalled(edge, "topic=busy&heartbeat=5").await?;
         let payload = "x".repeat(32 << 10);
         for _ in 0..32 {
             http::publish(edge, "busy", &payload).await?;
@@ -393,7 +392,7 @@ fn s59_a_disconnect_during_an_upgrade_leaks_nothing() -> Result<()> {
         hello_timeout: 10 * TIMEOUT,
         ..Edge::default()
     };
-    Cluster::run_with(node(edge, AT_ONCE), async |cluster| {
+    Cluster::run_real_with(node(edge, AT_ONCE), async |cluster| {
         let edge = &cluster.node(0).edge;
         let request = format!(
             "GET /v1/ws HTTP/1.1\r\nHost: {edge}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\

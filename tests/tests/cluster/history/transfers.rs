@@ -1,7 +1,5 @@
 //! Replicas that receive files: after an absence, in a move, and when either end is killed.
 
-use std::sync::Arc;
-
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_core::id::ShardId;
 use fanfare_core::view::{Command, Outcome, Placement};

@@ -13,6 +13,8 @@ use tokio::net::TcpSocket;
 
 /// The receive buffer of a narrow connection.
 const NARROW: u32 = 4 << 10;
+/// What a node lets the kernel buffer for a client.
+const UNSENT: usize = 64 << 10;
 
 thread_local! {
     static SIMULATED: RefCell<Option<(simulated::Machine, Arc<dyn Clock>)>> =
@@ -72,7 +74,7 @@ pub async fn connect(address: &str) -> Result<Stream> {
 /// Opens a connection with a small receive buffer, which fills quickly unless it is read.
 pub async fn connect_narrow(address: &str) -> Result<Stream> {
     if let Some(machine) = simulated() {
-        let narrow = machine.with_buffer(NARROW as usize);
+        let narrow = machine.with_buffer(NARROW as usize + UNSENT);
         return Ok(narrow.connect(address).await?);
     }
     let socket = TcpSocket::new_v4()?;

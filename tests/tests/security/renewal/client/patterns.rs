@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use fanfare_client::management::{Management, RuleSet};
-use fanfare_client::{Client, PatternItem, PatternSubscription, Transport};
+use fanfare_client::{PatternItem, PatternSubscription, Transport};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::machine;
