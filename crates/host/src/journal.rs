@@ -97,6 +97,10 @@ fn load(disk: &dyn Disk, dir: &Path, journal: &mut Journal) -> io::Result<()> {
 }
 
 impl Disk for JournalDisk {
+    fn lag(&self) -> Option<std::time::Duration> {
+        self.inner.lag()
+    }
+
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>> {
         let mut journal = self.journal.lock();
         let inner = self.inner.open(path, how)?;

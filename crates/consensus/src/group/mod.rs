@@ -394,3 +394,5 @@ async fn corruption_error(
 mod rot_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod timer_tests;

@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
+use fanfare_host::simulated::InlineDisk;
 use fanfare_host::{Disk, Faults, FaultyDisk, JournalDisk, MemDisk, Open, VolatileDisk};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::network::TestNetwork;
 use super::power::Power;
@@ -97,13 +99,15 @@ impl Member {
 pub(crate) struct Cluster {
     network: TestNetwork,
     disks: BTreeMap<ReplicaId, MemDisk>,
-    stores: BTreeMap<ReplicaId, (Store, RaftServer, TestClock)>,
+    stores: BTreeMap<ReplicaId, (Store, RaftServer, TestClock, Pace)>,
     powers: BTreeMap<ReplicaId, Power>,
     pub(crate) members: BTreeMap<ReplicaId, Member>,
     /// The files of the replicas that start from now on.
     pub(crate) state_files: Option<Arc<CountedFiles>>,
     /// The election timeout.
     election: Duration,
+    /// Whether the disks are simulated. Otherwise they are used from threads, in real time.
+    is_simulated: bool,
     /// Adjusts the options of each store.
     sizes: fn(&mut StoreOptions),
 }
@@ -123,20 +127,30 @@ impl Cluster {
     /// Starts a group of `size` voters.
     pub(crate) async fn of(size: u64) -> Elected {
         // This timeout is long enough that a busy machine does not cause an election.
-        Self::with(size, Duration::from_secs(1), |_| {}).await
+        Self::with(size, Duration::from_secs(1), false, |_| {}).await
+    }
+
+    /// Starts a group for a test on paused time.
+    pub(crate) async fn simulated(size: u64) -> Elected {
+        Self::with(size, Duration::from_secs(1), true, |_| {}).await
     }
 
     /// Starts a group whose store options are adjusted by `sizes`.
     pub(crate) async fn sized(size: u64, sizes: fn(&mut StoreOptions)) -> Elected {
-        Self::with(size, Duration::from_secs(1), sizes).await
+        Self::with(size, Duration::from_secs(1), false, sizes).await
     }
 
     /// Starts a group whose election timeout is so long that its first leader lasts the whole test.
     pub(crate) async fn with_stable_leader(size: u64) -> Elected {
-        Self::with(size, WAIT / 3, |_| {}).await
+        Self::with(size, WAIT / 3, false, |_| {}).await
     }
 
-    async fn with(size: u64, election: Duration, sizes: fn(&mut StoreOptions)) -> Elected {
+    async fn with(
+        size: u64,
+        election: Duration,
+        is_simulated: bool,
+        sizes: fn(&mut StoreOptions),
+    ) -> Elected {
         let network = TestNetwork::default();
         let mut cluster = Self {
             network,
@@ -146,6 +160,7 @@ impl Cluster {
             members: BTreeMap::new(),
             state_files: None,
             election,
+            is_simulated,
             sizes,
         };
         for id in 1..=size {
@@ -160,7 +175,12 @@ impl Cluster {
 
     /// Starts a replica on its existing disk, or on a new one.
     pub(crate) async fn start(&mut self, id: ReplicaId) {
-        let below: Arc<dyn Disk> = Arc::new(self.disks.entry(id).or_default().clone());
+        let memory = self.disks.entry(id).or_default().clone();
+        let below: Arc<dyn Disk> = if self.is_simulated {
+            Arc::new(InlineDisk::new(memory, Duration::from_millis(1)))
+        } else {
+            Arc::new(memory)
+        };
         let volatile = VolatileDisk::new(below);
         let (faults, of_log) = (Faults::default(), Faults::default());
         let journal = JournalDisk::new(Arc::new(volatile.clone()), Path::new(DIR)).unwrap();
@@ -184,20 +204,21 @@ impl Cluster {
         let poison = Arc::new(move |_: &std::io::Error| poisoned.store(true, Ordering::SeqCst));
         self.powers.insert(id, power);
         let store = Store::open(disk, DIR, options, poison).unwrap();
-        self.stores.insert(id, (store, RaftServer::new(), clock));
+        self.stores
+            .insert(id, (store, RaftServer::new(), clock, Pace::default()));
         self.run(id, id).await;
     }
 
     /// Returns the dependencies for starting a replica on `node`.
     pub(crate) fn deps(&self, node: ReplicaId) -> GroupDeps {
-        let (store, server, clock) = self.stores[&node].clone();
+        let (store, server, clock, pace) = self.stores[&node].clone();
         GroupDeps {
             store,
             server,
             wire: Arc::new(self.network.clone()),
             clock: Arc::new(clock),
             tasks: self.network.tasks.clone(),
-            pace: Pace::default(),
+            pace,
         }
     }
 
@@ -351,6 +372,11 @@ impl Cluster {
     /// Returns the number of appends sent so far.
     pub(crate) fn appends(&self) -> u64 {
         self.network.appends.load(Ordering::Relaxed)
+    }
+
+    /// Returns when each leader sent heartbeats since the previous call.
+    pub(crate) fn take_heartbeats(&self) -> BTreeMap<ReplicaId, BTreeSet<Instant>> {
+        std::mem::take(&mut self.network.heartbeats.lock())
     }
 
     pub(crate) fn cut(&self, id: ReplicaId) {

@@ -11,6 +11,7 @@ use fanfare_host::Tasks;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use crate::{Call, Kind, RaftServer, Route, Transport, TransportError};
 
@@ -30,6 +31,8 @@ pub(crate) struct TestNetwork {
     pub(super) streams: Arc<AtomicU64>,
     /// The number of appends sent, on streams or as calls.
     pub(super) appends: Arc<AtomicU64>,
+    /// When each leader sent heartbeats.
+    pub(super) heartbeats: Arc<Mutex<BTreeMap<ReplicaId, BTreeSet<Instant>>>>,
     /// A hook that modifies snapshot messages in transit.
     pub(super) pieces: Arc<Mutex<Option<SnapshotFilter>>>,
 }
@@ -83,6 +86,18 @@ impl Transport for TestNetwork {
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         self.appends.fetch_add(1, Ordering::Relaxed);
+        let kind = Kind::Append;
+        self.call(Call { route, kind, body })
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the nodes have separate clocks")]
+    fn heartbeat(
+        &self,
+        route: Route,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        let mut sent = self.heartbeats.lock();
+        sent.entry(route.from).or_default().insert(Instant::now());
         let kind = Kind::Append;
         self.call(Call { route, kind, body })
     }
