@@ -22,9 +22,9 @@ use crate::machine::Raft;
 use crate::raft_types::{LogId, Types, Vote, log_id};
 use crate::{Call, GroupId, Kind, Log, Route, StateMachine, Transport, TransportError, format};
 
-/// A follower never ignores the lease of a leader that it heard from within this time. Leadership
-/// confirmations rely on that: see `network::pipeline::Pipeline::outdate`.
-pub(crate) const MIN_SILENCE: Duration = Duration::from_millis(100);
+/// A follower never ignores the lease of a leader that it heard from within this time. Leaders of
+/// earlier releases rely on that, because they may date an acknowledgement up to 50 ms too late.
+const MIN_SILENCE: Duration = Duration::from_millis(100);
 /// The interval between calls to the leader, and between the turns of two candidates. It is long
 /// enough for an election on a healthy disk, which avoids split votes.
 const TURN: Duration = Duration::from_millis(100);
@@ -216,7 +216,8 @@ impl<M: StateMachine> Failover<M> {
         response.unwrap_or(Err(TransportError::Timeout))
     }
 
-    fn vote(&self) -> Vote {
+    /// Returns this replica's current vote.
+    pub(crate) fn vote(&self) -> Vote {
         self.raft.server_metrics().borrow_watched().vote
     }
 

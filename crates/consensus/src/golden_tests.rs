@@ -11,7 +11,8 @@ use fanfare_host::golden::{self, Values};
 use fanfare_host::{Disk, MemDisk};
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, ConflictHint, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 
 use crate::format::{Part, Reply};
@@ -77,7 +78,7 @@ fn append() -> Append {
 
 fn vote_request() -> VoteRequest<Types<Counter>> {
     let mut request = VoteRequest::new(vote(false), Some(id(6, 40)));
-    request.leadership_transfer = true;
+    request.leadership_transfer_from = Some(vote(true));
     request
 }
 
@@ -85,12 +86,12 @@ fn vote_request() -> VoteRequest<Types<Counter>> {
 fn frames() -> Values {
     let transfer = TransferLeaderRequest::<Types<Counter>>::new(vote(true), 4, Some(id(6, 40)));
     let granted = VoteResponse::<Types<Counter>>::new(vote(false), Some(id(6, 40)), true);
-    let partial = AppendEntriesResponse::<Types<Counter>>::PartialSuccess(Some(id(7, 41)));
-    let higher = AppendEntriesResponse::<Types<Counter>>::HigherVote(vote(true));
+    let partial = format::streamed_append_response::<Counter>(&Ok(Some(id(7, 41))));
+    let higher = Err(AppendError::<Types<Counter>>::HigherVote(vote(true)));
     let stored = StoredMembership::new(Some(id(5, 1)), members());
     named([
         ("append_request", format::append_request(&append())),
-        ("append_partial", format::append_response(&partial)),
+        ("append_partial", partial),
         ("append_higher", format::append_response(&higher)),
         ("vote_request", format::vote_request(&vote_request())),
         ("vote_response", format::vote_response(&granted)),
@@ -122,8 +123,8 @@ fn raft_calls_and_stored_structs_keep_their_encoding() {
         panic!("no members");
     };
     assert_eq!(*found, members());
-    let request = format::read_vote_request::<Counter>(of("vote_request")).unwrap();
-    assert!(request.leadership_transfer && request.last_log_id == Some(id(6, 40)));
+    let request = format::read_vote_request::<Counter>(of("vote_request"), vote(true)).unwrap();
+    assert_eq!(request, vote_request());
     let granted = format::read_vote_response::<Counter>(of("vote_response")).unwrap();
     assert!(granted.vote_granted);
     assert_eq!(format::read_vote(&of("vote")).unwrap(), vote(true));
@@ -132,6 +133,24 @@ fn raft_calls_and_stored_structs_keep_their_encoding() {
     assert_eq!(head.last_membership.membership(), &members());
     // Nodes of different releases communicate, so the encoding must stay identical.
     assert_eq!(old, frames());
+}
+
+#[test]
+fn a_success_and_a_conflict_are_encoded_without_a_position() {
+    let (log_id, last) = (id(6, 40), Some(id(7, 41)));
+    let conflict = |hint| Err(AppendError::Conflict { log_id, hint });
+    let hinted = conflict(Some(ConflictHint::new(vec![id(5, 30)])));
+    for (sent, bytes, read) in [
+        (Ok(last), [1, 0], Ok(last)),
+        (hinted, [1, 2], conflict(None)),
+    ] {
+        let body = format::append_response::<Counter>(&sent);
+        assert_eq!(body, bytes[..]);
+        assert_eq!(
+            format::read_append_response(body, Some(log_id), last),
+            Ok(read)
+        );
+    }
 }
 
 /// Returns every kind of reply to a snapshot.

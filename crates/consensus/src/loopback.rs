@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
 use crate::{
-    Call, GroupDeps, Kind, Pace, RaftServer, Route, Store, StoreOptions, Transport, TransportError,
+    Call, GroupDeps, Kind, RaftServer, Route, Store, StoreOptions, Transport, TransportError,
 };
 
 /// The latency of a request. Without one, replicas that keep answering each other would keep paused
@@ -40,7 +40,6 @@ pub fn open(
         }),
         clock,
         tasks,
-        pace: Pace::default(),
     }
 }
 

@@ -18,15 +18,15 @@ use parking_lot::Mutex;
 use tokio::task::coop::consume_budget;
 
 use crate::raft_types::{
-    ApplyResult, CommittedLeaderId, Entry, LogId, SnapshotMeta, StoredMembership, Types, position,
+    ApplyResult, CommittedLeaderId, Entry, LogId, Membership, SnapshotMeta, StoredMembership,
+    Types, position,
 };
 use crate::snapshot::{SnapshotFile, Snapshots, WriteSpeed};
 use crate::storage::{Damage, LogStore};
 use crate::wal::RECORD_HEAD;
 use crate::{Codec, FrozenState, Log, StateMachine};
 
-pub(crate) type Snapshot =
-    openraft::Snapshot<CommittedLeaderId, u64, openraft::EmptyNode, SnapshotFile>;
+pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, Membership, SnapshotFile>;
 
 pub(crate) type Raft<M> = openraft::Raft<Types<M>, Machine<M>>;
 
@@ -135,8 +135,7 @@ impl<M: StateMachine> Machine<M> {
 
     /// Applies the skipped entries. The replica counts as stalled until it has applied all of them.
     pub(crate) async fn resume(&mut self) -> io::Result<()> {
-        let mut log =
-            LogStore::<M>::with_damage(self.log.clone(), self.replica, self.damage.clone());
+        let mut log = self.entries();
         let after = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
         self.is_stalled = false;
         while self.applied < self.offered {
@@ -200,6 +199,10 @@ impl<M: StateMachine> Machine<M> {
         Ok(())
     }
 
+    fn entries(&self) -> LogStore<M> {
+        LogStore::with_damage(self.log.clone(), self.replica, self.damage.clone())
+    }
+
     fn meta(&self) -> SnapshotMeta {
         SnapshotMeta {
             last_log_id: self.applied,
@@ -248,6 +251,7 @@ impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {
     where
         S: Stream<Item = io::Result<EntryResponder<Types<M>>>> + Unpin + Send,
     {
+        let log = self.entries();
         while let Some(next) = entries.next().await {
             // Cached entries are always ready, so yield regularly to let other tasks run.
             consume_budget().await;
@@ -256,7 +260,7 @@ impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {
             let outcome = if self.is_stalled {
                 None
             } else {
-                self.apply_entry(entry).await?
+                self.apply_entry(log.complete(entry).await?).await?
             };
             if let Some(responder) = responder {
                 responder.send(ApplyResult::new(outcome));

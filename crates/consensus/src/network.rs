@@ -17,8 +17,8 @@ use openraft::EmptyNode;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use crate::acked::Acked;
@@ -31,7 +31,7 @@ use pipeline::{InFlight, Pipeline};
 pub(crate) use spares::Spares;
 
 type Rpc<M, T> = Result<T, RPCError<Types<M>>>;
-type Responses<'s, M> = BoxStream<'s, Rpc<M, StreamAppendResult<Types<M>>>>;
+type Responses<'s, M> = BoxStream<'s, Rpc<M, AppendResult<Types<M>>>>;
 
 /// The lowest index that replication streams may still read. Clones share the same value.
 ///
@@ -120,58 +120,47 @@ impl Peer {
         read(response.map_err(unreachable::<M>)?).map_err(unreachable::<M>)
     }
 
-    /// Records the index that a response acknowledges. If the peer has lost acknowledged entries,
-    /// reports it as unreachable instead.
-    fn note<M: StateMachine>(
+    /// Decodes the response to an append, and records the index that it acknowledges. If the peer
+    /// has lost acknowledged entries, reports it as unreachable instead.
+    fn read_response<M: StateMachine>(
         &self,
-        in_flight: &InFlight,
-        response: &AppendEntriesResponse<Types<M>>,
-    ) -> Rpc<M, ()> {
+        sent: &InFlight,
+        body: Bytes,
+    ) -> Rpc<M, AppendResult<Types<M>>> {
         let (acked, to) = (&self.network.acked, self.route.to);
-        let stored = match response {
-            AppendEntriesResponse::Success => in_flight.last,
-            AppendEntriesResponse::PartialSuccess(last) => *last,
-            AppendEntriesResponse::HigherVote(_) => None,
-            AppendEntriesResponse::Conflict => {
-                let lacks = in_flight.previous.map(|at| at.index);
-                return match lacks.is_some_and(|index| acked.lacks(to, in_flight.term, index)) {
-                    true => Err(unreachable::<M>(
-                        "it lacks entries that it had acknowledged",
-                    )),
-                    false => Ok(()),
-                };
+        let result = format::read_append_response::<M>(body, sent.previous, sent.last);
+        let result = result.map_err(unreachable::<M>)?;
+        match &result {
+            Ok(Some(stored)) => acked.stored(to, sent.term, stored.index),
+            Err(AppendError::Conflict { log_id, .. })
+                if acked.lacks(to, sent.term, log_id.index) =>
+            {
+                return Err(unreachable::<M>(
+                    "it lacks entries that it had acknowledged",
+                ));
             }
-        };
-        if let Some(stored) = stored {
-            acked.stored(to, in_flight.term, stored.index);
+            Ok(None) | Err(_) => {}
         }
-        Ok(())
+        Ok(result)
     }
 }
 
 impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
     type SnapshotData = SnapshotFile;
 
+    /// Only heartbeats are sent this way, because entries go through a [`Pipeline`].
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types<M>>,
-        _option: RPCOption,
-    ) -> Rpc<M, AppendEntriesResponse<Types<M>>> {
-        let body = format::append_request(&request);
-        let read = format::read_append_response::<M>;
-        let response = if request.entries.is_empty() {
-            // openraft times out heartbeats itself, so they need no timer here.
-            let response = self.network.wire.heartbeat(self.route, body).await;
-            read(response.map_err(unreachable::<M>)?).map_err(unreachable::<M>)?
-        } else {
-            // openraft's timeout is the heartbeat interval, which is too short for entries on a
-            // busy disk.
-            let within = self.network.append_timeout;
-            self.call(Kind::Append, body, within, read).await?
-        };
-        let in_flight = InFlight::new(&request, Duration::ZERO);
-        self.note::<M>(&in_flight, &response)?;
-        Ok(response)
+        option: RPCOption,
+    ) -> Rpc<M, AppendResult<Types<M>>> {
+        let Network { wire, clock, .. } = &self.network;
+        let sent = wire.heartbeat(self.route, format::append_request(&request));
+        // openraft sends no further heartbeat to the peer until this one has ended.
+        let response = fanfare_host::within(&**clock, option.hard_ttl(), sent).await;
+        let response = response.unwrap_or(Err(TransportError::Timeout));
+        let body = response.map_err(unreachable::<M>)?;
+        self.read_response(&InFlight::new(&request, Duration::ZERO), body)
     }
 
     fn stream_append<'s, S>(
@@ -189,7 +178,7 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
         let responses: Responses<'s, M> = stream::unfold(Some(pipeline), |pipeline| async {
             let mut pipeline = pipeline?;
             let response = pipeline.next().await.transpose()?;
-            let goes_on = matches!(response, Ok((Ok(_), true)));
+            let goes_on = matches!(response, Ok((_, true)));
             let response = response.map(|(response, _)| response);
             Some((response, goes_on.then_some(pipeline)))
         })

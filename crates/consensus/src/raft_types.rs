@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fanfare_core::id::{ReplicaId, Term};
 use openraft::impls::{BoxedErrorSource, InlineBatch, OneshotResponder, leader_id_std};
-use openraft::{EmptyNode, EntryPayload, RaftTypeConfig};
+use openraft::{ChangeMembers, EmptyNode, EntryPayload, RaftTypeConfig};
 use parking_lot::Mutex;
 
 use crate::{Codec, LogPosition, Malformed, StateMachine};
@@ -21,8 +21,8 @@ pub(crate) type CommittedLeaderId = <LeaderId as openraft::vote::RaftLeaderId>::
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 pub(crate) type Membership = openraft::Membership<u64, EmptyNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, EmptyNode>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, u64, EmptyNode>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 pub(crate) type Entry<M> = openraft::alias::EntryOf<Types<M>>;
 
 impl<M: StateMachine> RaftTypeConfig for Types<M> {
@@ -33,7 +33,9 @@ impl<M: StateMachine> RaftTypeConfig for Types<M> {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
-    type Payload = EntryPayload<Self::D, u64, EmptyNode>;
+    type Membership = Membership;
+    type MembershipEdit = ChangeMembers<u64, EmptyNode>;
+    type Payload = EntryPayload<Self::D, Membership>;
     type Entry = openraft::Entry<CommittedLeaderId, Self::Payload>;
     type AsyncRuntime = crate::runtime::Runtime;
     type Responder<T>

@@ -1,44 +1,36 @@
 //! The async runtime that openraft runs on. It differs from openraft's Tokio runtime in two ways:
 //!
-//! - A replica's ticks follow its `Timer`, and are postponed after a process pause.
+//! - A replica's election timer is extended after a process pause.
 //! - A panic in any of a replica's tasks marks the replica as broken.
 
 use std::cell::RefCell;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::future::FutureExt as _;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioRuntime};
-use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::pace::Timer;
-
-/// Besides the ticks, one task that `Raft::run` spawns uses `sleep_until`: it waits for at most this
-/// long before it reports a completed write. That wait must not be extended to the next tick.
-const WRITE_REPORT_DELAY: Duration = Duration::from_micros(1);
-
 tokio::task_local! {
-    static TIMER: Arc<Timer>;
+    static GRACE: Duration;
     static BROKEN: CancellationToken;
 }
 
 thread_local! {
-    /// The timer and failure token for tasks that are being spawned on this thread.
-    static SPAWN_CONTEXT: RefCell<Option<(Arc<Timer>, CancellationToken)>> = const { RefCell::new(None) };
+    /// The grace period and failure token for tasks that are being spawned on this thread.
+    static SPAWN_CONTEXT: RefCell<Option<(Duration, CancellationToken)>> = const { RefCell::new(None) };
 }
 
-/// Calls `begin`, and makes the openraft tasks that it spawns follow `timer`.
+/// Calls `begin`, and gives the timers of the openraft tasks that it spawns a `grace` period.
 ///
 /// `broken` is cancelled if one of those tasks, or a task that they spawn, panics. openraft would
 /// otherwise keep running without it, and might never again elect a leader or replicate.
-pub(crate) fn with_timer<T>(
-    timer: Arc<Timer>,
+pub(crate) fn with_grace<T>(
+    grace: Duration,
     broken: CancellationToken,
     begin: impl FnOnce() -> T,
 ) -> T {
@@ -48,7 +40,7 @@ pub(crate) fn with_timer<T>(
             SPAWN_CONTEXT.set(None);
         }
     }
-    SPAWN_CONTEXT.set(Some((timer, broken)));
+    SPAWN_CONTEXT.set(Some((grace, broken)));
     let _reset = Reset;
     begin()
 }
@@ -71,49 +63,47 @@ where
     BROKEN.scope(of_task, task)
 }
 
-/// The sleep future that openraft uses.
-pub(crate) struct PacedSleep {
-    sleep: Pin<Box<Sleep>>,
-    /// If the sleep wakes at least this late, it is extended once by this long.
-    pause_grace: Option<Duration>,
-}
-
-impl PacedSleep {
-    fn new(sleep: Sleep, pause_grace: Option<Duration>) -> Self {
-        let sleep = Box::pin(sleep);
-        Self { sleep, pause_grace }
-    }
-}
-
-impl Future for PacedSleep {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        ready!(self.sleep.as_mut().poll(context));
-        let late = self.sleep.deadline().elapsed();
-        match self.pause_grace.take() {
-            Some(pause_grace) if late >= pause_grace => {
-                let now = self.sleep.deadline() + late;
-                self.sleep.as_mut().reset(now + pause_grace);
-                self.sleep.as_mut().poll(context)
-            }
-            Some(_) | None => Poll::Ready(()),
+/// Sleeps until `deadline`. If the process was paused, sleeps for at least `grace` after the pause,
+/// because the leader's heartbeats may be waiting unread.
+async fn sleep_with_grace(deadline: TokioInstant, grace: Duration) {
+    // The first stop reveals a pause that ends only just after the deadline.
+    let early = deadline.checked_sub(grace);
+    let early = early.filter(|early| *early > TokioInstant::now());
+    for stop in early.into_iter().chain([deadline]) {
+        TokioRuntime::sleep_until(stop).await;
+        if stop.elapsed() >= grace {
+            return TokioRuntime::sleep(grace).await;
         }
     }
 }
 
-/// The Tokio runtime, with replica ticks aligned to their schedule.
+/// Work with a time limit. Unlike Tokio's, its timer can be any future.
+pub(crate) struct Timeout<F> {
+    work: Pin<Box<F>>,
+    timer: BoxFuture<'static, ()>,
+}
+
+impl<F: Future> Future for Timeout<F> {
+    type Output = Result<F::Output, &'static str>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        match self.work.poll_unpin(context) {
+            Poll::Ready(done) => Poll::Ready(Ok(done)),
+            Poll::Pending => self.timer.poll_unpin(context).map(|()| Err("timed out")),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
 impl AsyncRuntime for Runtime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
-    type Sleep = PacedSleep;
+    type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
     type Instant = TokioInstant;
-    type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> =
-        <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
+    type TimeoutError = &'static str;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> = Timeout<T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
@@ -121,8 +111,8 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        if let Some((timer, broken)) = SPAWN_CONTEXT.with_borrow(Clone::clone) {
-            return TokioRuntime::spawn(TIMER.scope(timer, cancel_on_panic(broken, future)));
+        if let Some((grace, broken)) = SPAWN_CONTEXT.with_borrow(Clone::clone) {
+            return TokioRuntime::spawn(GRACE.scope(grace, cancel_on_panic(broken, future)));
         }
         match BROKEN.try_with(Clone::clone) {
             Ok(broken) => TokioRuntime::spawn(cancel_on_panic(broken, future)),
@@ -131,31 +121,30 @@ impl AsyncRuntime for Runtime {
         }
     }
 
-    fn sleep(duration: Duration) -> PacedSleep {
-        PacedSleep::new(TokioRuntime::sleep(duration), None)
+    fn sleep(duration: Duration) -> Self::Sleep {
+        TokioRuntime::sleep(duration)
     }
 
-    fn sleep_until(deadline: TokioInstant) -> PacedSleep {
-        if deadline <= TokioInstant::now() + WRITE_REPORT_DELAY {
-            return PacedSleep::new(TokioRuntime::sleep_until(deadline), None);
-        }
-        let paced = TIMER.try_with(|timer| (timer.next(deadline), timer.pause_grace()));
-        let (deadline, pause_grace) = paced.unwrap_or((deadline, None));
-        PacedSleep::new(TokioRuntime::sleep_until(deadline), pause_grace)
+    fn sleep_until(deadline: TokioInstant) -> Self::Sleep {
+        TokioRuntime::sleep_until(deadline)
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(
-        duration: Duration,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, work: F) -> Timeout<F> {
+        let (work, timer) = (Box::pin(work), Self::sleep(duration).boxed());
+        Timeout { work, timer }
     }
 
+    /// openraft waits for its election deadline with this.
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
-        deadline: TokioInstant,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout_at(deadline, future)
+        at: TokioInstant,
+        work: F,
+    ) -> Timeout<F> {
+        let timer = match GRACE.try_with(|grace| *grace) {
+            Ok(grace) => sleep_with_grace(at, grace).boxed(),
+            Err(_) => Self::sleep_until(at).boxed(),
+        };
+        let work = Box::pin(work);
+        Timeout { work, timer }
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
@@ -185,78 +174,26 @@ impl AsyncRuntime for Runtime {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::id::ReplicaId;
-
     use super::*;
-    use crate::pace::Pace;
 
-    #[tokio::test]
-    async fn only_tasks_started_by_run_have_aligned_timers() {
-        let timer = Timer::new(Pace::default(), ReplicaId(1), Duration::from_millis(150));
-        timer.set_leads(true);
-        let began = TokioInstant::now();
-        // The first request sets the origin of the schedule.
-        timer.next(began);
-        let wanted = began + Duration::from_millis(30);
-        let ask = || async move { Runtime::sleep_until(wanted).sleep.deadline() };
-        let broken = CancellationToken::new();
-        let paced = with_timer(Arc::new(timer), broken, || Runtime::spawn(ask()));
-        let other = Runtime::spawn(ask());
-        let requested = Runtime::sleep_until(wanted).sleep.deadline();
-        assert_eq!(other.await.unwrap(), requested);
-        let later = paced.await.unwrap().duration_since(requested);
-        assert_eq!(later, Duration::from_millis(170));
+    #[tokio::test(start_paused = true)]
+    async fn a_timer_is_extended_only_after_a_pause() {
+        let ms = Duration::from_millis;
+        for (pause, expected) in [(0, 1500), (900, 1500), (1510, 1710), (3000, 3200)] {
+            let began = TokioInstant::now();
+            let timer = sleep_with_grace(began + ms(1500), ms(200));
+            tokio::join!(biased; timer, tokio::time::advance(ms(pause)));
+            assert_eq!(began.elapsed(), ms(expected), "after a pause of {pause} ms");
+        }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_report_of_a_completed_write_does_not_wait_for_a_tick() {
-        let timer = Timer::new(Pace::default(), ReplicaId(1), Duration::from_millis(150));
-        let wanted = TokioInstant::now() + WRITE_REPORT_DELAY;
-        timer.next(wanted + Duration::from_millis(30));
-        let ask = move || async move { Runtime::sleep_until(wanted).sleep.deadline() };
-        let broken = CancellationToken::new();
-        let deadline = with_timer(Arc::new(timer), broken, || Runtime::spawn(ask()));
-        assert_eq!(deadline.await.unwrap(), ask().await);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_paused_replica_handles_pending_messages_before_its_timer() {
-        let period = Duration::from_millis(200);
-        let look = async |leads: bool, stood: Duration| {
-            let timer = Timer::new(Pace::default(), ReplicaId(0), Duration::from_millis(150));
-            timer.set_leads(leads);
-            let wanted = TokioInstant::now();
-            let look = async move { Runtime::sleep_until(wanted + period).await };
-            let look = with_timer(Arc::new(timer), CancellationToken::new(), || {
-                Runtime::spawn(look)
-            });
-            // Let the task start its sleep, then simulate a process pause.
-            tokio::task::yield_now().await;
-            tokio::time::advance(period + stood).await;
-            let went_on = TokioInstant::now();
-            look.await.unwrap();
-            went_on.elapsed()
-        };
-        let long = Duration::from_secs(3);
-        assert!(look(false, long).await >= period);
-        assert!(look(false, Duration::from_millis(20)).await < period);
-        assert!(look(true, long).await < period);
-    }
-
-    #[tokio::test]
     async fn a_panic_in_any_task_fails_the_replica() {
-        let timer = || Timer::new(Pace::default(), ReplicaId(1), Duration::from_millis(150));
         let (broken, other) = (CancellationToken::new(), CancellationToken::new());
         let fails = || async { panic!("failure injected by a test") };
         let begins = move || async move { Runtime::spawn(fails()).await };
-        with_timer(
-            Arc::new(timer()),
-            other.clone(),
-            || Runtime::spawn(async {}),
-        );
-        with_timer(Arc::new(timer()), broken.clone(), || {
-            Runtime::spawn(begins())
-        });
+        with_grace(Duration::ZERO, other.clone(), || Runtime::spawn(async {}));
+        with_grace(Duration::ZERO, broken.clone(), || Runtime::spawn(begins()));
         broken.cancelled().await;
         assert!(Runtime::spawn(fails()).await.is_err());
         assert!(!other.is_cancelled());

@@ -12,9 +12,7 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{self, StreamExt as _};
 use openraft::EntryPayload;
 use openraft::errors::{Fatal, RaftError};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-};
+use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -229,10 +227,9 @@ impl<M: StateMachine> RaftHandler<M> {
                 () = self.gone.cancelled() => None,
             };
             let Some(result) = result else { break };
-            let response = result.map(|result| response_of(&result));
-            let response = response.map_err(|error| halted::<M>(&error));
-            let ends = !matches!(response, Ok(AppendEntriesResponse::PartialSuccess(_)));
-            let body = response.map(|response| format::append_response::<M>(&response));
+            let ends = !matches!(result, Ok(Ok(_)));
+            let body = result.map(|result| format::streamed_append_response(&result));
+            let body = body.map_err(|error| halted::<M>(&error));
             if responses.send(body).await.is_err() || ends {
                 return;
             }
@@ -252,14 +249,17 @@ impl<M: StateMachine> RaftHandler<M> {
                 Ok(format::append_response(&response))
             }
             Kind::Vote => {
-                let mut request = format::read_vote_request::<M>(body)?;
-                // This flag makes openraft ignore the lease of the old leader.
-                request.leadership_transfer |= self.failover.is_orphan();
+                let own = self.failover.vote();
+                let mut request = format::read_vote_request::<M>(body, own)?;
+                if self.failover.is_orphan() {
+                    // This makes openraft ignore the lease of the old leader.
+                    request.leadership_transfer_from = Some(own);
+                }
                 let response = self.raft.vote(request).await.map_err(stopped)?;
                 Ok(format::vote_response(&response))
             }
             Kind::PreVote => {
-                let request = format::read_vote_request::<M>(body)?;
+                let request = format::read_vote_request::<M>(body, self.failover.vote())?;
                 let response = match self.failover.pre_vote(&request) {
                     Some(response) => response,
                     None => self.raft.pre_vote(request).await.map_err(stopped)?,
@@ -285,18 +285,6 @@ impl<M: StateMachine> RaftHandler<M> {
                 Ok(Bytes::new())
             }
         }
-    }
-}
-
-/// Converts a stream result into a response. Success is always reported as partial, because the
-/// caller knows its last entry and can tell whether all were accepted.
-fn response_of<M: StateMachine>(
-    result: &StreamAppendResult<Types<M>>,
-) -> AppendEntriesResponse<Types<M>> {
-    match result {
-        Ok(last) => AppendEntriesResponse::PartialSuccess(*last),
-        Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-        Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(*vote),
     }
 }
 

@@ -9,8 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::Stream;
-use futures_util::stream::{self, TryStreamExt as _};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
 use crate::lost::is_bad_data;
@@ -57,6 +59,11 @@ impl Damage {
     /// Records that all entries up to `index` are applied.
     pub(crate) fn applied(&self, index: u64) {
         self.0.applied.store(index + 1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of entries that are applied before the one at `index`.
+    fn waiting_before(&self, index: u64) -> u64 {
+        index.saturating_sub(self.0.applied.load(Ordering::Relaxed))
     }
 
     /// Returns true if the entry at `index` is applied.
@@ -136,6 +143,33 @@ impl<M: StateMachine> LogStore<M> {
             self.damage.0.why.get_or_init(|| error.to_string());
         }
         found?.into_iter().map(Self::entry).collect()
+    }
+
+    /// Leaves out the command of an entry that is far from being applied, for its size.
+    ///
+    /// openraft reads a thousand entries ahead or more, whatever their size. The entry that is
+    /// `n` places ahead keeps at most `PAGE / n` bytes, so all of them keep a few pages.
+    fn limit_read_ahead(&self, mut entry: Entry<M>) -> Entry<M> {
+        let ahead = self.damage.waiting_before(entry.log_id.index);
+        if let EntryPayload::Normal(encoded) = &mut entry.payload
+            && ahead.saturating_mul(encoded.bytes.len() as u64) > PAGE as u64
+        {
+            (encoded.bytes, encoded.command) = (Bytes::new(), None);
+        }
+        entry
+    }
+
+    /// Reads an entry again if [`Self::limit_read_ahead`] has left out its command.
+    pub(crate) async fn complete(&self, entry: Entry<M>) -> io::Result<Entry<M>> {
+        if !matches!(&entry.payload, EntryPayload::Normal(encoded) if encoded.bytes.is_empty()) {
+            return Ok(entry);
+        }
+        let index = entry.log_id.index;
+        let mut found = self
+            .read(index, index + 1, PAGE, ReadPurpose::Apply)
+            .await?;
+        let found = found.pop().filter(|found| found.log_id == entry.log_id);
+        found.ok_or_else(|| io::Error::other("the log lacks a committed entry"))
     }
 
     /// Truncates entries that conflict with this replica's snapshot, which ends at `last`.
@@ -220,7 +254,8 @@ impl<M: StateMachine> RaftLogReader<Types<M>> for LogStore<M> {
             async move {
                 let entries = store.read(next, to, PAGE, ReadPurpose::Apply).await?;
                 let next = entries.last().map(|entry| entry.log_id.index + 1);
-                let page = stream::iter(entries.into_iter().map(Ok));
+                let page =
+                    stream::iter(entries).map(move |entry| Ok(store.limit_read_ahead(entry)));
                 Ok::<_, io::Error>(next.map(|next| (page, next)))
             }
         });
@@ -282,7 +317,7 @@ impl<M: StateMachine> RaftLogStorage<Types<M>> for LogStore<M> {
             let (form, bytes) = format::payload::<M>(&entry);
             let at = position(&entry.log_id);
             let mut record = Record::entry(at.term.0, at.index, form, bytes);
-            if let openraft::EntryPayload::Normal(encoded) = entry.payload {
+            if let EntryPayload::Normal(encoded) = entry.payload {
                 let parsed = encoded.command;
                 record.parsed = parsed.map(|command| command as Arc<dyn Any + Send + Sync>);
             }

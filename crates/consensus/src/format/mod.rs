@@ -18,7 +18,7 @@ pub(crate) use primitive::{Reader, Writer, malformed};
 pub(crate) use rpc::{
     append_request, append_response, read_append_request, read_append_response,
     read_transfer_request, read_transfer_response, read_vote_request, read_vote_response,
-    transfer_request, transfer_response, vote_request, vote_response,
+    streamed_append_response, transfer_request, transfer_response, vote_request, vote_response,
 };
 pub(crate) use transfer::{Part, Reply, chunk, group_number, offer, read_part, read_reply, reply};
 
@@ -78,7 +78,7 @@ pub(crate) fn read_payload<C: Send + Sync + 'static>(
     form: u8,
     bytes: Bytes,
     command: Option<Arc<C>>,
-) -> Result<EntryPayload<Encoded<C>, u64, openraft::EmptyNode>, Malformed> {
+) -> Result<EntryPayload<Encoded<C>, Membership>, Malformed> {
     match form {
         BLANK => Ok(EntryPayload::Blank),
         COMMAND => Ok(EntryPayload::Normal(Encoded { bytes, command })),

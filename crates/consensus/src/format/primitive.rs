@@ -192,6 +192,9 @@ impl Reader {
         if configs.is_empty() && nodes.is_empty() {
             return Ok(Membership::default());
         }
+        if configs.iter().any(BTreeSet::is_empty) {
+            return Err(self.bad("a set of voters is empty"));
+        }
         Membership::new(configs, nodes).map_err(|error| self.bad(&error.to_string()))
     }
 

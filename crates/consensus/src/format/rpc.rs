@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use super::{Reader, Writer, malformed};
-use crate::raft_types::{Entry, Types, Vote};
+use crate::raft_types::{Entry, LogId, Types, Vote};
 use crate::{Codec, Malformed, StateMachine};
 
 /// The encoded size of an entry, excluding its payload.
@@ -62,18 +62,14 @@ pub(crate) fn read_append_request<M: StateMachine>(
     })
 }
 
-pub(crate) fn append_response<M: StateMachine>(
-    response: &AppendEntriesResponse<Types<M>>,
-) -> Bytes {
+/// Encodes the response to a single append. It leaves out openraft's hint about a conflict, which
+/// nodes of earlier releases could not read.
+pub(crate) fn append_response<M: StateMachine>(result: &AppendResult<Types<M>>) -> Bytes {
     let mut out = Writer::versioned();
-    match response {
-        AppendEntriesResponse::Success => out.byte(0),
-        AppendEntriesResponse::PartialSuccess(last) => {
-            out.byte(1);
-            out.log_id(last.as_ref());
-        }
-        AppendEntriesResponse::Conflict => out.byte(2),
-        AppendEntriesResponse::HigherVote(vote) => {
+    match result {
+        Ok(_) => out.byte(0),
+        Err(AppendError::Conflict { log_id: _, hint: _ }) => out.byte(2),
+        Err(AppendError::HigherVote(vote)) => {
             out.byte(3);
             out.vote(vote);
         }
@@ -81,35 +77,52 @@ pub(crate) fn append_response<M: StateMachine>(
     out.finish()
 }
 
+/// Encodes a response on a stream, where a success names the last accepted entry.
+pub(crate) fn streamed_append_response<M: StateMachine>(result: &AppendResult<Types<M>>) -> Bytes {
+    let Ok(last) = result else {
+        return append_response(result);
+    };
+    let mut out = Writer::versioned();
+    out.byte(1);
+    out.log_id(last.as_ref());
+    out.finish()
+}
+
+/// Decodes the response to an append of the entries after `previous`, up to `last`.
 pub(crate) fn read_append_response<M: StateMachine>(
     body: Bytes,
-) -> Result<AppendEntriesResponse<Types<M>>, Malformed> {
+    previous: Option<LogId>,
+    last: Option<LogId>,
+) -> Result<AppendResult<Types<M>>, Malformed> {
     let mut input = Reader::versioned(body, "append response")?;
-    let response = match input.byte()? {
-        0 => AppendEntriesResponse::Success,
-        1 => AppendEntriesResponse::PartialSuccess(input.log_id()?),
-        2 => AppendEntriesResponse::Conflict,
-        3 => AppendEntriesResponse::HigherVote(input.vote()?),
-        other => return Err(malformed(format!("append response: kind {other}"))),
+    let result = match (input.byte()?, previous) {
+        (0, _) => Ok(last),
+        (1, _) => Ok(input.log_id()?),
+        (2, Some(log_id)) => Err(AppendError::Conflict { log_id, hint: None }),
+        (3, _) => Err(AppendError::HigherVote(input.vote()?)),
+        (other, _) => return Err(malformed(format!("append response: kind {other}"))),
     };
     input.end()?;
-    Ok(response)
+    Ok(result)
 }
 
 pub(crate) fn vote_request<M: StateMachine>(request: &VoteRequest<Types<M>>) -> Bytes {
     let mut out = Writer::versioned();
     out.vote(&request.vote);
     out.log_id(request.last_log_id.as_ref());
-    out.flag(request.leadership_transfer);
+    out.flag(request.leadership_transfer_from.is_some());
     out.finish()
 }
 
+/// A request only says whether it is part of a transfer, and not which leader began that. It counts
+/// as one from the leader that the receiver follows, with the vote `own`.
 pub(crate) fn read_vote_request<M: StateMachine>(
     body: Bytes,
+    own: Vote,
 ) -> Result<VoteRequest<Types<M>>, Malformed> {
     let mut input = Reader::versioned(body, "vote request")?;
     let mut request = VoteRequest::new(input.vote()?, input.log_id()?);
-    request.leadership_transfer = input.flag()?;
+    request.leadership_transfer_from = input.flag()?.then_some(own);
     input.end()?;
     Ok(request)
 }

@@ -56,7 +56,7 @@ impl<M: StateMachine> Group<M> {
     /// waiting at most `within`. The caller must not propose anything meanwhile.
     ///
     /// An error means that no request was sent. After success, this replica accepts no more
-    /// proposals in its term, whatever the outcome. If the successor dies, the group elects another
+    /// proposals in its term, whatever the outcome. If the successor dies, the group elects a
     /// leader after a timeout. Watch `role` for the result.
     pub async fn hand_over(
         &self,

@@ -27,7 +27,7 @@ pub enum InitializeError {
 pub enum ChangeError {
     #[error("this replica does not lead; the leader is {leader:?}")]
     NotLeader { leader: Option<ReplicaId> },
-    /// Retry once the previous change has finished.
+    /// Retry once the previous change, or the first entry of a new leader, is committed.
     #[error("another change is in progress")]
     InProgress,
     #[error("the change was refused: {0}")]
@@ -50,9 +50,10 @@ impl<M: StateMachine> Group<M> {
             RaftError::APIError(errors::InitializeError::NotAllowed(_)) => {
                 InitializeError::NotEmpty
             }
-            RaftError::APIError(errors::InitializeError::NotInMembers(_)) => {
-                InitializeError::NotMember
-            }
+            RaftError::APIError(
+                errors::InitializeError::NotInMembers(_)
+                | errors::InitializeError::InvalidMembership(_),
+            ) => InitializeError::NotMember,
         })
     }
 
@@ -97,9 +98,10 @@ fn refused<M: StateMachine>(error: RaftError<Types<M>, ClientWriteError<Types<M>
             leader: to.leader_id.map(ReplicaId),
         },
         ClientWriteError::LogEntryDiscarded(_) => ChangeError::Unknown,
-        ClientWriteError::ChangeMembershipError(errors::ChangeMembershipError::InProgress(_)) => {
-            ChangeError::InProgress
-        }
+        ClientWriteError::ChangeMembershipError(
+            errors::ChangeMembershipError::InProgress(_)
+            | errors::ChangeMembershipError::UncommittedLeaderLog(_),
+        ) => ChangeError::InProgress,
         ClientWriteError::ChangeMembershipError(other) => ChangeError::Refused(other.to_string()),
         ClientWriteError::PreconditionFailed(other) => ChangeError::Refused(other.to_string()),
     }

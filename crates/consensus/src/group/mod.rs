@@ -5,6 +5,7 @@
 
 mod compact;
 mod hand_over;
+mod heartbeat;
 mod members;
 mod propose;
 mod restore;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use fanfare_core::id::ReplicaId;
 use fanfare_host::{Clock, Tasks};
+use futures_util::future::join;
 use openraft::SnapshotPolicy;
 use tokio_util::sync::CancellationToken;
 
@@ -25,14 +27,11 @@ use crate::failover::Failover;
 use crate::lost::{LostReplicas, is_bad_data};
 use crate::machine::{Machine, Raft, blocking};
 use crate::network::{Network, RetentionFloor, Spares};
-use crate::pace::Timer;
 use crate::runtime;
 use crate::server::{RaftHandler, ReplicaHandler as _};
 use crate::snapshot::{Receiver, Responder, Sender, Snapshots, Transfers};
 use crate::storage::{Damage, LogStore};
-use crate::{
-    Codec, GroupId, Log, OtherReplica, Pace, RaftServer, Role, StateMachine, Store, Transport,
-};
+use crate::{Codec, GroupId, Log, OtherReplica, RaftServer, Role, StateMachine, Store, Transport};
 pub use compact::{Due, SnapshotError};
 pub use hand_over::HandOverError;
 pub use members::{ChangeError, InitializeError};
@@ -92,6 +91,12 @@ impl GroupConfig {
         }
     }
 
+    /// Returns the time between a leader's ticks. It is a third longer than `heartbeat`, so that a
+    /// heartbeat is due on every tick despite jitter.
+    fn tick_period(&self) -> Duration {
+        self.heartbeat * 4 / 3
+    }
+
     /// Builds openraft's configuration. The fields that are not set here are irrelevant or must
     /// keep their defaults.
     fn raft_config(&self) -> Result<openraft::Config, StartError> {
@@ -104,9 +109,10 @@ impl GroupConfig {
             election_timeout_min: millis(self.election_min),
             election_timeout_max: millis(self.election_max),
             quorum_loss_probe_interval: Some(millis(self.quorum_loss_probe)),
+            // `heartbeat::run` ticks instead.
+            enable_tick: false,
             enable_pre_vote: Some(true),
-            // A restarted leader would otherwise resume its old term with a state that lacks its
-            // latest entries.
+            // A restarted leader would otherwise campaign at once, without a pre-vote.
             enable_leader_restore: Some(false),
             // Entries are batches of varying size, so the caller triggers snapshots by bytes
             // instead.
@@ -129,8 +135,6 @@ pub struct GroupDeps {
     pub wire: Arc<dyn Transport>,
     pub clock: Arc<dyn Clock>,
     pub tasks: Tasks,
-    /// The shared tick of the node's leaders.
-    pub pace: Pace,
 }
 
 /// The reason why a group did not start.
@@ -288,15 +292,14 @@ impl<M: StateMachine> Group<M> {
         if !deps.server.enter(group, replica, handler.clone()) {
             return Err(StartError::Running(replica));
         }
-        let timer = Arc::new(Timer::new(deps.pace.clone(), replica, config.heartbeat));
-        let broken = CancellationToken::new();
-        runtime::with_timer(Arc::clone(&timer), broken.clone(), || raft.run());
-        let stalled = snapshots.stall().subscribe();
-        let role = watch::follow((&raft, stalled), timer, broken, &deps.tasks);
-        let follower = Arc::clone(&handler);
+        let (period, broken) = (config.tick_period(), CancellationToken::new());
+        runtime::with_grace(period, broken.clone(), || raft.run());
+        let role = watch::follow(&raft, snapshots.stall().subscribe(), broken, &deps.tasks);
+        let (own, clock, changes) = (Arc::clone(&handler), Arc::clone(&deps.clock), role.clone());
         deps.tasks.spawn(async move {
-            let watching = follower.failover.run();
-            follower.gone.run_until_cancelled(watching).await;
+            let heartbeats = heartbeat::run(&own.raft, changes, &*clock, period);
+            let timers = join(heartbeats, own.failover.run());
+            own.gone.run_until_cancelled(timers).await;
         });
         Ok(Self(Arc::new(Running {
             raft,

@@ -42,9 +42,9 @@ async fn the_leaders_on_a_node_send_their_heartbeats_together() {
     sleep(Duration::from_secs(2)).await;
     let sent = cluster.take_heartbeats();
     assert_eq!(sent.len(), 5);
-    // The period is a third longer than the heartbeat interval of 100 ms.
-    assert_eq!(sent[&first].len(), 15);
     for (leader, instants) in &sent {
         assert_eq!(*instants, sent[&first], "of leader {leader}");
     }
+    // The period is a third longer than the heartbeat interval of 100 ms.
+    assert_eq!(sent[&first].len(), 15);
 }

@@ -1,7 +1,6 @@
 //! Reports a replica's role and status, and whether it is in contact with a majority.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -17,15 +16,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::Group;
 use crate::machine::Raft;
-use crate::pace::Timer;
 use crate::raft_types::{Types, replicas};
 use crate::{Role, StateMachine, Status};
 
-/// Spawns a task that publishes the replica's role until Raft stops or `broken` is cancelled. The
-/// task also tells `timer` whether this replica is the leader.
+/// Spawns a task that publishes the replica's role until Raft stops or `broken` is cancelled.
 pub(super) fn follow<M: StateMachine>(
-    (raft, mut stalled): (&Raft<M>, watch::Receiver<bool>),
-    timer: Arc<Timer>,
+    raft: &Raft<M>,
+    mut stalled: watch::Receiver<bool>,
     broken: CancellationToken,
     tasks: &Tasks,
 ) -> watch::Receiver<Role> {
@@ -36,14 +33,13 @@ pub(super) fn follow<M: StateMachine>(
         let mut unsettled = true;
         loop {
             let now = role_of::<M>(&metrics.borrow_and_update(), *stalled.borrow_and_update());
-            timer.set_leads(now.leads);
             let becomes_serving = now.leads && !now.serves;
             tell.send_if_modified(|known| {
                 let changed = *known != now;
                 *known = now;
                 changed
             });
-            // The full metrics change on every tick and heartbeat, so normally wait for the server
+            // A leader's full metrics change on every response, so normally wait for the server
             // metrics. openraft publishes those first, so the full metrics may still be stale then.
             // Wait for their next update too.
             let changed = async {
@@ -62,7 +58,6 @@ pub(super) fn follow<M: StateMachine>(
                 break;
             }
         }
-        timer.set_leads(false);
         tell.send_modify(|known| (known.leads, known.serves, known.leader) = (false, false, None));
     });
     role
@@ -214,7 +209,7 @@ impl<M: StateMachine> Group<M> {
             purged: index(metrics.purged),
             voters: replicas(members.voter_ids()),
             joint: members.get_joint_config().len() > 1,
-            learners: replicas(members.learner_ids()),
+            learners: replicas(members.non_write_voter_ids()),
             members_committed: members_at
                 .is_some_and(|at| metrics.local_committed.is_some_and(|c| c.index >= at)),
             behind: behind.collect(),

@@ -12,9 +12,7 @@ use super::*;
 use crate::testing::{
     Counter, DIR, LOG, Numbers, TestNetwork, append, bytes_of, files_below, open_store, put_file,
 };
-use crate::{
-    Group, GroupConfig, GroupDeps, Identity, Pace, RaftServer, StartError, Store, inspect,
-};
+use crate::{Group, GroupConfig, GroupDeps, Identity, RaftServer, StartError, Store, inspect};
 
 fn shard(replica: u64) -> (GroupId, ReplicaId) {
     let number = u32::try_from(replica).unwrap();
@@ -74,7 +72,6 @@ async fn start(
         wire: Arc::new(TestNetwork::default()),
         clock: Arc::new(RealClock::new()),
         tasks: Tasks::default(),
-        pace: Pace::default(),
     };
     Group::start(config, &deps, Counter::default(), Arc::new(Numbers)).await
 }

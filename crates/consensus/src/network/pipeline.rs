@@ -14,12 +14,11 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{Stream, StreamExt as _};
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::sync::futures::Notified;
 use tokio::sync::mpsc;
 
 use super::{Peer, Rpc, unreachable};
-use crate::failover::MIN_SILENCE;
 use crate::raft_types::{LogId, Types};
 use crate::{GroupId, StateMachine, TransportError, format};
 
@@ -33,9 +32,6 @@ const MAX_DELAYED_BYTES: usize = MAX_BATCHED_BYTES / 2;
 /// How long a commit notification waits for an append to carry it. With default timeouts, a
 /// heartbeat carries it sooner. Until a follower has applied an entry, reads of it go to the leader.
 const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(500);
-/// The maximum error in the time at which openraft believes that a request was sent.
-const MAX_SEND_TIME_ERROR: Duration = Duration::from_millis(50);
-const _: () = assert!(MAX_SEND_TIME_ERROR.as_millis() < MIN_SILENCE.as_millis());
 
 type Response = Result<Bytes, TransportError>;
 
@@ -46,8 +42,6 @@ pub(super) struct InFlight {
     pub(super) previous: Option<LogId>,
     pub(super) last: Option<LogId>,
     until: Duration,
-    /// Whether its response is hidden from openraft: see [`Pipeline::outdate`].
-    outdated: bool,
 }
 
 impl InFlight {
@@ -61,7 +55,6 @@ impl InFlight {
             previous: request.prev_log_id,
             last: last.or(request.prev_log_id),
             until,
-            outdated: false,
         }
     }
 }
@@ -79,8 +72,7 @@ pub(super) struct Pipeline<'p, M: StateMachine, S> {
     /// openraft's requests, or `None` once that stream has ended.
     input: Option<S>,
     bodies: Option<mpsc::Sender<Bytes>>,
-    /// This is `None` until the first append, which openraft delays with a backoff after a failure.
-    /// Opening the stream earlier would reconnect to an unreachable replica in a tight loop.
+    /// This is `None` until the first append.
     responses: Option<mpsc::Receiver<Response>>,
     /// The response to the batched append, if one is in flight.
     batched: Option<BoxFuture<'static, Response>>,
@@ -126,7 +118,7 @@ where
 
     /// Returns the next response and whether more may follow, or `None` once every request has a
     /// response.
-    pub(super) async fn next(&mut self) -> Rpc<M, Option<(StreamAppendResult<Types<M>>, bool)>> {
+    pub(super) async fn next(&mut self) -> Rpc<M, Option<(AppendResult<Types<M>>, bool)>> {
         loop {
             if self.in_flight.is_empty() && self.input.is_none() {
                 return Ok(None);
@@ -153,14 +145,7 @@ where
                 Event::Response(Some(Err(error))) => return Err(unreachable::<M>(error)),
                 Event::Response(Some(Ok(body))) => {
                     self.batched = None;
-                    let outdated = self
-                        .in_flight
-                        .front()
-                        .is_some_and(|in_flight| in_flight.outdated);
-                    let response = self.handle_response(body)?;
-                    if !(outdated && matches!(response, (Ok(_), true))) {
-                        return Ok(Some(response));
-                    }
+                    return self.handle_response(body).map(Some);
                 }
             }
         }
@@ -244,7 +229,7 @@ where
             });
             return Ok(());
         }
-        if self.outdate(&request) || !self.may_wait(&request) {
+        if !self.may_wait(&request) {
             return self.send(&request);
         }
         let now = self.peer.network.clock.now();
@@ -298,31 +283,6 @@ where
         self.bodies = None;
     }
 
-    /// Hides the responses to older in-flight appends that end at the same entry as `request`.
-    /// Returns true if there are any, in which case `request` must be sent immediately.
-    ///
-    /// openraft matches a response to the latest request that ends at the same entry, and takes it
-    /// as proof that the peer still followed this leader when that request was sent. A long-delayed
-    /// response could therefore confirm a deposed leader. A difference within `MAX_SEND_TIME_ERROR`
-    /// is harmless, because a follower that has just received an append does not vote for another
-    /// leader.
-    fn outdate(&mut self, request: &AppendEntriesRequest<Types<M>>) -> bool {
-        if !request.entries.is_empty() {
-            return false;
-        }
-        let network = &self.peer.network;
-        let until = network.clock.now().saturating_add(network.append_timeout);
-        let mut any = false;
-        for in_flight in &mut self.in_flight {
-            if in_flight.last == request.prev_log_id
-                && until.saturating_sub(in_flight.until) > MAX_SEND_TIME_ERROR
-            {
-                (in_flight.outdated, any) = (true, true);
-            }
-        }
-        any
-    }
-
     /// Returns true if `request` is a commit notification that may be delayed. The first request of
     /// a stream is never delayed, because its response locates the peer's log. Nor are those of the
     /// metadata group, whose commits every node waits for.
@@ -365,28 +325,18 @@ where
         sent.ok_or_else(closed).map_err(unreachable::<M>)
     }
 
-    fn handle_response(&mut self, body: Bytes) -> Rpc<M, (StreamAppendResult<Types<M>>, bool)> {
+    fn handle_response(&mut self, body: Bytes) -> Rpc<M, (AppendResult<Types<M>>, bool)> {
         let Some(in_flight) = self.in_flight.pop_front() else {
             return Err(unreachable::<M>("a response without a request"));
         };
-        let response = format::read_append_response::<M>(body).map_err(unreachable::<M>)?;
-        if response.is_conflict() && in_flight.previous.is_none() {
-            return Err(unreachable::<M>("a conflict without a request"));
-        }
-        self.peer.note::<M>(&in_flight, &response)?;
+        let result = self.peer.read_response::<M>(&in_flight, body)?;
         if let Some(last) = in_flight
             .last
             .filter(|_| in_flight.last != in_flight.previous)
         {
             self.is_spare = self.peer.network.spares.is_spare(last.index);
         }
-        let whole = match &response {
-            AppendEntriesResponse::PartialSuccess(last) => *last == in_flight.last,
-            AppendEntriesResponse::Success
-            | AppendEntriesResponse::Conflict
-            | AppendEntriesResponse::HigherVote(_) => true,
-        };
-        let result = response.into_stream_result(in_flight.previous, in_flight.last);
-        Ok((result, whole))
+        let goes_on = matches!(result, Ok(last) if last == in_flight.last);
+        Ok((result, goes_on))
     }
 }

@@ -23,9 +23,7 @@ struct ScriptedPeer {
 }
 
 fn success() -> Response {
-    Ok(format::append_response::<Counter>(
-        &AppendEntriesResponse::Success,
-    ))
+    Ok(format::append_response::<Counter>(&Ok(None)))
 }
 
 impl ScriptedPeer {
@@ -142,20 +140,14 @@ fn scripted_peer() -> (Peer, Arc<ScriptedPeer>, Arc<ManualClock>) {
 }
 
 #[tokio::test]
-async fn an_old_response_is_not_matched_to_a_new_request() {
-    let (mut peer, wire, clock) = scripted_peer();
-    let mut leader = Leader::start(&mut peer, &wire).await;
-    leader.send(request(41, Some((42, MAX_BATCHED_BYTES))));
-    clock.pass(Duration::from_secs(3));
-    leader.send(request(42, None));
-    wire.respond_on_stream();
-    assert_eq!(
-        leader.acknowledged(),
-        None,
-        "it may follow another leader by now"
-    );
-    wire.respond_on_stream();
-    assert_eq!(leader.acknowledged(), Some(42));
+async fn a_heartbeat_without_a_response_times_out() {
+    let (mut peer, _wire, clock) = scripted_peer();
+    let option = RPCOption::new(Duration::from_secs(1));
+    let mut sent = std::pin::pin!(peer.append_entries(request(40, None), option));
+    assert!(sent.as_mut().now_or_never().is_none());
+    clock.pass(Duration::from_secs(1));
+    let response = sent.now_or_never();
+    assert!(matches!(response, Some(Err(RPCError::Unreachable(_)))));
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_core::id::ReplicaId;
 use fanfare_host::{begin, within};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::async_runtime::watch::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
@@ -358,8 +358,7 @@ impl<M: StateMachine> Receiver<M> {
     }
 
     /// Commits the entries up to a snapshot's `last` if the log has them, which happens when acks
-    /// are lost. Returns true then, and the snapshot must be skipped. Installing it would move
-    /// openraft's record of written entries backwards.
+    /// are lost. Returns true then, and neither the snapshot nor its files are needed.
     async fn commit_if_logged(
         &self,
         vote: Vote,
@@ -377,7 +376,7 @@ impl<M: StateMachine> Receiver<M> {
         };
         let response = self.raft.append_entries(heartbeat).await;
         let response = response.map_err(|error| failed(&error))?;
-        Ok(matches!(response, AppendEntriesResponse::Success))
+        Ok(response.is_ok())
     }
 
     /// Returns this replica's vote if its term is higher than the sender's, which means that the

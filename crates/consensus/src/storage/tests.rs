@@ -216,7 +216,7 @@ async fn other_tasks_run_while_many_entries_are_applied() {
     let (_, _, mut machine) = Builder.build().await.unwrap();
     let entries = (0..10_000).map(|index| {
         let log_id = log_id(at(1, index));
-        let payload = openraft::EntryPayload::Blank;
+        let payload = EntryPayload::Blank;
         Ok((openraft::Entry { log_id, payload }, None))
     });
     let mut turns = 0;
@@ -231,6 +231,27 @@ async fn other_tasks_run_while_many_entries_are_applied() {
         () = others => {}
     }
     assert!(turns > 10, "{turns} turns");
+}
+
+#[tokio::test]
+async fn entries_that_are_read_ahead_use_limited_memory_and_are_all_applied() {
+    let (guard, mut log, mut machine) = Builder.build().await.unwrap();
+    let padded = |index: u64| [&index.to_le_bytes()[..], &[0; 50_000]].concat().into();
+    let records = (0..500).map(|index| Record::entry(1, index, 1, padded(index)));
+    assert!(append(&guard.1, REPLICA.0, records.collect()).await);
+    let entries: Vec<_> = log.entries_stream(..).await.try_collect().await.unwrap();
+    let sizes = entries
+        .iter()
+        .map(|entry| format::payload::<Counter>(entry).1.len());
+    assert!(sizes.sum::<usize>() < 2 * PAGE);
+    let entries = entries.into_iter().map(|entry| Ok((entry, None)));
+    machine.apply(stream::iter(entries)).await.unwrap();
+    let mut applied = Counter::default();
+    let mut frozen = machine.freeze(true).unwrap().unwrap().state;
+    applied
+        .restore(&mut std::iter::from_fn(|| frozen.next_block()))
+        .unwrap();
+    assert_eq!(applied.numbers(), Vec::from_iter(0..500));
 }
 
 #[tokio::test]

@@ -17,9 +17,7 @@ use tokio::time::Instant;
 use super::network::TestNetwork;
 use super::power::Power;
 use super::{CountedFiles, Counter, DIR, Numbers, TestClock, bytes_of, options};
-use crate::{
-    Group, GroupConfig, GroupDeps, GroupId, Pace, RaftServer, Role, Route, Store, StoreOptions,
-};
+use crate::{Group, GroupConfig, GroupDeps, GroupId, RaftServer, Role, Route, Store, StoreOptions};
 
 /// A timeout that is longer than any step of a test.
 pub(crate) const WAIT: Duration = Duration::from_secs(60);
@@ -99,7 +97,7 @@ impl Member {
 pub(crate) struct Cluster {
     network: TestNetwork,
     disks: BTreeMap<ReplicaId, MemDisk>,
-    stores: BTreeMap<ReplicaId, (Store, RaftServer, TestClock, Pace)>,
+    stores: BTreeMap<ReplicaId, (Store, RaftServer, TestClock)>,
     powers: BTreeMap<ReplicaId, Power>,
     pub(crate) members: BTreeMap<ReplicaId, Member>,
     /// The files of the replicas that start from now on.
@@ -204,21 +202,19 @@ impl Cluster {
         let poison = Arc::new(move |_: &std::io::Error| poisoned.store(true, Ordering::SeqCst));
         self.powers.insert(id, power);
         let store = Store::open(disk, DIR, options, poison).unwrap();
-        self.stores
-            .insert(id, (store, RaftServer::new(), clock, Pace::default()));
+        self.stores.insert(id, (store, RaftServer::new(), clock));
         self.run(id, id).await;
     }
 
     /// Returns the dependencies for starting a replica on `node`.
     pub(crate) fn deps(&self, node: ReplicaId) -> GroupDeps {
-        let (store, server, clock, pace) = self.stores[&node].clone();
+        let (store, server, clock) = self.stores[&node].clone();
         GroupDeps {
             store,
             server,
             wire: Arc::new(self.network.clone()),
             clock: Arc::new(clock),
             tasks: self.network.tasks.clone(),
-            pace,
         }
     }
 

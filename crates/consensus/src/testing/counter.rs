@@ -126,7 +126,7 @@ fn bad() -> Malformed {
     }
 }
 
-/// A codec that encodes each number as eight bytes.
+/// A codec that encodes each number as eight bytes. Padding may follow them.
 pub(crate) struct Numbers;
 
 impl Codec<u64> for Numbers {
@@ -135,8 +135,6 @@ impl Codec<u64> for Numbers {
     }
 
     fn decode(&self, stored: &Bytes) -> Result<u64, Malformed> {
-        Ok(u64::from_le_bytes(
-            stored.as_ref().try_into().map_err(|_| bad())?,
-        ))
+        Ok(u64::from_le_bytes(*stored.first_chunk().ok_or_else(bad)?))
     }
 }

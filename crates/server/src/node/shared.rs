@@ -10,7 +10,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use fanfare_cluster::{Admission, Cluster, Routes};
 use fanfare_consensus::barrier::Barriers;
-use fanfare_consensus::{GroupDeps, OnPoison, Pace, RaftServer, Store, StoreOptions};
+use fanfare_consensus::{GroupDeps, OnPoison, RaftServer, Store, StoreOptions};
 use fanfare_core::checksums::Reports;
 use fanfare_core::id::NodeId;
 use fanfare_core::readiness::Reach;
@@ -121,7 +121,6 @@ impl Shared {
             wire: Arc::new(wire),
             clock: Arc::clone(&base.clock),
             tasks: base.tracker.clone(),
-            pace: Pace::default(),
         };
 
         let (replicas, replicas_rx) = watch::channel(Vec::new());
