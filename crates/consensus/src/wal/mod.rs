@@ -7,7 +7,6 @@ mod cache;
 mod corrupt_range;
 mod erase;
 mod index;
-mod log;
 mod preallocator;
 pub(crate) mod quarantine;
 mod queue;
@@ -21,6 +20,7 @@ mod slot;
 mod survey;
 mod sync_time;
 mod value;
+mod writer;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,6 @@ use fanfare_host::Space;
 
 pub use corrupt_range::CorruptRange;
 pub use index::Extent;
-pub use log::Log;
 pub use queue::{Done, Job};
 pub use read::Read;
 pub(crate) use read::ReadPurpose;
@@ -38,6 +37,7 @@ pub use record::{Parsed, Record, RecordKind};
 pub use survey::{SegmentReport, Survey, survey};
 pub(crate) use value::create_dir;
 pub use value::{Wal, WalOptions};
+pub use writer::Log;
 
 /// The free space that is reserved for votes, metadata and the log's next segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
