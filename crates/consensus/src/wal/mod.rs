@@ -7,6 +7,7 @@ mod cache;
 mod corrupt_range;
 mod erase;
 mod index;
+mod log;
 mod preallocator;
 pub(crate) mod quarantine;
 mod queue;
@@ -19,7 +20,6 @@ mod segment;
 mod slot;
 mod survey;
 mod sync_time;
-mod value;
 mod writer;
 
 use std::io;
@@ -29,14 +29,14 @@ use fanfare_host::Space;
 
 pub use corrupt_range::CorruptRange;
 pub use index::Extent;
+pub(crate) use log::create_dir;
+pub use log::{Wal, WalOptions};
 pub use queue::{Done, Job};
 pub use read::Read;
 pub(crate) use read::ReadPurpose;
 pub(crate) use record::HEAD as RECORD_HEAD;
 pub use record::{Parsed, Record, RecordKind};
 pub use survey::{SegmentReport, Survey, survey};
-pub(crate) use value::create_dir;
-pub use value::{Wal, WalOptions};
 pub use writer::Log;
 
 /// The free space that is reserved for votes, metadata and the log's next segment.

@@ -17,12 +17,12 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use super::index::{Extent, Index};
+use super::log::Wal;
 use super::queue::{Job, Queue, Work};
 use super::read::{self, Found, Read, ReadPurpose};
 use super::room::SpaceMonitor;
 use super::segment;
 use super::sync_time::SyncTime;
-use super::value::Wal;
 use crate::context::StoreContext;
 use crate::{LogPosition, Metrics, OnPoison};
 
