@@ -6,14 +6,13 @@
 
 use std::any::Any;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_host::Disk;
 use futures_util::future::BoxFuture;
 
-use crate::{Call, Kind, OnPoison, Reserve, Route, Transport, TransportError};
+use crate::{Call, Kind, Route, Transport, TransportError};
 
 /// Durably writes a state's files, and then calls its argument with the block that lists them, to
 /// write the checkpoint. It blocks.
@@ -63,43 +62,5 @@ impl OtherReplica {
     pub fn fetch(&self, body: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let (route, kind) = (self.route, Kind::Fetch);
         self.wire.call(Call { route, kind, body })
-    }
-}
-
-/// The volume of a store, for those that write files to it.
-#[derive(Clone)]
-pub struct Volume {
-    pub disk: Arc<dyn Disk>,
-    /// A directory on the volume.
-    pub dir: PathBuf,
-    pub reserve: Reserve,
-    /// Call this if a write fails for another reason than a full volume.
-    pub on_poison: OnPoison,
-}
-
-impl Volume {
-    /// Returns true if `bytes` can be written. With `uses_reserve`, they may take half of the log's
-    /// reserve. This blocks.
-    #[must_use]
-    pub fn has_room(&self, bytes: u64, uses_reserve: bool) -> bool {
-        // If the free space is unknown, the caller continues until a write fails.
-        self.disk.space(&self.dir).map_or(true, |space| {
-            let reserve = self.reserve.of(space.total) / if uses_reserve { 2 } else { 1 };
-            space.free >= reserve.saturating_add(bytes)
-        })
-    }
-
-    /// Returns true if work that frees space afterwards may write `bytes` in all. This blocks.
-    #[must_use]
-    pub fn has_room_to_free(&self, bytes: u64) -> bool {
-        let space = self.disk.space(&self.dir);
-        space.map_or(true, |space| self.reserve.lends(space, bytes))
-    }
-
-    /// Reports a failed write. Unless the volume is only full, the node then exits.
-    pub fn report(&self, error: &io::Error) {
-        if !crate::snapshot::is_full(error) {
-            (self.on_poison)(error);
-        }
     }
 }

@@ -7,7 +7,7 @@ use bytes::Buf as _;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId};
 use fanfare_host::{Disk, read_file, replace_file};
 
-use crate::wal::create_dir;
+use crate::disk::create_dir;
 
 /// The marker's file name.
 const NAME: &str = "identity";

@@ -6,8 +6,10 @@
 
 mod acked;
 pub mod barrier;
+mod codec;
 mod context;
 mod dirs;
+mod disk;
 mod failover;
 mod files;
 mod format;
@@ -15,6 +17,7 @@ mod format;
 mod golden_tests;
 mod group;
 pub mod identity;
+mod ids;
 mod inspect;
 #[cfg(feature = "testing")]
 pub mod loopback;
@@ -23,6 +26,7 @@ mod machine;
 mod markers;
 mod metrics;
 mod network;
+mod options;
 mod raft_types;
 mod rebootstrap;
 mod replicated;
@@ -35,22 +39,27 @@ mod storage;
 mod store;
 #[cfg(test)]
 mod testing;
+mod volume;
 pub mod wal;
 mod wire;
 
-pub use files::{Flush, OtherReplica, StateFiles, Volume};
+pub use codec::{Codec, Malformed};
+pub use files::{Flush, OtherReplica, StateFiles};
 pub use group::{
     ChangeError, Due, Group, GroupConfig, GroupDeps, HandOverError, InitializeError, Proposal,
     SnapshotError, StartError,
 };
 pub use identity::{Identity, IdentityError};
+pub use ids::{GroupId, LogPosition};
 pub use inspect::{Fault, ReplicaReport, Report, inspect};
 pub use markers::StoreMismatch;
 pub use metrics::Metrics;
+pub use options::StoreOptions;
 pub use rebootstrap::{RebootstrapError, Rebootstrapped, rebootstrap};
-pub use replicated::{Codec, FrozenState, GroupId, LogPosition, Malformed, OnPoison, StateMachine};
+pub use replicated::{FrozenState, StateMachine};
 pub use role::{ConfirmError, ProposeError, Role, Status};
 pub use server::RaftServer;
-pub use store::{Store, StoreOptions};
-pub use wal::{Log, OpenError, Reserve};
+pub use store::Store;
+pub use volume::{OnPoison, Reserve, Volume};
+pub use wal::{Log, OpenError};
 pub use wire::{Call, Kind, Route, Transport, TransportError};

@@ -14,9 +14,10 @@ use fanfare_host::{Disk, Open};
 use parking_lot::Mutex;
 
 use crate::dirs::parse;
+use crate::disk::{create_dir, is_bad_data};
 use crate::wal::bit_flips::correct_bit_flips;
 use crate::wal::quarantine::{free_name, set_aside};
-use crate::wal::{Job, Record, RecordKind, Wal, WalOptions, create_dir, survey};
+use crate::wal::{Job, Record, RecordKind, Wal, WalOptions, survey};
 use crate::{GroupId, Metrics, OpenError, snapshot};
 
 /// The name of the file that marks a replica as lost.
@@ -26,14 +27,6 @@ pub(crate) const QUARANTINE: &str = "quarantine";
 
 /// The subdirectory that holds replicas which no view lists.
 pub(crate) const UNKNOWN: &str = "unknown";
-
-/// Returns true if a read failed because of corrupt data or a bad sector. Other replicas still have
-/// that data.
-pub(crate) fn is_bad_data(error: &io::Error) -> bool {
-    /// The value of `EIO`, which is the same on every Unix.
-    const IO: i32 = 5;
-    error.kind() == io::ErrorKind::InvalidData || error.raw_os_error() == Some(IO)
-}
 
 type Reasons = BTreeMap<(GroupId, ReplicaId), String>;
 

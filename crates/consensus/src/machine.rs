@@ -5,10 +5,8 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
 use std::sync::Arc;
 
-use fanfare_host::{Disk, Operation, run_blocking, run_blocking_for};
 use futures_util::stream::{Stream, StreamExt as _};
 use openraft::EntryPayload;
 use openraft::storage::{
@@ -17,6 +15,7 @@ use openraft::storage::{
 use parking_lot::Mutex;
 use tokio::task::coop::consume_budget;
 
+use crate::disk::blocking;
 use crate::raft_types::{
     ApplyResult, CommittedLeaderId, Entry, LogId, Membership, SnapshotMeta, StoredMembership,
     Types, position,
@@ -216,27 +215,6 @@ impl<M: StateMachine> Machine<M> {
 fn caught<T>(work: impl FnOnce() -> T) -> io::Result<T> {
     let done = catch_unwind(AssertUnwindSafe(work));
     done.map_err(|_| io::Error::other("the state machine panicked"))
-}
-
-/// Runs blocking disk work off the async runtime.
-pub(crate) async fn blocking<T: Send + 'static>(
-    disk: &dyn Disk,
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    run_blocking(disk, work)
-        .await
-        .unwrap_or_else(|error| Err(io::Error::other(error)))
-}
-
-/// Like [`blocking`], for work that reads the file at `path`.
-pub(crate) async fn reading<T: Send + 'static>(
-    disk: &dyn Disk,
-    path: &Path,
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    run_blocking_for(disk, Operation::Read, path, work)
-        .await
-        .unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
 impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {

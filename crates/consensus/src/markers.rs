@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use fanfare_core::id::{ClusterId, Generation, NodeId};
 use fanfare_host::Disk;
 
-use crate::{Identity, IdentityError, Store};
+use crate::{Identity, IdentityError};
 
 /// The advice for a directory that is permanently lost.
 const REPLACE_ADVICE: &str = "If it is permanently lost, replace the node, because it no longer \
@@ -148,44 +148,6 @@ pub(crate) fn has_log(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     match disk.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         listed => Ok(listed?.iter().any(is_segment)),
-    }
-}
-
-impl Store {
-    /// Verifies that this is the store that the node of `marker` last used. Returns the newest
-    /// generation in the store's markers, or `None` if it has none yet. This blocks.
-    pub fn check(&self, marker: &Identity) -> Result<Option<Generation>, StoreMismatch> {
-        let dirs = self.dirs();
-        let known = dirs.verify(self.disk(), marker)?;
-        let extents = self.log().extents().into_values();
-        let count = extents.filter(|extent| extent.purged.is_some()).count();
-        let replicas = || self.replicas().map_err(IdentityError::at(dirs.replicas));
-        if count > 0 && replicas()?.is_empty() {
-            let dir = dirs.replicas.to_path_buf();
-            return Err(StoreMismatch::ReplicasGone { dir, count });
-        }
-        Ok(known)
-    }
-
-    /// Durably copies `marker` to the log and replicas directories. Call this before updating the
-    /// data directory's own marker. This blocks.
-    pub fn sign(&self, marker: &Identity) -> Result<(), IdentityError> {
-        let dirs = self.dirs();
-        marker.put(self.disk(), dirs.log)?;
-        marker.put(self.disk(), dirs.replicas)
-    }
-
-    /// Returns true if no node has ever used this store. This blocks.
-    pub fn is_unused(&self) -> io::Result<bool> {
-        Ok(self.replicas()?.is_empty() && self.log().extents().is_empty())
-    }
-
-    /// Returns the path of the log's copy of the marker, if there is one, so that a lost marker can
-    /// be restored. This blocks.
-    pub fn copied_marker(&self) -> Result<Option<PathBuf>, IdentityError> {
-        let dir = self.dirs().log;
-        let found = MarkerState::read(self.disk(), dir)?;
-        Ok(matches!(found, MarkerState::Marker(_)).then(|| crate::identity::path(dir)))
     }
 }
 

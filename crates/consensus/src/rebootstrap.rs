@@ -10,7 +10,7 @@ use std::sync::Arc;
 use fanfare_core::id::{ReplicaId, Term};
 use openraft::EntryPayload;
 
-use crate::machine::blocking;
+use crate::disk::blocking;
 use crate::raft_types::{
     LogId, Membership, SnapshotMeta, StoredMembership, Vote, log_id, position,
 };

@@ -1,28 +1,13 @@
-//! The interface between a group and its user: the state machine, the command codec, group ids and
-//! log positions. It exposes no openraft types.
+//! The state that a group replicates, which the user of this crate provides.
 
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_core::id::{ShardId, Term};
 use futures_util::future::BoxFuture;
 
 use crate::files::{Flush, StateFiles};
-
-/// Identifies the metadata group or the group of one shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum GroupId {
-    Meta,
-    Shard(ShardId),
-}
-
-/// The position of an entry in a group's log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogPosition {
-    pub term: Term,
-    pub index: u64,
-}
+use crate::{LogPosition, Malformed};
 
 /// The state that a group replicates. A single task applies entries. The implementation shares its
 /// state with readers, for example through an `Arc<RwLock<Shard>>`.
@@ -86,19 +71,3 @@ pub trait FrozenState: Send + 'static {
         None
     }
 }
-
-/// Encodes and decodes commands for storage and replication.
-pub trait Codec<C>: Send + Sync + 'static {
-    fn encode(&self, command: &C) -> Bytes;
-    fn decode(&self, stored: &Bytes) -> Result<C, Malformed>;
-}
-
-/// Stored bytes could not be decoded. The replica stops instead of guessing.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("malformed {what}")]
-pub struct Malformed {
-    pub what: String,
-}
-
-/// A callback that runs once when the node's log can no longer be trusted. The node must then exit.
-pub type OnPoison = Arc<dyn Fn(&std::io::Error) + Send + Sync>;

@@ -15,7 +15,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
-use crate::lost::is_bad_data;
+use crate::disk::is_bad_data;
 use crate::raft_types::{CommittedLeaderId, Entry, LogId, Types, Vote, log_id, position};
 use crate::wal::{Job, Log, Read, ReadPurpose, Record, RecordKind};
 use crate::{StateMachine, format};

@@ -6,71 +6,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use fanfare_core::id::ReplicaId;
-use fanfare_host::{Clock, Disk, Rng};
+use fanfare_core::id::{Generation, ReplicaId};
+use fanfare_host::Disk;
 
 use crate::context::StoreContext;
 use crate::dirs::{name, parse};
+use crate::disk::{blocking, create_dir};
 use crate::lost::{LostReplicas, QUARANTINE, UNKNOWN};
-use crate::machine::blocking;
 use crate::markers::{Dirs, MarkerState, has_log};
 use crate::snapshot::{self, Snapshots};
-use crate::wal::{Job, Record, RecordKind, WalOptions, create_dir};
-use crate::{GroupId, Log, Metrics, OnPoison, OpenError, Reserve, StoreMismatch, Volume};
-
-/// The size limits and host dependencies of a store.
-#[derive(Clone)]
-pub struct StoreOptions {
-    /// The clock that schedules the free space checks.
-    pub clock: Arc<dyn Clock>,
-    /// Generates the segment salts, which stop a payload from imitating a record.
-    pub rng: Arc<dyn Rng>,
-    /// The size of a log segment. An entry must fit in one segment.
-    pub segment_bytes: u64,
-    /// The size of the in-memory cache of recent entries.
-    pub cache_bytes: usize,
-    /// The maximum size of the records waiting to be written, across all groups. Appends wait
-    /// beyond it.
-    pub queue_bytes: usize,
-    /// The free space below which the log counts as full.
-    pub reserve: Reserve,
-    /// A group writes a snapshot once its log has grown by this many bytes, or by the size of its
-    /// last snapshot if that is larger.
-    pub snapshot_after: u64,
-    /// When the log's segments exceed this size, the group that holds the oldest one writes a
-    /// snapshot. [`Store::set_log_budget`] changes it later.
-    pub log_budget: u64,
-    /// When the log's index exceeds this much memory, the groups that use most of it write
-    /// snapshots.
-    pub index_bytes: usize,
-    pub metrics: Arc<Metrics>,
-}
-
-impl StoreOptions {
-    /// The default of `segment_bytes`.
-    pub const DEFAULT_SEGMENT_BYTES: u64 = 64 << 20;
-    /// The default of `snapshot_after`.
-    pub const DEFAULT_SNAPSHOT_AFTER: u64 = 64 << 20;
-    /// The default of `log_budget`.
-    pub const DEFAULT_LOG_BUDGET: u64 = 2 << 30;
-
-    /// Returns the production limits.
-    #[must_use]
-    pub fn new(clock: Arc<dyn Clock>, rng: Arc<dyn Rng>) -> Self {
-        Self {
-            clock,
-            rng,
-            segment_bytes: Self::DEFAULT_SEGMENT_BYTES,
-            cache_bytes: 64 << 20,
-            queue_bytes: 64 << 20,
-            reserve: Reserve::default(),
-            snapshot_after: Self::DEFAULT_SNAPSHOT_AFTER,
-            log_budget: Self::DEFAULT_LOG_BUDGET,
-            index_bytes: 64 << 20,
-            metrics: Arc::default(),
-        }
-    }
-}
+use crate::wal::{Job, Record, RecordKind, WalOptions};
+use crate::{
+    GroupId, Identity, IdentityError, Log, OnPoison, OpenError, StoreMismatch, StoreOptions, Volume,
+};
 
 /// A node's open store. Clones refer to the same store.
 #[derive(Clone)]
@@ -160,7 +108,7 @@ impl Store {
         self.replicas.join(name(group, replica))
     }
 
-    pub(crate) fn dirs(&self) -> Dirs<'_> {
+    fn dirs(&self) -> Dirs<'_> {
         Dirs {
             log: &self.of_log,
             replicas: &self.replicas,
@@ -293,6 +241,42 @@ impl Store {
             reserve: self.share.reserve,
             on_poison: Arc::clone(&self.share.on_poison),
         }
+    }
+
+    /// Verifies that this is the store that the node of `marker` last used. Returns the newest
+    /// generation in the store's markers, or `None` if it has none yet. This blocks.
+    pub fn check(&self, marker: &Identity) -> Result<Option<Generation>, StoreMismatch> {
+        let dirs = self.dirs();
+        let known = dirs.verify(self.disk(), marker)?;
+        let extents = self.log().extents().into_values();
+        let count = extents.filter(|extent| extent.purged.is_some()).count();
+        let replicas = || self.replicas().map_err(IdentityError::at(dirs.replicas));
+        if count > 0 && replicas()?.is_empty() {
+            let dir = dirs.replicas.to_path_buf();
+            return Err(StoreMismatch::ReplicasGone { dir, count });
+        }
+        Ok(known)
+    }
+
+    /// Durably copies `marker` to the log and replicas directories. Call this before updating the
+    /// data directory's own marker. This blocks.
+    pub fn sign(&self, marker: &Identity) -> Result<(), IdentityError> {
+        let dirs = self.dirs();
+        marker.put(self.disk(), dirs.log)?;
+        marker.put(self.disk(), dirs.replicas)
+    }
+
+    /// Returns true if no node has ever used this store. This blocks.
+    pub fn is_unused(&self) -> io::Result<bool> {
+        Ok(self.replicas()?.is_empty() && self.log().extents().is_empty())
+    }
+
+    /// Returns the path of the log's copy of the marker, if there is one, so that a lost marker can
+    /// be restored. This blocks.
+    pub fn copied_marker(&self) -> Result<Option<PathBuf>, IdentityError> {
+        let dir = self.dirs().log;
+        let found = MarkerState::read(self.disk(), dir)?;
+        Ok(matches!(found, MarkerState::Marker(_)).then(|| crate::identity::path(dir)))
     }
 
     /// Returns the node's log.

@@ -15,9 +15,6 @@ type Module = Vec<String>;
 /// The files that each file uses.
 type Graph = BTreeMap<Module, BTreeSet<Module>>;
 
-/// The crates that still have cycles through re-exports. In them, a re-export is not followed.
-const TANGLED: &[&str] = &["consensus"];
-
 fn module(src: &Path, file: &Path) -> Module {
     let inside = file.strip_prefix(src).unwrap().with_extension("");
     let names = inside
@@ -188,11 +185,7 @@ fn files_of_a_crate_import_each_other_one_way() {
     for (krate, _) in LAYERS {
         let mut files = BTreeMap::new();
         for (module, text) in sources(&root().join("crates").join(krate).join("src"), "rs") {
-            let mut paths = paths(&product(&text));
-            if TANGLED.contains(krate) {
-                paths.imported.clear();
-            }
-            files.insert(module, paths);
+            files.insert(module, paths(&product(&text)));
         }
         let lines = cycles(graph(&files)).into_iter();
         report.extend(lines.map(|line| format!("{krate}::{line}")));

@@ -14,9 +14,9 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::Group;
 use crate::StateMachine;
-use crate::machine::blocking;
+use crate::disk::{blocking, is_full};
 use crate::raft_types::{LogId, Types};
-use crate::snapshot::{CorruptState, WriteSpeed, is_full};
+use crate::snapshot::{CorruptState, WriteSpeed};
 
 /// The tail of the log that is kept for slow followers is `snapshot_after` divided by this.
 const TAIL_DIVISOR: u64 = 4;

@@ -23,9 +23,10 @@ use openraft::SnapshotPolicy;
 use tokio_util::sync::CancellationToken;
 
 use crate::acked::Acked;
+use crate::disk::{blocking, is_bad_data};
 use crate::failover::Failover;
-use crate::lost::{LostReplicas, is_bad_data};
-use crate::machine::{Machine, Raft, blocking};
+use crate::lost::LostReplicas;
+use crate::machine::{Machine, Raft};
 use crate::network::{Network, RetentionFloor, Spares};
 use crate::runtime;
 use crate::server::{RaftHandler, ReplicaHandler as _};

@@ -4,6 +4,7 @@
 use fanfare_host::{Faults, FaultyDisk, MemDisk, Open, Operation, Space};
 
 use super::*;
+use crate::disk::is_full;
 use crate::testing::{Counter, DIR, at, bytes_of, damaged, open_snapshots as open};
 use crate::{Reserve, StateMachine as _};
 

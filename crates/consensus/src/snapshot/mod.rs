@@ -18,9 +18,9 @@ use fanfare_host::Disk;
 use parking_lot::Mutex;
 
 use crate::context::StoreContext;
+use crate::disk::create_dir;
 use crate::raft_types::{LogId, SnapshotMeta};
 use crate::stall::Stall;
-use crate::wal::create_dir;
 use crate::{FrozenState, StateFiles};
 pub(crate) use file::{SnapshotFile, WriteSpeed};
 pub(crate) use receive::Receiver;
@@ -30,14 +30,6 @@ pub(crate) use send::{Responder, Sender, Transfers};
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the state in memory is damaged")]
 pub(crate) struct CorruptState;
-
-/// Returns true if the error means that the volume is full, which is not a disk failure.
-pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge
-    )
-}
 
 /// The snapshots of one replica. Clones share the same state.
 #[derive(Clone)]

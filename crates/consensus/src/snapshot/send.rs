@@ -18,8 +18,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{SnapshotFile, Snapshots};
+use crate::disk::reading;
 use crate::format::{Reply, chunk, offer, read_reply};
-use crate::machine::reading;
 use crate::raft_types::Vote;
 use crate::{GroupId, Route, StateFiles, Transport, TransportError};
 

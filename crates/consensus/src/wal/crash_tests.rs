@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use fanfare_host::{JournalDisk, MemDisk, Rng as _, SeededRng};
 
-use super::create_dir;
 use super::testing::scripted::{ScriptedRun, assert_writable};
+use crate::disk::create_dir;
 use crate::testing::{power_cut_outcomes, setting};
 
 /// The maximum number of outcomes tried for each power cut.

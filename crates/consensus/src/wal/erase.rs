@@ -2,20 +2,12 @@
 
 use std::io;
 
+use super::queue::Erase;
 use super::{Job, Log};
 
 /// How often erasing one segment is tried. A purge or truncation that is queued behind an attempt
 /// keeps the segment alive until it is committed, although its entries are no longer copied.
 const ATTEMPTS: u32 = 3;
-
-/// A step that the writer takes after it has committed a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Erase {
-    /// Continues in a new segment.
-    Roll,
-    /// Rewrites the live records of the segments below this one, and deletes those segments.
-    Below(u64),
-}
 
 impl Log {
     /// Ends the current segment. Returns the number of the next, for [`Self::erase_below`].

@@ -14,15 +14,15 @@ use fanfare_host::{Disk, PowerLost, Rng};
 use parking_lot::Mutex;
 
 use super::bit_flips;
-use super::erase::Erase;
 use super::index::{Extent, Index};
 use super::preallocator::Preallocator;
+use super::queue::Erase;
 use super::read::{self, Read, ReadPurpose};
 use super::record::{self, HEAD, Record, RecordKind};
 use super::roster::Roster;
 use super::segment::{self, BODY, Place, Segment, SegmentFactory};
 use super::{Job, OpenError, recovery};
-use crate::lost::is_bad_data;
+use crate::disk::{create_dir, is_bad_data};
 
 /// The size limits of a log.
 #[derive(Clone)]
@@ -468,24 +468,4 @@ fn name_segment(doing: &str, dir: &Path, number: u64) -> impl FnOnce(io::Error) 
         let text = format!("{doing} {} failed: {error}", path.display());
         io::Error::new(error.kind(), text)
     }
-}
-
-/// Creates a directory and any missing parents, and makes all the new entries durable.
-pub(crate) fn create_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let is_new = |path: &Path| {
-        let found = disk.list(path);
-        found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-    };
-    let mut above = dir.ancestors().skip(1);
-    let mut touched = Vec::new();
-    // The first existing ancestor gains an entry, so it must be synced too.
-    while let Some(path) = above.next().filter(|path| !path.as_os_str().is_empty()) {
-        touched.push(path);
-        if !is_new(path) {
-            break;
-        }
-    }
-    disk.create_dir_all(dir)?;
-    disk.sync_dir(dir)?;
-    touched.into_iter().try_for_each(|path| disk.sync_dir(path))
 }

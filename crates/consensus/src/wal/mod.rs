@@ -25,11 +25,8 @@ mod writer;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fanfare_host::Space;
-
 pub use corrupt_range::CorruptRange;
 pub use index::Extent;
-pub(crate) use log::create_dir;
 pub use log::{Wal, WalOptions};
 pub use queue::{Done, Job};
 pub use read::Read;
@@ -38,24 +35,6 @@ pub(crate) use record::HEAD as RECORD_HEAD;
 pub use record::{Parsed, Record, RecordKind};
 pub use survey::{SegmentReport, Survey, survey};
 pub use writer::Log;
-
-/// The free space that is reserved for votes, metadata and the log's next segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reserve {
-    /// The minimum in bytes.
-    pub bytes: u64,
-    /// The minimum as a percentage of the volume.
-    pub percent: u64,
-}
-
-impl Default for Reserve {
-    fn default() -> Self {
-        Self {
-            bytes: 256 << 20,
-            percent: 2,
-        }
-    }
-}
 
 /// The reason why a log cannot be opened. Nothing is deleted or changed in any of these cases.
 #[derive(Debug, thiserror::Error)]
@@ -101,21 +80,6 @@ impl OpenError {
             path: path.to_path_buf(),
             source,
         }
-    }
-}
-
-impl Reserve {
-    /// Returns the number of bytes to keep free on a volume of `total` bytes.
-    #[must_use]
-    pub fn of(self, total: u64) -> u64 {
-        self.bytes.max(total / 100 * self.percent)
-    }
-
-    /// Returns true if work that frees space afterwards may write `bytes`. It may use half of the
-    /// reserve. If something else has used that, it may use half of what is left above a sixteenth.
-    pub(crate) fn lends(self, space: Space, bytes: u64) -> bool {
-        let above = |divisor: u64| space.free.checked_sub(self.of(space.total) / divisor);
-        above(2) >= Some(bytes) || above(16).map(|left| left / 2) >= Some(bytes)
     }
 }
 

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use fanfare_host::{Disk, create_replacing};
 
 use super::corrupt_range::CorruptRange;
-use super::create_dir;
 use super::record::{HEAD, Record};
 use super::segment::{self, BODY};
+use crate::disk::create_dir;
 
 const CLEAN: &str = "clean";
 

@@ -12,7 +12,6 @@ use fanfare_core::coalescing::Coalescing;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
-use super::erase::Erase;
 use super::record::Record;
 
 /// After this long without urgent work, the writer appends a durability mark.
@@ -22,6 +21,15 @@ const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// A callback that runs once, when a job is durable or has failed.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+
+/// A step that the writer takes after it has committed a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Erase {
+    /// Continues in a new segment.
+    Roll,
+    /// Rewrites the live records of the segments below this one, and deletes those segments.
+    Below(u64),
+}
 
 /// Records of one replica that are written together.
 pub struct Job {
