@@ -232,7 +232,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_leader_whose_process_exits_is_replaced_before_any_timer_expires() {
         let (mut cluster, id, term) = Cluster::with_stable_leader(3).await;
         let numbers = cluster[id].propose_each(1..=5).await;
@@ -244,7 +244,7 @@ mod tests {
         assert_eq!(cluster[successor].propose(6).await, 6);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_follower_that_the_leader_refuses_does_not_depose_it() {
         let (cluster, id, term) = Cluster::with_stable_leader(3).await;
         let follower = ReplicaId(id.0 % 3 + 1);

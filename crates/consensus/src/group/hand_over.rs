@@ -136,7 +136,7 @@ mod tests {
     use super::*;
     use crate::testing::{Cluster, WAIT, soon};
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_successor_serves_in_a_new_term_and_has_everything() {
         let (cluster, id, term) = Cluster::of(3).await;
         let leader = &cluster[id];
@@ -152,7 +152,7 @@ mod tests {
         leader.holds(&all).await;
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_non_voter_or_an_unresponsive_replica_cannot_be_a_successor() {
         let (mut cluster, id, _) = Cluster::of(3).await;
         let silent = ReplicaId(id.0 % 3 + 1);
@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(leader.propose(2).await, 2, "it leads on");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_follower_cannot_hand_over() {
         let (cluster, id, _) = Cluster::of(3).await;
         let follower = &cluster[ReplicaId(id.0 % 3 + 1)];
@@ -177,24 +177,17 @@ mod tests {
         assert_eq!(refused, Err(HandOverError::NotLeader { leader: Some(id) }));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_third_replica_leads_if_the_successor_dies_during_the_handover() {
         let (mut cluster, id, term) = Cluster::of(3).await;
         let leader = &cluster[id];
         leader.propose(1).await;
         let successor = ReplicaId(id.0 % 3 + 1);
         // The successor must be responsive when it is chosen, and cut off before the request
-        // reaches it. On a slow machine it may already count as unresponsive by then, so reconnect
-        // it and retry.
-        loop {
-            cluster.heal();
-            soon("contact", || leader.group.could_take_over(successor, 1)).await;
-            cluster.cut(successor);
-            match leader.group.hand_over(successor, WAIT).await {
-                Ok(()) => break,
-                Err(error) => assert_eq!(error, HandOverError::NotReady),
-            }
-        }
+        // reaches it.
+        soon("contact", || leader.group.could_take_over(successor, 1)).await;
+        cluster.cut(successor);
+        leader.group.hand_over(successor, WAIT).await.unwrap();
         cluster.members.remove(&successor);
         let (_, later) = cluster.leader(term).await;
         assert!(later > term);

@@ -23,7 +23,7 @@ async fn one_left_behind() -> (Cluster, ReplicaId, ReplicaId, Vec<u64>) {
     (cluster, leader, away, numbers)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_replaces_a_corrupt_record_that_was_applied() {
     let (mut cluster, leader, _, numbers) = one_left_behind().await;
     let group = cluster[leader].group.clone();
@@ -43,7 +43,7 @@ async fn a_snapshot_replaces_a_corrupt_record_that_was_applied() {
     assert!(cluster[leader].store.lost().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_corrupt_snapshot_loses_nothing_while_the_log_covers_it() {
     let (mut cluster, id, _) = Cluster::of(1).await;
     let numbers = cluster[id].propose_each(1..=20).await;
@@ -57,7 +57,7 @@ async fn a_corrupt_snapshot_loses_nothing_while_the_log_covers_it() {
     assert!(cluster[id].store.lost().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_transient_read_failure_loses_nothing() {
     let (mut cluster, leader, away, numbers) = one_left_behind().await;
     let group = cluster[leader].group.clone();
@@ -72,7 +72,7 @@ async fn a_transient_read_failure_loses_nothing() {
     assert!(cluster[leader].store.lost().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_corrupt_record_that_is_not_applied_triggers_no_snapshot() {
     let (cluster, leader, term) = Cluster::of(3).await;
     cluster[leader].propose(1).await;

@@ -10,7 +10,7 @@ use crate::testing::{Cluster, PANIC, WAIT, soon};
 use crate::wal::ReadPurpose;
 use crate::{ConfirmError, Due, ProposeError};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_replica_applies_what_the_leader_commits() {
     let (cluster, leader, term) = Cluster::of(3).await;
     let leader = &cluster[leader];
@@ -36,7 +36,7 @@ async fn every_replica_applies_what_the_leader_commits() {
     assert_eq!(Some(status.applied), last.map(|at| at.index));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_follower_and_a_wrong_term_refuse_definitely() {
     let (cluster, id, term) = Cluster::of(3).await;
     let follower = &cluster[ReplicaId(id.0 % 3 + 1)];
@@ -55,7 +55,7 @@ async fn a_follower_and_a_wrong_term_refuse_definitely() {
     assert_eq!(leader.propose(7).await, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_follower_that_refuses_connections_is_retried_with_backoff() {
     let (cluster, id, _) = Cluster::with_stable_leader(3).await;
     let leader = &cluster[id];
@@ -70,7 +70,7 @@ async fn a_follower_that_refuses_connections_is_retried_with_backoff() {
     assert!(tries <= 12, "{tries} tries in a second");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_single_entry_takes_one_call_per_follower() {
     let (cluster, id, _) = Cluster::of(3).await;
     let leader = &cluster[id];
@@ -78,8 +78,7 @@ async fn a_single_entry_takes_one_call_per_follower() {
     let before = cluster.appends();
     leader.propose_each(1..=100).await;
     let calls = cluster.appends() - before;
-    // Allow some slack, because a stall of the machine makes commit notifications go out
-    // separately.
+    // The slack is for the commit notifications that go out separately.
     assert!(
         calls < 300,
         "{calls} calls to two followers for 100 entries"
@@ -89,7 +88,7 @@ async fn a_single_entry_takes_one_call_per_follower() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stopped_leader_is_succeeded_by_an_up_to_date_replica() {
     let (mut cluster, old, term) = Cluster::of(3).await;
     cluster[old].propose_each(1..=3).await;
@@ -105,7 +104,7 @@ async fn a_stopped_leader_is_succeeded_by_an_up_to_date_replica() {
     cluster[old].holds(&[1, 2, 3, 4]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_group_recovers_from_its_disks_after_a_full_stop() {
     let (mut cluster, leader, term) = Cluster::of(3).await;
     cluster[leader].propose_each(1..=50).await;
@@ -123,7 +122,7 @@ async fn a_group_recovers_from_its_disks_after_a_full_stop() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_isolated_leader_reports_unknown_outcomes_and_then_refuses() {
     let (cluster, id, term) = Cluster::of(3).await;
     let leader = &cluster[id];
@@ -163,7 +162,7 @@ async fn an_isolated_leader_reports_unknown_outcomes_and_then_refuses() {
     leader.holds(&[1, 10]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_is_isolated_detects_it_regardless_of_its_wall_clock() {
     let (cluster, id, _) = Cluster::of(3).await;
     let leader = &cluster[id];
@@ -180,7 +179,7 @@ async fn a_leader_that_is_isolated_detects_it_regardless_of_its_wall_clock() {
     assert!(still_leads, "it noticed only when it fell silent");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_confirmed_leader_has_applied_all_earlier_entries() {
     let (cluster, id, term) = Cluster::of(3).await;
     let leader = &cluster[id];
@@ -189,7 +188,7 @@ async fn a_confirmed_leader_has_applied_all_earlier_entries() {
     assert_eq!(leader.counter.numbers(), [5]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_serves_nothing_before_it_knows_what_was_committed() {
     let (mut cluster, old, term) = Cluster::of(3).await;
     cluster[old].propose(1).await;
@@ -212,7 +211,7 @@ async fn a_new_leader_serves_nothing_before_it_knows_what_was_committed() {
     assert_eq!(new.counter.numbers(), [1]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_replica_catches_up_becomes_a_voter_and_replaces_another() {
     let (mut cluster, id, term) = Cluster::of(3).await;
     cluster[id].propose(1).await;
@@ -237,7 +236,7 @@ async fn a_new_replica_catches_up_becomes_a_voter_and_replaces_another() {
     cluster[ReplicaId(4)].holds(&[1, 2]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_takes_the_place_of_the_log_it_covers() {
     let (mut cluster, id, term) = Cluster::of(1).await;
     let all: Vec<u64> = (1..=1500).collect();
@@ -255,7 +254,7 @@ async fn a_snapshot_takes_the_place_of_the_log_it_covers() {
     assert_eq!(member.propose(8).await, 1502);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_removed_replica_leaves_nothing_on_the_disk() {
     let (mut cluster, id, _) = Cluster::of(3).await;
     cluster[id].propose(1).await;
@@ -270,7 +269,7 @@ async fn a_removed_replica_leaves_nothing_on_the_disk() {
     assert!(cluster[id].group.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_follower_that_lost_acknowledged_entries_is_reported_and_the_leader_continues() {
     for empty in [false, true] {
         let (mut cluster, leader, term) = Cluster::with_stable_leader(3).await;
@@ -299,7 +298,7 @@ async fn a_follower_that_lost_acknowledged_entries_is_reported_and_the_leader_co
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_log_releases_a_command_once_it_is_applied() {
     let (cluster, leader, _) = Cluster::of(3).await;
     let all = cluster[leader].propose_each(1..=20).await;
@@ -313,7 +312,7 @@ async fn the_log_releases_a_command_once_it_is_applied() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_large_log_index_triggers_a_snapshot() {
     const BOUND: usize = 64 << 10;
     let (cluster, id, _) = Cluster::sized(1, |options| {
@@ -333,7 +332,7 @@ async fn a_large_log_index_triggers_a_snapshot() {
     assert!(log.index_bytes() < BOUND / 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replica_stops_when_its_state_machine_panics_without_further_commands() {
     let (cluster, id, term) = Cluster::of(1).await;
     let group = &cluster[id].group;

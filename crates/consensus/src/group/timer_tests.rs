@@ -9,7 +9,7 @@ use crate::testing::Cluster;
 
 #[tokio::test(start_paused = true)]
 async fn followers_that_were_paused_with_their_leader_start_no_election() {
-    let (cluster, id, term) = Cluster::simulated(3).await;
+    let (cluster, id, term) = Cluster::of(3).await;
     for round in 1..=5 {
         cluster[id].propose(round).await;
         sleep(Duration::from_millis(1000 + 37 * round)).await;
@@ -25,7 +25,7 @@ async fn followers_that_were_paused_with_their_leader_start_no_election() {
 
 #[tokio::test(start_paused = true)]
 async fn the_leaders_on_a_node_send_their_heartbeats_together() {
-    let (mut cluster, first, _) = Cluster::simulated(3).await;
+    let (mut cluster, first, _) = Cluster::of(3).await;
     for group in 1..=4 {
         sleep(Duration::from_millis(17)).await;
         let replica_on = |node: u64| ReplicaId(10 * group + node);

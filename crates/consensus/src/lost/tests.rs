@@ -76,7 +76,7 @@ async fn start(
     Group::start(config, &deps, Counter::default(), Arc::new(Numbers)).await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn corruption_marks_the_affected_shard_replica_as_lost_until_it_is_removed() {
     let disk = stopped().await;
     flip(&disk, 3);
@@ -105,7 +105,7 @@ async fn corruption_marks_the_affected_shard_replica_as_lost_until_it_is_removed
     assert_eq!(disk.list(Path::new("/data/quarantine")).unwrap(), aside);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replica_whose_log_became_corrupt_while_running_cannot_seed_a_repair() {
     let store = open_store(&stopped().await).unwrap();
     let (group, replica) = shard(3);
@@ -115,7 +115,7 @@ async fn a_replica_whose_log_became_corrupt_while_running_cannot_seed_a_repair()
     store.close().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_single_flipped_bit_loses_no_data() {
     let disk = stopped().await;
     let before = files_below(&disk, Path::new(LOG));
@@ -134,7 +134,7 @@ async fn a_single_flipped_bit_loses_no_data() {
     assert!(disk.list(Path::new("/data/quarantine")).is_err());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_other_files_of_a_lost_replica_stay_until_it_is_removed() {
     let disk = stopped().await;
     flip(&disk, 3);
@@ -162,7 +162,7 @@ async fn the_other_files_of_a_lost_replica_stay_until_it_is_removed() {
     assert_eq!(kept(&disk), None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn corrupt_records_of_a_removed_replica_affect_no_other() {
     let disk = stopped().await;
     // A crash removed the replica's directory, and its records are corrupt too.
@@ -180,7 +180,7 @@ async fn corrupt_records_of_a_removed_replica_affect_no_other() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn corruption_in_the_metadata_group_prevents_startup_and_changes_nothing() {
     let disk = stopped().await;
     flip(&disk, 1);
@@ -200,7 +200,7 @@ async fn corruption_in_the_metadata_group_prevents_startup_and_changes_nothing()
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_corrupt_snapshot_loses_its_shard_replica_and_is_quarantined() {
     let disk = stopped().await;
     // The log has no entry 9, so it cannot replace this snapshot.
@@ -218,7 +218,7 @@ async fn a_corrupt_snapshot_loses_its_shard_replica_and_is_quarantined() {
     store.close().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_bad_snapshot_of_the_metadata_group_is_not_touched() {
     let disk = stopped().await;
     let dir = Path::new("/data/replicas/meta-1");
@@ -235,7 +235,7 @@ async fn a_bad_snapshot_of_the_metadata_group_is_not_touched() {
     store.close().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unknown_replicas_are_put_aside_whole() {
     let disk = stopped().await;
     let dir = Path::new("/data/replicas/shard-4-4");
@@ -250,7 +250,7 @@ async fn unknown_replicas_are_put_aside_whole() {
     store.close().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_doctor_reports_faults_and_changes_nothing() {
     let disk = stopped().await;
     let sound = inspect(&disk, Path::new(DIR)).unwrap();
@@ -298,7 +298,7 @@ fn an_unreadable_sector_is_treated_as_corruption() {
     assert!(!is_bad_data(&io::Error::from_raw_os_error(28)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_directory_that_no_node_has_used_has_no_faults() {
     let disk = MemDisk::new();
     open_store(&disk).unwrap().close().await;
@@ -309,7 +309,7 @@ async fn a_directory_that_no_node_has_used_has_no_faults() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_marker_is_restored_from_the_log() {
     let disk = stopped().await;
     let marker = Identity {

@@ -8,7 +8,10 @@ use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId};
 use fanfare_host::{Disk, JournalDisk, MemDisk, Open, SeededRng};
 
 use super::*;
-use crate::testing::{DIR, GROUP, append, files_below, open_store, power_cut_outcomes, put_file};
+use crate::testing::{
+    DIR, GROUP, append, files_below, inline, open_store, open_store_on, power_cut_outcomes,
+    put_file,
+};
 use crate::wal::{Record, RecordKind};
 use crate::{LogPosition, OpenError};
 
@@ -64,7 +67,7 @@ fn restore(disk: &dyn Disk, part: &str, kept: &[(PathBuf, Vec<u8>)]) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_missing_log_is_detected_and_accepted_once_restored() {
     let disk = MemDisk::new();
     assert_eq!(start(&disk).await.unwrap(), None);
@@ -88,7 +91,7 @@ async fn a_missing_log_is_detected_and_accepted_once_restored() {
     assert_eq!(start(&disk).await.unwrap(), at(1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_older_copy_of_the_log_is_rejected() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
@@ -106,7 +109,7 @@ async fn an_older_copy_of_the_log_is_rejected() {
     assert_eq!(start(&disk).await.unwrap(), at(1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_recreated_log_is_rejected() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
@@ -117,7 +120,7 @@ async fn a_recreated_log_is_rejected() {
     assert!(matches!(gone, StoreMismatch::LogGone { .. }), "{gone}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn files_of_another_node_are_reported() {
     let (disk, other) = (MemDisk::new(), MemDisk::new());
     start(&disk).await.unwrap();
@@ -142,7 +145,7 @@ async fn files_of_another_node_are_reported() {
     start(&disk).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn missing_replica_directories_are_reported_if_the_log_needs_them() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
@@ -171,7 +174,7 @@ async fn missing_replica_directories_are_reported_if_the_log_needs_them() {
     assert_eq!(start(&disk).await.unwrap(), at(1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_corrupt_marker_loses_no_data() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
@@ -184,15 +187,15 @@ async fn a_corrupt_marker_loses_no_data() {
 }
 
 /// Earlier releases wrote only the top-level marker.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn missing_inner_markers_are_written_despite_a_power_cut_at_any_point() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
     for part in ["log", "replicas"] {
         disk.remove(&crate::identity::path(&dir(part))).unwrap();
     }
-    let journal = JournalDisk::new(Arc::new(disk), Path::new("/")).unwrap();
-    let store = open_store(&journal).unwrap();
+    let journal = JournalDisk::new(Arc::new(inline(&disk)), Path::new("/")).unwrap();
+    let store = open_store_on(&journal).unwrap();
     let marker = Identity::read(&journal, Path::new(DIR)).unwrap();
     assert_eq!(store.check(&marker).unwrap(), None);
     store.sign(&marker.next()).unwrap();

@@ -139,7 +139,7 @@ fn scripted_peer() -> (Peer, Arc<ScriptedPeer>, Arc<ManualClock>) {
     (network.peer(2, false), wire, clock)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_heartbeat_without_a_response_times_out() {
     let (mut peer, _wire, clock) = scripted_peer();
     let option = RPCOption::new(Duration::from_secs(1));
@@ -150,7 +150,7 @@ async fn a_heartbeat_without_a_response_times_out() {
     assert!(matches!(response, Some(Err(RPCError::Unreachable(_)))));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn batched_and_streamed_appends_never_overtake_each_other() {
     let (mut peer, wire, _) = scripted_peer();
     let mut leader = Leader::start(&mut peer, &wire).await;
@@ -172,7 +172,7 @@ async fn batched_and_streamed_appends_never_overtake_each_other() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_commit_notification_is_sent_alone_only_if_no_append_follows() {
     let (mut peer, wire, clock) = scripted_peer();
     let mut leader = Leader::start(&mut peer, &wire).await;
@@ -182,7 +182,7 @@ async fn a_commit_notification_is_sent_alone_only_if_no_append_follows() {
     assert_eq!(wire.waiting(), (1, 0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_batched_append_without_a_response_times_out() {
     let (mut peer, wire, clock) = scripted_peer();
     let mut leader = Leader::start(&mut peer, &wire).await;
@@ -207,7 +207,7 @@ fn delay_an_append(leader: &mut Leader<'_>, wire: &ScriptedPeer, spares: &Spares
     assert_eq!(wire.waiting(), (0, 0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_spare_follower_gets_its_entries_late_and_together() {
     let (mut peer, wire, clock) = scripted_peer();
     let spares = Arc::clone(&peer.network.spares);
@@ -221,7 +221,7 @@ async fn a_spare_follower_gets_its_entries_late_and_together() {
     assert_eq!(leader.acknowledged(), Some(44));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_spare_follower_that_becomes_needed_is_no_longer_delayed() {
     let (mut peer, wire, clock) = scripted_peer();
     let spares = Arc::clone(&peer.network.spares);

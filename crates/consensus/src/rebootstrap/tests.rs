@@ -35,7 +35,7 @@ async fn rebootstrap_on(
     rebootstrap(&deps, GROUP, from, Counter::default(), codec, found).await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_group_has_all_data_of_the_copy_and_grows_again() {
     let (mut cluster, left, term) = survivor().await;
     cluster[left].group.stop().await;
@@ -59,7 +59,7 @@ async fn a_new_group_has_all_data_of_the_copy_and_grows_again() {
     first.holds(&[1, 2, 3, 4, 5, 99, 6]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn uncommitted_entries_are_carried_over_too() {
     let (mut cluster, leader, term) = Cluster::of(3).await;
     cluster[leader].propose(1).await;
@@ -78,7 +78,7 @@ async fn uncommitted_entries_are_carried_over_too() {
     cluster[FRESH].holds(&[1, 2, 99]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_running_or_empty_replica_cannot_seed_a_new_group() {
     let (cluster, id, _) = Cluster::of(1).await;
     let running = rebootstrap_on(&cluster, id, id).await;

@@ -36,7 +36,14 @@ fn purged(cluster: &Cluster, id: ReplicaId) -> Option<u64> {
 /// Sets up three replicas, one of which was down while the leader purged entries that it needs.
 /// Returns the cluster, the leader, that follower and the count of numbers.
 async fn one_left_behind() -> (Cluster, ReplicaId, ReplicaId, u64) {
-    let (mut cluster, leader, _) = Cluster::of(3).await;
+    let (cluster, leader, _) = Cluster::of(3).await;
+    leave_one_behind(cluster, leader).await
+}
+
+async fn leave_one_behind(
+    mut cluster: Cluster,
+    leader: ReplicaId,
+) -> (Cluster, ReplicaId, ReplicaId, u64) {
     propose(&cluster, leader, 0..10).await;
     let away = ReplicaId(leader.0 % 3 + 1);
     cluster[away].holds(&numbers(10)).await;
@@ -58,7 +65,7 @@ fn numbers(count: u64) -> Vec<u64> {
     (0..count).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_long_absent_replica_recovers_from_a_snapshot_and_can_lead() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.start(away).await;
@@ -79,7 +86,7 @@ async fn a_long_absent_replica_recovers_from_a_snapshot_and_can_lead() {
     cluster.recovers_from_crash(away, &numbers(count + 6)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_requested_purge_waits_for_a_snapshot_that_is_not_registered_yet() {
     let (cluster, leader, _) = Cluster::of(1).await;
     propose(&cluster, leader, 0..10).await;
@@ -91,7 +98,7 @@ async fn a_requested_purge_waits_for_a_snapshot_that_is_not_registered_yet() {
     assert_eq!(purged(&cluster, leader), Some(last));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_replica_catches_up_from_a_snapshot() {
     let (mut cluster, leader, _, count) = one_left_behind().await;
     let new = ReplicaId(4);
@@ -108,7 +115,7 @@ async fn a_new_replica_catches_up_from_a_snapshot() {
     assert_eq!(cluster[new].group.status().learners, [new]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replica_that_is_a_little_behind_needs_no_snapshot() {
     let (mut cluster, leader, _) = Cluster::of(3).await;
     propose(&cluster, leader, 0..10).await;
@@ -123,7 +130,7 @@ async fn a_replica_that_is_a_little_behind_needs_no_snapshot() {
     assert_eq!(cluster.files(away), Vec::<String>::new());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_corrupted_in_transit_is_sent_again() {
     let (mut cluster, _, away, count) = one_left_behind().await;
     let mut pieces = 0;
@@ -196,7 +203,7 @@ async fn send_snapshot(
     last
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn s65_an_incomplete_snapshot_is_refused_and_changes_nothing() {
     let (mut cluster, leader, away, _) = one_left_behind().await;
     let file = snapshot_of(&cluster, leader);
@@ -245,7 +252,7 @@ async fn s65_an_incomplete_snapshot_is_refused_and_changes_nothing() {
     assert!(matches!(ended, Ok(Reply::Done(_))), "{ended:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_corrupted_on_the_senders_disk_is_detected_and_rewritten() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.corrupt_snapshot(leader);
@@ -259,7 +266,7 @@ async fn a_snapshot_corrupted_on_the_senders_disk_is_detected_and_rewritten() {
     cluster[away].holds(&numbers(count)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_sender_with_an_old_term_is_rejected() {
     let (mut cluster, leader, away, _) = one_left_behind().await;
     let file = snapshot_of(&cluster, leader);
@@ -273,7 +280,7 @@ async fn a_sender_with_an_old_term_is_rejected() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_volume_at_any_step_aborts_the_snapshot_but_not_the_node() {
     let (cluster, id, _) = Cluster::of(1).await;
     propose(&cluster, id, 0..100).await;
@@ -307,7 +314,7 @@ async fn a_full_volume_at_any_step_aborts_the_snapshot_but_not_the_node() {
     assert_eq!(cluster.files(id).len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crash_at_any_step_of_writing_loses_nothing() {
     let (mut cluster, id, mut term) = Cluster::of(1).await;
     let mut count = 0;
@@ -327,7 +334,7 @@ async fn a_crash_at_any_step_of_writing_loses_nothing() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replica_recovers_from_a_crash_at_any_step_of_installing() {
     let (mut cluster, leader, away, mut count) = one_left_behind().await;
     let mut crashed = 0;
@@ -354,7 +361,7 @@ async fn a_replica_recovers_from_a_crash_at_any_step_of_installing() {
     assert!(crashed >= 5, "{crashed} crashes");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_volume_too_full_to_rename_a_received_snapshot_stops_the_node() {
     let (mut cluster, _, away, count) = one_left_behind().await;
     cluster.start(away).await;
@@ -370,7 +377,8 @@ async fn a_volume_too_full_to_rename_a_received_snapshot_stops_the_node() {
 
 #[tokio::test]
 async fn a_sender_may_leave_while_its_snapshot_is_installed() {
-    let (mut cluster, leader, away, count) = one_left_behind().await;
+    let (cluster, leader, _) = Cluster::on_threads(3, |_| {}).await;
+    let (mut cluster, leader, away, count) = leave_one_behind(cluster, leader).await;
     let file = snapshot_of(&cluster, leader);
     let bytes = file.read(0, file.length).unwrap();
     start_alone(&mut cluster, away).await;
@@ -409,7 +417,7 @@ async fn a_sender_may_leave_while_its_snapshot_is_installed() {
 
 #[tokio::test]
 async fn removing_a_replica_while_its_snapshot_is_written_does_not_stop_the_node() {
-    let (cluster, id, _) = Cluster::of(1).await;
+    let (cluster, id, _) = Cluster::on_threads(1, |_| {}).await;
     propose(&cluster, id, 0..100).await;
     let power = cluster.power(id);
     let held = power.faults.hold(Operation::Rename);

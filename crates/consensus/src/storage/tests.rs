@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::id::ReplicaId;
-use fanfare_host::{
-    Faults, FaultyDisk, MemDisk, Operation, RealDisk, Space, StallGuard, VolatileDisk,
-};
+use fanfare_host::{Faults, FaultyDisk, MemDisk, Operation, Space, StallGuard, VolatileDisk};
 use openraft::StorageError;
 use openraft::storage::RaftStateMachine as _;
 use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::*;
 use crate::machine::Machine;
-use crate::testing::{Cluster, Counter, Numbers, append, at, never, open_store, options, soon};
+use crate::testing::{
+    Cluster, Counter, Numbers, append, at, inline, never, open_store, open_store_on, options, soon,
+};
 use crate::{GroupId, OnPoison, Store};
 
 const REPLICA: ReplicaId = ReplicaId(1);
@@ -34,14 +34,15 @@ fn counted() -> (OnPoison, Arc<AtomicUsize>) {
 
 struct Builder;
 
-/// What must stay alive while the suite uses a store.
-type Guard = (tempfile::TempDir, Store);
-type Built = (Guard, LogStore<Counter>, Machine<Counter>);
+type Built = (Store, LogStore<Counter>, Machine<Counter>);
 
-impl StoreBuilder<Types<Counter>, LogStore<Counter>, Machine<Counter>, Guard> for Builder {
+impl StoreBuilder<Types<Counter>, LogStore<Counter>, Machine<Counter>, Store> for Builder {
     async fn build(&self) -> Result<Built, StorageError<Types<Counter>>> {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(Arc::new(RealDisk), dir.path(), options(), never()).unwrap();
+        // A snapshot is identified by its path, also if the suite takes it to another store.
+        static STORES: AtomicUsize = AtomicUsize::new(0);
+        let dir = format!("/data/{}", STORES.fetch_add(1, Ordering::Relaxed));
+        let store =
+            Store::open(Arc::new(inline(&MemDisk::new())), dir, options(), never()).unwrap();
         let log = LogStore::new(store.log().clone(), REPLICA.0);
         let snapshots = store.snapshots(GroupId::Meta, REPLICA).unwrap();
         let of_machine = (snapshots, store.log().clone(), REPLICA.0);
@@ -51,11 +52,11 @@ impl StoreBuilder<Types<Counter>, LogStore<Counter>, Machine<Counter>, Guard> fo
             of_machine,
             Damage::default(),
         );
-        Ok(((dir, store), log, machine))
+        Ok((store, log, machine))
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn openrafts_suite_passes() {
     Suite::test_all(Builder).await.unwrap();
 }
@@ -68,7 +69,7 @@ fn entry(index: u64) -> Record {
 async fn jobs_that_wait_together_share_a_sync() {
     let faults = Faults::default();
     let disk = FaultyDisk::new(Arc::new(MemDisk::new()), faults.clone());
-    let store = open_store(&disk).unwrap();
+    let store = open_store_on(&disk).unwrap();
     let before = faults.count(Operation::Sync);
     let stalled = faults.hold(Operation::Sync);
     let (done, mut results) = tokio::sync::mpsc::channel(200);
@@ -127,7 +128,7 @@ async fn after_a_failed_sync_nothing_is_acked_and_the_node_is_notified_once() {
 async fn a_closed_log_contains_everything_submitted_and_marks_it_durable() {
     let below = MemDisk::new();
     let volatile = VolatileDisk::new(Arc::new(below.clone()));
-    let store = open_store(&volatile).unwrap();
+    let store = open_store_on(&volatile).unwrap();
     assert!(append(&store, 1, vec![entry(0)]).await);
     let at = at(1, 0);
     let mut lazy = Job::new(1, vec![Record::committed(Some(at))]);
@@ -148,10 +149,10 @@ async fn a_closed_log_contains_everything_submitted_and_marks_it_durable() {
     again.close().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn free_space_below_the_reserve_counts_as_full() {
     let faults = Faults::default();
-    let disk = FaultyDisk::new(Arc::new(MemDisk::new()), faults.clone());
+    let disk = FaultyDisk::new(Arc::new(inline(&MemDisk::new())), faults.clone());
     let total = 1 << 40;
     let reserve = options().reserve.of(total);
     assert_eq!(reserve, total / 100 * 2);
@@ -160,7 +161,7 @@ async fn free_space_below_the_reserve_counts_as_full() {
         free: reserve,
         total,
     }));
-    let store = open_store(&disk).unwrap();
+    let store = open_store_on(&disk).unwrap();
     assert!(!store.log().has_room());
     // A follower may still append a limited amount from the reserve.
     let spare = usize::try_from(reserve / 4).unwrap();
@@ -192,10 +193,10 @@ fn held_until(held: StallGuard) -> (mpsc::Sender<()>, thread::JoinHandle<bool>) 
 #[tokio::test]
 async fn a_leader_whose_disk_reads_hang_keeps_serving_while_a_follower_lags() {
     let (mut cluster, leader, _) =
-        Cluster::sized(3, |options| options.cache_bytes = 32 << 10).await;
+        Cluster::on_threads(3, |options| options.cache_bytes = 32 << 10).await;
     let away = ReplicaId(leader.0 % 3 + 1);
     cluster.stop(away).await;
-    let all = cluster[leader].propose_each(0..=999).await;
+    cluster[leader].propose_all(0..1_000).await;
     let of_log = cluster.power(leader).of_log;
     let before = of_log.count(Operation::Read);
     let (signal, waiting) = held_until(of_log.hold(Operation::Read));
@@ -208,10 +209,10 @@ async fn a_leader_whose_disk_reads_hang_keeps_serving_while_a_follower_lags() {
         waiting.join().unwrap(),
         "nothing proceeded before the disk did"
     );
-    cluster[away].holds(&[all, vec![1_000]].concat()).await;
+    cluster[away].holds(&Vec::from_iter(0..=1_000)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn other_tasks_run_while_many_entries_are_applied() {
     let (_, _, mut machine) = Builder.build().await.unwrap();
     let entries = (0..10_000).map(|index| {
@@ -233,12 +234,12 @@ async fn other_tasks_run_while_many_entries_are_applied() {
     assert!(turns > 10, "{turns} turns");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn entries_that_are_read_ahead_use_limited_memory_and_are_all_applied() {
-    let (guard, mut log, mut machine) = Builder.build().await.unwrap();
+    let (store, mut log, mut machine) = Builder.build().await.unwrap();
     let padded = |index: u64| [&index.to_le_bytes()[..], &[0; 50_000]].concat().into();
     let records = (0..500).map(|index| Record::entry(1, index, 1, padded(index)));
-    assert!(append(&guard.1, REPLICA.0, records.collect()).await);
+    assert!(append(&store, REPLICA.0, records.collect()).await);
     let entries: Vec<_> = log.entries_stream(..).await.try_collect().await.unwrap();
     let sizes = entries
         .iter()

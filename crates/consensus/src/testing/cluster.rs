@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
-use fanfare_host::simulated::InlineDisk;
 use fanfare_host::{Disk, Faults, FaultyDisk, JournalDisk, MemDisk, Open, VolatileDisk};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::network::TestNetwork;
 use super::power::Power;
-use super::{CountedFiles, Counter, DIR, Numbers, TestClock, bytes_of, options};
+use super::{CountedFiles, Counter, DIR, Numbers, TestClock, bytes_of, inline, options};
 use crate::{Group, GroupConfig, GroupDeps, GroupId, RaftServer, Role, Route, Store, StoreOptions};
 
 /// A timeout that is longer than any step of a test.
@@ -122,25 +121,25 @@ impl Index<ReplicaId> for Cluster {
 }
 
 impl Cluster {
-    /// Starts a group of `size` voters.
+    /// Starts a group of `size` voters on simulated disks, for a test on paused time.
     pub(crate) async fn of(size: u64) -> Elected {
-        // This timeout is long enough that a busy machine does not cause an election.
-        Self::with(size, Duration::from_secs(1), false, |_| {}).await
+        Self::sized(size, |_| {}).await
     }
 
-    /// Starts a group for a test on paused time.
-    pub(crate) async fn simulated(size: u64) -> Elected {
-        Self::with(size, Duration::from_secs(1), true, |_| {}).await
+    /// Like [`Self::sized`], but in real time and with the threads that a real disk needs.
+    pub(crate) async fn on_threads(size: u64, sizes: fn(&mut StoreOptions)) -> Elected {
+        // With this timeout, a busy machine does not cause an election.
+        Self::with(size, WAIT / 3, false, sizes).await
     }
 
     /// Starts a group whose store options are adjusted by `sizes`.
     pub(crate) async fn sized(size: u64, sizes: fn(&mut StoreOptions)) -> Elected {
-        Self::with(size, Duration::from_secs(1), false, sizes).await
+        Self::with(size, Duration::from_secs(1), true, sizes).await
     }
 
     /// Starts a group whose election timeout is so long that its first leader lasts the whole test.
     pub(crate) async fn with_stable_leader(size: u64) -> Elected {
-        Self::with(size, WAIT / 3, false, |_| {}).await
+        Self::with(size, WAIT / 3, true, |_| {}).await
     }
 
     async fn with(
@@ -175,7 +174,7 @@ impl Cluster {
     pub(crate) async fn start(&mut self, id: ReplicaId) {
         let memory = self.disks.entry(id).or_default().clone();
         let below: Arc<dyn Disk> = if self.is_simulated {
-            Arc::new(InlineDisk::new(memory, Duration::from_millis(1)))
+            Arc::new(inline(&memory))
         } else {
             Arc::new(memory)
         };

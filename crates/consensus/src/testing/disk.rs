@@ -3,8 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use fanfare_core::id::Term;
+use fanfare_host::simulated::InlineDisk;
 use fanfare_host::{Disk, MemDisk, Open, Operation, RealClock, SeededRng, SystemRng, read_file};
 
 use crate::context::StoreContext;
@@ -40,7 +42,18 @@ pub(crate) fn options() -> StoreOptions {
     }
 }
 
-pub(crate) fn open_store(disk: &(impl Disk + Clone)) -> Result<Store, OpenError> {
+/// Returns a simulated disk with the files of `disk`.
+pub(crate) fn inline(disk: &MemDisk) -> InlineDisk {
+    InlineDisk::new(disk.clone(), Duration::from_millis(1))
+}
+
+/// Opens a store that needs no threads.
+pub(crate) fn open_store(disk: &MemDisk) -> Result<Store, OpenError> {
+    open_store_on(&inline(disk))
+}
+
+/// Opens a store, which has threads unless `disk` is simulated.
+pub(crate) fn open_store_on(disk: &(impl Disk + Clone)) -> Result<Store, OpenError> {
     Store::open(Arc::new(disk.clone()), DIR, options(), never())
 }
 

@@ -15,7 +15,7 @@ pub(crate) use cluster::{Cluster, GROUP, WAIT, soon};
 pub(crate) use counted_files::CountedFiles;
 pub(crate) use counter::{Counter, Numbers, PANIC};
 pub(crate) use disk::{
-    DIR, LOG, WRITES, append, at, bytes_of, commit, damaged, files_below, log_options, never,
-    open_log, open_snapshots, open_store, options, put_file, sized_entry,
+    DIR, LOG, WRITES, append, at, bytes_of, commit, damaged, files_below, inline, log_options,
+    never, open_log, open_snapshots, open_store, open_store_on, options, put_file, sized_entry,
 };
 pub(crate) use network::TestNetwork;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use fanfare_host::{Faults, JournalDisk, VolatileDisk};
+use fanfare_host::{Faults, JournalDisk, Operation, VolatileDisk};
 
 /// The fault controls of one node's disk.
 #[derive(Clone)]
@@ -20,9 +21,15 @@ pub(crate) struct Power {
 }
 
 impl Power {
+    /// Makes the syncs of a simulated log take longer than a test waits before it cuts the power.
+    pub(crate) fn stall_log(&self) {
+        self.of_log.slow(Operation::Sync, Duration::from_secs(15));
+    }
+
     /// Cuts the power, after which nothing reaches the disk.
     pub(crate) fn cut(&self) {
         self.disk.kill();
+        self.of_log.slow(Operation::Sync, Duration::ZERO);
         self.poisoned.store(true, Ordering::SeqCst);
     }
 }

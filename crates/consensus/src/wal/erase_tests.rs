@@ -8,7 +8,7 @@ use fanfare_host::{Disk as _, Faults, FaultyDisk, MemDisk, Open, Operation};
 use super::record::{Record, RecordKind};
 use super::{Job, ReadPurpose, segment};
 use crate::Store;
-use crate::testing::{LOG, append, bytes_of, files_below, open_store, soon};
+use crate::testing::{LOG, append, bytes_of, files_below, open_store, open_store_on, soon};
 
 fn entry(index: u64, text: &'static str) -> Record {
     Record::entry(1, index, 1, text.into())
@@ -48,7 +48,7 @@ async fn with_a_purged_entry(disk: &MemDisk) -> Store {
     store
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn purged_entries_are_erased_and_the_others_survive_a_restart() {
     let disk = MemDisk::new();
     let store = with_a_purged_entry(&disk).await;
@@ -66,7 +66,7 @@ async fn purged_entries_are_erased_and_the_others_survive_a_restart() {
     assert_eq!(payloads(&store, 2, 0, 1).await, ["of the idle replica"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_current_segment_is_erased_only_after_a_roll() {
     let disk = MemDisk::new();
     let store = with_a_purged_entry(&disk).await;
@@ -78,7 +78,7 @@ async fn the_current_segment_is_erased_only_after_a_roll() {
     assert!(!is_on_disk(&disk, "secret"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_segment_with_an_unreadable_live_record_is_kept_and_reported() {
     let disk = MemDisk::new();
     with_a_purged_entry(&disk).await.close().await;
@@ -103,7 +103,7 @@ async fn a_purge_during_an_erasure_is_not_mistaken_for_damage() {
     let (disk, faults) = (MemDisk::new(), Faults::default());
     // Only the writer's syncs count, and not those that create the third segment.
     let faulty = FaultyDisk::of(Arc::new(disk.clone()), "0000000002.wal", faults.clone());
-    let store = open_store(&faulty).unwrap();
+    let store = open_store_on(&faulty).unwrap();
     assert!(append(&store, 1, vec![entry(0, "secret")]).await);
     let boundary = store.log().roll().await.unwrap();
     let syncs = faults.count(Operation::Sync);

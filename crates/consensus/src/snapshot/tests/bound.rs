@@ -6,7 +6,7 @@ const BUDGET: u64 = 512 << 10;
 
 #[tokio::test]
 async fn an_unresponsive_follower_retains_the_log_for_a_while_and_then_gets_a_snapshot() {
-    let (cluster, leader, _) = Cluster::sized(3, |options| {
+    let (cluster, leader, _) = Cluster::on_threads(3, |options| {
         options.log_budget = BUDGET;
         options.snapshot_after = u64::MAX;
     })

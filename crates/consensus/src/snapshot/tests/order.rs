@@ -21,7 +21,7 @@ async fn follower_with_divergent_tail() -> (Cluster, ReplicaId, ReplicaId) {
     // The old leader sends entries to one follower, but never syncs them to its own disk.
     cluster.cut(other);
     let power = cluster.power(old);
-    let stalled = power.of_log.hold(Operation::Sync);
+    power.stall_log();
     let group = cluster[old].group.clone();
     let tail = group.last_entry().unwrap().index + 10;
     for number in 100..110 {
@@ -32,7 +32,7 @@ async fn follower_with_divergent_tail() -> (Cluster, ReplicaId, ReplicaId) {
     log.settled(away.0).await.unwrap();
     cluster.cut(away);
     power.cut();
-    drop((stalled, group));
+    drop(group);
     cluster.kill(old).await;
     cluster.heal();
     cluster.cut(away);
@@ -41,14 +41,14 @@ async fn follower_with_divergent_tail() -> (Cluster, ReplicaId, ReplicaId) {
     (cluster, leader, away)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_waits_for_the_log_entries_that_it_covers() {
     let (mut cluster, leader, away) = follower_with_divergent_tail().await;
     propose(&cluster, leader, 10..15).await;
     cluster.heal();
     cluster[away].holds(&numbers(15)).await;
     let power = cluster.power(away);
-    let stalled = power.of_log.hold(Operation::Sync);
+    power.stall_log();
     let (leader, _) = cluster.leader(Term(0)).await;
     propose(&cluster, leader, 15..20).await;
     let member = &cluster[away];
@@ -59,11 +59,10 @@ async fn a_snapshot_waits_for_the_log_entries_that_it_covers() {
     assert!(written.await.is_err(), "the log is not written");
     assert_eq!(cluster.files(away), Vec::<String>::new());
     power.cut();
-    drop(stalled);
     cluster.recovers_from_crash(away, &numbers(20)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_replica_starts_on_a_snapshot_that_contradicts_its_log() {
     let (mut cluster, old, term) = Cluster::of(3).await;
     propose(&cluster, old, 0..10).await;
@@ -94,14 +93,14 @@ async fn a_replica_starts_on_a_snapshot_that_contradicts_its_log() {
     cluster[away].holds(&numbers(16)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_follower_acknowledges_only_what_is_on_its_disk_and_is_not_reported_as_rolled_back() {
     let (mut cluster, leader, _) = Cluster::with_stable_leader(3).await;
     propose(&cluster, leader, 0..10).await;
     let away = ReplicaId(leader.0 % 3 + 1);
     cluster[away].holds(&numbers(10)).await;
     let power = cluster.power(away);
-    let stalled = power.of_log.hold(Operation::Sync);
+    power.stall_log();
     propose(&cluster, leader, 10..600).await;
     cluster[away].holds(&numbers(600)).await;
     // Its responses are delayed, and the leader continues without it.
@@ -114,12 +113,11 @@ async fn a_follower_acknowledges_only_what_is_on_its_disk_and_is_not_reported_as
     let sent = tokio::time::timeout(Duration::from_secs(2), sent).await;
     assert!(sent.is_err(), "its disk has nothing of it");
     power.cut();
-    drop(stalled);
     cluster.recovers_from_crash(away, &numbers(600)).await;
     assert_eq!(group.regressed(), []);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_files_of_a_snapshot_are_fetched_only_if_the_log_lacks_its_entries() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     let current = ReplicaId(away.0 % 3 + 1);

@@ -67,10 +67,10 @@ async fn cut_everywhere(
             let found = begins_with(cut.disk(&mut ending), id).await;
             let count = found.len() as u64;
             let fits = found == numbers(count) && (least..=all).contains(&count);
-            let last = disk.describe_calls(call, 20);
             assert!(
                 fits,
-                "call {call}: {found:?}, acked {least} of {all}, after\n{last}"
+                "call {call}: {found:?}, acked {least} of {all}, after\n{}",
+                disk.describe_calls(call, 20)
             );
         }
     }
@@ -79,7 +79,8 @@ async fn cut_everywhere(
 
 #[tokio::test]
 async fn the_power_may_go_off_at_any_call_of_bootstrap_and_snapshots() {
-    let (cluster, id, _) = Cluster::of(1).await;
+    // Only a log with threads creates its next segment in advance.
+    let (cluster, id, _) = Cluster::on_threads(1, |_| {}).await;
     let disk = cluster.power(id).journal;
     // Each round records the call counts before its proposals and after their acknowledgements, and
     // the count of numbers.
@@ -106,7 +107,7 @@ async fn the_power_may_go_off_at_any_call_of_bootstrap_and_snapshots() {
     cut_everywhere(&disk, id, 0..=disk.calls(), had).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_power_may_go_off_at_any_call_of_installing_a_snapshot() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
     cluster.start(away).await;

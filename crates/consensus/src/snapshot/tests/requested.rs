@@ -13,7 +13,7 @@ async fn restore(cluster: &Cluster, id: ReplicaId, source: ReplicaId) {
     cluster[id].group.resume().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn two_damaged_followers_keep_the_majority_and_take_a_snapshot() {
     let (mut cluster, leader, _) = Cluster::with_stable_leader(3).await;
     propose(&cluster, leader, 0..5).await;
@@ -36,7 +36,7 @@ async fn two_damaged_followers_keep_the_majority_and_take_a_snapshot() {
         .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_damaged_leader_commits_without_serving_and_takes_a_snapshot_of_a_follower() {
     let (cluster, leader, term) = Cluster::with_stable_leader(3).await;
     let (group, sound) = (&cluster[leader].group, others(leader)[0]);
@@ -57,7 +57,7 @@ async fn a_damaged_leader_commits_without_serving_and_takes_a_snapshot_of_a_foll
     assert_eq!(cluster[leader].propose(1).await, 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_requested_snapshot_never_takes_the_state_back() {
     let (cluster, leader, _) = Cluster::with_stable_leader(3).await;
     let follower = others(leader)[0];
