@@ -67,7 +67,7 @@ jobs:
         include:
           - { script: openapi }
           - { script: dialects }
-          - { script: offline }
+          - { script: outbound }
           - { script: clients }
           - { script: libraries }
           - { script: libraries --conform }

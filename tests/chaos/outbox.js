@@ -7,8 +7,8 @@ import { createHash } from "node:crypto";
 import { promisify } from "node:util";
 import { BACKEND, startNodes } from "../browser/console/nodes.js";
 import { Balancer } from "../clients/lib/balancer.mjs";
-import { Postgres } from "../offline/outbox/postgres.js";
-import { BLOCKED, blockDeletes, retainAll, startShop, status } from "../offline/outbox/shop.js";
+import { Postgres } from "../outbound/outbox/postgres.js";
+import { BLOCKED, blockDeletes, retainAll, startShop, status } from "../outbound/outbox/shop.js";
 
 /** @typedef {import("../browser/console/nodes.js").Node} Node */
 

@@ -38,9 +38,9 @@ export const ROWS = [
 export const ELSEWHERE = {
   "ARCHITECTURE.md": "none: its only block is a diagram",
   "docs/inbox.md": "stories/inbox.mjs",
-  "docs/outbox.md": "tests/offline/outbox/rows.js",
+  "docs/outbox.md": "tests/outbound/outbox/rows.js",
   "docs/private-chat.md": "clients/python/tests/test_readme.py, and its page in clients/js/test/uses/admin.test.js",
-  "docs/webhooks.md": "tests/offline/hooks/commands.js",
+  "docs/webhooks.md": "tests/outbound/hooks/commands.js",
   "docs/pytest.md": "clients/python/tests/test_readme.py",
   "docs/operations.md": "tests/tests/operations",
   "docs/enable-auth.md": "tests/tests/operations",

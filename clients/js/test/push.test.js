@@ -1,4 +1,4 @@
-// Receipts and registrations against the fake node, with stubs of the browser's APIs. tests/offline has those in Chromium.
+// Receipts and registrations against the fake node, with stubs of the browser's APIs. tests/outbound has those in Chromium.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

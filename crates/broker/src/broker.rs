@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 
 use fanfare_consensus::Status;
 use fanfare_core::checksums::StateChecksums;
-use fanfare_core::delivery::call::DeliveryStatus;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::outbound::call::OutboundStatus;
 use fanfare_core::repair::{Copies, Copy};
 use fanfare_core::shard::{At, TopicDump};
 use fanfare_rpc::peer::Peer;
@@ -21,8 +21,8 @@ use crate::archive::Storage;
 use crate::directory::Directory;
 use crate::messages;
 use crate::metrics::Metrics;
-use crate::offline::DeliveryActor;
 use crate::options::BrokerDeps;
+use crate::outbound::OutboundActor;
 use crate::rounds::Rounds;
 use crate::service::Service;
 use crate::shards::{self, ShardSupervisor, ShardsRef};
@@ -102,8 +102,8 @@ impl Broker {
             searches: Default::default(),
             scrubbing: Default::default(),
             stopped_by_damage: Default::default(),
-            device_limits: Default::default(),
-            deliveries: Arc::new(DeliveryActor::new(&deps, &directory, &stop)),
+            push_limits: Default::default(),
+            outbound: Arc::new(OutboundActor::new(&deps, &directory, &stop)),
             directory,
             rounds: Arc::new(Rounds::new(Arc::clone(&deps.groups.clock))),
             deps,
@@ -113,7 +113,7 @@ impl Broker {
             claimants: 1.into(),
         });
         shared.spawn(Arc::clone(&shared.rounds).run());
-        shared.spawn(Arc::clone(&shared.deliveries).run());
+        shared.spawn(Arc::clone(&shared.outbound).run());
         shared.spawn(history::maintain(Arc::clone(&shared)));
         shared.spawn(history::heal_when_damaged(Arc::clone(&shared)));
         shared.spawn(history::free_when_full(Arc::clone(&shared)));
@@ -204,8 +204,8 @@ impl Broker {
 
     /// Returns the status of hooks and push providers, in the shards that this node leads.
     #[must_use]
-    pub fn delivery_status(&self) -> DeliveryStatus {
-        self.shared.deliveries.status()
+    pub fn outbound_status(&self) -> OutboundStatus {
+        self.shared.outbound.status()
     }
 
     /// Returns the memory that the devices of all local replicas count against `push.bytes`.
@@ -218,7 +218,7 @@ impl Broker {
     #[must_use]
     pub fn is_push_full(&self) -> bool {
         let limit = self.shared.deps.options.push_bytes;
-        self.shared.device_limits.is_full(self.push_bytes(), limit)
+        self.shared.push_limits.is_full(self.push_bytes(), limit)
     }
 
     /// Returns true if a local replica has a device that was registered without a token.
@@ -229,7 +229,7 @@ impl Broker {
 
     /// Makes the leaders on this node refuse registrations that need more memory, or admit them again.
     pub fn set_memory_short(&self, is_short: bool) {
-        let flag = &self.shared.device_limits.is_memory_short;
+        let flag = &self.shared.push_limits.is_memory_short;
         flag.store(is_short, Ordering::Relaxed);
     }
 
@@ -377,7 +377,7 @@ impl Broker {
         }
         self.shared.stop.cancel();
         self.shared.links.cancel();
-        self.shared.deliveries.close();
+        self.shared.outbound.close();
         self.supervisor.stop(None);
     }
 }

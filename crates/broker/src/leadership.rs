@@ -3,8 +3,8 @@
 
 mod announce;
 mod commit;
-mod devices;
 mod presence;
+mod push_devices;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,7 +45,7 @@ pub(crate) struct Leadership {
     pub(crate) fast_path: EphemeralFastPath,
     /// The members of the topics whose `$members` topic belongs to this shard.
     pub(crate) presence: Presence,
-    device_writes: devices::DeviceWrites,
+    device_writes: push_devices::DeviceWrites,
     role: watch::Receiver<Role>,
     running: Mutex<RunningTime>,
     handing_over: AtomicBool,
@@ -80,7 +80,7 @@ impl Leadership {
             over: CancellationToken::new(),
             ledger: Arc::default(),
             fast_path: EphemeralFastPath::default(),
-            device_writes: devices::DeviceWrites::default(),
+            device_writes: push_devices::DeviceWrites::default(),
             role,
             running,
             handing_over: AtomicBool::new(false),

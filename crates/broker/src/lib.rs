@@ -4,11 +4,9 @@
 //! The algorithms are in `core` and Raft is in `consensus`. This crate carries out their decisions.
 
 mod archive;
-mod backlogs;
 mod broker;
 mod confirm;
 mod deliver;
-mod device_limits;
 mod directory;
 mod dump;
 mod early;
@@ -23,8 +21,8 @@ mod machine;
 mod messages;
 mod metrics;
 mod moves;
-mod offline;
 mod options;
+mod outbound;
 mod pattern_feed;
 mod pattern_link;
 mod pending;
@@ -33,7 +31,6 @@ mod publish;
 mod replica;
 mod rounds;
 mod search;
-mod sender;
 mod served;
 mod service;
 mod shard;
@@ -48,4 +45,4 @@ pub use archive::verify_tables;
 pub use broker::{Broker, BuildError, ShardStatus};
 pub use metrics::Metrics;
 pub use options::{BrokerDeps, BrokerOptions};
-pub use sender::Sender;
+pub use outbound::sender::Sender;

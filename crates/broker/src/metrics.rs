@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_core::delivery::PushResult;
-use fanfare_core::device::Provider;
 use fanfare_core::hook::{HookId, Hooks};
+use fanfare_core::outbound::PushResult;
+use fanfare_core::push::device::Provider;
 use fanfare_host::{Counter, Gauge, Histogram};
 use parking_lot::Mutex;
 
@@ -94,12 +94,12 @@ pub struct Metrics {
     pub damaged: Counter,
     /// Actors that failed and were replaced.
     pub restarts: Counter,
-    pub deliveries: DeliveryCounters,
+    pub outbound: OutboundCounters,
 }
 
 /// The requests to hooks and push providers.
 #[derive(Debug, Default)]
-pub struct DeliveryCounters {
+pub struct OutboundCounters {
     /// The name of each hook, and its failed and successful requests.
     hook_requests: Mutex<BTreeMap<HookId, (String, [u64; 2])>>,
     pushes: [[Counter; PushResult::ALL.len()]; PROVIDERS.len()],
@@ -108,7 +108,7 @@ pub struct DeliveryCounters {
 impl Metrics {
     /// Returns the numbers of requests by the hook's name and their result, `ok` or `failed`.
     pub fn hook_requests(&self) -> Vec<(String, &'static str, u64)> {
-        let hooks = self.deliveries.hook_requests.lock();
+        let hooks = self.outbound.hook_requests.lock();
         let rows = hooks.values().flat_map(|(name, [failed, ok])| {
             [(name.clone(), "ok", *ok), (name.clone(), "failed", *failed)]
         });
@@ -118,7 +118,7 @@ impl Metrics {
     /// Returns the numbers of notifications by provider and result.
     pub fn pushes(&self) -> Vec<(Provider, PushResult, u64)> {
         let rows = PROVIDERS.into_iter().flat_map(|provider| {
-            let counters = &self.deliveries.pushes[provider as usize];
+            let counters = &self.outbound.pushes[provider as usize];
             PushResult::ALL.map(|result| (provider, result, counters[result as usize].get()))
         });
         rows.collect()
@@ -126,7 +126,7 @@ impl Metrics {
 
     /// Keeps counters for exactly these hooks.
     pub(crate) fn set_hooks(&self, hooks: &Hooks) {
-        let mut rows = self.deliveries.hook_requests.lock();
+        let mut rows = self.outbound.hook_requests.lock();
         rows.retain(|id, _| hooks.rows.contains_key(id));
         for (id, hook) in &hooks.rows {
             rows.entry(*id)
@@ -135,12 +135,12 @@ impl Metrics {
     }
 
     pub(crate) fn count_hook_request(&self, hook: HookId, is_ok: bool) {
-        if let Some((_, counts)) = self.deliveries.hook_requests.lock().get_mut(&hook) {
+        if let Some((_, counts)) = self.outbound.hook_requests.lock().get_mut(&hook) {
             counts[usize::from(is_ok)] += 1;
         }
     }
 
     pub(crate) fn count_push(&self, provider: Provider, result: PushResult) {
-        self.deliveries.pushes[provider as usize][result as usize].inc();
+        self.outbound.pushes[provider as usize][result as usize].inc();
     }
 }

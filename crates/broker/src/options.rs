@@ -15,7 +15,7 @@ use fanfare_host::{Rng, Tasks};
 use tokio::sync::watch;
 
 use crate::metrics::Metrics;
-use crate::sender::Sender;
+use crate::outbound::sender::Sender;
 
 /// The dependencies of a broker.
 pub struct BrokerDeps {

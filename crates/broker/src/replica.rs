@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use crate::archive::{Archive, Fault, Reader, Storage, Tables};
-use crate::backlogs::Backlogs;
+use crate::outbound::backlogs::Backlogs;
 use crate::pattern_feed::PatternFeed;
 use crate::watched::WatchedTopics;
 

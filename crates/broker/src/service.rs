@@ -2,8 +2,8 @@
 //! nodes to their shards.
 
 mod deletion;
-mod deliveries;
 mod describe;
+mod outbound;
 mod pages;
 mod patterns;
 mod topics;
@@ -15,7 +15,6 @@ use std::time::Duration;
 use fanfare_consensus::{ConfirmError, ProposeError};
 use fanfare_core::attach::LinkId;
 use fanfare_core::code::Code;
-use fanfare_core::delivery::call::Call;
 use fanfare_core::gap::{Answer, Gap, GapReason, Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::leader::refusals::REPLICAS_DIFFER;
@@ -26,6 +25,7 @@ use fanfare_core::link::{
 use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::message::Draft;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::outbound::call::Call;
 use fanfare_core::position::Position;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
@@ -224,10 +224,10 @@ impl Peer for Service {
         })
     }
 
-    fn deliveries(&self, calls: Vec<(ShardId, Call)>) -> Replies {
+    fn outbound_calls(&self, calls: Vec<(ShardId, Call)>) -> Replies {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
-            let execute = |(shard, call)| deliveries::execute(&shared, shard, call);
+            let execute = |(shard, call)| outbound::execute(&shared, shard, call);
             join_all(calls.into_iter().map(execute)).await
         })
     }

@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::Storage;
-use crate::device_limits::DeviceLimits;
 use crate::directory::Directory;
-use crate::offline::DeliveryActor;
 use crate::options::BrokerDeps;
+use crate::outbound::OutboundActor;
+use crate::outbound::push_limits::PushLimits;
 use crate::rounds::Rounds;
 use crate::search::Searches;
 
@@ -27,8 +27,8 @@ pub(crate) struct Shared {
     /// The replicas whose last start has failed for damaged rows, with a text that names the file.
     pub(crate) stopped_by_damage: Mutex<BTreeMap<ShardId, (ReplicaId, String)>>,
     pub(crate) rounds: Arc<Rounds>,
-    pub(crate) deliveries: Arc<DeliveryActor>,
-    pub(crate) device_limits: DeviceLimits,
+    pub(crate) outbound: Arc<OutboundActor>,
+    pub(crate) push_limits: PushLimits,
     /// Cancelled at shutdown, to stop the watch and tick tasks and the readers of publish links.
     pub(crate) stop: CancellationToken,
     /// Cancelled once all leaderships have ended, to close the delivery, pattern and presence links.

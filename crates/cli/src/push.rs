@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fanfare_client::{Admin, DeviceQuery, DeviceRow, TopicName, parse_start};
-use fanfare_core::device::DeviceId;
+use fanfare_core::push::device::DeviceId;
 use fanfare_core::seek::StartAt;
 use fanfare_host::{Clock as _, RealClock};
 use fanfare_server::admin_json;

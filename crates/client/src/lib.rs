@@ -152,7 +152,6 @@ pub use fanfare_rpc::roster::{
 };
 pub use fanfare_rpc::storage::{NodeStorage, ScrubStatus};
 pub use fanfare_types::code::{Advice, Code, Outcome};
-pub use fanfare_types::delivery::call::BlockedTopic;
 pub use fanfare_types::gap::{BadSince, Since, TrimmedBy};
 pub use fanfare_types::hook::Stamp as HookStamp;
 pub use fanfare_types::hook::retention::HookRetention;
@@ -163,6 +162,7 @@ pub use fanfare_types::message::{
 pub use fanfare_types::name::{BadTopicName, TopicName, TopicPattern};
 pub use fanfare_types::network::{BadNetwork, Network};
 pub use fanfare_types::node::{Addresses, NodeState, StoreState};
+pub use fanfare_types::outbound::call::BlockedTopic;
 pub use fanfare_types::pace::Pace;
 pub use fanfare_types::position::{BadPosition, Epoch, Offset, Position};
 pub use fanfare_types::presence::MemberData;

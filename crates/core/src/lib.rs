@@ -16,8 +16,8 @@ pub mod testing;
 
 pub use edge::*;
 pub use fanfare_types::{
-    address, code, cursor, delivery, device, fence, gap, hook, id, injected, level, limit, message,
-    name, network, notification, pace, position, receipt, rule, rule_change, secret, seek,
+    address, code, cursor, fence, gap, hook, id, injected, level, limit, message, name, network,
+    outbound, pace, position, push, receipt, rule, rule_change, secret, seek,
 };
 pub use metadata::*;
 pub use shards::*;

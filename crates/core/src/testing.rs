@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 pub use fanfare_types::testing::*;
 
-use crate::device::{Device, PushAddress, WebAddress};
 use crate::fence::Fence;
 use crate::gap::Since;
 use crate::hook::{Hook, HookFilter};
@@ -16,6 +15,7 @@ use crate::level::KNOWN;
 use crate::link::{PublishRequest, ResumeRequest};
 use crate::message::{Draft, Key};
 use crate::placement;
+use crate::push::device::{Device, PushAddress, WebAddress};
 use crate::secret::Secret;
 use crate::view::{
     Addresses, Bootstrap, Command, NewNode, Node, NodeState, Outcome, Placement, Refusal, Replica,

@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::device::{Provider, PushAddress};
 use fanfare_core::grant::Grants;
 use fanfare_core::id::NodeId;
 use fanfare_core::limit;
 use fanfare_core::pause::Backlog;
+use fanfare_core::push::device::{Provider, PushAddress};
 use fanfare_core::view::View;
 use fanfare_host::{Clock, Rng, Tasks};
 use fanfare_rpc::keys::{NewRevocation, Revocation};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::level::{OFFLINE, ON_DISK, TRIMS_ON_REQUEST};
+use fanfare_core::level::{ON_DISK, OUTBOUND, TRIMS_ON_REQUEST};
 use fanfare_core::link::{ReadError, Redirect};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Epoch;
@@ -37,7 +37,7 @@ pub(crate) async fn delete_topic(
         deleted => deleted,
     };
     let level = state.deps.view.borrow().level;
-    let Some(events) = name.events().filter(|_| level >= OFFLINE) else {
+    let Some(events) = name.events().filter(|_| level >= OUTBOUND) else {
         return deleted;
     };
     match Box::pin(delete_events(state, operator, &events)).await {

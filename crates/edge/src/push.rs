@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use fanfare_core::code::Code;
-use fanfare_core::delivery::PushEvent;
-use fanfare_core::delivery::call::DevicePage;
-use fanfare_core::device::{Device, DeviceFilter, DeviceId, PushAddress};
 use fanfare_core::grant::Act;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::outbound::PushEvent;
+use fanfare_core::outbound::call::DevicePage;
 use fanfare_core::position::Position;
+use fanfare_core::push::device::{Device, DeviceFilter, DeviceId, PushAddress};
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::keys::{NewRevocation, Revocation};
 

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use fanfare_core::activity::{Activity, ActivityLog, Origin, TraceKind, TracePage, session_id};
 use fanfare_core::code::Code;
-use fanfare_core::delivery::{PushEvent, PushResult};
 use fanfare_core::gap::{Answer, Gap, GapReason, Resumed, TrimmedBy};
 use fanfare_core::id::NodeId;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::outbound::{PushEvent, PushResult};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::wildcard;

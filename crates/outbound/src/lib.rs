@@ -3,8 +3,8 @@
 //! This crate makes one attempt and reports its result. `core` decides what to send, and when.
 
 pub mod client;
+pub mod hook;
 pub mod postgres;
 pub mod push;
 #[cfg(test)]
 mod testing;
-pub mod webhook;

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
-use fanfare_core::delivery::{PushRequest, SendResult};
-use fanfare_core::device::{Provider, PushAddress};
+use fanfare_core::outbound::{PushRequest, SendResult};
+use fanfare_core::push::device::{Provider, PushAddress};
 use parking_lot::RwLock;
 
 use crate::client::Network;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use fanfare_core::device::WebAddress;
+use fanfare_core::push::device::WebAddress;
 use fanfare_host::simulated::{self, Machine, PausedClock};
 use fanfare_host::{Counter, Listener, TlsConnector};
 use http::{HeaderMap, Request, Response};

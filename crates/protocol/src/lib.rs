@@ -8,6 +8,7 @@ pub mod chunk;
 mod field;
 pub mod header;
 pub mod history;
+pub mod hook;
 pub mod html;
 pub mod json;
 pub mod limit;
@@ -22,7 +23,6 @@ pub mod spelling;
 pub mod sse;
 pub mod start;
 pub mod stream;
-pub mod webhook;
 pub mod ws;
 
 #[cfg(test)]

@@ -31,14 +31,14 @@ pub mod inspect;
 pub mod items;
 #[cfg(feature = "node")]
 pub mod members;
-#[cfg(feature = "node")]
-pub mod notification;
 mod pb;
 #[cfg(feature = "node")]
 pub mod peer;
 #[cfg(feature = "node")]
 pub mod proof;
 pub mod public;
+#[cfg(feature = "node")]
+pub mod push;
 #[cfg(feature = "node")]
 pub mod raft;
 pub mod received;

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use fanfare_core::delivery::call::{Call, Reply};
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{
@@ -13,6 +12,7 @@ use fanfare_core::link::{
 use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicPattern;
+use fanfare_core::outbound::call::{Call, Reply};
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
@@ -112,7 +112,7 @@ pub trait Peer: Send + Sync + 'static {
     }
 
     /// Runs calls about hooks and devices, in shards that this node leads.
-    fn deliveries(&self, calls: Vec<(ShardId, Call)>) -> Replies {
+    fn outbound_calls(&self, calls: Vec<(ShardId, Call)>) -> Replies {
         let reroute = Err(ReadError::Reroute(Redirect::default()));
         Box::pin(std::future::ready(vec![reroute; calls.len()]))
     }

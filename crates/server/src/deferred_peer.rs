@@ -3,7 +3,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use fanfare_core::delivery::call::Call;
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{
@@ -13,6 +12,7 @@ use fanfare_core::link::{
 use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicPattern;
+use fanfare_core::outbound::call::Call;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
@@ -124,9 +124,9 @@ impl Peer for DeferredPeer {
         }
     }
 
-    fn deliveries(&self, calls: Vec<(ShardId, Call)>) -> Replies {
+    fn outbound_calls(&self, calls: Vec<(ShardId, Call)>) -> Replies {
         match self.0.get() {
-            Some(peer) => peer.deliveries(calls),
+            Some(peer) => peer.outbound_calls(calls),
             None => ready(vec![Err(redirect()); calls.len()]).boxed(),
         }
     }

@@ -22,18 +22,18 @@ use crate::remarks::Remarks;
 use fanfare_http::ConnectionMetrics;
 
 mod capacity;
-mod deliveries;
 mod edge_nodes;
 mod files;
+mod outbound;
 mod outbox;
 mod refusals;
 mod rows;
 
 use capacity::CapacityGauges;
-use deliveries::DeliveryGauges;
 use edge_nodes::EdgeNodeGauges;
 use files::FileGauges;
 pub(crate) use files::scrub_age;
+use outbound::OutboundGauges;
 use outbox::OutboxGauges;
 use refusals::RefusalGauges;
 
@@ -46,7 +46,7 @@ pub(crate) struct Metrics {
     pub(crate) gauges: NodeGauges,
     pub(crate) capacity: CapacityGauges,
     pub(crate) files: FileGauges,
-    pub(crate) deliveries: DeliveryGauges,
+    pub(crate) outbound: OutboundGauges,
     pub(crate) edge_nodes: EdgeNodeGauges,
     pub(crate) outbox: OutboxGauges,
     pub(crate) refusals: RefusalGauges,

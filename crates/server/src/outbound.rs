@@ -1,17 +1,17 @@
-//! Connects the broker's deliveries and the edge's registrations to the `outbound` crate.
+//! Connects the broker's `Sender` and the edge's registrations to the `outbound` crate.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
 use fanfare_broker::Sender;
-use fanfare_core::delivery::{GoneDevice, HookRequest, PushEvent, PushRequest, SendResult};
-use fanfare_core::device::{Provider, PushAddress};
+use fanfare_core::outbound::{GoneDevice, HookRequest, PushEvent, PushRequest, SendResult};
+use fanfare_core::push::device::{Provider, PushAddress};
 use fanfare_edge::config::PushProviders;
 use fanfare_edge::{Edge, PushTrace};
 use fanfare_host::{Clock, Connector, TlsConnector};
 use fanfare_outbound::client::Network;
+use fanfare_outbound::hook::HookClient;
 use fanfare_outbound::push::Providers;
-use fanfare_outbound::webhook::Webhooks;
 use futures_util::future::BoxFuture;
 
 /// A node's clients for other systems. They have no tasks or connections until they are used.
@@ -20,7 +20,7 @@ pub(crate) struct Outbound {
     /// The machine's connector, without the mutual TLS that nodes use between them.
     pub(crate) connector: Arc<dyn Connector>,
     pub(crate) tls: TlsConnector,
-    pub(crate) webhooks: Webhooks,
+    pub(crate) hooks: HookClient,
     pub(crate) providers: Arc<Providers>,
     /// Set once the edge exists, which is built after the broker and keeps it alive.
     edge: Arc<OnceLock<(Weak<Edge>, PushTrace)>>,
@@ -34,7 +34,7 @@ impl Outbound {
             connector: Arc::clone(&network.connector),
             tls: network.tls.clone(),
             clock: Arc::clone(&network.clock),
-            webhooks: Webhooks::new(&network),
+            hooks: HookClient::new(&network),
             providers: Arc::new(Providers::new(network)),
             edge: Arc::default(),
         }
@@ -56,15 +56,15 @@ impl Outbound {
 
 impl Sender for Outbound {
     fn post(&self, request: HookRequest) -> BoxFuture<'static, SendResult> {
-        let (webhooks, wall_ms) = (self.webhooks.clone(), self.clock.wall_ms());
+        let (hooks, wall_ms) = (self.hooks.clone(), self.clock.wall_ms());
         Box::pin(async move {
-            let body = fanfare_protocol::webhook::body(&request.hook.name, &request.body, wall_ms);
-            webhooks.send(&request, body.into()).await
+            let body = fanfare_protocol::hook::body(&request.hook.name, &request.body, wall_ms);
+            hooks.send(&request, body.into()).await
         })
     }
 
     fn max_posts(&self) -> Option<u32> {
-        Some(self.webhooks.max_requests())
+        Some(self.hooks.max_requests())
     }
 
     fn push(&self, request: PushRequest) -> BoxFuture<'static, SendResult> {

@@ -71,7 +71,7 @@ pub const PRESENCE: u32 = 8;
 pub const ON_DISK: u32 = 9;
 
 /// From this level, shards keep cursors for webhooks and devices, and the keys of the outbox.
-pub const OFFLINE: u32 = 10;
+pub const OUTBOUND: u32 = 10;
 
 /// From this level, revocations can be lifted and limited, and are dated by two clocks. Hooks keep
 /// several replaced secrets and count their changes. Hooks and API keys record who created them.

@@ -8,7 +8,7 @@ mod fault_tracker;
 pub mod history;
 pub mod logs;
 pub mod net;
-mod offline;
+mod outbound;
 pub mod peer_proxy;
 pub mod place;
 pub mod plan;

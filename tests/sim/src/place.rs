@@ -11,7 +11,7 @@ use fanfare_host::{PowerLost, SeededRng};
 use fanfare_server::barrier::Barriers;
 use fanfare_server::config::Config;
 use fanfare_server::node::{Deps, Listeners, Mode, Node, NodeInspector, Removed};
-use fanfare_workload::offline::service_account;
+use fanfare_workload::outbound::service_account;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -19,7 +19,7 @@ use crate::clock::SimClock;
 use crate::disk::{SimDisk, Taken};
 use crate::history::Activity;
 use crate::net::{SimConnector, SimListener};
-use crate::offline;
+use crate::outbound;
 use crate::peer_proxy::PeerProxy;
 use crate::plan::Plan;
 
@@ -95,9 +95,9 @@ impl Place {
         config.history.scrub_every = plan.scrub_every;
         config.raft.election = plan.election;
         config.shutdown.grace = Duration::from_secs(2);
-        if plan.offline {
+        if plan.outbound {
             config.push.fcm.account_file = "/etc/account.json".into();
-            config.push.fcm.url = offline::URL.to_owned();
+            config.push.fcm.url = outbound::URL.to_owned();
         }
         let seed = plan.seed ^ (at as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         Self {
@@ -277,7 +277,7 @@ impl Place {
         };
         let path = &self.config.push.fcm.account_file;
         if path.is_absolute() {
-            self.disk.install(path, service_account(offline::URL));
+            self.disk.install(path, service_account(outbound::URL));
         }
         let deps = Deps {
             clock: Arc::new(self.clock.clone()),

@@ -118,7 +118,7 @@ pub struct Plan {
     /// The number of subscribers that follow all durable topics with a pattern.
     pub pattern_readers: usize,
     /// Whether hooks and push devices are among the subscribers.
-    pub offline: bool,
+    pub outbound: bool,
     /// The interval between a publisher's drafts.
     pub pace: Duration,
     pub payload: usize,
@@ -157,7 +157,7 @@ impl Plan {
             publishers: 2,
             subscribers: 6,
             pattern_readers: 0,
-            offline: false,
+            outbound: false,
             pace: Duration::from_millis(50),
             payload: 64,
             users: 40,
@@ -197,7 +197,7 @@ impl Plan {
             publishers: rng.random_range(1..=4),
             subscribers: rng.random_range(4..=12),
             pattern_readers: 1,
-            offline: true,
+            outbound: true,
             pace: ms([10, 30, 100][rng.random_range(0..3)]),
             payload: [64, 64, 1_000][rng.random_range(0..3)],
             ..Self::healthy(seed, nodes)

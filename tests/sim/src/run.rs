@@ -10,7 +10,7 @@ use fanfare_checker::{Event, Line, Report, Run};
 use fanfare_client::Transport;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::{Class, RuleLayer};
-use fanfare_workload::offline::OfflineReaders;
+use fanfare_workload::outbound::OutboundReaders;
 use fanfare_workload::{
     Balancer, Environment, PatternReader, Publisher, PublisherOptions, Replicas, Start, Subscriber,
     SubscriberOptions, verify,
@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::client::{connector, machine, node};
 use crate::clock::true_ms;
 use crate::history::History;
-use crate::offline::Offline;
+use crate::outbound::Outbound;
 use crate::plan::Plan;
 use crate::random_faults;
 use crate::users::{self, ROOMS};
@@ -68,7 +68,7 @@ pub struct Load {
     stop_reading: CancellationToken,
     publishers: Running<Result<()>>,
     readers: Running<Result<()>>,
-    offline: Option<Offline>,
+    outbound: Option<Outbound>,
 }
 
 /// Runs a plan. An error is a failure too: a panic, a node that exited, or a timeout.
@@ -116,12 +116,12 @@ impl Load {
     pub fn begin(world: &mut World) -> Result<Self> {
         put_rules(world)?;
         let (stop_publishing, stop_reading) = (CancellationToken::new(), CancellationToken::new());
-        let offline = world.plan.offline.then(|| {
+        let outbound = world.plan.outbound.then(|| {
             let env = environment(world, 43, 0);
-            Offline::start(world, env, stop_publishing.clone())
+            Outbound::start(world, env, stop_publishing.clone())
         });
         Ok(Self {
-            offline: offline.transpose()?,
+            outbound: outbound.transpose()?,
             publishers: publishers(world, &stop_publishing),
             readers: readers(world, &stop_reading, &stop_publishing),
             stop_publishing,
@@ -136,8 +136,8 @@ impl Load {
         world.pass(world.plan.frozen_time + GRACE)?;
         self.stop_reading.cancel();
         world.finish("readers at the head", &self.readers, SETTLE)??;
-        if let Some(offline) = self.offline {
-            offline.finish(&mut world)?;
+        if let Some(outbound) = self.outbound {
+            outbound.finish(&mut world)?;
         }
         let replicas = dump(&mut world)?;
         ensure!(world.safety.states() > 0, "no invariant was checked");
@@ -148,7 +148,7 @@ impl Load {
         if report.is_clean() && world.plan.users > 0 {
             let lacks = report.presence.lacks().unwrap_or_default();
             ensure!(lacks.is_empty(), "no {lacks} were verified\n{report}");
-            let was_announced = !world.plan.offline || report.readers.presence_events > 0;
+            let was_announced = !world.plan.outbound || report.readers.presence_events > 0;
             ensure!(was_announced, "no hook got a presence event\n{report}");
         }
         Ok(Outcome {
@@ -264,10 +264,10 @@ fn publishers(world: &mut World, stop: &CancellationToken) -> Running<Result<()>
         env: environment(world, 31, n),
         stop: stop.clone(),
     };
-    let notifier = || OfflineReaders::publisher(environment(world, 47, 0), stop.clone());
+    let notifier = || OutboundReaders::publisher(environment(world, 47, 0), stop.clone());
     let all = (0..plan.publishers)
         .map(publisher)
-        .chain(plan.offline.then(notifier));
+        .chain(plan.outbound.then(notifier));
     let all = try_join_all(all.map(Publisher::run));
     world.begin("publishers", async { all.await.map(drop) })
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use fanfare_client::Machine;
-use fanfare_workload::offline::OfflineReaders;
+use fanfare_workload::outbound::OutboundReaders;
 use fanfare_workload::{
     Balancer, Environment, EventLog, Node, PatternReader, Publisher, PublisherOptions, Replicas,
     Subscriber, SubscriberOptions,
@@ -27,7 +27,7 @@ const DUMP_INTERVAL: Duration = Duration::from_millis(200);
 pub struct Clients {
     pub env: Environment,
     pub users: Users,
-    pub offline: Option<OfflineReaders>,
+    pub outbound: Option<OutboundReaders>,
     pub publishers: JoinSet<Result<()>>,
     pub stop_publishing: CancellationToken,
     subscribers: JoinSet<Result<()>>,
@@ -57,7 +57,7 @@ impl Clients {
                 deadline,
             },
             users: Users::default(),
-            offline: None,
+            outbound: None,
             publishers: JoinSet::new(),
             stop_publishing: stop,
             subscribers: JoinSet::new(),
@@ -127,8 +127,8 @@ impl Clients {
         while let Some(ended) = self.subscribers.join_next().await {
             behind.extend(ended?.err().map(|lack| format!("{lack:#}")));
         }
-        if let Some(offline) = self.offline.take() {
-            behind.extend(offline.finish().await.err().map(|why| format!("{why:#}")));
+        if let Some(outbound) = self.outbound.take() {
+            behind.extend(outbound.finish().await.err().map(|why| format!("{why:#}")));
         }
         Ok(behind)
     }

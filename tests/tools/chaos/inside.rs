@@ -15,7 +15,7 @@ use fanfare_tests::load::clients::record_replicas;
 use fanfare_tests::load::pauses::pauses;
 use fanfare_tests::process;
 use fanfare_tests::wire::grpc;
-use fanfare_workload::offline::service_account;
+use fanfare_workload::outbound::service_account;
 use fanfare_workload::{EventLog, save, verify};
 
 use super::attack::{Active, HEALTHY_TIMEOUT, Injector};

@@ -11,7 +11,7 @@ use fanfare_host::TcpListener;
 use fanfare_tests::load::clients::{Clients, ENDLESS};
 use fanfare_tests::load::users::{self, IDLE_TIMEOUT};
 use fanfare_tests::wire::grpc::{self, pb};
-use fanfare_workload::offline::{OfflineReaders, ReaderOptions};
+use fanfare_workload::outbound::{OutboundReaders, ReaderOptions};
 use fanfare_workload::{Node, PublisherOptions, Start};
 
 use super::edges::EdgeContainer;
@@ -125,9 +125,9 @@ pub(super) async fn start(
             lossy: true,
         };
         let (env, stop) = (clients.env.clone(), clients.stop_publishing.clone());
-        let publisher = OfflineReaders::publisher(env.clone(), stop.clone());
+        let publisher = OutboundReaders::publisher(env.clone(), stop.clone());
         let listener = TcpListener::bind(ENDPOINT).await?;
-        clients.offline = Some(OfflineReaders::start(env, listener, options, stop).await?);
+        clients.outbound = Some(OutboundReaders::start(env, listener, options, stop).await?);
         clients.publishers.spawn(publisher.run());
     }
     let interval = |publishers: usize| {

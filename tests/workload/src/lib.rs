@@ -9,7 +9,7 @@ mod balancer;
 mod event_log;
 pub mod grpc;
 pub mod members;
-pub mod offline;
+pub mod outbound;
 mod pattern_reader;
 pub mod peer_calls;
 mod publisher;

@@ -10,7 +10,7 @@ use fanfare_client::{Connector, Position, TopicName};
 use crate::event_log::EventLog;
 use crate::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::grpc::{self, pb};
-use crate::offline::EVENTS_PREFIX;
+use crate::outbound::EVENTS_PREFIX;
 
 /// The contents of all replicas.
 pub struct Replicas {

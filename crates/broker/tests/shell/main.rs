@@ -10,7 +10,7 @@ mod divergence;
 mod ephemeral;
 mod fast_path;
 mod handover;
-mod offline;
+mod outbound;
 mod patterns;
 mod publish;
 mod reads;

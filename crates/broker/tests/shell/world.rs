@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::clients::Publisher;
-use crate::offline::Receiver;
+use crate::outbound::Receiver;
 
 pub(crate) const SHARD: ShardId = ShardId(0);
 /// The first node, which is the only one in most tests.

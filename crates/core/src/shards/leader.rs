@@ -11,7 +11,8 @@
 //!   entry, [`Feed::offer_new_messages`] offers it the new messages. [`ListenerTimeout`] detaches
 //!   it from a leader that has lost its majority.
 //! - **Periodically**, [`Maintenance::next`] returns the commands that the leader itself proposes.
-//! - **Hooks and devices** get their messages from [`Deliveries`], of which each node has one.
+//! - **Hooks and devices** get their messages from [`OutboundScheduler`], of which each node has
+//!   one.
 //! - **A successor** takes over through [`Handover`].
 //! - **When the leadership ends**, [`Drafts::abandon`], [`Handover::end`] and
 //!   [`ActiveTopics::close`] return all pending requests. They are redirected to the next leader,
@@ -21,24 +22,24 @@
 //! `C3` and similar numbers refer to the clauses of docs/contract.md.
 
 mod active_topics;
-pub mod deliveries;
 mod drafts;
 mod feed;
 mod handover;
 mod listener_timeout;
 mod maintenance;
+pub mod outbound;
 pub mod refusals;
 mod scheduler;
 mod waiting;
 mod work;
 
 pub use active_topics::{Access, ActiveTopics, Blocked, TopicRejection, Use};
-pub use deliveries::Deliveries;
 pub use drafts::{BatchEnd, BatchId, Drafts, NextBatch};
 pub use feed::{Feed, FeedUpdate, Unused};
 pub use handover::{Finished, Handover, MAX_BEHIND};
 pub use listener_timeout::ListenerTimeout;
 pub use maintenance::{Due, Maintenance, Streams, Wanted};
+pub use outbound::OutboundScheduler;
 pub use scheduler::{Next, RoundId, Scheduler};
 pub use waiting::{Request, Waiting};
 pub use work::{Decision, Response, Standing, Ticket, Work, verdict};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fanfare_core::hook::{HookFilter, HookId, HookTable};
 use fanfare_core::id::Term;
-use fanfare_core::level::OFFLINE;
+use fanfare_core::level::OUTBOUND;
 use fanfare_core::message::Content;
 use fanfare_core::presence::{EventBudget, Rooms};
 use fanfare_core::shard::{At, Command, Entry, Secret, Shard};
@@ -41,7 +41,7 @@ impl Log {
         log.apply(Command::Begin {
             epoch_counter: 1,
             secret: Secret([7; 32]),
-            level: OFFLINE,
+            level: OUTBOUND,
         });
         log
     }

@@ -7,7 +7,7 @@ use fanfare_core::limit::{LARGE_FRAME, PAYLOAD};
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::View;
-use fanfare_rpc::notification;
+use fanfare_rpc::push;
 
 use super::{Publisher, Shared};
 
@@ -61,7 +61,7 @@ impl Shared {
             return Err(refuse(Code::PayloadTooLarge, why));
         }
         if push_after.is_some() {
-            notification::parse(payload).map_err(|why| refuse(Code::InvalidPayload, why))?;
+            push::parse(payload).map_err(|why| refuse(Code::InvalidPayload, why))?;
         }
         Ok(())
     }

@@ -93,7 +93,7 @@ fn needs_upgrade(view: &View, level: u32, what: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::level::OFFLINE;
+    use fanfare_core::level::OUTBOUND;
     use fanfare_core::testing::{cluster_at, retain, retain_age, retain_bytes};
 
     use super::*;
@@ -105,9 +105,12 @@ mod tests {
         let check = |level, class| {
             check(&cluster_at(level, 1, 1), None, class, &rules).map_err(|why| why.code)
         };
-        assert_eq!(check(OFFLINE, Class::Durable), Ok(()));
+        assert_eq!(check(OUTBOUND, Class::Durable), Ok(()));
         assert_eq!(check(ON_DISK, Class::Durable), Err(Code::NotReady));
-        assert_eq!(check(OFFLINE, Class::Ephemeral), Err(Code::InvalidArgument));
+        assert_eq!(
+            check(OUTBOUND, Class::Ephemeral),
+            Err(Code::InvalidArgument)
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use fanfare_core::hook::Hooks;
-use fanfare_outbound::webhook::check_url;
+use fanfare_outbound::hook::check_url;
 use serde::{Deserialize, Serialize};
 
 use super::origins;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use fanfare_core::delivery::SendResult;
-use fanfare_core::delivery::batch::BatchLimit;
+use fanfare_core::outbound::SendResult;
+use fanfare_core::outbound::batch::BatchLimit;
 use fanfare_host::Clock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -8,13 +8,13 @@ mod registration;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::delivery::batch::BatchLimit;
-use fanfare_core::delivery::{HookBody, REQUEST_TIMEOUT, SendResult};
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::outbound::batch::BatchLimit;
+use fanfare_core::outbound::{HookBody, REQUEST_TIMEOUT, SendResult};
 use fanfare_core::view::Command;
 use fanfare_edge::config::EdgeDeps;
 use fanfare_host::{LogThrottle, within};
-use fanfare_outbound::webhook::Webhooks as Client;
+use fanfare_outbound::hook::HookClient as Client;
 use futures_util::future::BoxFuture;
 
 use super::Apps;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use fanfare_core::delivery::SendResult;
+use fanfare_core::outbound::SendResult;
 use http::{StatusCode, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::delivery::{PushRequest, SendResult};
+use fanfare_core::outbound::{PushRequest, SendResult};
 use fanfare_host::Alpn;
 use parking_lot::Mutex;
 use serde_json::json;

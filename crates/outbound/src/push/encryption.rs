@@ -4,7 +4,7 @@ use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::agreement::{ECDH_P256, ParsedPublicKey, PrivateKey, UnparsedPublicKey, agree};
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
-use fanfare_core::device::WebAddress;
+use fanfare_core::push::device::WebAddress;
 
 const RECORD_SIZE: u32 = 4_096;
 const LAST_RECORD: u8 = 2;

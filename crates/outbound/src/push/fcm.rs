@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::delivery::{PushRequest, REQUEST_TIMEOUT, SendResult};
+use fanfare_core::outbound::{PushRequest, REQUEST_TIMEOUT, SendResult};
 use fanfare_host::{Alpn, Clock, within};
 use serde_json::Value;
 use tokio::sync::Mutex;

@@ -1,7 +1,7 @@
 //! The JSON that each provider receives for a notification.
 
-use fanfare_core::delivery::PushRequest;
-use fanfare_core::notification::Notification;
+use fanfare_core::outbound::PushRequest;
+use fanfare_core::push::notification::Notification;
 use serde_json::{Value, json};
 
 pub(super) fn collapse_key(request: &PushRequest) -> String {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::rsa::{KeyPair, KeySize};
-use fanfare_core::delivery::REQUEST_TIMEOUT;
-use fanfare_core::notification::Notification;
+use fanfare_core::outbound::REQUEST_TIMEOUT;
 use fanfare_core::position::Position;
+use fanfare_core::push::notification::Notification;
 use fanfare_core::testing::topic;
 use fanfare_host::within;
 use serde_json::json;

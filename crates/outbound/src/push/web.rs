@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::delivery::{PushRequest, SendResult};
-use fanfare_core::device::WebAddress;
+use fanfare_core::outbound::{PushRequest, SendResult};
+use fanfare_core::push::device::WebAddress;
 use fanfare_host::Alpn;
 use parking_lot::Mutex;
 use serde_json::json;

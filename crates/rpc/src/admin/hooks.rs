@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use fanfare_types::delivery::call::{self, BlockedTopic, DeviceStatus, HookStatus};
 use fanfare_types::hook::retention::HookRetention;
 use fanfare_types::hook::{Hook, Stamp};
 use fanfare_types::id::ShardId;
 use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::outbound::call::{self, BlockedTopic, DeviceStatus, HookStatus};
 
 use crate::caller::{Caller, Reply};
 use crate::convert::wire::{Millis, Unindexed, wire, wire_names};

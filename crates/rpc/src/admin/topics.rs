@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use fanfare_types::code::Code;
-use fanfare_types::level::OFFLINE;
+use fanfare_types::level::OUTBOUND;
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::position::{Epoch, Offset, Position};
 use fanfare_types::receipt::Refusal;
@@ -211,7 +211,7 @@ impl TopicRow {
     #[doc(hidden)]
     pub fn newer_rules_in(pattern: &PatternRules) -> PatternRules {
         let mut newer = PatternRules::default();
-        for (rule, value) in Definition::set_in(pattern).filter(|(rule, _)| rule.level > OFFLINE) {
+        for (rule, value) in Definition::set_in(pattern).filter(|(rule, _)| rule.level > OUTBOUND) {
             rule.set(&mut newer, value);
         }
         newer

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use fanfare_core::code::{Code, Outcome};
-use fanfare_core::delivery::call::Call;
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{
@@ -12,6 +11,7 @@ use fanfare_core::link::{
 };
 use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace, needs_upgrade};
 use fanfare_core::name::TopicPattern;
+use fanfare_core::outbound::call::Call;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
@@ -208,7 +208,7 @@ impl Peer for Remote {
         })
     }
 
-    fn deliveries(&self, calls: Vec<(ShardId, Call)>) -> Replies {
+    fn outbound_calls(&self, calls: Vec<(ShardId, Call)>) -> Replies {
         let (remote, within) = (self.clone(), self.dialer.settings.long_timeout);
         let (count, calls) = (calls.len(), calls.to_wire());
         Box::pin(async move {

@@ -8,8 +8,6 @@ pub(crate) mod cluster;
 #[cfg(feature = "node")]
 pub(crate) mod content;
 #[cfg(feature = "node")]
-mod delivery;
-#[cfg(feature = "node")]
 pub(crate) mod edges;
 #[cfg(test)]
 mod golden_tests;
@@ -25,6 +23,8 @@ mod matching;
 #[cfg(feature = "node")]
 pub(crate) mod membership;
 pub(crate) mod message;
+#[cfg(feature = "node")]
+mod outbound;
 pub(crate) mod presence;
 #[cfg(feature = "node")]
 mod presence_link;

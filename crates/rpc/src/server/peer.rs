@@ -145,7 +145,11 @@ impl Links for PeerService {
 
     async fn deliveries(&self, call: Request<pb::DeliveryCalls>) -> Rpc<pb::DeliveryResults> {
         let (_, pb::DeliveryCalls { calls }) = self.verify_call(call)?;
-        let results = self.peer.deliveries(Vec::from_wire(calls)?).await.to_wire();
+        let results = self
+            .peer
+            .outbound_calls(Vec::from_wire(calls)?)
+            .await
+            .to_wire();
         Ok(Response::new(pb::DeliveryResults { results }))
     }
 

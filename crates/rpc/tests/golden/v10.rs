@@ -1,10 +1,10 @@
 //! Version 10: feature level 10 adds hooks, devices, their cursors, presence events, the rule
 //! `push_after` and the outbox.
 
-use fanfare_core::device::{Device, DeviceChange, PushAddress};
 use fanfare_core::hook::{Hook, HookChange, HookId, HookTable, Rotation};
 use fanfare_core::position::Position;
 use fanfare_core::presence::{Member, MemberData};
+use fanfare_core::push::device::{Device, DeviceChange, PushAddress};
 use fanfare_core::rule::{PatternRules, RuleTable};
 use fanfare_core::shard::{Advance, Announcement, Batch, Command, Losses, RoomChange, Secret};
 use fanfare_core::testing::{device, hook, outbox_row, topic};

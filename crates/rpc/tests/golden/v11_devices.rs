@@ -1,6 +1,6 @@
 //! Version 11: a device has a time, loses deleted topics, and can be pruned or remembered as gone.
 
-use fanfare_core::device::{Device, DeviceChange, DeviceFilter};
+use fanfare_core::push::device::{Device, DeviceChange, DeviceFilter};
 use fanfare_core::shard::Command;
 use fanfare_core::testing::{device, topic};
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::credential::check_subject;
-use fanfare_core::device::{Device, DeviceFilter, DeviceId};
 use fanfare_core::hook::{Hook, HookChange, HookFilter, HookId, Rotation, Stamp};
+use fanfare_core::push::device::{Device, DeviceFilter, DeviceId};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::secret::Secret;
 use fanfare_core::view::{Command, View};
 use fanfare_edge::Operator;
-use fanfare_outbound::webhook::{check_url, secret_text};
+use fanfare_outbound::hook::{check_url, secret_text};
 use fanfare_rpc::hooks::{
     DevicePage, DeviceQuery, DeviceRow, HookAdmin, HookList, HookRow, HookSecret, HookUpdate,
     NewHook,

@@ -2,7 +2,7 @@
 
 use fanfare_core::code::Code;
 use fanfare_core::id::Term;
-use fanfare_core::level::OFFLINE;
+use fanfare_core::level::OUTBOUND;
 use fanfare_core::outbox::SHARD;
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::inspect::{NodeRequest, NodeResponse, Responses};
@@ -18,9 +18,9 @@ impl OutboxAdmin for Admin {
         let admin = self.as_viewer(&caller).map(|_| self.clone());
         Box::pin(async move {
             let admin = admin?;
-            if admin.handle.view().borrow().level < OFFLINE {
+            if admin.handle.view().borrow().level < OUTBOUND {
                 let why = format!(
-                    "the outbox needs feature level {OFFLINE}: run `fanfare cluster upgrade`"
+                    "the outbox needs feature level {OUTBOUND}: run `fanfare cluster upgrade`"
                 );
                 return Err(Refusal::new(Code::NotReady, why));
             }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use fanfare_core::device::Provider;
+use fanfare_core::push::device::Provider;
 use fanfare_host::{Clock, Disk, run_blocking};
 use fanfare_outbound::push::{
     Account, ApnsAccount, FcmAccount, Hosts, Providers, SigningKey, WebAccount,

@@ -57,7 +57,7 @@ fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
         bad_blocks: Counter "history_bad_blocks", "Blocks of history files that were found damaged";
         healed_blocks: Counter "history_healed_blocks", "Damaged blocks that were restored from other replicas";
         restarts: Counter "actor_restarts", "Parts of the process that failed and were restarted";
-    } except deliveries)
+    } except outbound)
 }
 
 fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
@@ -210,7 +210,7 @@ impl Metrics {
             store(&self.store),
             self.capacity.rows(),
             self.files.rows(),
-            self.deliveries.rows(&self.broker),
+            self.outbound.rows(&self.broker),
             self.edge_nodes.rows(),
             self.outbox.rows(),
             self.refusals.rows(),

@@ -93,7 +93,7 @@ impl Public {
                 Arc::clone(&base.clock),
                 base.close.clone(),
             ),
-            pusher_webhooks: pusher::Webhooks::new(&gateway, base.outbound.webhooks.clone()),
+            pusher_webhooks: pusher::Webhooks::new(&gateway, base.outbound.hooks.clone()),
             gateway,
         };
         let sessions = config.edge.max_sessions;

@@ -1,9 +1,9 @@
 //! Connects the gateway's Pusher webhooks to the broker and the metadata.
 
 use fanfare_broker::Sender;
-use fanfare_core::delivery::{GoneDevice, HookRequest, PushEvent, PushRequest, SendResult};
 use fanfare_core::hook::HookFormat;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::outbound::{GoneDevice, HookRequest, PushEvent, PushRequest, SendResult};
 use fanfare_core::view::{Command, Outcome};
 use fanfare_gateway::pusher::{WebhookNode, Webhooks};
 use futures_util::future::BoxFuture;

@@ -259,10 +259,10 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
             handle.unconfirmed_budget(),
         );
         if rounds.is_multiple_of(COMPARE_EVERY) {
-            let (deliveries, status) = (&shared.metrics.deliveries, broker.delivery_status());
-            deliveries.update_devices(&broker, &shared.config, &shared.metrics.remarks);
+            let (outbound, status) = (&shared.metrics.outbound, broker.outbound_status());
+            outbound.update_devices(&broker, &shared.config, &shared.metrics.remarks);
             let view = shared.views.borrow();
-            deliveries.update(&view.hooks, &status, &shared.metrics.remarks);
+            outbound.update(&view.hooks, &status, &shared.metrics.remarks);
             let log_budget = shared.config.log.budget_at(view.level);
             shared.groups.store.set_log_budget(log_budget);
             let own = view.nodes.get(&handle.identity().node);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::fence::Fence;
 use fanfare_core::grant::{Grants, Rights};
-use fanfare_core::level::OFFLINE;
+use fanfare_core::level::OUTBOUND;
 use fanfare_core::message::Draft;
 use fanfare_core::outbox::{Disposal, Progress, Round, SHARD, Settlement};
 use fanfare_core::receipt::Refusal;
@@ -43,9 +43,9 @@ impl<'a> Rounds<'a> {
     /// Runs a round, and returns the number of its rows.
     pub(super) async fn run(&mut self, fence: Fence, must_count: bool) -> Result<usize, String> {
         let relay = self.relay;
-        if relay.view.borrow().level < OFFLINE {
+        if relay.view.borrow().level < OUTBOUND {
             return Err(format!(
-                "it needs feature level {OFFLINE}: run `fanfare cluster upgrade`"
+                "it needs feature level {OUTBOUND}: run `fanfare cluster upgrade`"
             ));
         }
         // Any error drops the connection, because the name may now lead to another server.

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::{Class, DAY, Html, PushAfter, RuleLayer, Slow};
-use crate::level::{FORGETS, OFFLINE, ON_DISK};
+use crate::level::{FORGETS, ON_DISK, OUTBOUND};
 use crate::limit::MAX_PAYLOAD;
 
 /// The rules of a pattern: a layer for matching topics, plus settings that only a pattern can have.
@@ -125,7 +125,7 @@ pub static DEFINITIONS: &[Definition] = &[
     },
     Definition {
         name: "push_after",
-        level: OFFLINE,
+        level: OUTBOUND,
         kind: Kind::Delay(|all| &mut all.push_after),
         range: Some(|_| 0..=3_600),
         help: "Push a message's `notification` to registered devices if it is still unseen after \

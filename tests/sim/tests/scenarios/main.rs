@@ -6,7 +6,7 @@ mod disks;
 mod history;
 mod leaders;
 mod members;
-mod offline;
+mod outbound;
 mod overload;
 mod presence;
 

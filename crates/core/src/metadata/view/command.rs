@@ -352,7 +352,7 @@ impl Command {
             Self::PutKey { key, .. } if !key.grants.presence.is_empty() => crate::level::PRESENCE,
             Self::PutKey { .. } | Self::DeleteKey { .. } | Self::Revoke { .. } => 7,
             Self::CreateHook { .. } | Self::ChangeHook { .. } | Self::DeleteHook { .. } => {
-                crate::level::OFFLINE
+                crate::level::OUTBOUND
             }
         }
     }

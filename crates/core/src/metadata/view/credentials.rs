@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Refusal, View};
 use crate::credential::{ApiKey, Credentials, KeyDigest, Revoked, check_subject};
-use crate::level::{ACCESS_RECORDS, OFFLINE};
+use crate::level::{ACCESS_RECORDS, OUTBOUND};
 
 impl View {
     /// Adds an API key. Repeating the command changes nothing.
@@ -58,7 +58,7 @@ impl View {
         }
         let revoked = &mut Arc::make_mut(&mut self.credentials).revoked;
         // The tokens of dialects may never expire, so a row stays until its room is needed.
-        if full || self.level < OFFLINE {
+        if full || self.level < OUTBOUND {
             revoked.remove_expired(new.at_ms);
         }
         let old = revoked.get(subject).unwrap_or(new);
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn from_level_10_an_old_revocation_stays_while_there_is_room() {
-        for (level, stays) in [(OFFLINE - 1, false), (OFFLINE, true)] {
+        for (level, stays) in [(OUTBOUND - 1, false), (OUTBOUND, true)] {
             let mut view = cluster_at(level, 1, 4);
             done(&mut view, &revoke("anna", 1_000));
             done(&mut view, &revoke("ben", 2 * DAY));
@@ -210,7 +210,7 @@ mod tests {
         assert!(accepts(&view, None, NOW));
         assert_eq!(view.credentials.revoked, Default::default());
         for command in [lift, revoke_anna(NOW, Some(NOW + 1), None)] {
-            let early = refused(&mut cluster_at(OFFLINE, 1, 4), &command);
+            let early = refused(&mut cluster_at(OUTBOUND, 1, 4), &command);
             assert!(matches!(early, Refusal::LevelBelow { needs: 11, .. }));
         }
     }

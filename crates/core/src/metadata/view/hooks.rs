@@ -57,7 +57,7 @@ impl View {
 mod tests {
     use super::*;
     use crate::hook::{Rotation, Stamp};
-    use crate::level::{ACCESS_RECORDS, OFFLINE};
+    use crate::level::{ACCESS_RECORDS, OUTBOUND};
     use crate::secret::Secret;
     use crate::testing::{cluster, cluster_at, done, hook, refused};
     use crate::view::Command;
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn the_deployed_secret_still_signs_after_many_rotations() {
-        for (level, kept) in [(OFFLINE, &[9, 8][..]), (ACCESS_RECORDS, &[9, 8, 7, 6, 1])] {
+        for (level, kept) in [(OUTBOUND, &[9, 8][..]), (ACCESS_RECORDS, &[9, 8, 7, 6, 1])] {
             let (mut view, mut first) = (cluster_at(level, 1, 4), hook("orders", &[">"], &[]));
             first.secret = Secret([1; 32]);
             let id = HookId(done(&mut view, &create(first)));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::id::{NodeId, ReplicaId, ShardId};
-use crate::level::OFFLINE;
+use crate::level::OUTBOUND;
 use crate::view::{Refusal, Replica, StoreState, View};
 
 /// How much IDs are raised when the end of the metadata log is lost. It exceeds what the lost
@@ -87,7 +87,7 @@ impl View {
         // Shards may have versions of rules and hooks that only the lost copies knew, and these must
         // be newer.
         self.rules.version = self.version;
-        if self.level >= OFFLINE {
+        if self.level >= OUTBOUND {
             Arc::make_mut(&mut self.hooks).version = self.version;
         }
         let others = self.member_nodes().filter(|row| row.id != node);

@@ -10,7 +10,7 @@ use super::waiting::Counts;
 use super::work::{Decision, Response, Standing, Ticket, Work, refuse, verdict};
 use crate::id::Term;
 use crate::injected::bug;
-use crate::level::OFFLINE;
+use crate::level::OUTBOUND;
 use crate::link::{Redirect, Verdict};
 use crate::rule::{Class, RuleTable};
 use crate::shard::{Batch, DraftOutcome, Outcome, Shard};
@@ -181,7 +181,7 @@ impl<T: Ticket> Drafts<T> {
             return Some(refuse(work, refusal).into());
         }
         let refusal = match shard.class_of(topic) {
-            _ if is_outbox_row && shard.level() < OFFLINE => refusals::outbox_not_ready(),
+            _ if is_outbox_row && shard.level() < OUTBOUND => refusals::outbox_not_ready(),
             Class::Ephemeral if is_outbox_row => refusals::outbox_ephemeral(),
             // An earlier draft, admitted while the topic was durable, would be overtaken (C3).
             Class::Ephemeral if self.pending.has(topic) => refusals::class_changing(),

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::offline::Losses;
+use super::outbound::Losses;
 use crate::code::Code;
-use crate::device::{DeviceChange, DeviceId};
 use crate::hook::{HookId, HookTable};
 use crate::message::{Draft, Message};
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
 use crate::presence::{Member, MemberId};
+use crate::push::device::{DeviceChange, DeviceId};
 use crate::rule::{RuleLayer, RuleTable, Rules};
 use crate::secret::Secret;
 

@@ -6,13 +6,13 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::At;
 use super::block::{Block, Header, TopicRow};
-use super::offline::OfflineRow;
+use super::outbound::OutboundRow;
 use crate::dedup::Narrower;
 use crate::extent::Cuts;
 use crate::gap::TrimmedBy;
 use crate::history::Record;
 use crate::hook::HookTable;
-use crate::level::OFFLINE;
+use crate::level::OUTBOUND;
 use crate::name::TopicName;
 use crate::position::Position;
 use crate::presence::MemberId;
@@ -138,7 +138,7 @@ impl Digest {
         if table.defaults != RuleLayer::default() {
             self.layer(&table.defaults);
         }
-        for rule in DEFINITIONS.iter().filter(|rule| rule.level >= OFFLINE) {
+        for rule in DEFINITIONS.iter().filter(|rule| rule.level >= OUTBOUND) {
             for (pattern, configured) in table.rows() {
                 let Some(value) = rule.get(configured) else {
                     continue;
@@ -186,7 +186,7 @@ impl Digest {
                     self.number(trace.used_ms);
                 }
             }
-            Block::Offline(rows) => rows.iter().for_each(|row| self.offline_row(row)),
+            Block::Outbound(rows) => rows.iter().for_each(|row| self.outbound_row(row)),
             Block::End(_) => {}
         }
     }
@@ -258,13 +258,13 @@ impl Digest {
         self.number_if_set(record.index);
     }
 
-    fn offline_row(&mut self, row: &OfflineRow) {
+    fn outbound_row(&mut self, row: &OutboundRow) {
         match row {
-            OfflineRow::Hooks(table) => {
+            OutboundRow::Hooks(table) => {
                 self.number(1);
                 self.hooks(table);
             }
-            OfflineRow::HookCounts {
+            OutboundRow::HookCounts {
                 hook,
                 missed,
                 lost,
@@ -273,7 +273,7 @@ impl Digest {
                 self.numbers([2, hook.0, *missed, lost.ended, lost.over_limit]);
                 self.numbers([reported.ended, reported.over_limit]);
             }
-            OfflineRow::HookCursor {
+            OutboundRow::HookCursor {
                 hook,
                 topic,
                 cursor,
@@ -282,7 +282,7 @@ impl Digest {
                 self.position(cursor.head);
                 self.numbers([hook.0, cursor.oldest_wall_ms]);
             }
-            OfflineRow::Device {
+            OutboundRow::Device {
                 device,
                 renewed_ms,
                 since,
@@ -298,12 +298,12 @@ impl Digest {
                     self.number(device.registered_ms);
                 }
             }
-            OfflineRow::PushCursor { topic, cursor } => {
+            OutboundRow::PushCursor { topic, cursor } => {
                 self.cursor(5, topic, cursor.after);
                 self.position(cursor.head);
                 self.bytes(cursor.served.as_ref().map_or(&[], |id| &id.0[..]));
             }
-            OfflineRow::DeviceCursor {
+            OutboundRow::DeviceCursor {
                 topic,
                 device,
                 after,
@@ -313,18 +313,18 @@ impl Digest {
                 self.number((*is_retried).into());
                 self.bytes(&device.0);
             }
-            OfflineRow::Room { room, member } => {
+            OutboundRow::Room { room, member } => {
                 self.number(7);
                 self.text(room.as_str());
                 self.text(member.as_ref().map_or("", MemberId::as_str));
             }
-            OfflineRow::Fence(fence) => self.numbers([8, fence.term.0, fence.round]),
-            OfflineRow::OutboxKey { key, position } => {
+            OutboundRow::Fence(fence) => self.numbers([8, fence.term.0, fence.round]),
+            OutboundRow::OutboxKey { key, position } => {
                 self.number(9);
                 self.bytes(key);
                 self.position(*position);
             }
-            OfflineRow::GoneAddress(device) => {
+            OutboundRow::GoneAddress(device) => {
                 self.number(10);
                 self.bytes(&device.0);
             }

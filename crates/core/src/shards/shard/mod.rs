@@ -11,7 +11,7 @@ mod classes;
 mod command;
 mod digest;
 mod forget;
-mod offline;
+mod outbound;
 mod own;
 mod paged_apply;
 mod paging;
@@ -40,7 +40,7 @@ pub use command::{
     Reader, Refused, RoomChange, TopicInfo,
 };
 pub use fanfare_types::replica::At;
-pub use offline::{HookBacklog, HookCursor, Losses, OfflineRow, PushCursor};
+pub use outbound::{HookBacklog, HookCursor, Losses, OutboundRow, PushCursor};
 pub use paging::Review;
 pub(crate) use place::check_key;
 pub use read::Unreadable;
@@ -63,7 +63,7 @@ use crate::position::Epoch;
 use crate::topic::Topic;
 use crate::trace::Traces;
 use apply::Step;
-use offline::Offline;
+use outbound::Outbound;
 use residence::Residence;
 use tombstones::Tombstones;
 
@@ -83,7 +83,7 @@ pub struct Shard {
     /// The bytes of all messages in memory. It is derived from the topics.
     bytes: u64,
     residence: Residence,
-    offline: Offline,
+    outbound: Outbound,
 }
 
 impl Shard {

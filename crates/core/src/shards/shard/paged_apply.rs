@@ -68,7 +68,7 @@ impl Shard {
         if let Some(paging) = &mut self.row.paging {
             paging.topics = paging.topics.saturating_sub(1);
             self.residence.mark_removed(name, topic, entry);
-            self.offline.end_topic(name);
+            self.outbound.end_topic(name);
         }
     }
 
@@ -217,7 +217,7 @@ impl Shard {
         // The head of a nonexistent topic must differ from the epoch of every stream (C27).
         self.row.counter = Epoch(self.row.repaired.0.saturating_add(2));
         let epoch = Epoch(self.row.repaired.0.saturating_add(1));
-        self.offline.repair(epoch);
+        self.outbound.repair(epoch);
         for topic in self.topics.values_mut() {
             self.row.adopt_repair(Arc::make_mut(topic));
         }

@@ -35,7 +35,7 @@ fn stage(block: &Block) -> Stage {
         Block::Keys { .. } => (3, "keys"),
         Block::Tombstones(_) => (4, "tombstones"),
         Block::Traces(_) => (5, "traces"),
-        Block::Offline(_) => (6, "cursors and devices"),
+        Block::Outbound(_) => (6, "cursors and devices"),
         Block::End(_) => END,
     }
 }
@@ -103,8 +103,8 @@ impl Restore {
                     }
                 }
             }
-            Block::Offline(rows) => {
-                if !rows.iter().all(|row| self.shard.offline.restore(row)) {
+            Block::Outbound(rows) => {
+                if !rows.iter().all(|row| self.shard.outbound.restore(row)) {
                     return Err(BadSnapshot::Unsorted("cursors and devices"));
                 }
             }

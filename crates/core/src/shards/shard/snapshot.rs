@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::Shard;
 use super::block::{BadSnapshot, Block, End, Header, Tombstone, TopicRow};
 use super::digest::Digest;
-use super::offline::FrozenRows;
+use super::outbound::FrozenRows;
 use super::restore::Restore;
 use crate::dedup::FrozenKeys;
 use crate::history::{History, Record};
@@ -32,7 +32,7 @@ pub struct Frozen {
     /// The traces. Those up to and including `traced` are written.
     traces: Traces,
     traced: Option<TraceKey>,
-    offline: FrozenRows,
+    outbound: FrozenRows,
     digest: Digest,
     end: Option<End>,
 }
@@ -69,7 +69,7 @@ impl Shard {
             tombstones: self.tombstones.freeze(),
             traces: self.traces.clone(),
             traced: None,
-            offline: self.offline.freeze(),
+            outbound: self.outbound.freeze(),
             digest: Digest::default(),
             end: Some(End::default()),
         }
@@ -113,7 +113,7 @@ impl Iterator for Frozen {
         let rows = rows.or_else(|| self.keys());
         let rows = rows.or_else(|| self.tombstones());
         let rows = rows.or_else(|| self.traces());
-        let rows = rows.or_else(|| self.offline());
+        let rows = rows.or_else(|| self.outbound());
         if let (Some(block), Some(end)) = (&rows, &mut self.end) {
             self.digest.block(block);
             end.count(block);
@@ -184,15 +184,15 @@ impl Frozen {
         Some(Block::Traces(rows))
     }
 
-    fn offline(&mut self) -> Option<Block> {
+    fn outbound(&mut self) -> Option<Block> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while bytes < Block::TARGET_BYTES
-            && let Some(row) = self.offline.next()
+            && let Some(row) = self.outbound.next()
         {
             bytes += row.cost();
             rows.push(row);
         }
-        (!rows.is_empty()).then_some(Block::Offline(rows))
+        (!rows.is_empty()).then_some(Block::Outbound(rows))
     }
 }
 

@@ -55,7 +55,7 @@ impl Block {
             | Self::Keys { .. }
             | Self::Tombstones(_)
             | Self::Traces(_)
-            | Self::Offline(_)
+            | Self::Outbound(_)
             | Self::End(_) => true,
         }
     }

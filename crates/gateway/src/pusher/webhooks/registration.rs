@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::hook::{Hook, HookFormat, HookId};
-use fanfare_core::level::OFFLINE;
+use fanfare_core::level::OUTBOUND;
 use fanfare_core::view::{Command, View};
 
 use super::WebhookNode;
@@ -26,7 +26,7 @@ pub(super) async fn run(apps: Apps, gateway: Gateway, node: Arc<dyn WebhookNode>
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         let is_missing =
-            |hook: &&Hook| view.level >= OFFLINE && view.hooks.named(&hook.name).is_none();
+            |hook: &&Hook| view.level >= OUTBOUND && view.hooks.named(&hook.name).is_none();
         let missing = Vec::from_iter(wanted.iter().filter(is_missing).cloned().map(Box::new));
         // Edge nodes leave deletions to the storage nodes, because there can be very many of them.
         let is_storage = view.member_nodes().any(|node| node.id == deps.node);

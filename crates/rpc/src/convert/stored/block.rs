@@ -73,7 +73,7 @@ impl From<&Block> for pb::Block {
             Block::Traces(rows) => pbb::Block::Traces(pbb::Traces {
                 rows: traces_to_pb(rows),
             }),
-            Block::Offline(rows) => pbb::Block::Offline(rows.into()),
+            Block::Outbound(rows) => pbb::Block::Offline(rows.into()),
             Block::End(end) => pbb::Block::End(end.into()),
         };
         Self { block: Some(block) }
@@ -108,7 +108,7 @@ impl TryFrom<pb::Block> for Block {
                 Wire::from_wire(Unindexed(rows)).map(Self::Tombstones)
             }
             pbb::Block::Traces(pbb::Traces { rows }) => traces(rows).map(Self::Traces),
-            pbb::Block::Offline(rows) => rows.try_into().map(Self::Offline),
+            pbb::Block::Offline(rows) => rows.try_into().map(Self::Outbound),
             pbb::Block::End(end) => end.try_into().map(Self::End),
         }
     }

@@ -3,7 +3,7 @@
 
 mod block;
 mod credentials;
-mod offline;
+mod outbound;
 mod shard;
 pub mod tables;
 pub(crate) mod view;

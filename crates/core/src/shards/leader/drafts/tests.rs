@@ -299,9 +299,12 @@ fn a_row_of_the_outbox_never_expires_but_needs_its_level_and_a_durable_topic() {
         work.draft = aged(u64::MAX, outbox_row(topic, 1, (1, 1)));
         response_codes(drafts([]).admit(work, MS, &GOOD, &world.shard))
     };
-    assert_eq!(admit(OFFLINE, "news"), []);
-    assert_eq!(admit(OFFLINE - 1, "news"), [(0, Some(Code::NotReady))]);
-    assert_eq!(admit(OFFLINE, "typing"), [(0, Some(Code::InvalidArgument))]);
+    assert_eq!(admit(OUTBOUND, "news"), []);
+    assert_eq!(admit(OUTBOUND - 1, "news"), [(0, Some(Code::NotReady))]);
+    assert_eq!(
+        admit(OUTBOUND, "typing"),
+        [(0, Some(Code::InvalidArgument))]
+    );
 }
 
 /// Returns rules of this version in which one pattern differs from the defaults.

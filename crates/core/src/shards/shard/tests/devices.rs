@@ -1,8 +1,8 @@
 //! Devices and their cursors.
 
 use super::*;
-use crate::device::{Device, DeviceChange, DeviceFilter, DeviceId, PushAddress};
-use crate::level::{DEVICE_REMOVAL, OFFLINE};
+use crate::level::{DEVICE_REMOVAL, OUTBOUND};
+use crate::push::device::{Device, DeviceChange, DeviceFilter, DeviceId, PushAddress};
 use crate::testing::device;
 
 const DAY: u64 = 24 * HOUR;
@@ -192,14 +192,14 @@ fn a_late_step_does_not_revive_the_backlog_of_an_earlier_registration() {
 
 #[test]
 fn deleting_a_topic_ends_its_registrations_from_level_11() {
-    for level in [OFFLINE, DEVICE_REMOVAL] {
+    for level in [OUTBOUND, DEVICE_REMOVAL] {
         let mut world = World::at_level(level);
         let anna = world.register(device("anna", 1, &["inbox", "room.7"]));
         let ben = world.register(device("ben", 2, &["room.7"]));
         world.publish("room.7");
         world.delete("room.7").unwrap();
         let topics = |id| world.shard.device(id).map_or(0, |one| one.topics.len());
-        let expected = if level == OFFLINE { [2, 1] } else { [1, 0] };
+        let expected = if level == OUTBOUND { [2, 1] } else { [1, 0] };
         assert_eq!([anna, ben].map(topics), expected);
         assert!(world.shard.follows_since(&name("inbox"), anna).is_some());
     }
@@ -304,8 +304,8 @@ fn a_filter_removes_exactly_what_it_finds() {
 
 #[test]
 fn the_pages_of_several_shards_cover_each_device_once() {
-    use crate::delivery::call::{DevicePage, Reply};
-    use crate::leader::Deliveries;
+    use crate::leader::OutboundScheduler;
+    use crate::outbound::call::{DevicePage, Reply};
 
     let mut worlds = [World::new(), World::new()];
     for number in 0..900 {
@@ -314,7 +314,10 @@ fn the_pages_of_several_shards_cover_each_device_once() {
             worlds[1].register(device(&number.to_string(), number, &["b"]));
         }
     }
-    let (node, filter) = (Deliveries::new(|_| None, false), DeviceFilter::default());
+    let (node, filter) = (
+        OutboundScheduler::new(|_| None, false),
+        DeviceFilter::default(),
+    );
     let (mut after, mut pages, mut topics) = (None, 0, Vec::new());
     while pages == 0 || after.is_some() {
         let reply = |world: &World| {

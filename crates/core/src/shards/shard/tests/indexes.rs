@@ -21,7 +21,7 @@ fn indexes(shard: &Shard) -> Indexes {
             Block::History(_)
             | Block::Keys { .. }
             | Block::Traces(_)
-            | Block::Offline(_)
+            | Block::Outbound(_)
             | Block::End(_) => {}
         }
     }

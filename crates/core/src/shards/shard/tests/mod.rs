@@ -181,7 +181,7 @@ impl World {
     /// Replaces the cursors, devices, rooms and outbox keys with what a checkpoint restores.
     pub(crate) fn restart(&mut self) {
         let blocks = self.blocks();
-        self.shard.offline = Shard::restore(SHARDS, blocks.clone()).unwrap().offline;
+        self.shard.outbound = Shard::restore(SHARDS, blocks.clone()).unwrap().outbound;
         assert_eq!(self.blocks(), blocks);
     }
 

@@ -65,7 +65,7 @@ fn large_topics_and_many_rows_are_cut_into_blocks() {
             Block::Header(_)
             | Block::Tombstones(_)
             | Block::Traces(_)
-            | Block::Offline(_)
+            | Block::Outbound(_)
             | Block::End(_) => {}
         }
     }

@@ -1,0 +1,432 @@
+//! Decides what a node sends to hooks and push providers, for all shards that it leads.
+//!
+//! A *lane* is one topic of a hook or of a device. It waits at the `gate` of its destination, reads
+//! a page after its cursor, and has one request in flight. Limits and throttles apply to a whole
+//! node, so the lanes of all its shards share the gates. A success becomes `progress`, which is
+//! committed to the shard. Everything else here may be lost at any time.
+
+mod gate;
+mod hooks;
+mod progress;
+mod push;
+#[cfg(test)]
+mod tests;
+mod timers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::gap::Page;
+use crate::hook::{HookId, Hooks};
+use crate::id::ShardId;
+use crate::name::TopicName;
+use crate::outbound::call::{DeviceStatus, OutboundStatus};
+use crate::outbound::stamps::Stamps;
+use crate::outbound::{GoneDevice, HookRequest, PushEvent, PushRequest, SendResult};
+use crate::position::Position;
+use crate::push::device::{Device, DeviceId};
+use crate::push::notification::Notification;
+use crate::shard::{Advance, PushCursor, Reader, Shard};
+use progress::Progress;
+
+/// The maximum number of lanes of one kind that one poll starts, which keeps each poll short.
+const POLL_BUDGET: usize = 64;
+/// The wait of work whose shard does not serve or cannot be read.
+const POSTPONE: Duration = Duration::from_millis(500);
+/// How long a handover waits for the requests in flight. Publishers wait meanwhile.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// Extracts the notification from a payload.
+pub type Parse = fn(&[u8]) -> Option<Notification>;
+
+/// The shards that a node leads.
+pub trait Shards {
+    /// Returns the applied state. The caller holds only one at a time.
+    fn read(&self, shard: ShardId) -> Option<Box<dyn Deref<Target = Shard> + '_>>;
+    /// Returns true if the leader has a majority and is not handing over.
+    fn serves(&self, shard: ShardId) -> bool;
+}
+
+/// The inputs that all steps share, and their effects.
+pub struct Context<'a> {
+    pub shards: &'a dyn Shards,
+    pub now: Duration,
+    pub wall_ms: u64,
+    pub effects: Vec<Effect>,
+}
+
+/// Something that the shell has to do. Each ticket must come back in an [`Input`].
+#[derive(Debug)]
+pub enum Effect {
+    Read(Ticket, PageQuery),
+    Post(Ticket, HookRequest),
+    Push(Ticket, PushRequest),
+    /// Commit these steps in order, and retry for as long as the leadership lasts.
+    Commit(LeadId, Vec<Advance>),
+    /// Propose to pause a hook if it still has this revision. This is repeated until its settings change.
+    Pause(HookId, u64),
+    /// Remove a device from all shards of the cluster.
+    Remove(GoneDevice),
+    Report(PushEvent),
+    /// The progress is committed, as [`OutboundScheduler::drain`] has requested.
+    Drained(ShardId),
+}
+
+/// The result of an [`Effect`].
+#[derive(Debug)]
+pub enum Input {
+    Page(Ticket, Result<Page, String>),
+    /// The result of a request, and a random number for the backoff.
+    Response(Ticket, SendResult, u64),
+    Committed(LeadId),
+    /// The attempt to remove a device has ended.
+    Removed(DeviceId),
+}
+
+/// The arguments of [`Shard::page`].
+#[derive(Clone, Debug)]
+pub struct PageQuery {
+    pub shard: ShardId,
+    pub topic: TopicName,
+    pub after: Position,
+    pub limit: u32,
+    pub bytes: u64,
+}
+
+/// Identifies one leadership, so that a later one of the same shard ignores its results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeadId {
+    pub shard: ShardId,
+    serial: u64,
+}
+
+/// Identifies a read or a request, and holds its place at a gate.
+#[derive(Debug)]
+pub struct Ticket(LeadId, Job);
+
+#[derive(Debug)]
+enum Job {
+    HookRead(hooks::Attempt, hooks::Range),
+    HookPost(hooks::Attempt, hooks::Sent),
+    FanoutRead(TopicName, PushCursor),
+    LaneRead(push::Attempt, push::Purpose),
+    LanePush(push::Attempt, push::Sent),
+}
+
+struct Lead {
+    id: LeadId,
+    progress: Progress,
+    /// The number of requests in flight.
+    requests: usize,
+    /// During a drain, the time until which it waits for those requests.
+    drain_until: Option<Duration>,
+    rules_version: u64,
+}
+
+/// One shard during one step.
+struct Scope<'a> {
+    shard: &'a Shard,
+    lead: &'a mut Lead,
+    serves: bool,
+    now: Duration,
+    wall_ms: u64,
+    effects: &'a mut Vec<Effect>,
+}
+
+impl Scope<'_> {
+    fn id(&self) -> ShardId {
+        self.lead.id.shard
+    }
+
+    fn read(&mut self, job: Job, topic: &TopicName, after: Position, (limit, bytes): (u32, u64)) {
+        let query = PageQuery {
+            shard: self.id(),
+            topic: topic.clone(),
+            after,
+            limit,
+            bytes,
+        };
+        self.effects
+            .push(Effect::Read(Ticket(self.lead.id, job), query));
+    }
+
+    fn send(&mut self, job: Job, effect: impl FnOnce(Ticket) -> Effect) {
+        self.lead.requests += 1;
+        self.effects.push(effect(Ticket(self.lead.id, job)));
+    }
+}
+
+#[derive(Default)]
+struct Leads(BTreeMap<ShardId, Lead>);
+
+impl Leads {
+    /// Runs `step` on a shard, if this node leads it.
+    fn enter(&mut self, cx: &mut Context<'_>, id: ShardId, step: impl FnOnce(&mut Scope<'_>)) {
+        let serves = cx.shards.serves(id);
+        if let (Some(lead), Some(shard)) = (self.0.get_mut(&id), cx.shards.read(id)) {
+            step(&mut Scope {
+                shard: &shard,
+                lead,
+                serves,
+                now: cx.now,
+                wall_ms: cx.wall_ms,
+                effects: &mut cx.effects,
+            });
+        }
+    }
+
+    /// Like [`Self::enter`], but only within the same leadership.
+    fn resume(&mut self, cx: &mut Context<'_>, id: LeadId, step: impl FnOnce(&mut Scope<'_>)) {
+        if self.0.get(&id.shard).is_some_and(|lead| lead.id == id) {
+            self.enter(cx, id.shard, step);
+        }
+    }
+}
+
+/// Schedules the requests of one node. Call [`Self::poll`] after any change.
+pub struct OutboundScheduler {
+    leads: Leads,
+    last_serial: u64,
+    hooks: hooks::HookLanes,
+    push: push::Pushes,
+}
+
+impl OutboundScheduler {
+    /// Creates the scheduler of a node that leads no shard. Unless the node `is_open`, devices that
+    /// were registered without a token get nothing.
+    pub fn new(parse: Parse, is_open: bool) -> Self {
+        Self {
+            leads: Leads::default(),
+            last_serial: 0,
+            hooks: hooks::HookLanes::default(),
+            push: push::Pushes::new(parse, is_open),
+        }
+    }
+
+    /// Limits the requests that all hooks together have in flight.
+    #[must_use]
+    pub fn with_max_posts(mut self, max: Option<u32>) -> Self {
+        self.hooks.max_requests = max;
+        self
+    }
+
+    /// Begins a leadership, which continues from the committed cursors.
+    pub fn start(&mut self, cx: &mut Context<'_>, shard: ShardId) {
+        self.last_serial += 1;
+        let lead = Lead {
+            id: LeadId {
+                shard,
+                serial: self.last_serial,
+            },
+            progress: Progress::default(),
+            requests: 0,
+            drain_until: None,
+            rules_version: 0,
+        };
+        self.leads.0.insert(shard, lead);
+        self.hooks.start(&mut self.leads, cx, shard);
+        self.push.start(&mut self.leads, cx, shard);
+    }
+
+    /// Ends a leadership. Its requests in flight still count against the limits.
+    pub fn stop(&mut self, shard: ShardId, now: Duration) {
+        self.leads.0.remove(&shard);
+        self.hooks.stop(shard);
+        self.push.stop(shard, now);
+    }
+
+    /// Commits the progress of a shard that no longer serves, because it is handed over.
+    pub fn drain(&mut self, shard: ShardId, now: Duration) {
+        if let Some(lead) = self.leads.0.get_mut(&shard) {
+            lead.drain_until = Some(now + DRAIN_TIMEOUT);
+        }
+    }
+
+    /// Adopts the settings in this node's view.
+    pub fn set_hooks(&mut self, hooks: &Hooks) {
+        self.hooks.configure(hooks);
+    }
+
+    /// Returns true if a change of the view may affect a delivery.
+    pub fn has_hooks(&self) -> bool {
+        !self.hooks.is_empty()
+    }
+
+    /// Takes note of applied entries: their new backlogs, their losses and their rules.
+    pub fn on_applied(
+        &mut self,
+        cx: &mut Context<'_>,
+        shard: ShardId,
+        backlogged: BTreeSet<(Reader, TopicName)>,
+    ) {
+        self.leads.enter(cx, shard, |scope| {
+            self.hooks.check_losses(scope);
+            for (reader, topic) in backlogged {
+                match reader {
+                    Reader::Hook(hook) => self.hooks.wake(hook, shard, Some(topic)),
+                    Reader::Push => self.push.wake(scope, &topic),
+                }
+            }
+            let version = scope.shard.rules_version();
+            if std::mem::replace(&mut scope.lead.rules_version, version) != version {
+                self.push.wake_all(scope);
+            }
+        });
+    }
+
+    /// Records that a subject has seen a topic up to `position`, which must not be above its head.
+    pub fn on_seen(
+        &mut self,
+        cx: &mut Context<'_>,
+        shard: ShardId,
+        subject: Arc<str>,
+        (topic, position): (&TopicName, Position),
+    ) {
+        (self.leads).enter(cx, shard, |scope| {
+            self.push.on_seen(scope, subject, topic, position)
+        });
+    }
+
+    /// Returns the stamps of the changes to devices, by which a late response is recognized.
+    pub fn stamps(&mut self) -> &mut Stamps {
+        &mut self.push.devices_mut().stamps
+    }
+
+    /// Forgets the errors and the suspension of a device that is registered again.
+    pub fn on_registered(&mut self, device: DeviceId) {
+        self.push.devices_mut().on_registered(device);
+    }
+
+    /// Continues with the result of an effect.
+    pub fn on_input(&mut self, cx: &mut Context<'_>, input: Input) {
+        match input {
+            Input::Page(ticket, page) => self.on_page(cx, ticket, page),
+            Input::Response(ticket, result, random) => self.on_response(cx, ticket, result, random),
+            Input::Committed(id) => {
+                (self.leads).resume(cx, id, |scope| scope.lead.progress.on_committed())
+            }
+            Input::Removed(device) => self.push.devices_mut().on_removed(device),
+        }
+    }
+
+    fn on_page(
+        &mut self,
+        cx: &mut Context<'_>,
+        Ticket(id, job): Ticket,
+        page: Result<Page, String>,
+    ) {
+        let Self {
+            leads, hooks, push, ..
+        } = self;
+        match job {
+            Job::HookRead(attempt, range) => {
+                hooks.end_read(&attempt);
+                leads.resume(cx, id, |scope| hooks.on_page(scope, attempt, range, page));
+            }
+            Job::FanoutRead(topic, cursor) => {
+                push.end_fanout_read();
+                leads.resume(cx, id, |scope| {
+                    push.on_fanout_page(scope, &topic, cursor, page.ok())
+                });
+            }
+            Job::LaneRead(attempt, purpose) => {
+                push.end_lane_read(&attempt, cx.now);
+                leads.resume(cx, id, |scope| {
+                    push.on_lane_page(scope, attempt, purpose, page.ok())
+                });
+            }
+            Job::HookPost(..) | Job::LanePush(..) => {}
+        }
+    }
+
+    fn on_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        Ticket(id, job): Ticket,
+        result: SendResult,
+        random: u64,
+    ) {
+        let Self {
+            leads, hooks, push, ..
+        } = self;
+        leads.resume(cx, id, |scope| scope.lead.requests -= 1);
+        match job {
+            Job::HookPost(attempt, sent) => {
+                hooks.end_request(&attempt, &sent, &result);
+                leads.resume(cx, id, |scope| {
+                    hooks.on_response(scope, attempt, sent, result, random)
+                });
+            }
+            Job::LanePush(attempt, sent) => {
+                let result = push.devices().discount_if_late(&attempt, sent, result);
+                push.end_request(cx, &attempt, sent, &result);
+                leads.resume(cx, id, |scope| {
+                    push.on_response(scope, attempt, sent, &result, random)
+                });
+            }
+            Job::HookRead(..) | Job::FanoutRead(..) | Job::LaneRead(..) => {}
+        }
+    }
+
+    /// Starts a limited amount of the work that is due. Returns the time of the next poll, which may
+    /// have passed, or `None` if there is nothing to do until the next input.
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Option<Duration> {
+        let hooks = self.hooks.poll(&mut self.leads, cx);
+        let push = self.push.poll(&mut self.leads, cx);
+        let commits = self.leads.0.values_mut().map(|lead| lead.commit(cx));
+        commits.chain([hooks, push]).flatten().min()
+    }
+
+    /// Returns the status of one shard's hooks, and of the providers as this node sees them.
+    pub fn status(&self, cx: &Context<'_>, id: ShardId) -> Option<OutboundStatus> {
+        let providers = self.push.failures(cx.now);
+        let shard = cx.shards.read(id)?;
+        let status = |hook: &HookId| self.hooks.status(cx, id, *hook, shard.hook_backlog(*hook));
+        Some(OutboundStatus {
+            hooks_version: shard.hooks().version,
+            hooks: shard.hooks().rows.keys().map(status).collect(),
+            providers,
+        })
+    }
+
+    /// Returns a device as operators see it.
+    pub fn describe(&self, device: Device) -> DeviceStatus {
+        self.push.devices().describe(device)
+    }
+}
+
+impl Lead {
+    /// Commits the progress if that is due. Otherwise returns when it will be.
+    fn commit(&mut self, cx: &mut Context<'_>) -> Option<Duration> {
+        let shard = self.id.shard;
+        // The shard serves again if its handover is abandoned.
+        self.drain_until.take_if(|_| cx.shards.serves(shard));
+        let due = match self.drain_until {
+            Some(until) if self.requests > 0 && cx.now < until => until,
+            Some(_) if self.progress.is_committed() => {
+                self.drain_until = None;
+                cx.effects.push(Effect::Drained(shard));
+                return None;
+            }
+            Some(_) => self.progress.due().map(|_| cx.now)?,
+            None => match self.progress.due()? {
+                due if due > cx.now || cx.shards.serves(shard) => due,
+                _ => cx.now + POSTPONE,
+            },
+        };
+        if due > cx.now {
+            return Some(due);
+        }
+        cx.effects
+            .push(Effect::Commit(self.id, self.progress.take(cx.now)));
+        None
+    }
+}
+
+/// Returns the position of a page's last item.
+fn page_end(page: &Page) -> Option<Position> {
+    let last = page.messages.last().map(|message| message.position);
+    last.or(page.gap.map(|gap| gap.to))
+}

@@ -1,0 +1,472 @@
+//! The lanes of webhooks (H1 to H3). A waiting lane is only a topic's name, so a dead hook is cheap.
+
+mod lanes;
+mod sent;
+mod share;
+mod size;
+mod status;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::gate::{Gate, backoff};
+use super::{Context, Effect, Job, Leads, POLL_BUDGET, POSTPONE, Scope, page_end};
+use crate::gap::{GapReason, Page, TrimmedBy};
+use crate::hook::{Hook, HookId, Hooks};
+use crate::id::ShardId;
+use crate::injected::bug;
+use crate::name::TopicName;
+use crate::outbound::call::HookLoss;
+use crate::outbound::{HookBody, HookRequest, SendResult};
+use crate::position::Position;
+use crate::shard::{Advance, Losses};
+use lanes::{Failure, ShardLanes};
+pub(super) use sent::Sent;
+use share::fair_share;
+use size::{MAX_BATCH_BYTES, batch_len};
+
+/// The interval at which the pause after a 410 is proposed.
+const PAUSE_INTERVAL: Duration = Duration::from_secs(2);
+/// A shard's lanes are pruned once they exceed twice its cursors by this many. It is above the
+/// largest `parallel`, because lanes with an attempt cannot be pruned.
+const SPARE_LANES: u64 = 512;
+
+/// A lane's topic. The lane without one sends a shard's gaps that have no topic.
+type Lane = Option<TopicName>;
+
+/// A lane that has passed its gate.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    hook: HookId,
+    lane: Lane,
+    failures: u32,
+}
+
+/// A lane's backlog at the start of a read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Range {
+    after: Position,
+    head: Position,
+}
+
+#[derive(Default)]
+pub(super) struct HookLanes {
+    /// The version of the hooks in this node's view, which may be behind or ahead of a shard.
+    version: u64,
+    endpoints: BTreeMap<HookId, Endpoint>,
+    /// The most requests that all hooks together may have in flight, if there is a limit.
+    pub(super) max_requests: Option<u32>,
+}
+
+#[derive(Default)]
+struct Endpoint {
+    /// `None` until the view has the hook.
+    settings: Option<Arc<Hook>>,
+    gate: Gate<(ShardId, Lane)>,
+    shards: BTreeMap<ShardId, ShardLanes>,
+    /// After a 410, the time at which to propose the pause.
+    pause_at: Option<Duration>,
+    last_error: String,
+    /// The hook's `parallel`, or its share of the node's requests if that is less.
+    parallel: u32,
+    /// The recent losses, and the time of the latest.
+    loss: Option<(Duration, HookLoss)>,
+}
+
+impl HookLanes {
+    pub(super) fn is_empty(&self) -> bool {
+        self.endpoints.is_empty()
+    }
+
+    pub(super) fn configure(&mut self, hooks: &Hooks) {
+        self.version = hooks.version;
+        self.endpoints
+            .retain(|id, _| id.0 > hooks.version || hooks.rows.contains_key(id));
+        let wanted = hooks.rows.values().map(|hook| hook.parallel);
+        let share = fair_share(self.max_requests.unwrap_or(u32::MAX), wanted);
+        for (id, hook) in &hooks.rows {
+            let endpoint = self.endpoints.entry(*id).or_default();
+            endpoint.parallel = hook.parallel.min(share);
+            if endpoint.settings.as_deref() != Some(hook) {
+                endpoint.settings = Some(Arc::new(hook.clone()));
+                endpoint.pause_at = None;
+                // The change may have fixed the cause of the failures.
+                endpoint.gate.reset();
+                endpoint
+                    .shards
+                    .values_mut()
+                    .for_each(ShardLanes::forget_limits);
+            }
+        }
+    }
+
+    pub(super) fn start(&mut self, leads: &mut Leads, cx: &mut Context<'_>, id: ShardId) {
+        let mut lanes = Vec::new();
+        leads.enter(cx, id, |scope| {
+            self.check_losses(scope);
+            for hook in scope.shard.hooks().rows.keys() {
+                let cursors = scope.shard.hook_cursors(*hook, None);
+                lanes.extend(cursors.map(|(topic, _)| (*hook, topic.clone())));
+            }
+        });
+        for (hook, topic) in lanes {
+            self.wake(hook, id, Some(topic));
+        }
+        // The oldest backlogs of all shards go last, because they are the most likely to fail (H3).
+        for (hook, endpoint) in &mut self.endpoints {
+            endpoint.gate.sort_by_key(|(shard, lane)| {
+                let cursor = cx.shards.read(*shard)?.hook_cursor(*hook, lane.as_ref()?)?;
+                Some(std::cmp::Reverse(cursor.oldest_wall_ms))
+            });
+        }
+    }
+
+    pub(super) fn stop(&mut self, id: ShardId) {
+        for endpoint in self.endpoints.values_mut() {
+            endpoint.shards.remove(&id);
+            endpoint.gate.retain(|(shard, _)| *shard != id);
+        }
+    }
+
+    pub(super) fn check_losses(&mut self, scope: &Scope<'_>) {
+        for hook in scope.shard.hooks().rows.keys() {
+            if scope.lead.progress.losses(scope.shard, *hook).is_some() {
+                self.wake(*hook, scope.id(), None);
+            }
+            if let Some(endpoint) = self.endpoints.get_mut(hook) {
+                endpoint.prune(scope, *hook);
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn lane_count(&self, hook: HookId, shard: ShardId) -> usize {
+        self.endpoints[&hook].shards[&shard].lanes.len()
+    }
+
+    /// Queues a lane, unless it is already active or its hook is deleted.
+    pub(super) fn wake(&mut self, hook: HookId, shard: ShardId, lane: Lane) {
+        if hook.0 > self.version || self.endpoints.contains_key(&hook) {
+            let endpoint = self.endpoints.entry(hook).or_default();
+            if endpoint
+                .shards
+                .entry(shard)
+                .or_default()
+                .lanes
+                .insert(lane.clone())
+            {
+                endpoint.gate.add((shard, lane), 0);
+            }
+        }
+    }
+
+    pub(super) fn poll(&mut self, leads: &mut Leads, cx: &mut Context<'_>) -> Option<Duration> {
+        let endpoints = self.endpoints.iter_mut();
+        endpoints
+            .filter_map(|(hook, endpoint)| endpoint.poll(*hook, leads, cx))
+            .min()
+    }
+
+    pub(super) fn end_read(&mut self, attempt: &Attempt) {
+        if let Some(endpoint) = self.endpoints.get_mut(&attempt.hook) {
+            endpoint.gate.end_read(attempt.failures);
+        }
+    }
+
+    pub(super) fn on_page(
+        &mut self,
+        scope: &mut Scope<'_>,
+        attempt: Attempt,
+        range: Range,
+        page: Result<Page, String>,
+    ) {
+        let Some(endpoint) = self.endpoints.get_mut(&attempt.hook) else {
+            return;
+        };
+        match page {
+            Ok(page) => endpoint.send_page(scope, attempt, range, page),
+            Err(error) => {
+                let failures = attempt.failures.saturating_add(1);
+                let position = Some(range.after.next());
+                let (failure, wait) = (Failure { position, error }, backoff(failures, None, 0));
+                endpoint.fail(scope, attempt.lane, failure, failures, wait);
+            }
+        }
+    }
+
+    pub(super) fn end_request(&mut self, attempt: &Attempt, sent: &Sent, result: &SendResult) {
+        let Some(endpoint) = self.endpoints.get_mut(&attempt.hook) else {
+            return;
+        };
+        let has_failed = *result != SendResult::Accepted && endpoint.is_current(sent);
+        endpoint.gate.end_request(attempt.failures, has_failed);
+        // Operators could not resume a hook that comes from the configuration.
+        if has_failed && matches!(result, SendResult::Gone(_)) && !sent.settings.is_internal() {
+            endpoint.pause_at.get_or_insert_default();
+        }
+    }
+
+    pub(super) fn on_response(
+        &mut self,
+        scope: &mut Scope<'_>,
+        attempt: Attempt,
+        sent: Sent,
+        result: SendResult,
+        random: u64,
+    ) {
+        let Some(endpoint) = self.endpoints.get_mut(&attempt.hook) else {
+            return;
+        };
+        let is_current = endpoint.is_current(&sent);
+        let shard = endpoint.shards.entry(scope.id()).or_default();
+        let mut limit = shard.limit(&attempt.lane);
+        let (error, after, is_smaller) = match result {
+            SendResult::Accepted => {
+                limit.on_accepted(sent.items, sent.settings.batch);
+                shard.set_limit(&attempt.lane, limit);
+                endpoint.note_loss(&attempt.lane, sent.trimmed, scope.now);
+                scope.lead.progress.record(sent.step);
+                return endpoint.proceed(scope, attempt);
+            }
+            SendResult::Rejected(error) => {
+                (error, None, is_current && limit.on_rejected(sent.items))
+            }
+            SendResult::Retry { error, after } => (error, after, false),
+            SendResult::Gone(error) | SendResult::Invalid(error) => (error, None, false),
+        };
+        shard.set_limit(&attempt.lane, limit);
+        // A smaller request is a new one, so the backoff does not grow while the batch shrinks.
+        let failures = (attempt.failures.saturating_add(u32::from(!is_smaller))).max(1);
+        let wait = if is_current {
+            backoff(failures, after, random)
+        } else {
+            Duration::ZERO
+        };
+        let position = sent.first;
+        endpoint.fail(
+            scope,
+            attempt.lane,
+            Failure { position, error },
+            failures,
+            wait,
+        );
+    }
+}
+
+impl Endpoint {
+    /// Returns the settings, if requests may start.
+    fn running(&self) -> Option<Arc<Hook>> {
+        self.settings
+            .clone()
+            .filter(|hook| !hook.paused && self.pause_at.is_none())
+    }
+
+    fn is_current(&self, sent: &Sent) -> bool {
+        self.settings
+            .as_ref()
+            .is_some_and(|settings| Arc::ptr_eq(settings, &sent.settings))
+    }
+
+    /// Drops the waiting lanes of topics that have ended. A paused or throttled hook may never get
+    /// to them, so they would accumulate without limit.
+    fn prune(&mut self, scope: &Scope<'_>, hook: HookId) {
+        let Some(shard) = self.shards.get_mut(&scope.id()) else {
+            return;
+        };
+        if shard.lanes.len() as u64 <= 2 * scope.shard.hook_backlog(hook).rows + SPARE_LANES {
+            return;
+        }
+        let has_ended = |topic: &TopicName| scope.shard.hook_cursor(hook, topic).is_none();
+        self.gate.retain(|(id, lane)| {
+            let is_stale = *id == scope.id() && lane.as_ref().is_some_and(has_ended);
+            if is_stale {
+                shard.remove(lane);
+            }
+            !is_stale
+        });
+    }
+
+    fn poll(&mut self, hook: HookId, leads: &mut Leads, cx: &mut Context<'_>) -> Option<Duration> {
+        if self.pause_at.is_some_and(|at| at <= cx.now) {
+            self.pause_at = Some(cx.now + PAUSE_INTERVAL);
+            let revision = self.settings.as_ref().map_or(0, |seen| seen.revision);
+            cx.effects.push(Effect::Pause(hook, revision));
+        }
+        let Some(settings) = self.running() else {
+            return self.pause_at;
+        };
+        for _ in 0..POLL_BUDGET {
+            let Some(((shard, lane), failures)) = self.gate.pop(cx.now, self.parallel) else {
+                break;
+            };
+            let attempt = Attempt {
+                hook,
+                lane,
+                failures,
+            };
+            leads.enter(cx, shard, |scope| self.begin(scope, attempt, &settings));
+        }
+        self.gate.next_due(self.parallel)
+    }
+
+    fn begin(&mut self, scope: &mut Scope<'_>, attempt: Attempt, settings: &Arc<Hook>) {
+        if !scope.serves {
+            return (self.gate).add_at(
+                scope.now + POSTPONE,
+                (scope.id(), attempt.lane),
+                attempt.failures,
+            );
+        }
+        if let Some((topic, range)) = attempt.backlog(scope) {
+            self.gate.begin_read(attempt.failures);
+            // The message after the batch gives the age of the remaining backlog.
+            let batch = self.batch(scope.id(), &attempt.lane, settings);
+            let size = (batch + 1, MAX_BATCH_BYTES as u64);
+            scope.read(Job::HookRead(attempt, range), &topic, range.after, size);
+        } else if let Some((body, losses)) = attempt.loss(scope) {
+            let step = Advance::Reported {
+                hook: attempt.hook,
+                losses,
+            };
+            self.send(scope, attempt, body, Arc::clone(settings), step);
+        } else {
+            self.proceed(scope, attempt);
+        }
+    }
+
+    fn send_page(&mut self, scope: &mut Scope<'_>, attempt: Attempt, range: Range, mut page: Page) {
+        // The topic may have been deleted, or the hook paused, during the read.
+        let backlog = attempt
+            .backlog(scope)
+            .filter(|(_, now)| scope.serves && now.after == range.after);
+        let (Some((topic, _)), Some(settings)) = (backlog, self.running()) else {
+            return self.gate.add((scope.id(), attempt.lane), attempt.failures);
+        };
+        let count = batch_len(
+            &topic,
+            &page,
+            self.batch(scope.id(), &attempt.lane, &settings),
+        );
+        let oldest = page.messages.get(count).or(page.messages.last());
+        let wall_ms = oldest.map_or(0, |message| message.wall_ms);
+        page.messages.truncate(count);
+        let step = Advance::Hook {
+            hook: attempt.hook,
+            topic: topic.clone(),
+            to: page_end(&page).unwrap_or(range.head),
+            missed: page.gap.and_then(|gap| gap.missed).unwrap_or(0),
+            wall_ms,
+        };
+        if page.is_empty() {
+            scope.lead.progress.record(step);
+            return self.proceed(scope, attempt);
+        }
+        let Page { gap, messages, .. } = page;
+        let body = HookBody::Items {
+            topic,
+            gap,
+            messages,
+        };
+        self.send(scope, attempt, body, settings, step);
+    }
+
+    fn send(
+        &mut self,
+        scope: &mut Scope<'_>,
+        attempt: Attempt,
+        body: HookBody,
+        settings: Arc<Hook>,
+        step: Advance,
+    ) {
+        let sent = Sent::new(&body, settings, step);
+        // Injected bug: the cursor advances before the 2xx.
+        if bug("B30") {
+            scope.lead.progress.record(sent.step.clone());
+        }
+        self.gate.begin_request(attempt.failures, scope.now);
+        let request = HookRequest {
+            id: attempt.hook,
+            hook: Arc::clone(&sent.settings),
+            body,
+        };
+        scope.send(Job::HookPost(attempt, sent), |ticket| {
+            Effect::Post(ticket, request)
+        });
+    }
+
+    /// Queues a lane that has not failed behind all others, or ends it if it has no backlog.
+    fn proceed(&mut self, scope: &Scope<'_>, attempt: Attempt) {
+        let shard = self.shards.entry(scope.id()).or_default();
+        if attempt.backlog(scope).is_some() || attempt.loss(scope).is_some() {
+            shard.forget_failure(&attempt.lane);
+            self.gate.add((scope.id(), attempt.lane), 0);
+        } else {
+            shard.remove(&attempt.lane);
+        }
+    }
+
+    fn fail(
+        &mut self,
+        scope: &Scope<'_>,
+        lane: Lane,
+        failure: Failure,
+        failures: u32,
+        wait: Duration,
+    ) {
+        self.last_error.clone_from(&failure.error);
+        let shard = self.shards.entry(scope.id()).or_default();
+        shard.fail(&lane, failure, scope.now);
+        self.gate
+            .add_at(scope.now + wait, (scope.id(), lane), failures);
+    }
+
+    /// Returns the most items of a lane's next request.
+    fn batch(&self, shard: ShardId, lane: &Lane, settings: &Hook) -> u32 {
+        let limit = self.shards.get(&shard).map(|shard| shard.limit(lane));
+        limit.unwrap_or_default().items(settings.batch)
+    }
+}
+
+impl Attempt {
+    fn backlog(&self, scope: &Scope<'_>) -> Option<(TopicName, Range)> {
+        let topic = self.lane.as_ref()?;
+        let cursor = scope
+            .lead
+            .progress
+            .hook_cursor(scope.shard, self.hook, topic)?;
+        Some((
+            topic.clone(),
+            Range {
+                after: cursor.after,
+                head: cursor.head,
+            },
+        ))
+    }
+
+    /// Returns the next gap without a topic, and the losses that the hook knows with it.
+    fn loss(&self, scope: &Scope<'_>) -> Option<(HookBody, Losses)> {
+        if self.lane.is_some() {
+            return None;
+        }
+        let (lost, mut known) = scope.lead.progress.losses(scope.shard, self.hook)?;
+        let (reason, total, count) = match lost.ended > known.ended {
+            true => (GapReason::EpochChanged, lost.ended, &mut known.ended),
+            false => (
+                GapReason::Trimmed(TrimmedBy::Budget),
+                lost.over_limit,
+                &mut known.over_limit,
+            ),
+        };
+        let missed = total - std::mem::replace(count, total);
+        Some((
+            HookBody::Lost {
+                shard: scope.id(),
+                reason,
+                missed,
+                total,
+            },
+            known,
+        ))
+    }
+}

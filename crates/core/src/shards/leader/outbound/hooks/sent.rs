@@ -1,0 +1,41 @@
+//! What is remembered of a request until its response arrives.
+
+use std::sync::Arc;
+
+use crate::gap::GapReason;
+use crate::hook::Hook;
+use crate::outbound::HookBody;
+use crate::position::Position;
+use crate::shard::Advance;
+
+/// The settings and the content of a request, and the step that its success allows.
+#[derive(Debug)]
+pub(in crate::shards::leader::outbound) struct Sent {
+    pub(super) settings: Arc<Hook>,
+    pub(super) step: Advance,
+    pub(super) items: u32,
+    pub(super) first: Option<Position>,
+    /// The number of messages that its gap reports as trimmed.
+    pub(super) trimmed: u64,
+}
+
+impl Sent {
+    pub(super) fn new(body: &HookBody, settings: Arc<Hook>, step: Advance) -> Self {
+        let (items, first, gap) = match body {
+            HookBody::Items { gap, messages, .. } => (
+                messages.len() as u32 + u32::from(gap.is_some()),
+                (messages.first().map(|first| first.position)).or(gap.map(|gap| gap.to)),
+                gap.map(|gap| (gap.reason, gap.missed.unwrap_or(0))),
+            ),
+            HookBody::Lost { reason, missed, .. } => (1, None, Some((*reason, *missed))),
+        };
+        let trimmed = gap.filter(|(reason, _)| matches!(reason, GapReason::Trimmed(_)));
+        Self {
+            settings,
+            step,
+            items,
+            first,
+            trimmed: trimmed.map_or(0, |(_, missed)| missed),
+        }
+    }
+}

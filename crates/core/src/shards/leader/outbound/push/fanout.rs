@@ -1,0 +1,177 @@
+//! Moves the cursor that a topic's devices share: one notification at a time, in the order of the
+//! devices' IDs, and in steps whose cost does not depend on their number.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::note::{Note, notes};
+use super::{LaneKey, PAGE, Step};
+use crate::gap::Page;
+use crate::leader::outbound::{Job, POSTPONE, page_end};
+use crate::position::Position;
+use crate::push::device::DeviceId;
+use crate::shard::{Advance, PushCursor};
+
+/// The maximum number of lanes that one fan-out waits for.
+const TOPIC_WINDOW: usize = 256;
+/// The maximum number of devices in one turn.
+const TURN_DEVICES: usize = 32;
+/// A long round reads its message again at this interval, because it may have been deleted.
+const REREAD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The fan-out of one note.
+pub(super) struct Round {
+    note: Note,
+    read_at: Duration,
+    /// The last device that was visited, and whether there are no more.
+    visited: Option<DeviceId>,
+    is_exhausted: bool,
+    /// The visited devices that have neither a result nor their own cursor, each with the one before.
+    attached: BTreeMap<DeviceId, Option<DeviceId>>,
+}
+
+impl Step<'_, '_> {
+    /// Records that the head is committed. Returns the cursor and the delay, if there is a backlog.
+    pub(super) fn observe(&mut self) -> Option<(PushCursor, Duration)> {
+        let (cursor, delay) = (self.cursor()?, self.scope.shard.push_after(self.name)?);
+        self.topic
+            .commits
+            .observe(cursor.head, self.scope.now, delay);
+        Some((cursor, delay))
+    }
+
+    /// Returns the note of the round, unless the shard has dropped the cursor since it began.
+    pub(super) fn current_note(&self) -> Option<Note> {
+        let note = &self.topic.round.as_ref()?.note;
+        (self.cursor()?.after.next() == note.position).then(|| note.clone())
+    }
+
+    pub(super) fn take_turn(&mut self) {
+        let Some((cursor, delay)) = self.observe().filter(|_| !self.topic.is_reading) else {
+            return;
+        };
+        if !self.scope.serves {
+            return self.schedule(POSTPONE);
+        }
+        let (next, now) = (cursor.after.next(), self.scope.now);
+        if let Some(round) = &self.topic.round {
+            if round.is_exhausted || now < round.read_at + REREAD_INTERVAL {
+                return self.visit();
+            }
+        } else if !self.topic.commits.is_inherited(next) {
+            let wait = self.topic.commits.wait(next, Duration::ZERO, now, delay);
+            if !wait.is_zero() {
+                return self.schedule(wait);
+            }
+        }
+        self.topic.is_reading = true;
+        self.common.reads += 1;
+        self.scope.read(
+            Job::FanoutRead(self.name.clone(), cursor),
+            self.name,
+            cursor.after,
+            PAGE,
+        );
+    }
+
+    pub(super) fn on_fanout_page(&mut self, from: PushCursor, page: Option<Page>) {
+        self.topic.is_reading = false;
+        let Some(page) = page else {
+            return self.schedule(POSTPONE);
+        };
+        let Some((cursor, delay)) = self.observe().filter(|(now, _)| now.after == from.after)
+        else {
+            return self.schedule(Duration::ZERO);
+        };
+        let now = self.scope.now;
+        if let Some(round) = &mut self.topic.round {
+            round.read_at = now;
+            round.is_exhausted |= page.gap.is_some() && !round.note.is_trimmed();
+            return self.visit();
+        }
+        let Some(note) = notes(&page, cursor.head, self.common.parse).next() else {
+            self.advance(page_end(&page).unwrap_or(from.head), None);
+            return self.schedule(Duration::ZERO);
+        };
+        self.advance(note.position.before(), None);
+        let age = Duration::from_millis(self.scope.wall_ms.saturating_sub(note.wall_ms));
+        let wait = self.topic.commits.wait(note.position, age, now, delay);
+        let visited = self.cursor().and_then(|cursor| cursor.served);
+        if !wait.is_zero() && !note.is_trimmed() && visited.is_none() {
+            return self.schedule(wait);
+        }
+        self.topic.round = Some(Box::new(Round {
+            note,
+            read_at: now,
+            visited,
+            is_exhausted: false,
+            attached: BTreeMap::new(),
+        }));
+        self.visit();
+    }
+
+    /// Offers the round's note to the next devices.
+    fn visit(&mut self) {
+        let is_current = self.current_note().is_some();
+        let Some(mut round) = self.topic.round.take() else {
+            return;
+        };
+        round.is_exhausted |= !is_current;
+        let mut followers = self
+            .scope
+            .shard
+            .followers(self.name, round.visited)
+            .peekable();
+        for _ in 0..TURN_DEVICES {
+            let may_open = !round.is_exhausted
+                && round.attached.len() < TOPIC_WINDOW
+                && self.common.has_room();
+            let Some((device, since)) = followers.next_if(|_| may_open) else {
+                break;
+            };
+            let previous = round.visited.replace(device);
+            if round.note.position > since && self.offer(device, &round.note) {
+                round.attached.insert(device, previous);
+            }
+        }
+        round.is_exhausted |= followers.peek().is_none();
+        self.settle(round);
+    }
+
+    /// Stops waiting for a lane.
+    pub(super) fn release(&mut self, key: &LaneKey) {
+        self.common.attached.remove(&key.serial);
+        if let Some(mut round) = self.topic.round.take() {
+            round.attached.remove(&key.device);
+            self.settle(round);
+        }
+    }
+
+    /// Records the progress of a round, and keeps it unless it is complete.
+    fn settle(&mut self, round: Box<Round>) {
+        let position = round.note.position;
+        if round.is_exhausted && round.attached.is_empty() {
+            self.advance(position, None);
+            return self.schedule(Duration::ZERO);
+        }
+        let served = round.attached.values().next().unwrap_or(&round.visited);
+        self.advance(position.before(), *served);
+        if !round.is_exhausted && round.attached.len() < TOPIC_WINDOW {
+            self.schedule(Duration::ZERO);
+        }
+        self.topic.round = Some(round);
+    }
+
+    fn advance(&mut self, to: Position, served: Option<DeviceId>) {
+        if self
+            .cursor()
+            .is_some_and(|old| (old.after, old.served) < (to, served))
+        {
+            let topic = self.name.clone();
+            self.scope
+                .lead
+                .progress
+                .record(Advance::Push { topic, to, served });
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! The gates and the health of the push hosts. A host is known only while it has lanes or fails.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Attempt, LaneKey};
+use crate::id::ShardId;
+use crate::leader::outbound::gate::Gate;
+use crate::leader::outbound::timers::Timers;
+use crate::millis;
+use crate::outbound::SendResult;
+use crate::outbound::call::ProviderFailure;
+use crate::push::device::{Provider, PushAddress};
+
+/// The maximum number of requests in flight to one host.
+const MAX_REQUESTS: u32 = 1_024;
+/// Fan-outs stop waiting for a host with this many late lanes, either without a response in between
+/// or within [`SLOW_PERIOD`].
+const STALLED_AFTER: u32 = 64;
+const SLOW_PERIOD: Duration = Duration::from_secs(5);
+/// A host that still responds gets at most this many waiting lanes. It may only seem slow because
+/// this node is busy, and a cursor for every device would make that worse.
+const MAX_SLOW_LANES: usize = 20_000;
+/// How long the failure of a host without lanes is remembered.
+const FAILURE_MEMORY: Duration = Duration::from_secs(120);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct HostName {
+    pub(super) provider: Provider,
+    /// Only Web Push has several hosts.
+    authority: Option<Arc<str>>,
+}
+
+impl HostName {
+    pub(super) fn of(address: &PushAddress) -> Self {
+        let authority = match address {
+            PushAddress::Web(web) => web.endpoint.split(['/', '?', '#']).nth(2),
+            PushAddress::FcmToken(_) | PushAddress::FcmInstallation(_) | PushAddress::Apns(_) => {
+                None
+            }
+        };
+        Self {
+            provider: address.provider(),
+            authority: authority
+                .map(|text| text.trim_end_matches(":443").to_ascii_lowercase().into()),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Host {
+    gate: Gate<Arc<LaneKey>>,
+    late_in_a_row: u32,
+    /// The number of late lanes in a period, and its end.
+    late_in_period: (u32, Duration),
+    failure: Option<Failure>,
+}
+
+/// An unbroken series of failed requests.
+struct Failure {
+    first: Duration,
+    last: Duration,
+    error: String,
+    /// The owner of the devices, unless there are several.
+    subject: Option<Arc<str>>,
+}
+
+#[derive(Default)]
+pub(super) struct Hosts {
+    all: BTreeMap<HostName, Host>,
+    /// When to look at each gate again. Clients choose the hosts, so there may be many.
+    timers: Timers<HostName>,
+    last_success: BTreeMap<Provider, Duration>,
+}
+
+impl Hosts {
+    fn touch(&mut self, name: &HostName, now: Duration) -> &mut Host {
+        self.timers.set(name, now);
+        self.all.entry(name.clone()).or_default()
+    }
+
+    pub(super) fn gate(&mut self, name: &HostName, now: Duration) -> &mut Gate<Arc<LaneKey>> {
+        &mut self.touch(name, now).gate
+    }
+
+    /// Returns the next lane that may start. The hosts take turns.
+    pub(super) fn pop(&mut self, now: Duration) -> Option<Attempt> {
+        loop {
+            let name = self.timers.pop(now)?;
+            let host = self.all.entry(name.clone()).or_default();
+            if let Some((key, failures)) = host.gate.pop(now, MAX_REQUESTS) {
+                self.timers.set(&name, now);
+                return Some(Attempt { key, failures });
+            }
+            if let Some(due) = host.gate.next_due(MAX_REQUESTS) {
+                self.timers.set(&name, due);
+            } else if host.gate.is_idle() {
+                match host
+                    .failure
+                    .as_ref()
+                    .map(|failure| failure.last + FAILURE_MEMORY)
+                {
+                    Some(end) if end > now => self.timers.set(&name, end),
+                    Some(_) | None => drop(self.all.remove(&name)),
+                }
+            }
+        }
+    }
+
+    pub(super) fn next_due(&self) -> Option<Duration> {
+        self.timers.next_due()
+    }
+
+    pub(super) fn on_late(&mut self, name: &HostName, now: Duration) {
+        if let Some(host) = self.all.get_mut(name) {
+            host.late_in_a_row = host.late_in_a_row.saturating_add(1);
+            host.late_in_period = match host.late_in_period {
+                (count, end) if now < end => (count + 1, end),
+                _ => (1, now + SLOW_PERIOD),
+            };
+        }
+    }
+
+    pub(super) fn is_stalled(&self, name: &HostName, now: Duration) -> bool {
+        self.all.get(name).is_some_and(|host| {
+            let (late, end) = host.late_in_period;
+            host.late_in_a_row >= STALLED_AFTER
+                || (late >= STALLED_AFTER && now < end && host.gate.queued() < MAX_SLOW_LANES)
+        })
+    }
+
+    pub(super) fn end_request(&mut self, attempt: &Attempt, response: &SendResult, now: Duration) {
+        let host = &attempt.key.host;
+        if *response == SendResult::Accepted {
+            self.last_success.insert(host.provider, now);
+        }
+        let host = self.touch(host, now);
+        let is_retried = matches!(response, SendResult::Retry { .. });
+        host.gate.end_request(attempt.failures, is_retried);
+        if !is_retried {
+            host.late_in_a_row = 0;
+        }
+        match response {
+            SendResult::Accepted | SendResult::Gone(_) => host.failure = None,
+            SendResult::Retry { error, .. }
+            | SendResult::Rejected(error)
+            | SendResult::Invalid(error) => self.on_failure(&attempt.key, error, now),
+        }
+    }
+
+    pub(super) fn on_failure(&mut self, key: &LaneKey, error: &str, now: Duration) {
+        let host = self.touch(&key.host, now);
+        host.failure = Some(Failure {
+            first: host.failure.as_ref().map_or(now, |failure| failure.first),
+            last: now,
+            error: error.to_owned(),
+            subject: match &host.failure {
+                Some(earlier) => earlier.subject.clone().filter(|same| *same == key.subject),
+                None => Some(Arc::clone(&key.subject)),
+            },
+        });
+    }
+
+    pub(super) fn stop(&mut self, shard: ShardId, now: Duration) {
+        for (name, host) in &mut self.all {
+            host.gate.retain(|key| key.shard != shard);
+            self.timers.set(name, now);
+        }
+    }
+
+    pub(super) fn failures(&self, now: Duration) -> Vec<ProviderFailure> {
+        ProviderFailure::longest(self.all.iter().filter_map(|(name, host)| {
+            let failure = host.failure.as_ref()?;
+            // One user can register a host that does not exist, while the provider works for all others.
+            if failure.subject.is_some()
+                && self.last_success.get(&name.provider) > Some(&failure.first)
+            {
+                return None;
+            }
+            // One rejected notification does not become an outage just because no other follows.
+            let end = if host.gate.is_idle() {
+                failure.last
+            } else {
+                now
+            };
+            Some(ProviderFailure {
+                provider: name.provider,
+                failing_ms: millis(end.saturating_sub(failure.first)),
+                last_error: failure.error.clone(),
+            })
+        }))
+    }
+}

@@ -1,0 +1,173 @@
+//! The state of subscribers that are not connected, and of the outbox (docs/adr/024-stored-cursors.md).
+//!
+//! It exists from feature level 10. All of it is in memory and in every checkpoint, and reading it
+//! needs no topic row.
+
+mod devices;
+mod gone;
+mod hooks;
+mod outbox;
+mod packed;
+mod push;
+mod registry;
+mod rooms;
+mod rows;
+
+pub use hooks::HookBacklog;
+pub use rows::{HookCursor, Losses, OutboundRow, PushCursor};
+
+use super::{Advance, Shard, Step};
+use crate::hook::HookTable;
+use crate::injected::bug;
+use crate::message::Message;
+use crate::name::TopicName;
+use crate::position::Epoch;
+
+#[derive(Debug, Default)]
+pub(super) struct Outbound {
+    hooks: hooks::HookCursors,
+    devices: registry::Registry,
+    gone: gone::GoneAddresses,
+    push: push::PushCursors,
+    rooms: rooms::Rooms,
+    outbox: outbox::OutboxKeys,
+}
+
+/// The rows of a snapshot that are not written yet.
+pub(super) type FrozenRows = Box<dyn Iterator<Item = OutboundRow> + Send + Sync>;
+
+impl Outbound {
+    /// Returns all rows, in an order in which each depends only on earlier ones.
+    pub(super) fn freeze(&self) -> FrozenRows {
+        let rows = (self.hooks.freeze())
+            .chain(self.push.freeze(&self.devices))
+            .chain(self.rooms.freeze())
+            .chain(self.outbox.freeze())
+            .chain(self.gone.freeze());
+        // Injected bug: the snapshot omits the cursors.
+        Box::new(rows.filter(|row| !(bug("B29") && row.is_cursor())))
+    }
+
+    /// Adds a row of a snapshot. Returns false if it contradicts the earlier ones.
+    pub(super) fn restore(&mut self, row: &OutboundRow) -> bool {
+        match row {
+            OutboundRow::Hooks(_)
+            | OutboundRow::HookCounts { .. }
+            | OutboundRow::HookCursor { .. } => return self.hooks.restore(row),
+            OutboundRow::Device {
+                device,
+                renewed_ms,
+                since,
+            } => {
+                let id = device.address.id();
+                for (topic, since) in device.topics.iter().zip(since) {
+                    self.push.follow_since(topic, id, *since);
+                }
+                return self.devices.insert(id, device, *renewed_ms).is_none()
+                    && since.len() == device.topics.len();
+            }
+            OutboundRow::PushCursor { topic, cursor } => self.push.restore(topic, *cursor),
+            OutboundRow::DeviceCursor {
+                topic,
+                device,
+                after,
+                is_retried,
+            } => {
+                return self.devices.follows(topic, *device)
+                    && self
+                        .push
+                        .advance_device(topic, *device, (*after, *is_retried));
+            }
+            OutboundRow::Room { room, member } => return self.rooms.insert(room, member.as_ref()),
+            OutboundRow::Fence(fence) => self.outbox.fence = *fence,
+            OutboundRow::OutboxKey { key, position } => self.outbox.insert(*key, *position),
+            OutboundRow::GoneAddress(device) => return self.gone.insert(*device),
+        }
+        true
+    }
+
+    /// Drops the cursors of a topic that is deleted or forgotten.
+    pub(super) fn end_topic(&mut self, topic: &TopicName) {
+        self.hooks.end_topic(topic);
+        self.push.end_topic(topic);
+    }
+
+    /// Moves all heads to the epoch of a repair. Cursors keep theirs, so their readers get a gap.
+    pub(super) fn repair(&mut self, epoch: Epoch) {
+        self.hooks.repair(epoch);
+        self.push.repair(epoch);
+    }
+}
+
+impl Shard {
+    /// Creates or extends the backlog of each reader of a new message.
+    pub(super) fn note_message(&mut self, topic: &TopicName, message: &Message, step: &mut Step) {
+        self.outbound
+            .hooks
+            .note_message(topic, message, self.shards, step);
+        if self.outbound.devices.is_followed(topic) && self.row.rules.push_after(topic).is_some() {
+            self.outbound
+                .push
+                .note_message(topic, message.position, step);
+        }
+    }
+
+    /// Applies [`Command::SetHooks`](super::Command::SetHooks).
+    pub(super) fn set_hooks(&mut self, table: &HookTable, step: &mut Step) {
+        if table.version <= self.hooks().version {
+            return;
+        }
+        // A hook that replaces a room's only watcher must not begin in the middle of its events.
+        let mut kept = table.clone();
+        kept.rows.retain(|id, _| self.hooks().rows.contains_key(id));
+        if kept.rows.len() < self.hooks().rows.len() {
+            self.outbound.rooms.retain(|room| kept.watches(room));
+        }
+        self.outbound.hooks.set_table(table);
+        step.digest.hooks(table);
+        step.effects.hooks_changed = true;
+    }
+
+    /// Applies [`Command::Advance`](super::Command::Advance).
+    pub(super) fn advance_cursors(&mut self, all: &[Advance], step: &mut Step) {
+        for advance in all {
+            let has_moved = self.advance_cursor(advance);
+            step.digest.number(has_moved.into());
+        }
+    }
+
+    fn advance_cursor(&mut self, advance: &Advance) -> bool {
+        let (hooks, push) = (&mut self.outbound.hooks, &mut self.outbound.push);
+        match advance {
+            Advance::Hook {
+                hook,
+                topic,
+                to,
+                missed,
+                wall_ms,
+            } => (hooks.of_mut(*hook))
+                .is_some_and(|hook| hook.advance(topic, *to, *missed, *wall_ms)),
+            Advance::Reported { hook, losses } => {
+                hooks.of_mut(*hook).is_some_and(|hook| hook.report(*losses))
+            }
+            Advance::Push { topic, to, served } => push.advance(topic, *to, *served),
+            Advance::Device {
+                topic,
+                device,
+                to,
+                is_retried,
+            } => {
+                self.outbound.devices.follows(topic, *device)
+                    && push.is_in_backlog(topic, *device, *to)
+                    && push.advance_device(topic, *device, (*to, *is_retried))
+            }
+            Advance::Rejoin { topic, device } => push.rejoin(topic, *device),
+        }
+    }
+
+    /// Drops the push cursors of topics that no longer have the rule. Their devices stay.
+    pub(super) fn apply_push_rules(&mut self) {
+        let has_rule = |topic: &TopicName| self.row.rules.push_after(topic).is_some();
+        self.outbound.push.retain(has_rule);
+    }
+}

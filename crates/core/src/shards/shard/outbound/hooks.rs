@@ -1,0 +1,259 @@
+//! The cursors of webhooks. A hook has one for each topic in which it has a backlog.
+
+use std::collections::BTreeMap;
+
+use super::rows::{HookCursor, Losses, OutboundRow};
+use crate::chunk_map::ChunkMap;
+use crate::hook::{HookId, HookTable};
+use crate::message::Message;
+use crate::name::TopicName;
+use crate::position::{Epoch, Position};
+use crate::shard::{Reader, Shard, Step};
+
+/// Maximum number of cursors of one hook, which is divided among the shards.
+const MAX_CURSORS: u32 = 1_000_000;
+
+/// The totals of one hook in one shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HookBacklog {
+    /// The number of topics with a backlog.
+    pub rows: u64,
+    /// The number of messages that are neither delivered nor reported in a gap.
+    pub lag: u64,
+    pub oldest_wall_ms: Option<u64>,
+    /// The number of messages that were reported in gaps.
+    pub missed: u64,
+    /// A gap without a topic is due while these two differ.
+    pub lost: Losses,
+    pub reported: Losses,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct HookCursors {
+    table: HookTable,
+    /// It has the same keys as the table.
+    hooks: BTreeMap<HookId, Backlog>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    cursors: ChunkMap<TopicName, HookCursor>,
+    missed: u64,
+    lost: Losses,
+    reported: Losses,
+    /// The sum of the cursors' lags, and the number of cursors with each `oldest_wall_ms`. Both are
+    /// derived, so that a status request does not visit the cursors.
+    lag: u64,
+    ages: BTreeMap<u64, u32>,
+}
+
+impl Backlog {
+    /// Sets or removes a cursor, and returns the previous one.
+    fn set(&mut self, topic: &TopicName, new: Option<HookCursor>) -> Option<HookCursor> {
+        let old = match new {
+            Some(new) => {
+                self.lag = self.lag.saturating_add(new.lag());
+                *self.ages.entry(new.oldest_wall_ms).or_default() += 1;
+                self.cursors.insert(topic.clone(), new)
+            }
+            None => self.cursors.remove(topic),
+        }?;
+        self.lag = self.lag.saturating_sub(old.lag());
+        match self.ages.get_mut(&old.oldest_wall_ms) {
+            Some(count) if *count > 1 => *count -= 1,
+            Some(_) | None => drop(self.ages.remove(&old.oldest_wall_ms)),
+        }
+        Some(old)
+    }
+
+    /// Adds a message. Returns false if it would need more than `max_cursors`.
+    fn extend(&mut self, topic: &TopicName, message: &Message, max_cursors: usize) -> bool {
+        if let Some(cursor) = self.cursors.get_mut(topic) {
+            let others = self.lag.saturating_sub(cursor.lag());
+            cursor.head = message.position;
+            self.lag = others.saturating_add(cursor.lag());
+        } else if self.cursors.len() < max_cursors {
+            let cursor = HookCursor {
+                after: message.position.before(),
+                head: message.position,
+                oldest_wall_ms: message.wall_ms,
+            };
+            self.set(topic, Some(cursor));
+        } else {
+            self.lost.over_limit += 1;
+            return false;
+        }
+        true
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        topic: &TopicName,
+        to: Position,
+        missed: u64,
+        wall_ms: u64,
+    ) -> bool {
+        let Some(&old) = self.cursors.get(topic).filter(|old| old.after < to) else {
+            return false;
+        };
+        let new = (to < old.head).then_some(HookCursor {
+            after: to,
+            head: old.head,
+            oldest_wall_ms: old.oldest_wall_ms.max(wall_ms),
+        });
+        let passed = old.lag().saturating_sub(new.map_or(0, |new| new.lag()));
+        self.missed += missed.min(passed);
+        self.set(topic, new);
+        true
+    }
+
+    pub(super) fn report(&mut self, losses: Losses) -> bool {
+        let (old, lost) = (self.reported, self.lost);
+        self.reported = Losses {
+            ended: losses.ended.min(lost.ended).max(old.ended),
+            over_limit: losses.over_limit.min(lost.over_limit).max(old.over_limit),
+        };
+        self.missed += self.reported.total() - old.total();
+        self.reported != old
+    }
+}
+
+impl HookCursors {
+    pub(super) fn of_mut(&mut self, hook: HookId) -> Option<&mut Backlog> {
+        self.hooks.get_mut(&hook)
+    }
+
+    pub(super) fn set_table(&mut self, table: &HookTable) {
+        self.hooks.retain(|id, _| table.rows.contains_key(id));
+        for id in table.rows.keys() {
+            self.hooks.entry(*id).or_default();
+        }
+        self.table = table.clone();
+    }
+
+    pub(super) fn note_message(
+        &mut self,
+        topic: &TopicName,
+        message: &Message,
+        shards: u32,
+        step: &mut Step,
+    ) {
+        for id in self.table.readers(topic) {
+            let backlog = self.hooks.entry(id).or_default();
+            if backlog.extend(topic, message, (MAX_CURSORS / shards.max(1)) as usize) {
+                step.record_backlog(Reader::Hook(id), topic);
+            }
+            step.digest.number(backlog.lag);
+        }
+    }
+
+    /// Counts a message that could not be stored as lost for all its readers.
+    pub(super) fn note_dropped(&mut self, topic: &TopicName) {
+        for id in self.table.readers(topic) {
+            self.hooks.entry(id).or_default().lost.over_limit += 1;
+        }
+    }
+
+    pub(super) fn end_topic(&mut self, topic: &TopicName) {
+        for backlog in self.hooks.values_mut() {
+            let dropped = backlog.set(topic, None);
+            backlog.lost.ended += dropped.map_or(0, |cursor| cursor.lag());
+        }
+    }
+
+    pub(super) fn repair(&mut self, epoch: Epoch) {
+        for backlog in self.hooks.values_mut() {
+            for (topic, mut cursor) in backlog.cursors.freeze() {
+                cursor.head.epoch = epoch;
+                backlog.set(&topic, Some(cursor));
+            }
+        }
+    }
+
+    pub(super) fn freeze(&self) -> impl Iterator<Item = OutboundRow> + use<> {
+        let mut hooks = Vec::new();
+        for (&hook, backlog) in &self.hooks {
+            let counts = OutboundRow::HookCounts {
+                hook,
+                missed: backlog.missed,
+                lost: backlog.lost,
+                reported: backlog.reported,
+            };
+            let row = move |(topic, cursor)| OutboundRow::HookCursor {
+                hook,
+                topic,
+                cursor,
+            };
+            hooks.push(std::iter::once(counts).chain(backlog.cursors.freeze().map(row)));
+        }
+        let table = (self.table.version > 0).then(|| OutboundRow::Hooks(self.table.clone()));
+        table.into_iter().chain(hooks.into_iter().flatten())
+    }
+
+    /// Adds a row that [`Self::freeze`] returned. Returns false if its hook is unknown.
+    pub(super) fn restore(&mut self, row: &OutboundRow) -> bool {
+        if let OutboundRow::Hooks(table) = row {
+            self.set_table(table);
+        } else if let OutboundRow::HookCounts {
+            hook,
+            missed,
+            lost,
+            reported,
+        } = *row
+            && let Some(backlog) = self.of_mut(hook)
+        {
+            (backlog.missed, backlog.lost, backlog.reported) = (missed, lost, reported);
+        } else if let OutboundRow::HookCursor {
+            hook,
+            topic,
+            cursor,
+        } = row
+            && let Some(backlog) = self.of_mut(*hook)
+        {
+            backlog.set(topic, Some(*cursor));
+        } else {
+            return false;
+        }
+        true
+    }
+}
+
+impl Shard {
+    /// Returns the patterns of the hooks for which this shard keeps cursors.
+    pub fn hooks(&self) -> &HookTable {
+        &self.outbound.hooks.table
+    }
+
+    /// Returns the totals of a hook, without visiting its cursors.
+    pub fn hook_backlog(&self, hook: HookId) -> HookBacklog {
+        let Some(backlog) = self.outbound.hooks.hooks.get(&hook) else {
+            return HookBacklog::default();
+        };
+        let (lost, reported) = (backlog.lost, backlog.reported);
+        HookBacklog {
+            rows: backlog.cursors.len() as u64,
+            lag: backlog.lag + lost.total().saturating_sub(reported.total()),
+            oldest_wall_ms: backlog.ages.keys().next().copied(),
+            missed: backlog.missed,
+            lost,
+            reported,
+        }
+    }
+
+    /// Returns a hook's cursor in a topic, or `None` if it has no backlog there.
+    pub fn hook_cursor(&self, hook: HookId, topic: &TopicName) -> Option<HookCursor> {
+        let backlog = self.outbound.hooks.hooks.get(&hook)?;
+        backlog.cursors.get(topic).copied()
+    }
+
+    /// Iterates in name order over a hook's cursors in the topics after `after`.
+    pub fn hook_cursors<'a>(
+        &'a self,
+        hook: HookId,
+        after: Option<&TopicName>,
+    ) -> impl Iterator<Item = (&'a TopicName, HookCursor)> + use<'a> {
+        let backlog = self.outbound.hooks.hooks.get(&hook);
+        let rows = backlog.map(|backlog| backlog.cursors.iter_after(after));
+        (rows.into_iter().flatten()).map(|(topic, cursor)| (topic, *cursor))
+    }
+}

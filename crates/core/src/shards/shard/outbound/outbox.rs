@@ -1,0 +1,76 @@
+//! Publishes each row of the outbox once (O1).
+//!
+//! Keys expire by count and not by time, because an outage may last longer than any dedup window.
+//! A key is only dropped for those of later rounds, and by then the fence refuses its own round.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::rows::OutboundRow;
+use crate::code::Code;
+use crate::fence::Fence;
+use crate::message::Draft;
+use crate::position::Position;
+use crate::shard::{DraftOutcome, Shard, Step};
+
+/// The number of keys that a shard remembers, which is more than the rows of a round.
+const MAX_KEYS: usize = 4_096;
+
+#[derive(Debug, Default)]
+pub(super) struct OutboxKeys {
+    pub(super) fence: Fence,
+    /// The oldest comes first.
+    order: VecDeque<([u8; 16], Position)>,
+    positions: BTreeMap<[u8; 16], Position>,
+}
+
+impl OutboxKeys {
+    pub(super) fn insert(&mut self, key: [u8; 16], position: Position) {
+        if self.order.len() >= MAX_KEYS
+            && let Some((oldest, _)) = self.order.pop_front()
+        {
+            self.positions.remove(&oldest);
+        }
+        self.order.push_back((key, position));
+        self.positions.insert(key, position);
+    }
+
+    pub(super) fn freeze(&self) -> impl Iterator<Item = OutboundRow> + use<> {
+        let fence = (self.fence != Fence::default()).then_some(OutboundRow::Fence(self.fence));
+        let keys = self.order.clone().into_iter();
+        let keys = keys.map(|(key, position)| OutboundRow::OutboxKey { key, position });
+        fence.into_iter().chain(keys)
+    }
+}
+
+impl Shard {
+    pub(in crate::shards::shard) fn place_outbox_row(
+        &mut self,
+        draft: &Draft,
+        (key, fence): ([u8; 16], Fence),
+        wall_ms: u64,
+        step: &mut Step,
+    ) -> DraftOutcome {
+        let outbox = &mut self.outbound.outbox;
+        if fence < outbox.fence {
+            return DraftOutcome::Refused(Code::ExpectationFailed.into());
+        }
+        outbox.fence = fence;
+        if let Some(&position) = outbox.positions.get(&key) {
+            return DraftOutcome::Duplicate {
+                position,
+                dedup_remaining_ms: 0,
+            };
+        }
+        let plain = Draft {
+            key: None,
+            ..draft.clone()
+        };
+        let outcome = self.place_draft(&plain, wall_ms, step);
+        match outcome {
+            DraftOutcome::Placed { position, .. } => self.outbound.outbox.insert(key, position),
+            DraftOutcome::Ephemeral => return DraftOutcome::Refused(Code::InvalidArgument.into()),
+            DraftOutcome::Duplicate { .. } | DraftOutcome::Refused(_) => {}
+        }
+        outcome
+    }
+}

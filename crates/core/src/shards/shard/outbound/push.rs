@@ -1,0 +1,229 @@
+//! How far the devices that follow each topic have been served.
+
+use std::time::Duration;
+
+use super::registry::Registry;
+use super::rows::{OutboundRow, PushCursor};
+use crate::chunk_map::ChunkMap;
+use crate::name::TopicName;
+use crate::position::{Epoch, Position};
+use crate::push::device::DeviceId;
+use crate::shard::{Reader, Shard, Step};
+
+type ByDevice<T> = ChunkMap<(TopicName, DeviceId), T>;
+
+#[derive(Debug, Default)]
+pub(super) struct PushCursors {
+    /// For each follower that registered during a backlog, the head at that time.
+    since: ByDevice<Position>,
+    shared: ChunkMap<TopicName, PushCursor>,
+    /// The position of each device that is behind, and whether it is being retried.
+    own: ByDevice<(Position, bool)>,
+}
+
+/// Returns the rows of one topic.
+fn of_topic<T: Copy>(map: &ByDevice<T>, topic: &TopicName) -> Vec<(DeviceId, T)> {
+    (map.iter_skipping(|(other, _)| other < topic))
+        .map_while(|((other, id), row)| (other == topic).then_some((*id, *row)))
+        .collect()
+}
+
+fn since_of(since: &ByDevice<Position>, topic: &TopicName, device: DeviceId) -> Position {
+    *(since.get(&(topic.clone(), device))).unwrap_or(&Position::NONE)
+}
+
+impl PushCursors {
+    /// Excludes a new follower from the topic's backlog.
+    pub(super) fn follow(&mut self, topic: &TopicName, device: DeviceId) {
+        // A cursor that is created later covers only later messages, so no head is needed then.
+        if let Some(cursor) = self.shared.get(topic) {
+            self.follow_since(topic, device, cursor.head);
+        }
+    }
+
+    pub(super) fn follow_since(&mut self, topic: &TopicName, device: DeviceId, since: Position) {
+        if since != Position::NONE {
+            self.since.insert((topic.clone(), device), since);
+        }
+    }
+
+    /// Drops the progress of a device that no longer follows the topic in `devices`.
+    pub(super) fn unfollow(&mut self, topic: &TopicName, device: DeviceId, devices: &Registry) {
+        self.since.remove(&(topic.clone(), device));
+        self.rejoin(topic, device);
+        if !devices.is_followed(topic) {
+            self.shared.remove(topic);
+        }
+    }
+
+    pub(super) fn note_message(&mut self, topic: &TopicName, head: Position, step: &mut Step) {
+        let old = self.shared.get(topic);
+        let (after, served) = old.map_or((head.before(), None), |old| (old.after, old.served));
+        self.shared.insert(
+            topic.clone(),
+            PushCursor {
+                after,
+                head,
+                served,
+            },
+        );
+        step.digest.position(after);
+        step.record_backlog(Reader::Push, topic);
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        topic: &TopicName,
+        to: Position,
+        served: Option<DeviceId>,
+    ) -> bool {
+        let cursor = self.shared.get_mut(topic);
+        let Some(cursor) = cursor.filter(|old| (old.after, old.served) < (to, served)) else {
+            return false;
+        };
+        (cursor.after, cursor.served) = (to, served);
+        if to >= cursor.head {
+            self.shared.remove(topic);
+        }
+        true
+    }
+
+    /// Returns false for a position in a backlog that was dropped, so a late step cannot revive it.
+    pub(super) fn is_in_backlog(&self, topic: &TopicName, device: DeviceId, at: Position) -> bool {
+        self.own.get(&(topic.clone(), device)).is_some()
+            || self
+                .shared
+                .get(topic)
+                .is_some_and(|cursor| cursor.after <= at)
+    }
+
+    pub(super) fn advance_device(
+        &mut self,
+        topic: &TopicName,
+        device: DeviceId,
+        to: (Position, bool),
+    ) -> bool {
+        let key = (topic.clone(), device);
+        let moves = self.own.get(&key) < Some(&to);
+        if moves {
+            self.own.insert(key, to);
+        }
+        moves
+    }
+
+    pub(super) fn rejoin(&mut self, topic: &TopicName, device: DeviceId) -> bool {
+        self.own.remove(&(topic.clone(), device)).is_some()
+    }
+
+    pub(super) fn end_topic(&mut self, topic: &TopicName) {
+        self.shared.remove(topic);
+        for (device, _) in of_topic(&self.own, topic) {
+            self.rejoin(topic, device);
+        }
+    }
+
+    /// Drops the cursors of the topics for which `keep` returns false.
+    pub(super) fn retain(&mut self, keep: impl Fn(&TopicName) -> bool) {
+        self.shared.retain(&keep);
+        self.own.retain(|(topic, _)| keep(topic));
+    }
+
+    pub(super) fn repair(&mut self, epoch: Epoch) {
+        for (topic, mut cursor) in self.shared.freeze() {
+            // In the new epoch, the whole backlog would seem newer than every registration.
+            let late = of_topic(&self.since, &topic).into_iter();
+            for (device, since) in late.filter(|row| row.1.epoch == cursor.head.epoch) {
+                self.follow_since(&topic, device, Position { epoch, ..since });
+            }
+            cursor.head.epoch = epoch;
+            self.shared.insert(topic, cursor);
+        }
+    }
+
+    /// Returns the devices, and then their cursors.
+    pub(super) fn freeze(&self, devices: &Registry) -> impl Iterator<Item = OutboundRow> + use<> {
+        let since = self.since.clone();
+        let devices = devices.freeze().filter_map(move |packed| {
+            let device = packed.unpack()?;
+            let since = |topic| since_of(&since, topic, packed.id());
+            Some(OutboundRow::Device {
+                since: device.topics.iter().map(since).collect(),
+                renewed_ms: packed.renewed_ms(),
+                device,
+            })
+        });
+        let shared = |(topic, cursor)| OutboundRow::PushCursor { topic, cursor };
+        let own = |((topic, device), (after, is_retried))| OutboundRow::DeviceCursor {
+            topic,
+            device,
+            after,
+            is_retried,
+        };
+        devices
+            .chain(self.shared.freeze().map(shared))
+            .chain(self.own.freeze().map(own))
+    }
+
+    pub(super) fn restore(&mut self, topic: &TopicName, cursor: PushCursor) {
+        self.shared.insert(topic.clone(), cursor);
+    }
+}
+
+impl Shard {
+    /// Returns the delay of a topic's notifications, or `None` if they are not pushed.
+    pub fn push_after(&self, topic: &TopicName) -> Option<Duration> {
+        self.row.rules.push_after(topic)
+    }
+
+    /// Returns the cursor that a topic's devices share, or `None` if it has no backlog.
+    pub fn push_cursor(&self, topic: &TopicName) -> Option<PushCursor> {
+        self.outbound.push.shared.get(topic).copied()
+    }
+
+    /// Iterates in name order over the push cursors of the topics after `after`.
+    pub fn push_cursors<'a>(
+        &'a self,
+        after: Option<&TopicName>,
+    ) -> impl Iterator<Item = (&'a TopicName, PushCursor)> + use<'a> {
+        let rows = self.outbound.push.shared.iter_after(after);
+        rows.map(|(topic, cursor)| (topic, *cursor))
+    }
+
+    /// Iterates in ID order over a topic's devices after `after`, each with its
+    /// [`Self::follows_since`].
+    pub fn followers<'a>(
+        &'a self,
+        topic: &TopicName,
+        after: Option<DeviceId>,
+    ) -> impl Iterator<Item = (DeviceId, Position)> + use<'a> {
+        let (first, topic) = (after.unwrap_or(DeviceId::MIN), topic.clone());
+        (self.outbound.devices.followers(&topic, first))
+            .skip_while(move |id| Some(*id) == after)
+            .map(move |id| (id, since_of(&self.outbound.push.since, &topic, id)))
+    }
+
+    /// Returns the position above which a device receives the messages of a backlog, or `None` if
+    /// it does not follow the topic.
+    pub fn follows_since(&self, topic: &TopicName, device: DeviceId) -> Option<Position> {
+        let follows = self.outbound.devices.follows(topic, device);
+        follows.then(|| since_of(&self.outbound.push.since, topic, device))
+    }
+
+    /// Returns the position of a device that is behind the topic's other devices.
+    pub fn device_cursor(&self, topic: &TopicName, device: DeviceId) -> Option<Position> {
+        let row = self.outbound.push.own.get(&(topic.clone(), device));
+        row.map(|(after, _)| *after)
+    }
+
+    /// Returns true if a request to a device has failed since it fell behind in a topic.
+    pub fn is_retried(&self, topic: &TopicName, device: DeviceId) -> bool {
+        let row = self.outbound.push.own.get(&(topic.clone(), device));
+        row.is_some_and(|(_, is_retried)| *is_retried)
+    }
+
+    /// Iterates over all devices that are behind.
+    pub fn device_cursors(&self) -> impl Iterator<Item = (&TopicName, DeviceId, Position)> {
+        let rows = self.outbound.push.own.iter();
+        rows.map(|((topic, device), (after, _))| (topic, *device, *after))
+    }
+}

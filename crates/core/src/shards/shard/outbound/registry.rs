@@ -1,0 +1,196 @@
+//! A shard's devices, indexed by ID, subject, time of renewal and topic. The indexes point to the
+//! devices and read their keys from there, because copies of the keys would add a third to the memory.
+
+use std::cmp::Ordering;
+
+use super::packed::{FieldOffset, PackedDevice};
+use crate::chunk_map::ChunkMap;
+use crate::name::TopicName;
+use crate::push::device::{Device, DeviceId};
+
+/// Orders the entries of an index by a key that may borrow from them.
+macro_rules! order_by {
+    ($entry:ty, $key:ty, |$this:ident| $value:expr) => {
+        impl $entry {
+            fn key(&self) -> $key {
+                let $this = self;
+                $value
+            }
+        }
+
+        impl Ord for $entry {
+            fn cmp(&self, other: &Self) -> Ordering {
+                self.key().cmp(&other.key())
+            }
+        }
+
+        impl PartialOrd for $entry {
+            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+                Some(self.cmp(other))
+            }
+        }
+
+        impl PartialEq for $entry {
+            fn eq(&self, other: &Self) -> bool {
+                self.key() == other.key()
+            }
+        }
+
+        impl Eq for $entry {}
+    };
+}
+
+#[derive(Clone, Debug)]
+struct ById(PackedDevice);
+order_by! { ById, DeviceId, |it| it.0.id() }
+
+#[derive(Clone, Debug)]
+struct BySubject(PackedDevice);
+order_by! { BySubject, (&[u8], DeviceId), |it| (it.0.subject(), it.0.id()) }
+
+#[derive(Clone, Debug)]
+struct ByRenewal(PackedDevice);
+order_by! { ByRenewal, (u64, DeviceId), |it| (it.0.renewed_ms(), it.0.id()) }
+
+#[derive(Clone, Debug)]
+struct ByTopic(PackedDevice, FieldOffset);
+order_by! { ByTopic, (&[u8], DeviceId), |it| (it.0.field(it.1), it.0.id()) }
+
+#[derive(Debug, Default)]
+pub(super) struct Registry {
+    by_id: ChunkMap<ById, ()>,
+    by_subject: ChunkMap<BySubject, ()>,
+    by_renewal: ChunkMap<ByRenewal, ()>,
+    by_topic: ChunkMap<ByTopic, ()>,
+    bytes: u64,
+}
+
+impl Registry {
+    pub(super) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Adds a device, and returns the one that it replaces.
+    pub(super) fn insert(&mut self, id: DeviceId, new: &Device, renewed_ms: u64) -> Option<Device> {
+        let old = self.remove(id);
+        let packed = PackedDevice::new(id, new, renewed_ms);
+        for topic in packed.topics() {
+            self.by_topic.insert(ByTopic(packed.clone(), topic), ());
+        }
+        self.by_subject.insert(BySubject(packed.clone()), ());
+        self.by_renewal.insert(ByRenewal(packed.clone()), ());
+        self.by_id.insert(ById(packed), ());
+        self.bytes += new.cost();
+        old
+    }
+
+    pub(super) fn remove(&mut self, id: DeviceId) -> Option<Device> {
+        let packed = self.get(id)?.clone();
+        for topic in packed.topics() {
+            self.by_topic.remove(&ByTopic(packed.clone(), topic));
+        }
+        self.by_subject.remove(&BySubject(packed.clone()));
+        self.by_renewal.remove(&ByRenewal(packed.clone()));
+        self.by_id.remove(&ById(packed.clone()));
+        packed.unpack().inspect(|old| self.bytes -= old.cost())
+    }
+
+    pub(super) fn get(&self, id: DeviceId) -> Option<&PackedDevice> {
+        let (ById(next), ()) = self.by_id.iter_skipping(|it| it.key() < id).next()?;
+        (next.id() == id).then_some(next)
+    }
+
+    pub(super) fn renewed_ms(&self, id: DeviceId) -> u64 {
+        self.get(id).map_or(0, PackedDevice::renewed_ms)
+    }
+
+    /// Returns the earliest time of a renewal, with its device.
+    pub(super) fn oldest(&self) -> Option<(u64, DeviceId)> {
+        self.by_renewal.iter().next().map(|(it, ())| it.key())
+    }
+
+    /// Iterates in ID order over all devices, starting at `first`.
+    pub(super) fn ids(&self, first: DeviceId) -> impl Iterator<Item = DeviceId> + use<'_> {
+        let rows = self.by_id.iter_skipping(|it| it.key() < first);
+        rows.map(|(it, ())| it.key())
+    }
+
+    /// Returns the devices of a subject, in ID order.
+    pub(super) fn of_subject(&self, subject: &str) -> Vec<DeviceId> {
+        let subject = subject.as_bytes();
+        (self.by_subject.iter_skipping(|it| it.key().0 < subject))
+            .map_while(|(it, ())| (it.key().0 == subject).then(|| it.0.id()))
+            .collect()
+    }
+
+    /// Iterates in ID order over the devices that follow a topic, starting at `first`.
+    pub(super) fn followers<'a>(
+        &'a self,
+        topic: &TopicName,
+        first: DeviceId,
+    ) -> impl Iterator<Item = DeviceId> + use<'a> {
+        let topic = topic.as_str().as_bytes();
+        let rows = self.by_topic.iter_skipping(|it| it.key() < (topic, first));
+        let mut keys = rows.map(|(it, ())| it.key()).peekable();
+        // The iterator outlives `topic`, so it compares with the name in the first entry.
+        let name = keys.peek().map(|key| key.0).filter(|name| *name == topic);
+        keys.map_while(move |(other, id)| (Some(other) == name).then_some(id))
+    }
+
+    pub(super) fn is_followed(&self, topic: &TopicName) -> bool {
+        self.len() > 0 && self.followers(topic, DeviceId::MIN).next().is_some()
+    }
+
+    pub(super) fn follows(&self, topic: &TopicName, device: DeviceId) -> bool {
+        self.followers(topic, device).next() == Some(device)
+    }
+
+    /// Iterates in ID order over the current devices. Later changes do not affect the iterator.
+    pub(super) fn freeze(&self) -> impl Iterator<Item = PackedDevice> + use<> {
+        self.by_id.freeze().map(|(ById(packed), ())| packed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::testing::device;
+
+    const NAMES: [&str; 4] = ["a", "a.b", "ab", "b"];
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(8))]
+
+        #[test]
+        fn the_indexes_agree_with_a_search_of_all_devices(
+            steps in prop::collection::vec(
+                (0_u8.., prop::sample::select(&NAMES[..]), prop::sample::subsequence(&NAMES[..], 0..4), 0_u64..50),
+                0..600,
+            ),
+        ) {
+            let (mut registry, mut plain) = (Registry::default(), BTreeMap::new());
+            for (number, name, topics, now) in steps {
+                let new = device(name, number.into(), &topics);
+                let (id, topic) = (new.address.id(), name.parse().unwrap());
+                let (old, expected) = match topics.is_empty() {
+                    true => (registry.remove(id), plain.remove(&id)),
+                    false => (registry.insert(id, &new, now), plain.insert(id, (new, now))),
+                };
+                prop_assert_eq!(old, expected.map(|(device, _)| device));
+                let owned = plain.iter().filter(|(_, (device, _))| &*device.subject == name);
+                prop_assert!(owned.map(|(id, _)| *id).eq(registry.of_subject(name)));
+                let following = plain.range(id..).filter(|(_, (device, _))| device.topics.contains(&topic));
+                prop_assert!(following.map(|(id, _)| *id).eq(registry.followers(&topic, id)));
+                prop_assert_eq!(registry.oldest(), plain.iter().map(|(id, (_, at))| (*at, *id)).min());
+            }
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Presence events. The shard stores whom it has announced, and writes an event to `$events.ROOM`
+//! only if that changes, so events alternate whatever successive leaders propose (H4).
+
+use super::rows::OutboundRow;
+use crate::chunk_map::ChunkMap;
+use crate::message::{Content, EventName};
+use crate::name::TopicName;
+use crate::presence::{Member, MemberId, event_json};
+use crate::rule::{Class, RuleLayer};
+use crate::shard::{Announcement, RoomChange, Shard, Step};
+use crate::topic::Topic;
+
+/// Each occupied room has a row without a member, followed by those of its announced members.
+#[derive(Debug, Default)]
+pub(super) struct Rooms(ChunkMap<(TopicName, Option<MemberId>), ()>);
+
+impl Rooms {
+    /// Returns true if the row is new.
+    pub(super) fn insert(&mut self, room: &TopicName, member: Option<&MemberId>) -> bool {
+        self.0.insert((room.clone(), member.cloned()), ()).is_none()
+    }
+
+    fn remove(&mut self, room: &TopicName, member: Option<&MemberId>) -> bool {
+        self.0.remove(&(room.clone(), member.cloned())).is_some()
+    }
+
+    fn members<'a>(&'a self, room: &TopicName) -> impl Iterator<Item = &'a MemberId> + use<'a> {
+        // The first row of the next room has no member, which ends the iteration.
+        let rows = self.0.iter_after(Some(&(room.clone(), None)));
+        rows.map_while(|((_, member), ())| member.as_ref())
+    }
+
+    /// Applies a change, and adds its events to `out`.
+    fn change(&mut self, room: &TopicName, change: &RoomChange, out: &mut Vec<Content>) {
+        let (has_changed, event, member) = match change {
+            RoomChange::Occupied => (self.insert(room, None), EventName::OCCUPIED, None),
+            RoomChange::Joined(Member { id, data }) => {
+                self.change(room, &RoomChange::Occupied, out);
+                let member = Some((id, data.as_ref()));
+                (self.insert(room, Some(id)), EventName::JOINED, member)
+            }
+            RoomChange::Left(id) => (
+                self.remove(room, Some(id)),
+                EventName::LEFT,
+                Some((id, None)),
+            ),
+            RoomChange::Vacated => {
+                let rest: Vec<_> = self.members(room).cloned().map(RoomChange::Left).collect();
+                rest.iter().for_each(|left| self.change(room, left, out));
+                (self.remove(room, None), EventName::VACATED, None)
+            }
+        };
+        if has_changed {
+            out.push(Content::system(event, event_json(room, member)));
+        }
+    }
+
+    pub(super) fn retain(&mut self, keep: impl Fn(&TopicName) -> bool) {
+        self.0.retain(|(room, _)| keep(room));
+    }
+
+    pub(super) fn freeze(&self) -> impl Iterator<Item = OutboundRow> + use<> {
+        (self.0.freeze()).map(|((room, member), ())| OutboundRow::Room { room, member })
+    }
+}
+
+impl Shard {
+    /// Returns true if a room's `$occupied` has no `$vacated` yet.
+    pub fn is_occupied(&self, room: &TopicName) -> bool {
+        self.outbound.rooms.0.get(&(room.clone(), None)).is_some()
+    }
+
+    /// Returns true if a member's `$joined` has no `$left` yet.
+    pub fn is_announced(&self, room: &TopicName, member: &MemberId) -> bool {
+        let key = (room.clone(), Some(member.clone()));
+        self.outbound.rooms.0.get(&key).is_some()
+    }
+
+    /// Iterates over the occupied rooms, in name order.
+    pub fn occupied_rooms(&self) -> impl Iterator<Item = &TopicName> {
+        let rows = self.outbound.rooms.0.iter();
+        rows.filter_map(|((room, member), ())| member.is_none().then_some(room))
+    }
+
+    /// Iterates over the announced members of a room, in ID order.
+    pub fn announced<'a>(
+        &'a self,
+        room: &TopicName,
+    ) -> impl Iterator<Item = &'a MemberId> + use<'a> {
+        self.outbound.rooms.members(room)
+    }
+
+    /// Applies one room of [`Command::Announce`](crate::shard::Command::Announce).
+    pub(in crate::shards::shard) fn announce(
+        &mut self,
+        announcement: &Announcement,
+        wall_ms: u64,
+        step: &mut Step,
+    ) {
+        let topic = &announcement.events;
+        let Some(room) = topic
+            .events_room()
+            .filter(|room| self.hooks().watches(room))
+        else {
+            return;
+        };
+        let mut events = Vec::new();
+        for change in &announcement.changes {
+            self.outbound.rooms.change(&room, change, &mut events);
+        }
+        if events.is_empty() {
+            return;
+        }
+        self.restore_forgotten(topic, step);
+        // Clients choose the names of rooms, and must not use up the topics that publishers need.
+        let limit = self.max_topics() - self.max_topics() / 4;
+        if !self.topics.contains_key(topic) && self.topic_count() < limit {
+            let row = Topic::new(Class::Durable, RuleLayer::default(), self.next_epoch());
+            self.begin_topic(topic, row, step);
+        }
+        for event in &events {
+            match self.append_paged(topic, event, wall_ms, step) {
+                Some(message) => step.record_placed(topic, message),
+                None => self.outbound.hooks.note_dropped(topic),
+            }
+        }
+    }
+}
