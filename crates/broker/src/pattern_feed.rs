@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fanfare_core::id::ShardId;
-use fanfare_core::matching::{Backlog, PatternIndex, ShardPlace};
 use fanfare_core::name::TopicPattern;
+use fanfare_core::pattern_link::{Backlog, PatternIndex, ShardPlace};
 use fanfare_core::shard::Effects;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

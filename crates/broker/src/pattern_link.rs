@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
-use fanfare_core::matching::{
+use fanfare_core::name::TopicPattern;
+use fanfare_core::pattern_link::{
     Backlog, Follow, Followed, MatchRequest, Matched, MatchedItem, ShardPlace, needs_upgrade,
 };
-use fanfare_core::name::TopicPattern;
 use fanfare_core::shard::MatchPlan;
 use fanfare_host::within;
 use tokio::sync::mpsc;

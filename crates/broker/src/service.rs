@@ -22,10 +22,10 @@ use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
-use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::message::Draft;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::outbound::call::Call;
+use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::position::Position;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};

@@ -13,15 +13,15 @@ use crate::directory::Directory;
 use crate::options::BrokerDeps;
 use crate::outbound::OutboundActor;
 use crate::outbound::push_limits::PushLimits;
+use crate::pattern_search::PatternSearches;
 use crate::rounds::Rounds;
-use crate::search::Searches;
 
 /// The shared state of one broker.
 pub(crate) struct Shared {
     pub(crate) deps: Arc<BrokerDeps>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) storage: Arc<Storage>,
-    pub(crate) searches: Searches,
+    pub(crate) searches: PatternSearches,
     /// Held during a scrub.
     pub(crate) scrubbing: tokio::sync::Mutex<()>,
     /// The replicas whose last start has failed for damaged rows, with a text that names the file.

@@ -19,12 +19,12 @@ use fanfare_core::gap::Gap;
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::id::ShardId;
 use fanfare_core::link::Run;
-use fanfare_core::matching::{self, Matched, MatchedItem, ShardPlace};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::network::host;
+use fanfare_core::pattern::{self, FollowedPattern, MAX_SHARDS, Reader, Starter};
+use fanfare_core::pattern_link::{self, Matched, MatchedItem, ShardPlace};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::LINGER;
-use fanfare_core::wildcard::{self, FollowedPattern, MAX_SHARDS, Reader, Starter};
 use fanfare_host::{RequestCoalescer, within};
 use futures_util::future::try_join_all;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -244,7 +244,7 @@ impl PatternRelays {
             self.state
                 .access
                 .check_pattern(rights, client, act, pattern)?;
-            wildcard::check_addition(pattern, patterns[..at].iter(), topics.clone())?;
+            pattern::check_addition(pattern, patterns[..at].iter(), topics.clone())?;
         }
         Ok(())
     }
@@ -276,7 +276,7 @@ impl PatternRelays {
         place: Option<PatternPlace>,
         is_short_poll: bool,
     ) -> Result<AttachedPattern, Refusal> {
-        let (deps, about) = (&self.state.deps, |why| wildcard::about(pattern, why));
+        let (deps, about) = (&self.state.deps, |why| pattern::about(pattern, why));
         let mut lease = self.lease(starter, pattern).map_err(about)?;
         let recovered = place.is_some();
         let heads = async {
@@ -314,7 +314,7 @@ impl PatternRelays {
         let start = PatternStart {
             pattern: pattern.clone(),
             recovered,
-            leaves_out: matching::leaves_out(&view.rules, pattern),
+            leaves_out: pattern_link::leaves_out(&view.rules, pattern),
         };
         Ok(AttachedPattern {
             start,
@@ -329,7 +329,7 @@ impl PatternRelays {
         let view = self.state.deps.view.borrow();
         match view.shards.len() {
             0 => Err(no_shards()),
-            _ if view.level < matching::LEVEL => Err(matching::needs_upgrade()),
+            _ if view.level < pattern_link::LEVEL => Err(pattern_link::needs_upgrade()),
             count @ ..=MAX_SHARDS => Ok(count),
             count => {
                 let why = format!(

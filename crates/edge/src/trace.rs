@@ -10,9 +10,9 @@ use fanfare_core::gap::{Answer, Gap, GapReason, Resumed, TrimmedBy};
 use fanfare_core::id::NodeId;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::outbound::{PushEvent, PushResult};
+use fanfare_core::pattern;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::wildcard;
 use fanfare_host::{Clock, escape_controls};
 use parking_lot::Mutex;
 
@@ -185,7 +185,7 @@ impl Tracer {
         let code = if recovered { "recovered" } else { "latest" };
         self.record(activity(
             TraceKind::Subscribed,
-            Some(wildcard::label(pattern)),
+            Some(pattern::label(pattern)),
             code,
         ));
     }
@@ -236,7 +236,7 @@ impl Tracer {
         self.record(Activity {
             detail: Some(cause.into()),
             key: Some(self.key((pattern, reason))),
-            ..activity(TraceKind::Gap, Some(wildcard::label(pattern)), code)
+            ..activity(TraceKind::Gap, Some(pattern::label(pattern)), code)
         });
     }
 

@@ -32,7 +32,7 @@ pub(crate) fn reader_topic(text: &str) -> Result<TopicName, Refusal> {
 /// Like [`reader_topic`], for a request that also accepts patterns.
 pub(crate) fn subscribed_topic(text: &str) -> Result<TopicName, Refusal> {
     reader_topic(text).map_err(|mut refusal| {
-        if fanfare_types::wildcard::parse(text).is_ok() {
+        if fanfare_types::pattern::parse(text).is_ok() {
             refusal.detail = "patterns are not supported in `topic`: use `pattern` instead".into();
         }
         refusal

@@ -1,7 +1,7 @@
 //! Decodes arbitrary bytes as messages between nodes, for `cargo fuzz`.
 
 use fanfare_core::link::{EdgeMessage, LeaderMessage, PublishReply};
-use fanfare_core::matching::{Followed, MatchRequest};
+use fanfare_core::pattern_link::{Followed, MatchRequest};
 use prost::Message as _;
 
 use crate::convert::content::MetaCache;

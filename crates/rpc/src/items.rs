@@ -6,8 +6,8 @@ use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::link::Run;
 use fanfare_core::message::Message;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::pattern;
 use fanfare_core::position::Position;
-use fanfare_core::wildcard;
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
@@ -85,7 +85,7 @@ pub fn encode_pattern_gap(pattern: &TopicPattern, reason: GapReason) -> Bytes {
     let gap = Gap::new(reason, Position::NONE, Position::NONE);
     let pb::Gap {
         topic, reason, by, ..
-    } = gap_to_pb(&wildcard::label(pattern), &gap);
+    } = gap_to_pb(&pattern::label(pattern), &gap);
     gap_item(pb::Gap {
         pattern: topic,
         reason,

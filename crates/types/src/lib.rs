@@ -22,6 +22,7 @@ pub mod network;
 pub mod node;
 pub mod outbound;
 pub mod pace;
+pub mod pattern;
 pub mod position;
 pub mod presence;
 pub mod push;
@@ -33,4 +34,3 @@ pub mod secret;
 pub mod seek;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-pub mod wildcard;

@@ -2,7 +2,7 @@
 
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
-use fanfare_core::matching::{MatchRequest, Matches, ShardPlace, needs_upgrade};
+use fanfare_core::pattern_link::{MatchRequest, Matches, ShardPlace, needs_upgrade};
 use fanfare_core::shard::MatchPlan;
 
 use super::{confirm, confirmed_leader};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fanfare_core::code::Code;
 use fanfare_core::gap::GapReason;
 use fanfare_core::link::ReadError;
-use fanfare_core::matching::{Follow, Followed, LEVEL, MatchRequest, ShardPlace};
+use fanfare_core::pattern_link::{Follow, Followed, LEVEL, MatchRequest, ShardPlace};
 use fanfare_core::testing::retain;
 use fanfare_rpc::peer::Peer;
 use fanfare_rpc::topics::TopicCommand;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use crate::code::Code;
 use crate::grant::{Act, Rights};
 use crate::name::{TopicName, TopicPattern};
+use crate::pattern;
 use crate::receipt::Refusal;
 use crate::validity::Validity;
-use crate::wildcard;
 
 /// The limits of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,7 +228,7 @@ impl Session {
             );
         }
         if let Some((pattern, _)) = self.patterns.iter().find(|(one, _)| one.matches(topic)) {
-            return Err(wildcard::overlap(pattern.as_str())
+            return Err(pattern::overlap(pattern.as_str())
                 .field("topic")
                 .topic(topic.clone()));
         }
@@ -278,7 +278,7 @@ impl Session {
     ) -> Result<(), Refusal> {
         self.rights.check_pattern(Act::Subscribe, pattern)?;
         let patterns = self.patterns.iter().map(|(pattern, _)| pattern);
-        wildcard::check_addition(pattern, patterns, self.topics.keys())?;
+        pattern::check_addition(pattern, patterns, self.topics.keys())?;
         self.patterns.push((pattern.clone(), serial));
         Ok(())
     }

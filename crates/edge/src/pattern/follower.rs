@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::ReadError;
-use fanfare_core::matching::{Follow, Followed};
-use fanfare_core::wildcard::MAX_SHARDS;
+use fanfare_core::pattern::MAX_SHARDS;
+use fanfare_core::pattern_link::{Follow, Followed};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::ReadError;
-use fanfare_core::matching::{MatchRequest, Matches, ShardPlace};
+use fanfare_core::pattern_link::{MatchRequest, Matches, ShardPlace};
 use fanfare_core::receipt::Refusal;
 use fanfare_host::within;
 use futures_util::future::join_all;

@@ -76,7 +76,7 @@ async fn a_pattern_is_not_ready_without_a_leader_or_before_the_upgrade() {
     assert!(subscribe(&fixture, ">").await.is_ok());
     fixture
         .view
-        .send_modify(|view| Arc::make_mut(view).level = matching::LEVEL - 1);
+        .send_modify(|view| Arc::make_mut(view).level = pattern_link::LEVEL - 1);
     assert_eq!(subscribe(&fixture, ">").await.err(), Some(Code::NotReady));
     fixture.close().await;
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::gap::Resumed;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::pattern;
 use fanfare_core::presence::MemberId;
 use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_core::wildcard;
 
 use crate::pattern::PatternStart;
 use crate::trace::Tracer;
@@ -117,7 +117,7 @@ impl Event {
                 pattern,
                 why: Some(why),
                 ..
-            } => tracer.refused(Some(&wildcard::label(pattern)), why),
+            } => tracer.refused(Some(&pattern::label(pattern)), why),
             // Only the refusal of a publish has an outcome.
             Self::Error { refusal, .. } if refusal.outcome == Outcome::None => {
                 tracer.refused(refusal.topic.as_ref(), refusal)

@@ -9,10 +9,10 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::LastDeletion;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::pattern;
 use fanfare_core::position::Position;
 use fanfare_core::rule::Class;
 use fanfare_core::subscription::{Drained, Phase, Subscription};
-use fanfare_core::wildcard;
 use fanfare_rpc::roster::SessionTopic;
 
 use super::backpressure::QueuedBytes;
@@ -214,7 +214,7 @@ impl<W: Wire> State<W> {
             .filter(|all| !all.have_caught_up(&self.cursor))
         {
             return Some((
-                wildcard::label(patterns.stalled(&self.cursor)?),
+                pattern::label(patterns.stalled(&self.cursor)?),
                 Code::NotReady,
             ));
         }

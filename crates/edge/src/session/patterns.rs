@@ -5,9 +5,9 @@ use std::task::{Context, Poll, Waker};
 
 use fanfare_core::cursor::Cursor;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::pattern::{Output, Reader};
 use fanfare_core::position::Position;
 use fanfare_core::rule::Html;
-use fanfare_core::wildcard::{Output, Reader};
 use futures_util::FutureExt as _;
 
 use super::backpressure::UNCOUNTED_BYTES;

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use fanfare_core::gap::GapReason;
 use fanfare_core::level;
 use fanfare_core::link::Run;
-use fanfare_core::matching;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::pattern_link;
 use fanfare_core::rule::Html;
 use fanfare_edge::session::{Event, Target};
 use fanfare_edge::{EdgeRun, Encoder, PatternStart};
@@ -26,7 +26,7 @@ const FEATURES: [(&str, u32); 4] = [
     (IN_ORDER, level::KEEPS_ORDER),
     (PRESENCE, level::PRESENCE),
     (DATA_AGE, level::PRESENCE),
-    (PATTERNS, matching::LEVEL),
+    (PATTERNS, pattern_link::LEVEL),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]

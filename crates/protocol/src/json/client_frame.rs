@@ -7,11 +7,11 @@ use fanfare_types::code::Code;
 use fanfare_types::cursor::Cursor;
 use fanfare_types::message::Draft;
 use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::pattern;
 use fanfare_types::position::Position;
 use fanfare_types::presence::{Join, MemberId};
 use fanfare_types::receipt::Refusal;
 use fanfare_types::seek::StartAt;
-use fanfare_types::wildcard;
 
 use super::draft;
 use super::fault::explain_bad_object;
@@ -379,7 +379,7 @@ fn read_pattern(members: &mut Members<'_>) -> Result<TopicPattern, Refusal> {
             "give either `topic` or `pattern`, not both",
         ));
     }
-    wildcard::parse(&members.need_text("pattern")?)
+    pattern::parse(&members.need_text("pattern")?)
 }
 
 fn own_cursor(members: &mut Members<'_>) -> Result<Option<Cursor>, Refusal> {

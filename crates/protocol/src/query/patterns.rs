@@ -3,9 +3,9 @@
 use fanfare_types::cursor::Cursor;
 use fanfare_types::gap::Since;
 use fanfare_types::name::TopicPattern;
+use fanfare_types::pattern;
 use fanfare_types::receipt::Refusal;
 use fanfare_types::seek::StartAt;
-use fanfare_types::wildcard;
 
 use super::ReadQuery;
 use crate::field::{no_pattern_start, read_cursor, refused};
@@ -20,7 +20,7 @@ pub(super) struct UrlPatterns {
 impl UrlPatterns {
     pub(super) fn add(&mut self, name: &str, value: &str) -> Result<(), Refusal> {
         match name {
-            "pattern" => self.patterns.push(wildcard::parse(value)?),
+            "pattern" => self.patterns.push(pattern::parse(value)?),
             _ => self.cursors.push(read_cursor(value, name)?),
         }
         Ok(())

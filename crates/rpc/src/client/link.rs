@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PublishReply, PublishRequest, ReadError, Redirect, Verdict,
 };
-use fanfare_core::matching::{Follow, Followed, needs_upgrade};
 use fanfare_core::name::TopicPattern;
+use fanfare_core::pattern_link::{Follow, Followed, needs_upgrade};
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;

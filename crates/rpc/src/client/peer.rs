@@ -9,9 +9,11 @@ use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
-use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace, needs_upgrade};
 use fanfare_core::name::TopicPattern;
 use fanfare_core::outbound::call::Call;
+use fanfare_core::pattern_link::{
+    Follow, Followed, MatchRequest, Matches, ShardPlace, needs_upgrade,
+};
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;

@@ -12,9 +12,9 @@ use fanfare_core::link::{
     Attach, AttachId, EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest,
     ReadError, Redirect, ResumeRequest, Run, Verdict,
 };
-use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches};
 use fanfare_core::message::{Draft, Message};
 use fanfare_core::name::TopicPattern;
+use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copies, Copy};

@@ -19,12 +19,12 @@ mod inspect;
 #[cfg(feature = "node")]
 pub(crate) mod link;
 #[cfg(feature = "node")]
-mod matching;
-#[cfg(feature = "node")]
 pub(crate) mod membership;
 pub(crate) mod message;
 #[cfg(feature = "node")]
 mod outbound;
+#[cfg(feature = "node")]
+mod pattern_link;
 pub(crate) mod presence;
 #[cfg(feature = "node")]
 mod presence_link;

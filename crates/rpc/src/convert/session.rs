@@ -6,9 +6,9 @@ use std::time::Duration;
 use fanfare_types::cursor::Cursor;
 use fanfare_types::gap::{Answer, Since};
 use fanfare_types::name::TopicPattern;
+use fanfare_types::pattern;
 use fanfare_types::position::Position;
 use fanfare_types::seek::StartAt;
-use fanfare_types::wildcard;
 
 use super::message::stream_position;
 use super::time::{requested_time, time_to_pb};
@@ -98,16 +98,12 @@ fn read_patterns(
     }
     let mut patterns = Vec::new();
     for (at, text) in texts.iter().enumerate() {
-        let pattern = wildcard::parse(text)
+        let pattern = pattern::parse(text)
             .map_err(|why| Malformed::new(format!("patterns[{at}]"), why.detail).code(why.code))?;
         patterns.push(pattern);
     }
     // The edge refuses further patterns, so their cursors need no memory.
-    for (pattern, own) in patterns
-        .iter()
-        .zip(own_cursors)
-        .take(wildcard::MAX_PATTERNS)
-    {
+    for (pattern, own) in patterns.iter().zip(own_cursors).take(pattern::MAX_PATTERNS) {
         let own: Option<Cursor> = Wire::from_field(own, "pattern_cursors")?;
         if let Some(own) = own {
             cursor.get_or_insert_default().adopt_pattern(pattern, &own);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{EdgeMessage, LeaderMessage, PageRequest, PublishRequest, ResumeRequest};
-use fanfare_core::matching::{Follow, Followed, Matched};
+use fanfare_core::pattern_link::{Follow, Followed, Matched};
 use fanfare_core::presence::link::Report;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};

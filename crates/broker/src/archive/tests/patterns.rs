@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fanfare_core::id::ShardId;
-use fanfare_core::matching::{MatchRequest, Matched, MatchedItem, Matches, ShardPlace};
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::pattern_link::{MatchRequest, Matched, MatchedItem, Matches, ShardPlace};
 use fanfare_core::shard::{At, Batch, MatchPlan, Shard};
 use fanfare_core::testing::{draft, retain};
 use futures_util::FutureExt as _;
 
 use super::*;
 use crate::archive::Fault;
-use crate::search::Searches;
+use crate::pattern_search::PatternSearches;
 
 const PATTERNS: [&str; 4] = [">", "a.*", "*.1", "a.1"];
 
 pub(super) struct Reader {
     request: MatchRequest,
-    searches: Searches,
+    searches: PatternSearches,
     pub(super) items: Vec<Matched>,
     /// The gaps of the whole pattern, each with the last entry that it stands for.
     gaps: Vec<(GapReason, u64)>,
@@ -26,7 +26,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(pattern: &str, index: u64) -> Self {
-        let mut searches = Searches::default();
+        let mut searches = PatternSearches::default();
         // Every request stops as early as it may.
         searches.work_time = Duration::ZERO;
         let request = MatchRequest {

@@ -10,7 +10,7 @@ use fanfare_consensus::OtherReplica;
 use fanfare_core::budget::disk::Plan;
 use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::level::ON_DISK;
-use fanfare_core::matching::MatchedItem;
+use fanfare_core::pattern_link::MatchedItem;
 use fanfare_core::position::Epoch;
 use fanfare_core::rule::PatternRules;
 use fanfare_core::shard::{At, Command};

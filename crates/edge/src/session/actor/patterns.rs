@@ -6,8 +6,8 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::grant::Act;
 use fanfare_core::name::TopicPattern;
+use fanfare_core::pattern::about;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::wildcard::about;
 
 use super::{Event, Msg, SessionRef, State};
 use crate::pattern::{AttachedPattern, starter};

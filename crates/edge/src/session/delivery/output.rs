@@ -7,10 +7,10 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::PatternPlace;
 use fanfare_core::gap::{Answer, Resumed};
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::pattern::MAX_PATTERNS;
 use fanfare_core::position::Position;
 use fanfare_core::session::IoTimes;
 use fanfare_core::subscription::Subscription;
-use fanfare_core::wildcard::MAX_PATTERNS;
 
 use super::Delivery;
 use crate::pattern::AttachedPattern;

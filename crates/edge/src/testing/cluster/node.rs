@@ -1,7 +1,7 @@
 //! One node of the fake cluster, as an edge calls it.
 
-use fanfare_core::matching::{Follow, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::name::TopicPattern;
+use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches, ShardPlace};
 
 use super::*;
 

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::ReadError;
-use fanfare_core::matching::{Follow, Followed, MatchRequest, MatchedItem, Matches, ShardPlace};
 use fanfare_core::name::TopicPattern;
+use fanfare_core::pattern_link::{
+    Follow, Followed, MatchRequest, MatchedItem, Matches, ShardPlace,
+};
 use fanfare_core::shard::Shard;
 use fanfare_rpc::peer::Read;
 use futures_util::future::{BoxFuture, FutureExt as _, ready};

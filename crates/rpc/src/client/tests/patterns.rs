@@ -1,7 +1,7 @@
 //! Tests for pattern links and searches between nodes.
 
 use fanfare_core::gap::{GapReason, TrimmedBy};
-use fanfare_core::matching::{Matched, MatchedItem, ShardPlace, needs_upgrade};
+use fanfare_core::pattern_link::{Matched, MatchedItem, ShardPlace, needs_upgrade};
 
 use super::*;
 use crate::server::Routes;

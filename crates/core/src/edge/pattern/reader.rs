@@ -9,8 +9,8 @@ use crate::gap::GapReason;
 use crate::id::ShardId;
 use crate::injected::bug;
 use crate::link::Run;
-use crate::matching::{MatchRequest, Matched, Matches, ShardPlace};
 use crate::name::TopicPattern;
+use crate::pattern_link::{MatchRequest, Matched, Matches, ShardPlace};
 
 /// A reader stays with one shard for this many pages, because replicas remember only a few searches.
 const PAGES_PER_TURN: u64 = 16;

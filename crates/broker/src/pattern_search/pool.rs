@@ -6,8 +6,8 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use fanfare_core::matching::MatchRequest;
-use fanfare_core::shard::Search;
+use fanfare_core::pattern_link::MatchRequest;
+use fanfare_core::shard::PatternSearch;
 
 use crate::replica::Replica;
 
@@ -69,7 +69,7 @@ impl Ticket {
 /// A search that waits for its next request.
 struct Kept {
     ticket: Ticket,
-    search: Search,
+    search: PatternSearch,
     used: Duration,
 }
 
@@ -89,7 +89,7 @@ impl Pool {
         replica: Weak<Replica>,
         request: &MatchRequest,
         goal: u64,
-    ) -> (Ticket, Search) {
+    ) -> (Ticket, PatternSearch) {
         let usable = (self.kept.iter().enumerate())
             .filter(|(_, one)| one.ticket.replica.ptr_eq(&replica) && one.search.serves(request));
         // The others belong to readers that are further behind, and would have to start again.
@@ -105,11 +105,16 @@ impl Pool {
             most_topics: 0,
             serving_since: None,
         };
-        (ticket, Search::new(request, goal))
+        (ticket, PatternSearch::new(request, goal))
     }
 
     /// Returns true if a search may continue. One that has grown large is admitted if there is room.
-    pub(super) fn allows(&mut self, ticket: &mut Ticket, search: &Search, now: Duration) -> bool {
+    pub(super) fn allows(
+        &mut self,
+        ticket: &mut Ticket,
+        search: &PatternSearch,
+        now: Duration,
+    ) -> bool {
         if !ticket.is_admitted {
             if !search.is_listing() || search.topic_count() <= self.limits.small_topics {
                 return true;
@@ -121,7 +126,7 @@ impl Pool {
     }
 
     /// Keeps a search for its next request.
-    pub(super) fn keep(&mut self, mut ticket: Ticket, search: Search, now: Duration) {
+    pub(super) fn keep(&mut self, mut ticket: Ticket, search: PatternSearch, now: Duration) {
         self.measure(&mut ticket, &search);
         let small = || (self.kept.iter().enumerate()).filter(|(_, one)| !one.ticket.is_admitted);
         if !ticket.is_admitted && small().count() >= self.limits.small_searches {
@@ -145,7 +150,7 @@ impl Pool {
         self.load.listings -= ticket.load.listings;
     }
 
-    fn measure(&mut self, ticket: &mut Ticket, search: &Search) {
+    fn measure(&mut self, ticket: &mut Ticket, search: &PatternSearch) {
         if !ticket.is_admitted {
             return;
         }

@@ -5,8 +5,8 @@ mod pool;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::matching::{MatchRequest, Matches};
-use fanfare_core::shard::{Search, SearchPage};
+use fanfare_core::pattern_link::{MatchRequest, Matches};
+use fanfare_core::shard::{PatternPage, PatternSearch};
 use fanfare_host::{Clock, within};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -25,13 +25,13 @@ const WORK_TIME: Duration = Duration::from_millis(250);
 const ROOM_WAIT: Duration = Duration::from_millis(500);
 
 /// The searches of a node.
-pub(crate) struct Searches {
+pub(crate) struct PatternSearches {
     turns: Semaphore,
     pool: Arc<Mutex<Pool>>,
     pub(crate) work_time: Duration,
 }
 
-impl Default for Searches {
+impl Default for PatternSearches {
     fn default() -> Self {
         Self {
             turns: Semaphore::new(MAX_RUNNING),
@@ -46,11 +46,11 @@ impl Default for Searches {
 struct Lease {
     pool: Arc<Mutex<Pool>>,
     clock: Arc<dyn Clock>,
-    lent: Option<(Ticket, SearchPage)>,
+    lent: Option<(Ticket, PatternPage)>,
 }
 
 impl Lease {
-    fn page(&mut self) -> Result<&mut SearchPage, Fault> {
+    fn page(&mut self) -> Result<&mut PatternPage, Fault> {
         let page = self.lent.as_mut().map(|(_, page)| page);
         page.ok_or(Fault::NotCached)
     }
@@ -86,7 +86,7 @@ impl Drop for Lease {
     }
 }
 
-impl Searches {
+impl PatternSearches {
     /// Returns the next items up to `goal`, which the shard has planned for this request. There
     /// are none while the search lists its topics, or waits for room.
     pub(crate) async fn page(
@@ -100,7 +100,7 @@ impl Searches {
         let mut lease = Lease {
             pool: Arc::clone(&self.pool),
             clock: Arc::clone(clock),
-            lent: Some((ticket, SearchPage::new(search, request, goal))),
+            lent: Some((ticket, PatternPage::new(search, request, goal))),
         };
         if !lease.may_continue() {
             clock.sleep(ROOM_WAIT).await;
@@ -146,7 +146,7 @@ impl Searches {
 /// Lists the next topics of a search. Returns true if more remain.
 async fn list(
     replica: &Replica,
-    search: &mut Search,
+    search: &mut PatternSearch,
     request: &MatchRequest,
 ) -> Result<bool, Fault> {
     if search.list_memory(&replica.read()) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::cursor::{ItemKey, Mark};
 use crate::id::{NodeId, ShardId};
 use crate::link::Redirect;
-use crate::matching::{Follow, Matched, ShardPlace};
+use crate::pattern_link::{Follow, Matched, ShardPlace};
 
 /// A leader reports on each shard every second, and is considered lost after this much silence.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);

@@ -10,14 +10,14 @@ mod visit;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-pub use page::SearchPage;
+pub use page::PatternPage;
 pub use visit::Visit;
 
 use super::Shard;
 use crate::extent::Extent;
 use crate::gap::GapReason;
-use crate::matching::{MatchRequest, Matches, ShardPlace};
 use crate::name::{TopicName, TopicPattern};
+use crate::pattern_link::{MatchRequest, Matches, ShardPlace};
 use crate::position::Offset;
 use crate::topic::Row;
 
@@ -42,7 +42,7 @@ pub enum MatchPlan {
 /// The topics that have items between two entries. Keeping it for the next page saves listing and
 /// reading all of them again, but is not required.
 #[derive(Debug)]
-pub struct Search {
+pub struct PatternSearch {
     pattern: TopicPattern,
     /// The place of the last request, and the last entry for which the topics are listed.
     after: ShardPlace,
@@ -115,10 +115,10 @@ impl Shard {
             MatchPlan::Done(matches) | MatchPlan::ReaderAhead(matches) => return matches,
             plan @ (MatchPlan::NeedsUpgrade | MatchPlan::Behind) => panic!("{plan:?}"),
         };
-        let mut search = Search::new(request, goal);
+        let mut search = PatternSearch::new(request, goal);
         while search.list_memory(self) {}
         search.list_filed(Vec::new(), None);
-        let mut page = SearchPage::new(search, request, goal);
+        let mut page = PatternPage::new(search, request, goal);
         while let Some(mut visit) = page.next_visit(self) {
             let read = visit.read(&mut page, &super::NoFiles, |_| Ok(None));
             assert_eq!(read, Ok(()));
@@ -127,7 +127,7 @@ impl Shard {
     }
 }
 
-impl Search {
+impl PatternSearch {
     /// Starts a search up to `goal`.
     pub fn new(request: &MatchRequest, goal: u64) -> Self {
         Self {

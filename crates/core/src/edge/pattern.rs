@@ -10,7 +10,7 @@ mod share;
 #[cfg(test)]
 mod tests;
 
-pub use fanfare_types::wildcard::*;
+pub use fanfare_types::pattern::*;
 pub use followed::FollowedPattern;
 pub use reader::{Output, Reader};
 pub use share::Starter;

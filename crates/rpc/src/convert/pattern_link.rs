@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
-use fanfare_core::matching::{
+use fanfare_core::pattern_link::{
     Follow, Followed, MatchRequest, Matched, MatchedItem, Matches, ShardPlace,
 };
 

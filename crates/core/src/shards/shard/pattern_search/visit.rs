@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::SearchPage;
+use super::PatternPage;
 use crate::gap::{Gap, GapReason};
 use crate::injected::bug;
-use crate::matching::{Matched, MatchedItem};
 use crate::message::Message;
 use crate::name::TopicName;
+use crate::pattern_link::{Matched, MatchedItem};
 use crate::position::Position;
 use crate::shard::walk::Walk;
 use crate::shard::{Files, Header, Shard};
@@ -24,7 +24,7 @@ pub struct Visit {
     topics: Vec<(TopicName, Option<Arc<Topic>>)>,
 }
 
-impl SearchPage {
+impl PatternPage {
     /// Returns the next topics to read, or `None` if the response is complete.
     pub fn next_visit(&mut self, shard: &Shard) -> Option<Visit> {
         let names = self.next_topics(VISIT_STEP);
@@ -43,7 +43,7 @@ impl Visit {
     /// Adds the items of the topics to `page`. After an error, another call continues the work.
     pub fn read<F: Files>(
         &mut self,
-        page: &mut SearchPage,
+        page: &mut PatternPage,
         files: &F,
         read_row: impl Fn(&TopicName) -> Result<Option<Row>, F::Error>,
     ) -> Result<(), F::Error> {
@@ -71,7 +71,7 @@ impl Visit {
         &self,
         name: &TopicName,
         mut topic: Topic,
-        page: &SearchPage,
+        page: &PatternPage,
         files: &F,
     ) -> Result<Vec<Matched>, F::Error> {
         let extent = self.header.current_extent(name, &topic).unwrap_or_default();

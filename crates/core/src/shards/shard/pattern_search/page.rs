@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Listing, Search};
+use super::{Listing, PatternSearch};
 use crate::gap::{Gap, GapReason, TrimmedBy};
-use crate::matching::{MatchRequest, Matched, MatchedItem, Matches};
 use crate::name::TopicName;
+use crate::pattern_link::{MatchRequest, Matched, MatchedItem, Matches};
 use crate::position::Position;
 use crate::shard::Shard;
 
@@ -16,8 +16,8 @@ const MAX_GAPS: usize = 100;
 
 /// A search while it serves one request.
 #[derive(Debug)]
-pub struct SearchPage {
-    search: Search,
+pub struct PatternPage {
+    search: PatternSearch,
     limit: (usize, u64),
     /// The entry at which the reader wants to stop.
     goal: u64,
@@ -34,9 +34,9 @@ pub struct SearchPage {
     gaps: Vec<GapReason>,
 }
 
-impl SearchPage {
-    /// Continues a search that is new, or that [serves](Search::serves) the request.
-    pub fn new(mut search: Search, request: &MatchRequest, goal: u64) -> Self {
+impl PatternPage {
+    /// Continues a search that is new, or that [serves](PatternSearch::serves) the request.
+    pub fn new(mut search: PatternSearch, request: &MatchRequest, goal: u64) -> Self {
         search.after = request.after;
         let excused = request.after.excused_through();
         let bound = goal.min(search.horizon).min(excused.unwrap_or(u64::MAX));
@@ -57,12 +57,12 @@ impl SearchPage {
     }
 
     /// Returns the search, so that its listing can continue.
-    pub fn search(&mut self) -> &mut Search {
+    pub fn search(&mut self) -> &mut PatternSearch {
         &mut self.search
     }
 
     /// Returns the search without a response, even in the middle of a visit.
-    pub fn abandon(mut self) -> Search {
+    pub fn abandon(mut self) -> PatternSearch {
         let (topics, visited_before) = self.visiting;
         self.visited.truncate(visited_before);
         self.search
@@ -181,7 +181,7 @@ impl SearchPage {
     }
 
     /// Returns the response, and the search for the next request.
-    pub fn finish(mut self, shard: &Shard) -> (Matches, Search) {
+    pub fn finish(mut self, shard: &Shard) -> (Matches, PatternSearch) {
         // This comes last, so that it covers the topics that were removed during the search.
         self.add_deleted(shard);
         let (gap, read_at) = (self.pattern_gap(shard), shard.applied().index);

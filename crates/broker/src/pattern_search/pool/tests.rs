@@ -2,8 +2,8 @@
 
 use fanfare_core::id::ShardId;
 use fanfare_core::level::ON_DISK;
-use fanfare_core::matching::ShardPlace;
-use fanfare_core::shard::{At, Batch, Command, Entry, NoFiles, SearchPage, Secret, Shard};
+use fanfare_core::pattern_link::ShardPlace;
+use fanfare_core::shard::{At, Batch, Command, Entry, NoFiles, PatternPage, Secret, Shard};
 use fanfare_core::testing::draft;
 
 use super::*;
@@ -72,7 +72,7 @@ impl World {
             search.list_filed(Vec::new(), None);
             self.listings += 1;
         }
-        let mut page = SearchPage::new(search, request, goal);
+        let mut page = PatternPage::new(search, request, goal);
         while let Some(mut visit) = page.next_visit(&self.shard) {
             visit.read(&mut page, &NoFiles, |_| Ok(None)).unwrap();
         }

@@ -9,8 +9,8 @@ use crate::cursor::{Cursor, PatternPlace};
 use crate::gap::GapReason;
 use crate::id::{ClusterId, NodeId, ShardId, Term};
 use crate::link::Redirect;
-use crate::matching::{MatchRequest, Matched, MatchedItem, Matches, ShardPlace};
 use crate::name::TopicPattern;
+use crate::pattern_link::{MatchRequest, Matched, MatchedItem, Matches, ShardPlace};
 use crate::position::Position;
 use crate::testing::{message, topic};
 
