@@ -169,7 +169,7 @@ impl Broker {
             let leads = acts && group.role.serves && local.group.has_quorum_contact();
             let lead = leader.map(|leader| &leader.lead);
             let halted = lead.is_some_and(|lead| lead.is_halted());
-            let unlike = lead.map_or_else(Vec::new, |lead| lead.unlike());
+            let diverged = lead.map_or_else(Vec::new, |lead| lead.diverged());
             let ledger = local.leader.as_ref().map(|leader| &leader.lead.ledger);
             let ephemeral_bytes = ledger.map_or(0, |ledger| ledger.total());
             // Under the lock, a flush cannot hide messages from both the buffer and the files.
@@ -184,7 +184,7 @@ impl Broker {
                 leads,
                 begun: state.begun(),
                 topics: state.topic_count(),
-                forgotten: state.trace_count(),
+                forgotten: state.remnant_count(),
                 bytes: state.bytes(),
                 disk_bytes: tables.bytes(),
                 damage: local.replica.archive.damage().map(|damage| damage.why),
@@ -193,7 +193,7 @@ impl Broker {
                 chain: state.chain(),
                 checksums: StateChecksums {
                     marks: local.replica.chains(&state, 1),
-                    unlike,
+                    diverged,
                 },
                 halted,
                 history_full: leads && lead.is_some_and(|lead| lead.is_history_full()),

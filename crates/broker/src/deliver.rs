@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::attach::{LinkId, Outbox};
+use fanfare_core::attach::{LinkId, SendQueue};
 use fanfare_core::coalescing::Coalescing;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{Attach, AttachId, EdgeMessage, Ended, LeaderMessage};
@@ -21,16 +21,16 @@ use tokio_util::sync::CancellationToken;
 const MAX_ATTACHMENTS: usize = 1 << 20;
 /// The per-link limit on requests in flight to shards, and on responses that the edge has not read.
 const MAX_REQUESTS: usize = 4_096;
-/// The maximum number of messages taken from the outbox at once.
+/// The maximum number of messages taken from the send queue at once.
 const MAX_BATCH: usize = 64;
 /// The interval between digests.
 const DIGEST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The link to one edge. Topics queue messages in its outbox, and a task sends them.
+/// The link to one edge. Topics put messages in its send queue, and a task sends them.
 pub(crate) struct DeliveryLink {
     pub(crate) id: LinkId,
     edge: NodeId,
-    outbox: Mutex<Outbox>,
+    queue: Mutex<SendQueue>,
     wake_writer: Notify,
     drained: Notify,
     closed: CancellationToken,
@@ -38,7 +38,7 @@ pub(crate) struct DeliveryLink {
 
 /// The destination of the requests from edges.
 pub(crate) trait Shards: Send + Sync + 'static {
-    /// Starts an attachment. The response is queued in the link's outbox.
+    /// Starts an attachment. The response goes to the link's send queue.
     fn attach(&self, link: &Arc<DeliveryLink>, request: AttachRequest);
     /// Ends attachments of one shard.
     fn detach(&self, link: LinkId, shard: ShardId, gone: Vec<(TopicName, AttachId)>);
@@ -55,16 +55,16 @@ impl DeliveryLink {
         Self {
             id,
             edge,
-            outbox: Mutex::new(Outbox::default()),
+            queue: Mutex::new(SendQueue::default()),
             wake_writer: Notify::new(),
             drained: Notify::new(),
             closed,
         }
     }
 
-    /// Modifies the outbox, then wakes the writer.
-    pub(crate) fn put<R>(&self, put: impl FnOnce(&mut Outbox) -> R) -> R {
-        let result = put(&mut self.outbox.lock());
+    /// Modifies the send queue, then wakes the writer.
+    pub(crate) fn put<R>(&self, put: impl FnOnce(&mut SendQueue) -> R) -> R {
+        let result = put(&mut self.queue.lock());
         self.wake_writer.notify_one();
         result
     }
@@ -98,12 +98,12 @@ impl DeliveryLink {
                 }
                 message = messages.recv() => message,
             };
-            for id in self.outbox.lock().take_ended() {
+            for id in self.queue.lock().take_ended() {
                 attachments.rows.remove(&id);
             }
             match message {
                 None => break,
-                Some(EdgeMessage::Credit(bytes)) => self.put(|outbox| outbox.credit(bytes)),
+                Some(EdgeMessage::Credit(bytes)) => self.put(|queue| queue.credit(bytes)),
                 Some(EdgeMessage::Detach(ids)) => {
                     self.detach(&mut attachments, &ids, &*shards);
                     // An edge detaches and retries a stalled request, so keep only the latest
@@ -141,7 +141,7 @@ impl DeliveryLink {
                 return None;
             }
             if attachments.rows.len() >= MAX_ATTACHMENTS {
-                self.put(|outbox| outbox.end(*id, Ended::Overloaded));
+                self.put(|queue| queue.end(*id, Ended::Overloaded));
             } else {
                 attachments.rows.insert(*id, (*shard, topic.clone()));
             }
@@ -153,7 +153,7 @@ impl DeliveryLink {
     fn detach(&self, attachments: &mut Attachments, ids: &[AttachId], shards: &dyn Shards) {
         let mut gone = Attachments::default();
         for id in ids {
-            self.put(|outbox| outbox.detach(*id));
+            self.put(|queue| queue.detach(*id));
             if let Some(row) = attachments.rows.remove(id) {
                 gone.rows.insert(*id, row);
             }
@@ -168,7 +168,7 @@ impl DeliveryLink {
     async fn wait_for_drain(&self) {
         loop {
             let drained = self.drained.notified();
-            if self.outbox.lock().responses_waiting() < MAX_REQUESTS || self.closed.is_cancelled() {
+            if self.queue.lock().responses_waiting() < MAX_REQUESTS || self.closed.is_cancelled() {
                 return;
             }
             tokio::select! { biased;
@@ -214,7 +214,7 @@ impl DeliveryLink {
             for message in messages {
                 let sent = tokio::select! { biased;
                     // Try the send first, so that closing does not lose a message already taken
-                    // from the outbox.
+                    // from the send queue.
                     sent = to_edge.send(message) => sent,
                     () = self.closed.cancelled() => return,
                 };
@@ -229,8 +229,8 @@ impl DeliveryLink {
     /// Sends as much as fits in the channel before the link closes, so that the edge gets its
     /// redirects.
     fn flush(&self, to_edge: &mpsc::Sender<LeaderMessage>) {
-        // The closure keeps the outbox unlocked while a message is sent.
-        let next = || self.outbox.lock().next_message();
+        // The closure keeps the send queue unlocked while a message is sent.
+        let next = || self.queue.lock().next_message();
         while let Some(message) = next() {
             if to_edge.try_send(message).is_err() {
                 return;
@@ -243,11 +243,11 @@ impl DeliveryLink {
     /// Digests overtake runs, so that load cannot starve them. They never overtake responses,
     /// because they count the attachments that the edge knows about.
     fn take(&self, digests_due: bool) -> (bool, Vec<LeaderMessage>) {
-        let mut outbox = self.outbox.lock();
-        if digests_due && outbox.responses_waiting() == 0 {
-            return (true, outbox.digests().collect());
+        let mut queue = self.queue.lock();
+        if digests_due && queue.responses_waiting() == 0 {
+            return (true, queue.digests().collect());
         }
-        let next = std::iter::from_fn(|| outbox.next_message());
+        let next = std::iter::from_fn(|| queue.next_message());
         (false, next.take(MAX_BATCH).collect())
     }
 }

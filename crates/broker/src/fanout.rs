@@ -59,9 +59,9 @@ impl Fanout {
                     }
                 }
                 let topic = attach.topic.hash64();
-                link.put(|outbox| outbox.attached(self.lead.shard, topic, attached));
+                link.put(|queue| queue.attached(self.lead.shard, topic, attached));
             }
-            Err(why) => link.put(|outbox| outbox.end(attach.id, why)),
+            Err(why) => link.put(|queue| queue.end(attach.id, why)),
         }
         drop(slot);
     }
@@ -112,7 +112,7 @@ impl Fanout {
         if self.feed.detach(Listener { link, id }) {
             // The edge may have detached before its attach request was answered.
             if let Some(link) = self.links.iter().find(|known| known.id == link) {
-                link.put(|outbox| outbox.detach(id));
+                link.put(|queue| queue.detach(id));
             }
             self.forget_idle_links();
         }
@@ -139,7 +139,7 @@ impl Fanout {
             match notice {
                 Notice::Run(listener, run) => {
                     let count = run.messages.len() as u64;
-                    if link.put(|outbox| outbox.queue_run(listener.id, run, now)) == Pushed::Ended {
+                    if link.put(|queue| queue.queue_run(listener.id, run, now)) == Pushed::Ended {
                         gone |= self.feed.detach(listener);
                     } else {
                         self.lead.deps.metrics.runs.inc();
@@ -151,7 +151,7 @@ impl Fanout {
                     if why == Ended::Lagging {
                         self.lead.deps.metrics.lagging.inc();
                     }
-                    link.put(|outbox| outbox.end(listener.id, why));
+                    link.put(|queue| queue.end(listener.id, why));
                 }
             }
         }

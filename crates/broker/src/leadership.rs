@@ -54,7 +54,7 @@ pub(crate) struct Leadership {
     /// Set while the messages that the disk budget cannot trim exceed the shard's share.
     is_history_full: AtomicBool,
     /// The replicas whose state differs from that of the majority.
-    unlike: Mutex<Vec<ReplicaId>>,
+    diverged: Mutex<Vec<ReplicaId>>,
     log_throttle: LogThrottle,
 }
 
@@ -86,7 +86,7 @@ impl Leadership {
             handing_over: AtomicBool::new(false),
             halted: AtomicBool::new(false),
             is_history_full: AtomicBool::new(false),
-            unlike: Mutex::default(),
+            diverged: Mutex::default(),
             log_throttle: LogThrottle::every(Duration::from_secs(60)),
         }
     }
@@ -124,13 +124,13 @@ impl Leadership {
     }
 
     /// Records which replicas have diverged, and whether the shard must halt.
-    pub(crate) fn compared(&self, unlike: Vec<ReplicaId>, halts: bool) {
-        *self.unlike.lock() = unlike;
+    pub(crate) fn compared(&self, diverged: Vec<ReplicaId>, halts: bool) {
+        *self.diverged.lock() = diverged;
         self.halted.store(halts, Ordering::Release);
     }
 
-    pub(crate) fn unlike(&self) -> Vec<ReplicaId> {
-        self.unlike.lock().clone()
+    pub(crate) fn diverged(&self) -> Vec<ReplicaId> {
+        self.diverged.lock().clone()
     }
 
     pub(crate) fn is_halted(&self) -> bool {

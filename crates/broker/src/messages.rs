@@ -6,8 +6,8 @@ use fanfare_core::id::ReplicaId;
 use fanfare_core::leader::BatchId;
 use fanfare_core::link::AttachId;
 use fanfare_core::name::TopicName;
+use fanfare_core::remnant::Remnant;
 use fanfare_core::shard::Outcome;
-use fanfare_core::trace::Trace;
 use fanfare_host::Panicked;
 use ractor::{ActorId, ActorRef};
 
@@ -58,5 +58,5 @@ pub(crate) struct Idle {
     pub(crate) received: u64,
     pub(crate) placed: u64,
     /// The point at which the ephemeral stream resumes.
-    pub(crate) resume_at: Option<Trace>,
+    pub(crate) resume_at: Option<Remnant>,
 }

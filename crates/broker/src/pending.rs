@@ -20,7 +20,7 @@ pub(crate) type Reply<T> = oneshot::Sender<Result<T, ReadError>>;
 
 /// One request. Permits bound the number of these.
 pub(crate) enum Pending {
-    /// A request to follow the topic. The response is queued in the link's outbox.
+    /// A request to follow the topic. The response goes to the link's send queue.
     Attach(Arc<DeliveryLink>, AttachRequest),
     /// A draft, with the permits for its bytes.
     Publish(Box<Work>),
@@ -93,7 +93,7 @@ impl Pending {
     fn end(self, to_listener: Ended, to_publisher: Verdict, to_reader: ReadError) {
         match self {
             Self::Attach(link, request) => {
-                link.put(|outbox| outbox.end(request.attach.id, to_listener));
+                link.put(|queue| queue.end(request.attach.id, to_listener));
             }
             Self::Publish(work) => work.ticket.end(to_publisher),
             Self::Resume(_, reply) => drop(reply.send(Err(to_reader))),

@@ -30,7 +30,7 @@ use fanfare_core::position::Position;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_core::shard::{Command, Entry, Outcome, Reading, Shard, Toll, Unreadable};
+use fanfare_core::shard::{Command, Entry, Outcome, Reading, RuleImpact, Shard, Unreadable};
 use fanfare_rpc::peer::{Peer, Read, Replies};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, join_all};
@@ -256,11 +256,11 @@ impl Peer for Service {
         })
     }
 
-    fn weigh(&self, shard: ShardId, change: Preview) -> Read<Toll> {
+    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let leader = confirmed_leader(&shared.directory, shard).await?;
-            describe::weigh(&leader.lead, &change).await
+            describe::preview(&leader.lead, &change).await
         })
     }
 }

@@ -157,7 +157,7 @@ impl State {
         served.fanout.send_new_messages();
         if !self.lead.serves() {
             let ended = Ended::NotLeader(self.lead.redirect());
-            return link.put(|outbox| outbox.end(request.attach.id, ended));
+            return link.put(|queue| queue.end(request.attach.id, ended));
         }
         let shard = self.lead.replica.read();
         served.fanout.attach(link, request, &shard);

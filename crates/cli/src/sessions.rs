@@ -6,7 +6,8 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use fanfare_client::{
-    Admin, Everywhere, Overview, SESSIONS_PAGE, SessionInfo, SessionsAsked, Target, TopicName, Whom,
+    Admin, Everywhere, Overview, SESSIONS_PAGE, SessionFilter, SessionInfo, SessionsRequest,
+    Target, TopicName,
 };
 use fanfare_server::admin_json;
 use serde_json::{Value, json};
@@ -80,14 +81,14 @@ fn reject_empty(typed: &args::SessionFilter) -> Result<(), Failure> {
 }
 
 /// Parses the session filters. An empty subject or agent matches everything.
-fn whom(typed: &args::SessionFilter) -> Result<Whom, Failure> {
+fn whom(typed: &args::SessionFilter) -> Result<SessionFilter, Failure> {
     let bad = |flag: &str, raw: &str, why: &dyn std::fmt::Display| {
         Failure::Usage(format!("--{flag} `{raw}`: {why}"))
     };
     let topic = |raw: &String| raw.parse().map_err(|e| bad("topic", raw, &e));
     let network = |raw: &String| raw.trim().parse().map_err(|e| bad("address", raw, &e));
     let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-    let mut whom = Whom::default();
+    let mut whom = SessionFilter::default();
     whom.topic = typed.topic.as_ref().map(topic).transpose()?;
     whom.address = typed.address.as_ref().map(network).transpose()?;
     whom.subject = given(&typed.subject);
@@ -105,7 +106,11 @@ struct SessionList {
     overview: Overview,
 }
 
-async fn fetch(args: &Sessions, admin: &Admin, whom: &Whom) -> Result<SessionList, Failure> {
+async fn fetch(
+    args: &Sessions,
+    admin: &Admin,
+    whom: &SessionFilter,
+) -> Result<SessionList, Failure> {
     let overview = nodes_with_clients(admin).await?;
     let nodes = admin.everywhere(&overview, args.node.as_deref()).await;
     if let (Some(node), None) = (&args.node, nodes.names().next()) {
@@ -133,11 +138,11 @@ async fn collect(
     args: &Sessions,
     nodes: &Everywhere,
     node: &str,
-    whom: &Whom,
+    whom: &SessionFilter,
     limit: usize,
     found: &mut SessionList,
 ) -> Result<(), fanfare_client::AdminError> {
-    let mut request = SessionsAsked {
+    let mut request = SessionsRequest {
         after: None,
         limit: usize::try_from(SESSIONS_PAGE).unwrap_or(1),
         whom: whom.clone(),
@@ -238,7 +243,7 @@ pub fn disconnect(args: &Disconnect) -> Result<(), Failure> {
     let target = match &args.session {
         Some(session) if !session.is_empty() => Target::Session(session.clone()),
         Some(_) | None => match whom(&args.filter)? {
-            all if all == Whom::default() => {
+            all if all == SessionFilter::default() => {
                 let why = "name a session, or use --subject, --address, --agent or --topic";
                 return Err(Failure::Usage(why.to_owned()));
             }
@@ -285,11 +290,11 @@ pub fn disconnect(args: &Disconnect) -> Result<(), Failure> {
 
 /// Describes how many sessions match, counting a limited number of pages. Returns `None` if there
 /// are none.
-async fn describe_matches(nodes: &Everywhere, whom: &Whom) -> Option<String> {
+async fn describe_matches(nodes: &Everywhere, whom: &SessionFilter) -> Option<String> {
     const MAX_PAGES: usize = 20;
     let (mut count, mut silent) = (0, Vec::new());
     for name in nodes.names() {
-        let mut request = SessionsAsked {
+        let mut request = SessionsRequest {
             after: None,
             limit: usize::try_from(SESSIONS_PAGE).unwrap_or(1),
             whom: whom.clone(),

@@ -16,7 +16,7 @@ use fanfare_types::level::ON_DISK;
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::position::{Epoch, Position};
 use fanfare_types::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
-use fanfare_types::rule_change::{RuleChange, Toll};
+use fanfare_types::rule_change::{RuleChange, RuleImpact};
 use parking_lot::Mutex;
 
 use crate::endpoint::{Address, Endpoints, grpc};
@@ -219,7 +219,7 @@ impl Admin {
     }
 
     /// Returns how a rule change would affect existing topics, without applying it.
-    pub async fn weigh_rules(&self, change: &RuleChange) -> Result<Toll, AdminError> {
+    pub async fn weigh_rules(&self, change: &RuleChange) -> Result<RuleImpact, AdminError> {
         self.call_with_retries(async |client| client.weigh_rules(change.clone()).await)
             .await
             .map_err(explain_older_node)
@@ -282,7 +282,7 @@ impl Admin {
     }
 
     /// Returns how [`set_defaults`](Self::set_defaults) would affect existing topics.
-    pub async fn weigh_defaults(&self, rules: &RuleLayer) -> Result<Toll, AdminError> {
+    pub async fn weigh_defaults(&self, rules: &RuleLayer) -> Result<RuleImpact, AdminError> {
         self.call_with_retries(async |client| client.weigh_defaults(rules.clone()).await)
             .await
             .map_err(explain_older_node)

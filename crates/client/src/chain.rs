@@ -8,8 +8,8 @@ use std::sync::{Arc, OnceLock};
 use fanfare_types::name::TopicName;
 use parking_lot::Mutex;
 
+use crate::draft_queue::{PublishError, earlier_failed};
 use crate::operations::Operations;
-use crate::outbox::{PublishError, earlier_failed};
 
 /// Failures that the application has not seen are remembered for about this many topics.
 const MAX_BROKEN: usize = 10_000;

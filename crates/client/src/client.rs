@@ -23,13 +23,13 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use crate::closing::Closing;
+use crate::draft_queue::PublishTimeouts;
 use crate::endpoint::Endpoints;
 use crate::error::Error;
 use crate::history::ReadHistory;
 use crate::machine::{FixedToken, Machine};
 use crate::management::Management;
 use crate::operations::Operations;
-use crate::outbox::PublishTimeouts;
 use crate::page::ReadPage;
 use crate::publisher::Publisher;
 use crate::requester::Requester;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use crate::admin::Admin;
 use crate::client::Client;
+use crate::draft_queue::PublishTimeouts;
 use crate::everywhere::NodeResult;
 use crate::ops::OpsResponse;
-use crate::outbox::PublishTimeouts;
 use crate::reconnect::ReconnectPolicy;
 use crate::server_error::ServerError;
 

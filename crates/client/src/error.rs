@@ -5,8 +5,8 @@ use fanfare_types::code::Outcome;
 use fanfare_types::message::BadField;
 use fanfare_types::name::BadTopicName;
 
+use crate::draft_queue::PublishError;
 use crate::endpoint::BadEndpoint;
-use crate::outbox::PublishError;
 use crate::server_error::{Ending, NO_TOKEN, ServerError, Status, problem_with_code};
 use crate::subscriber::Stopped;
 use crate::transport::TopicEnd;

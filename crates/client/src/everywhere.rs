@@ -6,8 +6,8 @@ use std::time::Duration;
 use fanfare_rpc::client::PublicClient;
 use fanfare_rpc::received::{CallError, Overview};
 use fanfare_rpc::roster::{
-    ClientOrder, ClientsPage, DisconnectWish, NodeCounts, SessionInfo, SessionsAsked, SessionsPage,
-    SessionsWish, Target,
+    ClientOrder, ClientsPage, DisconnectRequest, NodeCounts, SessionInfo, SessionsPage,
+    SessionsRequest, SimpleSessionsRequest, Target,
 };
 use fanfare_types::code::Code;
 use fanfare_types::node::NodeState;
@@ -103,7 +103,7 @@ impl Everywhere {
     pub async fn sessions(
         &self,
         node: &str,
-        wanted: &SessionsWish,
+        wanted: &SimpleSessionsRequest,
     ) -> Result<SessionsPage, AdminError> {
         let page = self.session_infos(node, &wanted.clone().into()).await?;
         Ok(SessionsPage {
@@ -116,7 +116,7 @@ impl Everywhere {
     pub async fn session_infos(
         &self,
         node: &str,
-        query: &SessionsAsked,
+        query: &SessionsRequest,
     ) -> Result<SessionsPage<SessionInfo>, AdminError> {
         match self.nodes.iter().find(|one| one.name == node) {
             Some(one) => {
@@ -136,7 +136,7 @@ impl Everywhere {
     }
 
     /// Disconnects the matching sessions on all nodes, and returns their number for each node.
-    pub async fn disconnect(&self, wanted: &DisconnectWish) -> Vec<NodeResult<u64>> {
+    pub async fn disconnect(&self, wanted: &DisconnectRequest) -> Vec<NodeResult<u64>> {
         self.end(&wanted.clone().into()).await
     }
 
@@ -209,7 +209,7 @@ fn has_empty_filter(target: &Target) -> bool {
 #[cfg(test)]
 mod tests {
     use fanfare_rpc::received::NodeOverview;
-    use fanfare_rpc::roster::Whom;
+    use fanfare_rpc::roster::SessionFilter;
 
     use super::*;
     use crate::endpoint::Endpoints;
@@ -222,7 +222,7 @@ mod tests {
             nodes: vec![NodeOverview::default()],
             ..Overview::default()
         };
-        let mut whom = Whom::default();
+        let mut whom = SessionFilter::default();
         whom.topic = Some("news".parse().unwrap());
         whom.subject = Some(String::new());
         let everywhere = admin.everywhere(&overview, None).await;

@@ -69,6 +69,7 @@ mod closing;
 mod credential;
 mod delete;
 mod deprecated;
+mod draft_queue;
 mod endpoint;
 mod error;
 mod everywhere;
@@ -82,7 +83,6 @@ mod machine;
 pub mod management;
 mod operations;
 mod ops;
-mod outbox;
 mod page;
 mod panics;
 mod pattern_progress;
@@ -127,6 +127,7 @@ pub use client::{
 pub use delete::DeleteMessage;
 #[expect(deprecated, reason = "the former names stay available")]
 pub use deprecated::{Course, OpsAnswer, Patience, Said, Told};
+pub use draft_queue::{PublishError, PublishTimeouts};
 pub use endpoint::{Address, BadEndpoint, Endpoints};
 pub use error::Error;
 pub use everywhere::{Everywhere, NodeResult};
@@ -147,8 +148,9 @@ pub use fanfare_rpc::received::{
     Metadata, NodeOverview, Overview, ReplicaOverview, ShardOverview, Survey,
 };
 pub use fanfare_rpc::roster::{
-    ClientOrder, ClientRow, ClientsPage, DisconnectWish, NodeCounts, SESSIONS_PAGE, SessionInfo,
-    SessionRow, SessionTopic, SessionsAsked, SessionsPage, SessionsWish, Target, Whom,
+    ClientOrder, ClientRow, ClientsPage, DisconnectRequest, NodeCounts, SESSIONS_PAGE,
+    SessionFilter, SessionInfo, SessionRow, SessionTopic, SessionsPage, SessionsRequest,
+    SimpleSessionsRequest, Target,
 };
 pub use fanfare_rpc::storage::{NodeStorage, ScrubStatus};
 pub use fanfare_types::code::{Advice, Code, Outcome};
@@ -170,13 +172,12 @@ pub use fanfare_types::replica::{Copy, Verdict};
 pub use fanfare_types::rule::{
     Class, CreatePolicy, Html, PatternRules, PushAfter, RuleLayer, Rules, Slow,
 };
-pub use fanfare_types::rule_change::{RuleChange, Toll};
+pub use fanfare_types::rule_change::{RuleChange, RuleImpact};
 pub use history::{History, ReadHistory};
 pub use item::{Delivery, Item, PatternItem, distance};
 pub use line::Via;
 pub use machine::{FixedToken, Machine, Tokens};
 pub use ops::{Begun, Made, OpsResponse, ask_ops, begin_cluster, init_cluster};
-pub use outbox::{PublishError, PublishTimeouts};
 pub use page::{Page, ReadPage};
 pub use pattern_progress::{BadPatternProgress, PatternProgress};
 pub use pattern_subscription::PatternSubscription;
@@ -194,3 +195,14 @@ pub use subscriber::{
 pub use subscription::Subscription;
 pub use token_request::{TokenReason, TokenRequest};
 pub use transport::{Attached, BadTransport, TopicEnd, Transport};
+
+/// The former name of [`DisconnectRequest`].
+pub use self::DisconnectRequest as DisconnectWish;
+/// The former name of [`RuleImpact`].
+pub use self::RuleImpact as Toll;
+/// The former name of [`SessionFilter`].
+pub use self::SessionFilter as Whom;
+/// The former name of [`SessionsRequest`].
+pub use self::SessionsRequest as SessionsAsked;
+/// The former name of [`SimpleSessionsRequest`].
+pub use self::SimpleSessionsRequest as SessionsWish;

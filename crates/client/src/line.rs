@@ -10,10 +10,10 @@ use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
 use crate::credential::Refreshed;
+use crate::draft_queue::Sent;
 use crate::endpoint::Address;
 use crate::http::Http;
 use crate::machine::Machine;
-use crate::outbox::Sent;
 use crate::sending::Uploaded;
 use crate::server_error::Ending;
 use crate::socket;

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::chain::{Chain, Chains};
+use crate::draft_queue::{PublishError, Report};
 use crate::operations::{Operations, Ticket};
-use crate::outbox::{PublishError, Report};
 
 /// `flush` reports one failure. More are kept only because a writer may still report some of them
 /// itself.

@@ -2,15 +2,15 @@
 //! querying them once (`who`).
 
 mod member;
+mod member_list;
 mod members;
-mod roster;
 mod visit;
 mod visitor;
 mod who;
 
 pub use member::{Member, member_data};
+pub use member_list::Change;
 pub use members::Members;
-pub use roster::Change;
 pub use visit::{Join, Visit};
 pub use who::{MemberPage, Who};
 

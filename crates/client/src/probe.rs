@@ -263,7 +263,7 @@ pub async fn certificate_of(
 async fn shown_at(machine: &Machine, address: &str, within: Duration) -> Option<PeerCertificate> {
     let connecting = machine.connector.connect(address);
     let stream = timeout(&*machine.clock, within, connecting).await?;
-    stream.ok()?.socket().shown()
+    stream.ok()?.socket().peer_certificate()
 }
 
 /// Appends a percent-encoded topic to a path and query.

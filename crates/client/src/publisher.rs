@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::chain::Chain;
+use crate::draft_queue::{PublishError, PublishTimeouts, too_large};
 use crate::endpoint::{Address, Endpoints};
 use crate::line::{HttpFallback, Via};
 use crate::machine::Machine;
-use crate::outbox::{PublishError, PublishTimeouts, too_large};
 use crate::pending::{Drafts, Pending, Reporter};
 use crate::task_status::TaskStatus;
 use crate::tokens::{Interest, Need, Store};

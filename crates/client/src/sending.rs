@@ -15,9 +15,9 @@ use fanfare_types::message::{Ack, Content, Draft, Meta};
 use http::{HeaderValue, Request, header};
 use http_body_util::Full;
 
+use crate::draft_queue::{GRACE, PublishTimeouts, Sent};
 use crate::http::{Http, authorized};
 use crate::machine::Machine;
-use crate::outbox::{GRACE, PublishTimeouts, Sent};
 use crate::server_error::{Ending, ServerError, Status};
 
 pub(crate) use batch::{BatchLimit, Upload, may_be_stored};

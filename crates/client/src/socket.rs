@@ -11,9 +11,9 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use crate::credential::{Refreshed, refreshed};
+use crate::draft_queue::Sent;
 use crate::endpoint::Address;
 use crate::machine::Machine;
-use crate::outbox::Sent;
 use crate::server_error::{Ending, ServerError, Status};
 use crate::transport::{malformed, ws};
 

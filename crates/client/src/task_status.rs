@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::outbox::Outbox;
+use crate::draft_queue::DraftQueue;
 
 /// The status and controls of a publisher's task.
 #[derive(Debug, Default)]
@@ -27,10 +27,10 @@ pub(crate) struct TaskStatus {
 }
 
 impl TaskStatus {
-    /// Copies the counters of the outbox.
-    pub(crate) fn count(&self, outbox: &Outbox) {
-        self.sent_again.store(outbox.sent_again, Ordering::Release);
-        self.overtaken.store(outbox.overtaken, Ordering::Release);
+    /// Copies the counters of the draft queue.
+    pub(crate) fn count(&self, unacked: &DraftQueue) {
+        self.sent_again.store(unacked.sent_again, Ordering::Release);
+        self.overtaken.store(unacked.overtaken, Ordering::Release);
     }
 
     /// Returns why the last attempt failed, or `None` if it was acked.

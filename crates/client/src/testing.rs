@@ -25,10 +25,10 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::draft_queue::PublishError;
 use crate::endpoint::Endpoints;
 use crate::line::Via;
 use crate::machine::{Machine, Tokens};
-use crate::outbox::PublishError;
 use crate::publisher::PublishOptions;
 use crate::server_error::Ending;
 

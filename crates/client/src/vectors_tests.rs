@@ -8,8 +8,8 @@ use fanfare_protocol::pattern::PatternFrame;
 use fanfare_types::position::Position;
 use serde_json::{Value, json};
 
+use crate::draft_queue::{DraftQueue, PublishError, PublishTimeouts, Report};
 use crate::item::{PatternItem, distance};
-use crate::outbox::{Outbox, PublishError, PublishTimeouts, Report};
 use crate::pattern_progress::PatternProgress;
 use crate::progress::{Mark, Progress};
 use crate::reconnect::{Next, ReconnectPolicy, back_off};
@@ -159,25 +159,25 @@ fn reports(of: Vec<(u64, Report)>) -> Value {
 #[test]
 fn outboxes() {
     each(vectors!("outbox.json"), |case| {
-        let mut outbox = Outbox::new(PublishTimeouts::default());
+        let mut unacked = DraftQueue::new(PublishTimeouts::default());
         for step in case["steps"].as_array().unwrap() {
             let now = at(step);
             if let Some(topics) = step.get("push") {
                 for topic in topics.as_array().unwrap() {
-                    outbox.push(draft(topic.as_str().unwrap(), Some("k")), now);
+                    unacked.push(draft(topic.as_str().unwrap(), Some("k")), now);
                 }
             } else if let Some(expected) = step.get("due") {
-                let due = std::iter::from_fn(|| outbox.next_due(now)).map(|due| {
+                let due = std::iter::from_fn(|| unacked.next_due(now)).map(|due| {
                     json!({"id": due.id, "age": due.draft.key_age_ms, "in_order": due.in_order})
                 });
                 assert_eq!(&due.collect::<Value>(), expected, "{step}");
                 // Otherwise the publisher's task would spin.
-                assert!(outbox.due_at().is_none_or(|due| due > now), "{step}");
+                assert!(unacked.due_at().is_none_or(|due| due > now), "{step}");
             } else if let Some(expected) = step.get("broken") {
-                assert_eq!(&reports(outbox.on_broken("cut", now)), expected, "{step}");
+                assert_eq!(&reports(unacked.on_broken("cut", now)), expected, "{step}");
             } else if let Some(expected) = step.get("expire") {
-                let is_awake = outbox.wake_at().is_some_and(|wake| wake <= now);
-                let expired = outbox.expire(now);
+                let is_awake = unacked.wake_at().is_some_and(|wake| wake <= now);
+                let expired = unacked.expire(now);
                 assert_eq!(is_awake, !expired.is_empty(), "{step}");
                 assert_eq!(&reports(expired), expected, "{step}");
             } else {
@@ -187,7 +187,7 @@ fn outboxes() {
                     None => Err(ending(with)),
                 };
                 let outcome =
-                    outbox.on_sent(number(step, "answer"), sent, now, number(step, "chance"));
+                    unacked.on_sent(number(step, "answer"), sent, now, number(step, "chance"));
                 assert_eq!(json!(outcome.map(report)), step["report"], "{step}");
             }
         }

@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use fanfare_client::{
-    Admin, Advice, Client, Course, Ending, Endpoints, Machine, Next, OpsAnswer, Patience, Problem,
-    PublishOptions, Said, Status, Told,
+    Admin, Advice, Client, Course, DisconnectWish, Ending, Endpoints, Machine, Next, OpsAnswer,
+    Patience, PatternRules, Problem, PublishOptions, RuleLayer, Said, Status, Target, Told,
+    TopicPattern,
 };
 
 #[test]
@@ -35,3 +36,8 @@ fn former_type_names_work_in_literals_patterns_and_paths() {
 const _: fn(Client, Duration) -> Client = Client::patience;
 const _: fn(Machine) -> Admin =
     |machine| Admin::new(machine, &Endpoints::default()).patient(Duration::ZERO, |_: &Told| {});
+
+const _: fn(DisconnectWish) -> Target = Target::from;
+const _: fn(&RuleLayer, &RuleLayer) -> bool = RuleLayer::meets;
+const _: fn(&PatternRules, &TopicPattern) -> PatternRules =
+    |rules, pattern| rules.set_of(pattern, &[]).0;

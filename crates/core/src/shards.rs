@@ -18,7 +18,7 @@ pub mod link;
 pub mod membership;
 pub mod outbox;
 pub mod pattern_link;
+pub mod remnant;
 pub(crate) mod ring;
 pub mod shard;
 pub mod topic;
-pub mod trace;

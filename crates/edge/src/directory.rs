@@ -36,7 +36,7 @@ pub struct Directory {
     deps: EdgeDeps,
     learnt: Mutex<BTreeMap<ShardId, Redirect>>,
     searches: Mutex<BTreeMap<ShardId, Search>>,
-    news: broadcast::Sender<(ShardId, Redirect)>,
+    leader_changes: broadcast::Sender<(ShardId, Redirect)>,
 }
 
 impl Directory {
@@ -45,7 +45,7 @@ impl Directory {
             deps: deps.clone(),
             learnt: Mutex::default(),
             searches: Mutex::default(),
-            news: broadcast::Sender::new(CHANGES_CAPACITY),
+            leader_changes: broadcast::Sender::new(CHANGES_CAPACITY),
         }
     }
 
@@ -63,11 +63,11 @@ impl Directory {
     /// Returns the presumed leader: the last one reported, or else the view's preferred replica, or
     /// else any replica.
     pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
-        self.belief(shard).leader
+        self.known_leader(shard).leader
     }
 
     /// Like [`leader`](Self::leader), with the term in which it was reported. Term 0 marks a guess.
-    pub fn belief(&self, shard: ShardId) -> Redirect {
+    pub fn known_leader(&self, shard: ShardId) -> Redirect {
         let learnt = self.learnt.lock().get(&shard).copied().unwrap_or_default();
         let view = self.deps.view.borrow();
         let known = learnt.leader.filter(|node| is_member(&view, *node));
@@ -92,19 +92,19 @@ impl Directory {
         let mut learnt = self.learnt.lock();
         let known = learnt.get(&shard).copied().unwrap_or_default();
         let named = redirect.leader.is_some() && known.leader.is_none();
-        let news = redirect.term > known.term || (redirect.term == known.term && named);
-        if news {
+        let is_news = redirect.term > known.term || (redirect.term == known.term && named);
+        if is_news {
             learnt.insert(shard, redirect);
             drop(learnt);
             // Sending fails only if there is no subscriber.
-            self.news.send((shard, redirect)).ok();
+            self.leader_changes.send((shard, redirect)).ok();
         }
-        news
+        is_news
     }
 
     /// Subscribes to changes of leaders.
-    pub fn news(&self) -> broadcast::Receiver<(ShardId, Redirect)> {
-        self.news.subscribe()
+    pub fn leader_changes(&self) -> broadcast::Receiver<(ShardId, Redirect)> {
+        self.leader_changes.subscribe()
     }
 
     /// Asks the shard's replicas, this node's first, for their leader, and records the one with the

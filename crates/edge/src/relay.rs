@@ -240,7 +240,7 @@ impl Relays {
                 continue;
             }
             self.reattach_shards(&link, silent);
-            for shard in link.deposed(|shard| self.state.directory.belief(shard)) {
+            for shard in link.deposed(|shard| self.state.directory.known_leader(shard)) {
                 tracing::debug!(%shard, leader = %link.node(), "another node leads now: attaching there");
                 for (id, relay) in link.drop_shard(shard) {
                     self.push(&relay, Work::Lost(link.clone(), relay.clone(), id));

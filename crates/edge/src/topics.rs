@@ -17,7 +17,7 @@ use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, Rules};
-use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_core::shard::{RuleChange, RuleImpact};
 use fanfare_host::within;
 use fanfare_rpc::peer::Peer;
 use fanfare_rpc::public::Reply;
@@ -133,7 +133,7 @@ impl Topics {
     }
 
     /// Returns the impact that a change of rules would have on existing topics.
-    async fn weigh(&self, change: &Preview) -> Result<Toll, Refusal> {
+    async fn preview(&self, change: &Preview) -> Result<RuleImpact, Refusal> {
         let directory = &self.state.directory;
         let topic = match change {
             Preview::Rules(change) => change.topic(),
@@ -147,21 +147,26 @@ impl Topics {
             return Err(no_shards());
         }
         let calls = shards.into_iter().map(|shard| {
-            let ask = move |peer: Arc<dyn Peer>| peer.weigh(shard, change.clone());
+            let ask = move |peer: Arc<dyn Peer>| peer.preview(shard, change.clone());
             at_leader(&self.state, shard, ask, no_leader)
         });
-        let mut all = Toll::default();
-        for toll in try_join_all(calls).await? {
-            all += toll;
+        let mut all = RuleImpact::default();
+        for impact in try_join_all(calls).await? {
+            all += impact;
         }
         Ok(all)
     }
 
     /// Describes the impact of a change for the audit log, if it can be determined quickly.
     async fn touches(&self, change: &Preview) -> String {
-        let toll = within(&*self.state.deps.clock, IMPACT_TIMEOUT, self.weigh(change)).await;
-        match toll.and_then(Result::ok) {
-            Some(Toll {
+        let impact = within(
+            &*self.state.deps.clock,
+            IMPACT_TIMEOUT,
+            self.preview(change),
+        )
+        .await;
+        match impact.and_then(Result::ok) {
+            Some(RuleImpact {
                 topics,
                 losing,
                 messages,
@@ -294,12 +299,12 @@ impl TopicAdmin for Topics {
         })
     }
 
-    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<Toll> {
+    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<RuleImpact> {
         self.run(caller, move |topics, _| async move {
             if let Preview::Defaults(rules) = &change {
                 topics.check_defaults(rules)?;
             }
-            topics.weigh(&change).await
+            topics.preview(&change).await
         })
     }
 

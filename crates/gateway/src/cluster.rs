@@ -66,7 +66,7 @@ pub struct Cluster(Arc<Shared>);
 struct Shared {
     node: OnceLock<Node>,
     handlers: Mutex<BTreeMap<&'static str, Handler>>,
-    outboxes: Mutex<broadcast::Outboxes>,
+    queues: Mutex<broadcast::NodeQueues>,
     observers: observer::Observers,
     announcer: OnceLock<Box<dyn Announcer>>,
     announced: Mutex<announcements::Announced>,

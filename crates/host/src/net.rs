@@ -35,7 +35,7 @@ pub trait Socket: Send + Sync + 'static {
         None
     }
     /// Returns the peer's verified certificate, if one was requested.
-    fn shown(&self) -> Option<PeerCertificate> {
+    fn peer_certificate(&self) -> Option<PeerCertificate> {
         None
     }
 }

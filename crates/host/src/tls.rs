@@ -218,7 +218,7 @@ impl Socket for TlsSocket {
         self.inner.local_addr()
     }
 
-    fn shown(&self) -> Option<PeerCertificate> {
+    fn peer_certificate(&self) -> Option<PeerCertificate> {
         let state = self.state.lock();
         let first = state.tls.peer_certificates()?.first()?;
         Some(PeerCertificate(first.clone()))

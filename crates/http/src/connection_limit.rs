@@ -152,8 +152,8 @@ impl<G: Send + Sync + 'static> Socket for PermittedSocket<G> {
         self.inner.local_addr()
     }
 
-    fn shown(&self) -> Option<PeerCertificate> {
-        self.inner.shown()
+    fn peer_certificate(&self) -> Option<PeerCertificate> {
+        self.inner.peer_certificate()
     }
 }
 

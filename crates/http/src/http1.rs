@@ -130,7 +130,7 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
                 let head_len = input.len() - request.body().size_hint().lower() as usize;
                 let extensions = request.extensions_mut();
                 extensions.insert(ConnectInfo(connection.from));
-                if let Some(certificate) = socket.shown() {
+                if let Some(certificate) = socket.peer_certificate() {
                     extensions.insert(certificate);
                 }
                 let takeover = SocketTakeover::new(stream.clone());

@@ -45,7 +45,7 @@ pub(crate) async fn serve(
         let (connection, socket) = (Arc::clone(&connection), Arc::clone(stream.socket()));
         move |mut request: Request<Incoming>| {
             connection.on_request();
-            if let Some(certificate) = socket.shown() {
+            if let Some(certificate) = socket.peer_certificate() {
                 request.extensions_mut().insert(certificate);
             }
             respond(service.clone(), request, Arc::clone(&connection))

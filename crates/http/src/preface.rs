@@ -104,7 +104,7 @@ impl<F: Fn() -> io::Result<()> + Send + Sync + 'static> Socket for PrefaceDetect
         self.inner.shutdown_write()
     }
 
-    fn shown(&self) -> Option<PeerCertificate> {
-        self.inner.shown()
+    fn peer_certificate(&self) -> Option<PeerCertificate> {
+        self.inner.peer_certificate()
     }
 }

@@ -69,8 +69,8 @@ impl Socket for WriteTimeout {
         self.inner.shutdown_write()
     }
 
-    fn shown(&self) -> Option<PeerCertificate> {
-        self.inner.shown()
+    fn peer_certificate(&self) -> Option<PeerCertificate> {
+        self.inner.peer_certificate()
     }
 }
 

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use crate::caller::{Caller, Reply};
 use crate::outbox::OutboxReport;
 use crate::roster::{
-    NodeCounts, SessionInfo, SessionsAsked, SessionsPage, Target, Unresponsive, Whom,
+    NodeCounts, SessionFilter, SessionInfo, SessionsPage, SessionsRequest, Target, Unresponsive,
 };
 use crate::trace::TraceAdmin;
 
@@ -30,7 +30,7 @@ pub trait SessionAdmin: TraceAdmin {
 /// A request for a page of the sessions of all nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionQuery {
-    pub whom: Whom,
+    pub whom: SessionFilter,
     /// The node and number of the last session of the previous page.
     pub after: Option<(NodeId, u64)>,
     pub limit: usize,
@@ -89,7 +89,7 @@ pub type Responses = BTreeMap<NodeId, (String, NodeResponse)>;
 /// A request to one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeRequest {
-    Sessions(SessionsAsked),
+    Sessions(SessionsRequest),
     Disconnect(Target),
     Trace {
         subject: String,

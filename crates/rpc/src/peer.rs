@@ -16,7 +16,7 @@ use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches, ShardP
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
-use fanfare_core::shard::Toll;
+use fanfare_core::shard::RuleImpact;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
@@ -132,7 +132,7 @@ pub trait Peer: Send + Sync + 'static {
     }
 
     /// Returns the impact of a rule change on the topics of one shard, from its leader.
-    fn weigh(&self, shard: ShardId, change: Preview) -> Read<Toll>;
+    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact>;
 }
 
 /// Finds the peer for a node: the local broker for this node's ID, and a gRPC client for others.

@@ -16,7 +16,7 @@ use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches, ShardP
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
-use fanfare_core::shard::Toll;
+use fanfare_core::shard::RuleImpact;
 use fanfare_rpc::peer::{Peer, Read, Replies};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
@@ -146,7 +146,7 @@ impl Peer for DeferredPeer {
         self.read(|peer| peer.delete_messages(shard, deletion))
     }
 
-    fn weigh(&self, shard: ShardId, change: Preview) -> Read<Toll> {
-        self.read(|peer| peer.weigh(shard, change))
+    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {
+        self.read(|peer| peer.preview(shard, change))
     }
 }

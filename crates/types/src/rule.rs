@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::name::{TopicName, TopicPattern};
 
 mod definitions;
+mod former_names;
 mod ranges;
 mod text;
 
@@ -167,7 +168,7 @@ impl RuleLayer {
     }
 
     /// Returns true if both layers set the same rule.
-    pub fn meets(&self, other: &Self) -> bool {
+    pub fn overlaps(&self, other: &Self) -> bool {
         fn both<T>(one: &Option<T>, other: &Option<T>) -> bool {
             one.is_some() && other.is_some()
         }
@@ -209,7 +210,7 @@ impl PatternRules {
     /// they come from the wider pattern that covers its topics, which is returned too. `configured`
     /// must be sorted from the least to the most specific pattern.
     #[must_use]
-    pub fn set_of<'a>(
+    pub fn merged<'a>(
         &self,
         pattern: &TopicPattern,
         configured: &'a [(TopicPattern, Self)],

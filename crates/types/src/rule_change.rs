@@ -36,7 +36,7 @@ impl RuleChange {
 
 /// The impact of a rule change on existing topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Toll {
+pub struct RuleImpact {
     /// The number of topics to which the change applies.
     pub topics: u64,
     /// The number of matching topics that keep their own rules or those of a more specific pattern.
@@ -46,7 +46,7 @@ pub struct Toll {
     pub messages: u64,
 }
 
-impl Toll {
+impl RuleImpact {
     /// Returns the impact on one topic. `holds` is true if the change determines its rules.
     pub fn of_topic(holds: bool, messages: u64) -> Self {
         Self {
@@ -58,7 +58,7 @@ impl Toll {
     }
 }
 
-impl std::ops::AddAssign for Toll {
+impl std::ops::AddAssign for RuleImpact {
     fn add_assign(&mut self, more: Self) {
         self.topics += more.topics;
         self.others += more.others;

@@ -223,7 +223,7 @@ impl Leadership {
                     let attached = stream.attach(listener, attach.after);
                     links.retain(|_, link| link.strong_count() > 0);
                     links.insert(link.id, Arc::downgrade(&link));
-                    link.put(|outbox| outbox.attached(self.shard, attach.topic.hash64(), attached));
+                    link.put(|queue| queue.attached(self.shard, attach.topic.hash64(), attached));
                 }
                 Some(Pending::Resume(request, reply)) => {
                     drop(reply.send(Ok(stream.resume_from(request.since))));
@@ -244,7 +244,7 @@ impl Leadership {
             state.rooms.detach(joined, Listener { link, id }, now);
             // The edge may have detached before its attach request was answered.
             if let Some(link) = state.link(link) {
-                link.put(|outbox| outbox.detach(id));
+                link.put(|queue| queue.detach(id));
             }
         });
     }
@@ -271,12 +271,12 @@ impl State {
                 Notice::Run(listener, run) => {
                     let link = self.link(listener.link);
                     let pushed =
-                        link.map(|link| link.put(|outbox| outbox.queue_run(listener.id, run, now)));
+                        link.map(|link| link.put(|queue| queue.queue_run(listener.id, run, now)));
                     gone.extend((pushed != Some(Pushed::Queued)).then_some(listener));
                 }
                 Notice::Ended(listener, why) => {
                     if let Some(link) = self.link(listener.link) {
-                        link.put(|outbox| outbox.end(listener.id, why));
+                        link.put(|queue| queue.end(listener.id, why));
                     }
                 }
             }

@@ -10,7 +10,7 @@ use fanfare_core::link::ReadError;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Epoch;
 use fanfare_core::rule::{Class, RuleLayer};
-use fanfare_core::shard::{NoFiles, Reading, RuleChange, Shard, Toll, TopicInfo};
+use fanfare_core::shard::{NoFiles, Reading, RuleChange, RuleImpact, Shard, TopicInfo};
 use fanfare_rpc::topics::Preview;
 
 use super::unreadable;
@@ -170,7 +170,7 @@ fn merge_stream(
 }
 
 /// Computes the impact that a rule change would have on the shard's topics.
-pub(super) async fn weigh(lead: &Leadership, preview: &Preview) -> Result<Toll, ReadError> {
+pub(super) async fn preview(lead: &Leadership, preview: &Preview) -> Result<RuleImpact, ReadError> {
     let (change, table) = match preview {
         Preview::Rules(change) => (change.clone(), lead.replica.read().table_after(change)),
         Preview::Defaults(rules) => {
@@ -180,38 +180,38 @@ pub(super) async fn weigh(lead: &Leadership, preview: &Preview) -> Result<Toll, 
             (RuleChange::Pattern(TopicPattern::all(), None), table)
         }
     };
-    let mut weighing = Weighing {
+    let mut counting = Counting {
         change,
         table,
         is_for_defaults: matches!(preview, Preview::Defaults(_)),
-        toll: Toll::default(),
+        impact: RuleImpact::default(),
         on_disk: Vec::new(),
-        counted: (0, Toll::default()),
+        counted: (0, RuleImpact::default()),
         uncounted: 0,
     };
-    let weighed = weighing.run(lead).await;
-    weighed.map_err(|fault| unreadable(lead, &fault))
+    let impact = counting.run(lead).await;
+    impact.map_err(|fault| unreadable(lead, &fault))
 }
 
-struct Weighing {
+struct Counting {
     change: RuleChange,
     /// The rules after the change.
     table: fanfare_core::rule::RuleTable,
     is_for_defaults: bool,
-    toll: Toll,
+    impact: RuleImpact,
     /// The topics whose losses only files can tell, with their new limits and `retain_last`.
     on_disk: Vec<(Reading, Limits, u64)>,
     /// The number of such topics that were counted with their losses, and of those that were not.
-    counted: (u64, Toll),
+    counted: (u64, RuleImpact),
     uncounted: u64,
 }
 
-impl Weighing {
-    async fn run(&mut self, lead: &Leadership) -> Result<Toll, Fault> {
+impl Counting {
+    async fn run(&mut self, lead: &Leadership) -> Result<RuleImpact, Fault> {
         let (replica, ledger) = (&lead.replica, &*lead.ledger);
         let pattern = match (self.change.topic(), &self.change) {
             (None, RuleChange::Pattern(pattern, _)) => pattern.clone(),
-            (None, RuleChange::Own { .. }) => return Ok(self.toll),
+            (None, RuleChange::Own { .. }) => return Ok(self.impact),
             (Some(name), _) => {
                 let tables = {
                     let shard = replica.read_with(&name).await?;
@@ -262,7 +262,7 @@ impl Weighing {
             false => holds,
         };
         let messages = match reading.filter(is_durable) {
-            None => shard.toll(&self.change, &self.table, info).messages,
+            None => shard.rule_impact(&self.change, &self.table, info).messages,
             Some(reading) => {
                 let (limits, last) = (Limits::from(&rules), self.table.retain_last(&info.name));
                 reading.excess(&NoFiles, limits, last).unwrap_or_else(|_| {
@@ -274,7 +274,7 @@ impl Weighing {
                 })
             }
         };
-        self.toll += Toll::of_topic(holds, messages);
+        self.impact += RuleImpact::of_topic(holds, messages);
     }
 
     /// Counts the losses of the topics that need files.
@@ -286,9 +286,9 @@ impl Weighing {
         let topics = std::mem::take(&mut self.on_disk);
         self.counted.0 += topics.len() as u64;
         let losses = lead.replica.read_tables(tables, move |files| {
-            let mut losses = Toll::default();
+            let mut losses = RuleImpact::default();
             for (reading, limits, last) in &topics {
-                losses += Toll::of_topic(true, reading.excess(files, *limits, *last)?);
+                losses += RuleImpact::of_topic(true, reading.excess(files, *limits, *last)?);
             }
             Ok(losses)
         });
@@ -296,14 +296,14 @@ impl Weighing {
         Ok(())
     }
 
-    fn total(&self) -> Toll {
+    fn total(&self) -> RuleImpact {
         let (counted, losses) = self.counted;
         let scaled =
             |part: u64| part.saturating_add(part.saturating_mul(self.uncounted) / counted.max(1));
-        Toll {
-            losing: self.toll.losing + scaled(losses.losing),
-            messages: self.toll.messages + scaled(losses.messages),
-            ..self.toll
+        RuleImpact {
+            losing: self.impact.losing + scaled(losses.losing),
+            messages: self.impact.messages + scaled(losses.messages),
+            ..self.impact
         }
     }
 }

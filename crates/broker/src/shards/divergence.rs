@@ -89,7 +89,7 @@ impl State {
                 .map(|active| active.leader.clone());
             let quarantined = match leader {
                 Some(leader) => self.compare_led(view, now, (shard, &local, &leader), &reports),
-                None => reports.unlike.contains(&local.id),
+                None => reports.diverged.contains(&local.id),
             };
             local.replica.set_quarantined(quarantined);
         }
@@ -105,39 +105,39 @@ impl State {
         reports: &Reports,
     ) -> bool {
         let (verdict, others, mixed) = compared(view, local, reports);
-        let (unlike, split) = match verdict {
+        let (diverged, split) = match verdict {
             Verdict::NoDifference => {
                 self.divergence.rounds.remove(&shard);
                 leader.lead.compared(Vec::new(), false);
                 return false;
             }
-            Verdict::Minority(unlike) => (unlike, false),
-            Verdict::Split(unlike) => (unlike, true),
+            Verdict::Minority(diverged) => (diverged, false),
+            Verdict::Split(diverged) => (diverged, true),
         };
         let rounds = self.divergence.rounds.entry(shard).or_default();
         let Some(since) = rounds.add(split) else {
             return leader.lead.is_halted();
         };
         if since == 0 {
-            self.shared.deps.metrics.diverged.add(unlike.len() as u64);
+            self.shared.deps.metrics.diverged.add(diverged.len() as u64);
             let done = match (mixed, split) {
                 (true, _) => "nothing, because their nodes run different versions",
                 (false, true) => "the shard stops, because no majority agrees",
                 (false, false) => "they are copied again from the majority",
             };
-            tracing::error!(%shard, replicas = ?unlike, done, "replicas of a shard differ");
+            tracing::error!(%shard, replicas = ?diverged, done, "replicas of a shard differ");
         }
-        let leader_diverged = unlike.contains(&local.id);
+        let leader_diverged = diverged.contains(&local.id);
         let halts = !mixed && (split || leader_diverged);
         leader
             .lead
-            .compared(unlike.iter().copied().collect(), halts);
+            .compared(diverged.iter().copied().collect(), halts);
         if mixed || split || !since.is_multiple_of(RETRY_ROUNDS) {
             return halts;
         }
         if leader_diverged {
             // The next leader has the majority's state, and will have this replica rebuilt.
-            let mut successors = others.into_iter().filter(|id| !unlike.contains(id));
+            let mut successors = others.into_iter().filter(|id| !diverged.contains(id));
             let successor = successors.find(|id| local.group.could_take_over(*id, CAUGHT_UP));
             if let Some(successor) = successor {
                 // If the message is lost, a later round asks again.
@@ -148,7 +148,7 @@ impl State {
         let mut placed = view.shard(shard).into_iter().flat_map(|row| &row.replicas);
         // Older versions give up a lost replica even if the others are not a majority.
         if view.level >= level::SUCCESSORS
-            && let Some(lost) = placed.find(|replica| unlike.contains(&replica.id))
+            && let Some(lost) = placed.find(|replica| diverged.contains(&replica.id))
             && self.divergence.may_give_up(shard, lost.id, now)
         {
             self.shared.deps.mark_lost(lost.node, vec![lost.id]);

@@ -70,7 +70,7 @@ async fn assert_rebuilt(world: &World, leader: NodeId, odd: NodeId) {
     .await;
     reported(world, "no difference", || {
         let mut all = world.nodes.keys().filter_map(|node| world.status(*node));
-        all.all(|now| now.checksums.unlike.is_empty() && !now.halted)
+        all.all(|now| now.checksums.diverged.is_empty() && !now.halted)
     })
     .await;
     let nodes = world.nodes.keys();
@@ -109,7 +109,7 @@ async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
     let before = Position::new(last.epoch.0, 0);
     for node in &all {
         reported(&world, "diverged replicas must not serve reads", || {
-            world.reports.borrow().unlike.len() == 2
+            world.reports.borrow().diverged.len() == 2
         })
         .await;
         let peer = &world.nodes[node].peer;
@@ -143,7 +143,7 @@ async fn replicas_of_different_releases_may_differ_and_lose_nothing() {
     let odd = world.status(all[1]).unwrap().replica;
     corrupt(&world, all[0], all[1], diverge).await;
     reported(&world, "the divergence is reported", || {
-        world.status(all[0]).unwrap().checksums.unlike == [odd]
+        world.status(all[0]).unwrap().checksums.diverged == [odd]
     })
     .await;
     assert_eq!(world.metrics(all[0]).diverged.get(), 1);

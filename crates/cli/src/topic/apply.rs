@@ -6,7 +6,7 @@ mod plan;
 use std::io::Read as _;
 use std::path::Path;
 
-use fanfare_client::{Admin, AdminError, Code, RuleChange, Toll};
+use fanfare_client::{Admin, AdminError, Code, RuleChange, RuleImpact};
 use fanfare_core::rule::RuleTable;
 use fanfare_server::rules_file::{Mistake, RulesFile, Section};
 
@@ -146,12 +146,12 @@ async fn preview(
     source: &Source,
     plan: &Plan<'_>,
     json: bool,
-) -> Result<Option<Toll>, Failure> {
+) -> Result<Option<RuleImpact>, Failure> {
     let mut impacts = Vec::new();
     for change in &plan.changes {
         impacts.push(check(client, source, change).await?);
     }
-    let mut total = Toll::default();
+    let mut total = RuleImpact::default();
     for (change, impact) in plan.changes.iter().zip(&impacts) {
         let (mut object, mut text) = (change.json(), change.text());
         if let Some(impact) = *impact {
@@ -170,7 +170,7 @@ async fn check(
     client: &RetryingAdmin,
     source: &Source,
     change: &Change<'_>,
-) -> Result<Option<Toll>, Failure> {
+) -> Result<Option<RuleImpact>, Failure> {
     let admin = &client.admin;
     let change = match *change {
         Change::Put { pattern, new, .. } => {
@@ -187,7 +187,7 @@ async fn check(
             let impact = client.call(weigh).await;
             return impact.map(Some).map_err(|error| source.locate(new, error));
         }
-        Change::Policy { .. } => return Ok(Some(Toll::default())),
+        Change::Policy { .. } => return Ok(Some(RuleImpact::default())),
     };
     Ok(estimate_impact(admin, &change).await?)
 }

@@ -2,8 +2,8 @@
 //! reported, and must be confirmed on a terminal.
 
 use fanfare_client::{
-    Admin, AdminError, Code, PatternRules, RuleChange, RuleLayer, Toll, TopicName, TopicPattern,
-    TopicRow,
+    Admin, AdminError, Code, PatternRules, RuleChange, RuleImpact, RuleLayer, TopicName,
+    TopicPattern, TopicRow,
 };
 use fanfare_core::rule::RuleTable;
 use serde_json::{Value, json};
@@ -56,7 +56,7 @@ async fn set_pattern(
     let mut table = RuleTable::default();
     table.defaults = default_layer::current(admin).await?;
     let existing = admin.patterns().await?;
-    let (rules, from) = typed.set_of(pattern, &existing);
+    let (rules, from) = typed.merged(pattern, &existing);
     let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
     let impact = estimate_impact(admin, &change).await?;
     confirm_drop(impact, yes).await?;
@@ -100,11 +100,11 @@ pub async fn delete(admin: &Admin, name: &TopicName, yes: bool, json: bool) -> R
     // An ephemeral topic may not be found here, and can still be deleted.
     let held = optional(admin.topic_row(name).await)?;
     let messages = held.as_ref().map_or(0, TopicRow::retained);
-    let impact = Toll {
+    let impact = RuleImpact {
         topics: 1,
         losing: u64::from(messages > 0),
         messages,
-        ..Toll::default()
+        ..RuleImpact::default()
     };
     confirm_drop(Some(impact), yes).await?;
     admin.delete(name, None).await?;
@@ -175,7 +175,7 @@ pub fn optional(result: Result<TopicRow, AdminError>) -> Result<Option<TopicRow>
 pub(super) async fn estimate_impact(
     admin: &Admin,
     change: &RuleChange,
-) -> Result<Option<Toll>, AdminError> {
+) -> Result<Option<RuleImpact>, AdminError> {
     match admin.weigh_rules(change).await {
         Ok(impact) => Ok(Some(impact)),
         Err(error @ AdminError::Unreachable(_)) => Err(error),
@@ -184,7 +184,7 @@ pub(super) async fn estimate_impact(
     }
 }
 
-pub(super) async fn confirm_drop(impact: Option<Toll>, yes: bool) -> Result<(), Failure> {
+pub(super) async fn confirm_drop(impact: Option<RuleImpact>, yes: bool) -> Result<(), Failure> {
     match impact {
         Some(impact) if impact.messages == 0 => Ok(()),
         Some(impact) => confirm(&format!("this drops {}", describe_dropped(impact)), yes).await,
@@ -193,7 +193,7 @@ pub(super) async fn confirm_drop(impact: Option<Toll>, yes: bool) -> Result<(), 
 }
 
 /// Formats the dropped messages, such as `3 messages of 1 topic`.
-pub fn describe_dropped(impact: Toll) -> String {
+pub fn describe_dropped(impact: RuleImpact) -> String {
     let (messages, topics) = (
         count(impact.messages, "message"),
         count(impact.losing, "topic"),
@@ -201,12 +201,12 @@ pub fn describe_dropped(impact: Toll) -> String {
     format!("{messages} of {topics}")
 }
 
-pub(super) fn dropped(impact: Toll) -> Value {
+pub(super) fn dropped(impact: RuleImpact) -> Value {
     json!({ "topics": impact.losing, "messages": impact.messages })
 }
 
 /// Prints the new rules and the impact of the change.
-fn print_result(impact: Option<Toll>, line: &str, json: bool) -> Result<(), Failure> {
+fn print_result(impact: Option<RuleImpact>, line: &str, json: bool) -> Result<(), Failure> {
     let Some(impact) = impact else {
         output::note("no node could report how many topics and messages this affects");
         return output::line(line);

@@ -10,8 +10,8 @@ use fanfare_types::name::TopicName;
 
 use super::publish::Series;
 use super::{Client, Publish};
+use crate::draft_queue::{PublishError, earlier_failed};
 use crate::error::Error;
-use crate::outbox::{PublishError, earlier_failed};
 use crate::payload::Payload;
 use crate::pending::Pending;
 

@@ -5,7 +5,7 @@ use fanfare_protocol::presence::ReceivedMembers;
 use fanfare_types::message::EventName;
 
 use super::member::Member;
-use super::roster::{Change, Roster};
+use super::member_list::{Change, MemberList};
 use crate::error::Error;
 use crate::item::{Delivery, Item};
 use crate::subscription::Subscription;
@@ -13,7 +13,7 @@ use crate::subscription::Subscription;
 /// The members of a topic, as of the last call of [`next`](Self::next). Dropping it unsubscribes.
 pub struct Members {
     subscription: Subscription,
-    roster: Roster,
+    known: MemberList,
 }
 
 impl Members {
@@ -22,7 +22,7 @@ impl Members {
         let mut head = subscription.head();
         let mut members = Self {
             subscription,
-            roster: Roster::default(),
+            known: MemberList::default(),
         };
         loop {
             match members.subscription.next().await? {
@@ -60,39 +60,39 @@ impl Members {
         };
         let received =
             ReceivedMembers::read(message.bytes()).map_err(|why| message.invalid(&why))?;
-        Ok(self.roster.fold(is_list, received))
+        Ok(self.known.fold(is_list, received))
     }
 
     /// Returns the members, sorted by id.
     pub fn here(&self) -> impl ExactSizeIterator<Item = &Member> {
-        self.roster.here.values()
+        self.known.here.values()
     }
 
     /// Returns the member with this id, if it is in the list.
     pub fn get(&self, id: &str) -> Option<&Member> {
-        self.roster.here.get(id)
+        self.known.here.get(id)
     }
 
     /// Returns the number of members and guests. While the list is settling, this is the last known
     /// count, if any.
     pub fn count(&self) -> Option<u64> {
-        self.roster.counts.map(|counts| counts.count)
+        self.known.counts.map(|counts| counts.count)
     }
 
     /// Returns how many of [`count`](Self::count) are guests.
     pub fn guests(&self) -> Option<u64> {
-        self.roster.counts.map(|counts| counts.guests)
+        self.known.counts.map(|counts| counts.guests)
     }
 
     /// Returns whether a new leader is still collecting the members, which takes at most 15 s. No
     /// member leaves during that time.
     pub fn is_settling(&self) -> bool {
-        self.roster.settling
+        self.known.settling
     }
 
     /// Returns whether the topic has too many members to list. [`here`](Self::here) is then a
     /// sample, and changes do not report who joined or left.
     pub fn is_partial(&self) -> bool {
-        self.roster.partial
+        self.known.partial
     }
 }

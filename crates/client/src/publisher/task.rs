@@ -1,5 +1,5 @@
-//! The task of a publisher. It moves drafts from the queue through the outbox to the connection,
-//! and reports their outcomes.
+//! The task of a publisher. It moves drafts from the channel through the draft queue to the
+//! connection, and reports their outcomes.
 
 mod connection;
 mod results;
@@ -15,9 +15,9 @@ use tokio::sync::mpsc;
 
 use super::{Job, Setup};
 use crate::credential::{Credential, Reading};
+use crate::draft_queue::{DraftQueue, PublishError, earlier_failed};
 use crate::line::{HttpFallback, Line, LineEvent, Via};
 use crate::machine::sleep;
-use crate::outbox::{Outbox, PublishError, earlier_failed};
 use crate::panics::caught;
 use crate::pending::Reporter;
 use crate::reconnect::ReconnectPolicy;
@@ -27,11 +27,11 @@ use crate::socket;
 use crate::stamp::Stamp;
 use crate::tokens::Interest;
 
-/// While nodes respond, a draft that has used up its timeout in the queue still gets this long for
-/// one attempt.
+/// While nodes respond, a draft that has used up its timeout in the channel still gets this long
+/// for one attempt.
 const ONE_ATTEMPT: Duration = Duration::from_secs(1);
 
-/// The task's own data about a draft in the outbox.
+/// The task's own data about a draft in the draft queue.
 struct Waiter {
     reporter: Reporter,
     topic: TopicName,
@@ -42,7 +42,7 @@ struct Waiter {
 pub(super) struct PublishTask {
     setup: Arc<Setup>,
     window: usize,
-    outbox: Outbox,
+    unacked: DraftQueue,
     waiters: BTreeMap<u64, Waiter>,
     reconnect: ReconnectPolicy,
     line: Line,
@@ -69,7 +69,7 @@ pub(super) struct PublishTask {
 }
 
 impl PublishTask {
-    /// Starts the task, and returns its queue.
+    /// Starts the task, and returns its channel.
     pub(super) fn spawn(setup: &Arc<Setup>) -> mpsc::Sender<Job> {
         let (machine, options) = (&setup.machine, &setup.options);
         let most = match options.via {
@@ -79,7 +79,7 @@ impl PublishTask {
         let task = Self {
             setup: setup.clone(),
             window: options.in_flight.clamp(1, most),
-            outbox: Outbox::new(options.patience),
+            unacked: DraftQueue::new(options.patience),
             waiters: BTreeMap::new(),
             reconnect: ReconnectPolicy::among(setup.addresses().len()),
             line: Line::Down {
@@ -129,8 +129,8 @@ impl PublishTask {
     /// Fails all remaining drafts, because the publisher was closed.
     fn halt(&mut self, jobs: &mut mpsc::Receiver<Job>) {
         let why = "the publisher was closed before an answer came";
-        let mut reports = self.outbox.on_broken(why, self.now());
-        reports.extend(self.outbox.give_up(&Ending::Cut(why.to_owned())));
+        let mut reports = self.unacked.on_broken(why, self.now());
+        reports.extend(self.unacked.give_up(&Ending::Cut(why.to_owned())));
         for (id, report) in reports {
             let report = report.map_err(|error| match error {
                 unknown @ PublishError::Unknown(_) => unknown,
@@ -155,16 +155,16 @@ impl PublishTask {
             if let Some(slept) = self.awake.advance(clock) {
                 self.on_slept(slept);
             }
-            self.outbox.insist(setup.status.insists(), now);
+            self.unacked.insist(setup.status.insists(), now);
             self.explain_missing_token();
-            let expired = self.outbox.expire(now);
+            let expired = self.unacked.expire(now);
             self.report(expired, true);
             self.step(now);
-            if !open && self.outbox.is_empty() {
+            if !open && self.unacked.is_empty() {
                 return;
             }
             let wake = self.wake_at();
-            let room = open && self.outbox.len() < self.window;
+            let room = open && self.unacked.len() < self.window;
             let opening = matches!(self.line, Line::Opening(_));
             let watch = self.token_watch();
             tokio::select! { biased;
@@ -188,7 +188,7 @@ impl PublishTask {
         }
     }
 
-    /// Moves a draft from the queue into the outbox.
+    /// Moves a draft from the channel into the draft queue.
     fn admit(&mut self, job: Job) {
         let mut reporter = job.reporter;
         if let Some(failure) = reporter.chain.failure() {
@@ -198,7 +198,7 @@ impl PublishTask {
         if job.login < self.login {
             return reporter.finish(Err(PublishError::refused(ServerError::logged_out())), false);
         }
-        // Time in the queue counts toward the timeout, unless the queue was moving.
+        // Time in the channel counts toward the timeout, unless the channel was moving.
         let now = self.now();
         let mut taken = job.submitted.max(self.acked_at);
         if self.unreachable.is_none() {
@@ -217,20 +217,20 @@ impl PublishTask {
             interest: job.interest,
             login: job.login,
         };
-        let id = self.outbox.push(job.draft, taken);
+        let id = self.unacked.push(job.draft, taken);
         if let Some(why) = &self.unreachable {
-            self.outbox.set_last_error(id, why);
+            self.unacked.set_last_error(id, why);
         }
         self.waiters.insert(id, waiter);
     }
 
     /// Connects if that is due, and sends what is due.
     fn step(&mut self, now: Duration) {
-        if self.outbox.is_overdue(now) || self.refresh_due.is_some_and(|due| due <= now) {
+        if self.unacked.is_overdue(now) || self.refresh_due.is_some_and(|due| due <= now) {
             self.batch_limit.on_cut();
             self.on_over(&Ending::Cut("an answer is overdue".to_owned()));
         }
-        if self.outbox.is_empty() {
+        if self.unacked.is_empty() {
             self.batch_limit.on_idle();
         }
         if matches!(self.line, Line::Http { work: None, .. }) && self.http_fallback.is_over(now) {
@@ -238,7 +238,7 @@ impl PublishTask {
         }
         self.is_paused = !self.follow_token(now);
         self.awaits_token = false;
-        if matches!(self.line, Line::Down { at } if at <= now) && self.outbox.has_waiting() {
+        if matches!(self.line, Line::Down { at } if at <= now) && self.unacked.has_waiting() {
             self.connect(now);
         }
         if !self.is_paused {
@@ -256,9 +256,9 @@ impl PublishTask {
             } => {
                 // The channel has room for every draft that may be in flight.
                 while let Ok(room) = drafts.try_reserve()
-                    && let Some(due) = self.outbox.next_due(now)
+                    && let Some(due) = self.unacked.next_due(now)
                 {
-                    status.count(&self.outbox);
+                    status.count(&self.unacked);
                     room.send(StreamDraft {
                         seq: due.id,
                         draft: due.draft,
@@ -271,11 +271,11 @@ impl PublishTask {
                 let Some(mut idle) = http.take() else {
                     return;
                 };
-                let Some(upload) = Upload::take(&mut self.outbox, &self.batch_limit, now) else {
+                let Some(upload) = Upload::take(&mut self.unacked, &self.batch_limit, now) else {
                     *http = Some(idle);
                     return;
                 };
-                status.count(&self.outbox);
+                status.count(&self.unacked);
                 let (machine, header) = (self.setup.machine.clone(), header.clone());
                 let request = async move {
                     let header = header.as_deref();
@@ -289,15 +289,15 @@ impl PublishTask {
 
     fn wake_at(&self) -> Option<Duration> {
         let next = match &self.line {
-            Line::Down { at } => (self.outbox.has_waiting() && !self.awaits_token).then_some(*at),
+            Line::Down { at } => (self.unacked.has_waiting() && !self.awaits_token).then_some(*at),
             // A half-closed stream accepts no more drafts.
             Line::Opening(_) | Line::Stream { drafts: None, .. } => None,
             _ if self.is_paused => self.refresh_due,
-            Line::Stream { .. } => self.outbox.due_at(),
-            Line::Http { work, .. } => self.outbox.due_at().filter(|_| work.is_none()),
+            Line::Stream { .. } => self.unacked.due_at(),
+            Line::Http { work, .. } => self.unacked.due_at().filter(|_| work.is_none()),
         };
-        let sleep_check = (!self.outbox.is_empty()).then(|| self.awake.next_check());
-        let times = [next, self.outbox.wake_at(), sleep_check];
+        let sleep_check = (!self.unacked.is_empty()).then(|| self.awake.next_check());
+        let times = [next, self.unacked.wake_at(), sleep_check];
         times.into_iter().flatten().min()
     }
 }

@@ -10,7 +10,7 @@ use fanfare_types::code::{Code, Outcome};
 use fanfare_types::message::{Ack, Draft};
 use serde_json::Value;
 
-use crate::outbox::{Due, Outbox, Sent};
+use crate::draft_queue::{DraftQueue, Due, Sent};
 use crate::server_error::{Ending, ServerError, Status};
 
 /// Many proxies accept bodies of up to 1 MB.
@@ -73,10 +73,14 @@ pub(crate) enum Upload {
 }
 
 impl Upload {
-    /// Takes as many due drafts from the outbox as fit into one request.
-    pub(crate) fn take(outbox: &mut Outbox, limit: &BatchLimit, now: Duration) -> Option<Self> {
-        let first = outbox.next_due(now)?;
-        if !outbox.has_waiting() || !is_batchable(&first.draft) {
+    /// Takes as many due drafts from the draft queue as fit into one request.
+    pub(crate) fn take(
+        unacked: &mut DraftQueue,
+        limit: &BatchLimit,
+        now: Duration,
+    ) -> Option<Self> {
+        let first = unacked.next_due(now)?;
+        if !unacked.has_waiting() || !is_batchable(&first.draft) {
             return Some(Self::Single(first));
         }
         let (mut ids, mut body) = (vec![first.id], Vec::new());
@@ -84,7 +88,7 @@ impl Upload {
         while ids.len() < Limits::default().batch_lines {
             let room = limit.bytes().saturating_sub(body.len());
             let fits = |draft: &Draft| is_batchable(draft) && line_length(draft) <= room;
-            let Some(next) = outbox.next_due_if(now, fits) else {
+            let Some(next) = unacked.next_due_if(now, fits) else {
                 break;
             };
             ids.push(next.id);

@@ -11,7 +11,7 @@ use fanfare_types::receipt::Refusal;
 use fanfare_types::testing::keyed;
 
 use super::*;
-use crate::outbox::{Due, Outbox, PublishError, PublishTimeouts, Report, Sent};
+use crate::draft_queue::{DraftQueue, Due, PublishError, PublishTimeouts, Report, Sent};
 use crate::server_error::{ServerError, Status};
 use crate::testing::acked;
 
@@ -96,28 +96,28 @@ fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
         received: 0,
         log: Vec::new(),
     };
-    let mut outbox = Outbox::new(PublishTimeouts::default());
-    outbox.insist(insists, Duration::ZERO);
+    let mut unacked = DraftQueue::new(PublishTimeouts::default());
+    unacked.insist(insists, Duration::ZERO);
     let (mut up, mut down) = (VecDeque::<Due>::new(), VecDeque::new());
     let mut reports = BTreeMap::new();
     let (mut now, mut taken) = (Duration::from_secs(1), 0);
     while reports.len() < usize::try_from(DRAFTS).unwrap() {
-        reports.extend(outbox.expire(now));
+        reports.extend(unacked.expire(now));
         match rng.below(100) {
-            0..30 if taken < DRAFTS && outbox.len() < WINDOW => {
+            0..30 if taken < DRAFTS && unacked.len() < WINDOW => {
                 let topic = TOPICS[usize::try_from(rng.below(2)).unwrap()];
                 // The key is the id that the draft gets.
                 let key = (taken + 1).to_string();
-                taken = outbox.push(keyed(topic, "hi", key), now);
+                taken = unacked.push(keyed(topic, "hi", key), now);
             }
-            30..60 => up.extend(std::iter::from_fn(|| outbox.next_due(now))),
+            30..60 => up.extend(std::iter::from_fn(|| unacked.next_due(now))),
             60..80 => {
                 let response = up.pop_front().map(|due| (due.id, node.respond(&due, &rng)));
                 down.extend(response);
             }
             80..98 => {
                 if let Some((id, sent)) = down.pop_front() {
-                    let report = outbox.on_sent(id, sent, now, rng.next_u64());
+                    let report = unacked.on_sent(id, sent, now, rng.next_u64());
                     reports.extend(report.map(|report| (id, report)));
                 }
             }
@@ -129,13 +129,13 @@ fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
                 }
                 down.clear();
                 node.holds = Holds::default();
-                reports.extend(outbox.on_broken("cut", now));
+                reports.extend(unacked.on_broken("cut", now));
             }
             _ => now += Duration::from_millis(rng.below(4_000)),
         }
     }
-    assert!(outbox.is_empty());
-    let overtaken = outbox.overtaken;
+    assert!(unacked.is_empty());
+    let overtaken = unacked.overtaken;
     Story {
         node,
         reports,

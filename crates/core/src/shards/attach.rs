@@ -1,9 +1,9 @@
 //! The leader's side of attachments: which edges listen to a topic, at which position, and which
 //! part of each batch they are sent.
 //!
-//! The send queue of a link is in `outbox`. The caller passes in the state of the topic.
+//! The send queue of a link is in `send_queue`. The caller passes in the state of the topic.
 
-mod outbox;
+mod send_queue;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -15,7 +15,7 @@ use crate::link::{AttachId, Attached, Ended, Live, Run};
 use crate::message::Message;
 use crate::position::Position;
 
-pub use outbox::{Outbox, Pushed};
+pub use send_queue::{Pushed, SendQueue};
 
 /// Identifies a delivery link of this node. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

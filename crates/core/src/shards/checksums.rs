@@ -27,7 +27,7 @@ pub struct StateChecksums {
     /// Its newest checksums. Older binaries report none, and their replicas are not compared.
     pub marks: Vec<Mark>,
     /// Replicas whose state differs from the majority's, or that differ while no majority agrees.
-    pub unlike: Vec<ReplicaId>,
+    pub diverged: Vec<ReplicaId>,
 }
 
 /// The reports of all reachable nodes about their replicas.
@@ -38,7 +38,7 @@ pub struct Reports {
     /// a replica.
     pub others: BTreeSet<ReplicaId>,
     /// Replicas that a leader reports as diverged.
-    pub unlike: BTreeSet<ReplicaId>,
+    pub diverged: BTreeSet<ReplicaId>,
     /// Replicas that have a damaged file.
     pub damaged: BTreeSet<ReplicaId>,
 }
@@ -76,7 +76,7 @@ impl Reports {
             self.others.insert(replica);
         }
         self.marks.insert(replica, checksums.marks);
-        self.unlike.extend(checksums.unlike);
+        self.diverged.extend(checksums.diverged);
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! It consists of a stream of one epoch, bounded by the topic's rules, and a table of idempotency
 //! keys. Both are lost with the leader. The next stream has a new epoch, and readers of the old one
-//! receive a gap. An unused stream is reduced to a [`Trace`], from which the same leader can resume
-//! it.
+//! receive a gap. An unused stream is reduced to a [`Remnant`], from which the same leader can
+//! resume it.
 
 #[cfg(test)]
 mod tests;
@@ -18,9 +18,9 @@ use crate::id::Term;
 use crate::message::{Draft, Key, Message};
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
+use crate::remnant::Remnant;
 use crate::rule::Rules;
 use crate::shard::{DraftOutcome, Secret, check_key, expectation_failed};
-use crate::trace::Trace;
 
 /// One ephemeral stream. Times are running times of the shard, in milliseconds.
 #[derive(Debug)]
@@ -72,29 +72,29 @@ impl Ephemeral {
     /// Resumes a stream that was dropped because it was unused.
     pub fn resume(
         name: TopicName,
-        trace: &Trace,
+        remnant: &Remnant,
         rules: Rules,
         secret: Secret,
         now_ms: u64,
     ) -> Self {
-        let window = Window::resumed(&rules, trace.used_ms, now_ms);
+        let window = Window::resumed(&rules, remnant.used_ms, now_ms);
         Self {
-            history: trace.history(),
+            history: remnant.history(),
             window,
-            ..Self::new(name, trace.epoch, rules, secret)
+            ..Self::new(name, remnant.epoch, rules, secret)
         }
     }
 
     /// Returns the state from which the stream can be resumed.
     ///
     /// The stream must [be drained](Self::is_drained).
-    pub fn trace(&self, now_ms: u64) -> Trace {
+    pub fn remnant(&self, now_ms: u64) -> Remnant {
         // All keys have expired, so the last one was stored at least one window ago.
         let window = match self.window.ms {
             0 => window_ms(&self.rules),
             ms => self.window.narrower.map_or(ms, |narrow| narrow.ms.min(ms)),
         };
-        Trace::of(&self.history, now_ms.saturating_sub(window))
+        Remnant::of(&self.history, now_ms.saturating_sub(window))
     }
 
     /// Returns the retained messages.

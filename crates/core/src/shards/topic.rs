@@ -11,8 +11,8 @@ use crate::history::{History, Limits};
 use crate::message::{Content, Message};
 use crate::name::TopicName;
 use crate::position::Epoch;
+use crate::remnant::Remnant;
 use crate::rule::{Class, RuleLayer, RuleTable, Rules};
-use crate::trace::Trace;
 pub use paged::{Body, Filed, Row};
 
 /// A topic's row. It is small while the topic retains nothing, as most topics of a cluster may.
@@ -65,17 +65,17 @@ impl Topic {
         topic
     }
 
-    /// Reconstructs a forgotten topic from its trace.
-    pub(crate) fn from_trace(trace: &Trace) -> Self {
+    /// Reconstructs a forgotten topic from its remnant.
+    pub(crate) fn from_remnant(remnant: &Remnant) -> Self {
         let (class, own) = (Class::Durable, RuleLayer::default());
-        let mut topic = Self::with_history(class, own, trace.history());
-        topic.used_ms = trace.used_ms;
+        let mut topic = Self::with_history(class, own, remnant.history());
+        topic.used_ms = remnant.used_ms;
         topic
     }
 
     /// Returns the state that is kept when the topic is forgotten.
-    pub(crate) fn trace(&self) -> Trace {
-        Trace::of(&self.history, self.used_ms)
+    pub(crate) fn remnant(&self) -> Remnant {
+        Remnant::of(&self.history, self.used_ms)
     }
 
     fn set_rare(&mut self, set: impl FnOnce(&mut RareFields)) {

@@ -97,7 +97,7 @@ impl World {
         {
             Ok(attached) => {
                 if let Some(link) = self.link_at(node, link) {
-                    link.outbox.attached(shard, topic.hash64(), attached);
+                    link.queue.attached(shard, topic.hash64(), attached);
                 }
             }
             Err(why) => self.end_attachment(node, link, id, why),
@@ -302,8 +302,7 @@ impl World {
             match notice {
                 Notice::Run(who, run) => {
                     let link = self.link_at(node, who.link);
-                    let pushed =
-                        link.map(|link| link.outbox.queue_run(who.id, run, Duration::ZERO));
+                    let pushed = link.map(|link| link.queue.queue_run(who.id, run, Duration::ZERO));
                     if pushed != Some(Pushed::Queued) {
                         feed.detach(who);
                     }
@@ -315,7 +314,7 @@ impl World {
 
     pub(crate) fn end_attachment(&mut self, node: NodeId, link: LinkId, id: AttachId, why: Ended) {
         if let Some(link) = self.link_at(node, link) {
-            link.outbox.end(id, why);
+            link.queue.end(id, why);
         }
     }
 }

@@ -248,7 +248,7 @@ impl World {
             term: logged.term,
             index: place as u64,
         };
-        let mut traced = Ordering::Equal;
+        let mut remnants = Ordering::Equal;
         let (outcome, effects) = match &mut logged.entry {
             None => {
                 replica.rows.pass(at);
@@ -256,9 +256,9 @@ impl World {
             }
             Some(entry) => {
                 entry.running_ms += if own_clock { node.0 * 2_000 } else { 0 };
-                let before = replica.rows.trace_count();
+                let before = replica.rows.remnant_count();
                 let done = replica.rows.apply(at, entry);
-                traced = replica.rows.trace_count().cmp(&before);
+                remnants = replica.rows.remnant_count().cmp(&before);
                 done
             }
         };
@@ -282,7 +282,7 @@ impl World {
         self.oracle.inside(known == chain, "REPLICA_DIVERGED", || {
             format!("{shard}: {node} has another chain after entry {place}")
         });
-        match traced {
+        match remnants {
             Ordering::Greater => self.oracle.reach("a topic is forgotten"),
             Ordering::Less => self.oracle.reach("a forgotten topic is used again"),
             Ordering::Equal => {}

@@ -1,10 +1,10 @@
 //! Delivery links between edges and leaders: the messages in flight in both directions, the
-//! leader's outbox, and the edge's digest checks.
+//! leader's send queue, and the edge's digest checks.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use fanfare_core::attach::{LinkId, Listener, Outbox};
+use fanfare_core::attach::{LinkId, Listener, SendQueue};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{Attach, AttachId, EdgeMessage, Ended, LeaderMessage, Live};
 use fanfare_core::name::TopicName;
@@ -21,7 +21,7 @@ use crate::world::World;
 pub(crate) struct Link {
     pub(crate) id: LinkId,
     pub(crate) up: VecDeque<EdgeMessage>,
-    pub(crate) outbox: Outbox,
+    pub(crate) queue: SendQueue,
     pub(crate) down: VecDeque<LeaderMessage>,
     following: AttachmentTracker<TopicName>,
     next: u64,
@@ -33,7 +33,7 @@ impl Link {
         Self {
             id: LinkId(id),
             up: VecDeque::new(),
-            outbox: Outbox::default(),
+            queue: SendQueue::default(),
             down: VecDeque::new(),
             following: AttachmentTracker::default(),
             next: 0,
@@ -112,17 +112,17 @@ impl World {
                     self.on_detach(leader, Listener { link: id, id: gone });
                 }
             }
-            Some(EdgeMessage::Credit(bytes)) => link.outbox.credit(bytes),
+            Some(EdgeMessage::Credit(bytes)) => link.queue.credit(bytes),
             None => {}
         }
     }
 
-    /// Moves the next message from the leader's outbox to the wire.
+    /// Moves the next message from the leader's send queue to the wire.
     pub(crate) fn pump(&mut self, edge: NodeId, leader: NodeId) -> bool {
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
             return false;
         };
-        let message = link.outbox.next_message();
+        let message = link.queue.next_message();
         let is_sent = message.is_some();
         link.down.extend(message);
         is_sent
@@ -199,11 +199,11 @@ impl World {
             return;
         };
         if now.saturating_sub(link.digest_at) >= Duration::from_secs(1)
-            && link.outbox.responses_waiting() == 0
+            && link.queue.responses_waiting() == 0
             && !held
         {
             link.digest_at = now;
-            let digests: Vec<_> = link.outbox.digests().collect();
+            let digests: Vec<_> = link.queue.digests().collect();
             link.down.extend(digests);
         }
         let (silent, late) = (link.following.silent(now), link.following.late(now));
@@ -245,7 +245,7 @@ impl World {
             lead.handover.withdraw(is_gone);
         }
         if let Some(link) = self.link_at(leader, who.link) {
-            link.outbox.detach(who.id);
+            link.queue.detach(who.id);
         }
     }
 
@@ -254,7 +254,7 @@ impl World {
         groups.filter_map(move |group| group.replicas.get_mut(&node)?.lead.as_deref_mut())
     }
 
-    /// Simulates a full outbox for one of a leader's listeners.
+    /// Simulates a full send queue for one of a leader's listeners.
     pub(crate) fn squeeze(&mut self, shard: ShardId, leader: NodeId) {
         let at = self.rng.next();
         self.with_leadership(shard, leader, |world, lead| {

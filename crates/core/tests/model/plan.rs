@@ -79,7 +79,7 @@ pub(crate) enum Kind {
     DuplicateMessage,
     /// A read request or its response is lost.
     LoseRead,
-    /// A leader's outbox for a link is full.
+    /// A leader's send queue for a link is full.
     OutboxFull,
     Rules,
     Create,

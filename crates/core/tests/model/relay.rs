@@ -115,7 +115,7 @@ impl World {
             self.learn(edge, shard, redirect);
         }
         let (leader, term) = self.assumed_leader(edge, shard);
-        let belief = Redirect {
+        let known = Redirect {
             leader: Some(leader),
             term,
         };
@@ -130,7 +130,7 @@ impl World {
         match work {
             Work::Attached(attached) => relay.attached(&on, attached, &Whole, now, &mut effects),
             Work::Run(run) => relay.run(&on, run, &Whole, now, &mut effects),
-            Work::Ended(why) => relay.ended(&on, on.0, &why, belief, &mut effects),
+            Work::Ended(why) => relay.ended(&on, on.0, &why, known, &mut effects),
             Work::Lost => relay.lost(&on, &mut effects),
         }
         if came && effects.is_empty() {
@@ -266,7 +266,7 @@ impl World {
     pub(crate) fn assumed_leader(&self, edge: NodeId, shard: ShardId) -> (NodeId, Term) {
         let learnt = self.nodes[&edge]
             .edge
-            .beliefs
+            .known_leaders
             .get(&shard)
             .copied()
             .unwrap_or_default();
@@ -281,7 +281,7 @@ impl World {
     pub(crate) fn learn(&mut self, edge: NodeId, shard: ShardId, redirect: Redirect) -> bool {
         let now = self.now;
         let edge = self.edge(edge);
-        let known = edge.beliefs.entry(shard).or_default();
+        let known = edge.known_leaders.entry(shard).or_default();
         let named = redirect.leader.is_some() && known.leader.is_none();
         let news = redirect.term > known.term || (redirect.term == known.term && named);
         if news {

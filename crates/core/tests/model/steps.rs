@@ -87,9 +87,7 @@ impl World {
             if !link.up.is_empty() {
                 due.push(Act::DeliverToLeader(*edge, *node));
             }
-            if !link.down.is_empty()
-                || link.outbox.responses_waiting() > 0
-                || link.outbox.live() > 0
+            if !link.down.is_empty() || link.queue.responses_waiting() > 0 || link.queue.live() > 0
             {
                 due.push(Act::DeliverToEdge(*edge, *node));
             }

@@ -73,7 +73,7 @@ pub(crate) struct Edge {
     pub(crate) tickets: BTreeMap<Ticket, (usize, u64, usize)>,
     /// The shards whose leader is being looked up, and whether the replicas must be queried.
     pub(crate) seeks: BTreeMap<ShardId, bool>,
-    pub(crate) beliefs: BTreeMap<ShardId, Redirect>,
+    pub(crate) known_leaders: BTreeMap<ShardId, Redirect>,
 }
 
 /// Time advances in steps of this size, so that timers fire in order.

@@ -18,7 +18,7 @@ async fn the_leader_with_the_newest_term_is_used() {
     let directory = edge.directory();
     // The preferred node is the first guess.
     assert_eq!(directory.leader(SHARD), Some(NODES[0]));
-    for (leader, term, is_news, belief) in [
+    for (leader, term, is_news, known) in [
         (Some(NODES[1]), Term(3), true, leads(NODES[1], 3)),
         (Some(NODES[2]), Term(2), false, leads(NODES[1], 3)),
         (Some(NODES[1]), Term(3), false, leads(NODES[1], 3)),
@@ -28,7 +28,7 @@ async fn the_leader_with_the_newest_term_is_used() {
     ] {
         let redirect = Redirect { leader, term };
         assert_eq!(directory.learn(SHARD, redirect), is_news, "{redirect:?}");
-        assert_eq!(directory.belief(SHARD), belief, "{redirect:?}");
+        assert_eq!(directory.known_leader(SHARD), known, "{redirect:?}");
     }
 }
 

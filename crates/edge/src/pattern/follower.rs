@@ -99,9 +99,9 @@ impl Follower {
             followed,
             ..
         } = &*self.relay;
-        let belief = state.directory.belief(shard);
-        let peer = belief.leader.and_then(|node| state.directory.peer(node));
-        let (Some(node), Some(peer)) = (belief.leader, peer) else {
+        let known = state.directory.known_leader(shard);
+        let peer = known.leader.and_then(|node| state.directory.peer(node));
+        let (Some(node), Some(peer)) = (known.leader, peer) else {
             return self.search(shard, SEARCH_DELAY);
         };
         let link = self.links.entry(node).or_insert_with(|| {
@@ -111,7 +111,7 @@ impl Follower {
         });
         let request = followed
             .write()
-            .follow(shard, belief, state.deps.clock.now());
+            .follow(shard, known, state.deps.clock.now());
         if link.requests.try_send(request).is_err() {
             self.close(node);
         }
@@ -146,7 +146,7 @@ impl Follower {
             .retain(|node, _| !followed.read().shards_at(*node).is_empty());
         let stale = followed
             .read()
-            .stale_leaders(now, |shard| state.directory.belief(shard));
+            .stale_leaders(now, |shard| state.directory.known_leader(shard));
         for node in stale {
             let pattern = &self.relay.pattern;
             tracing::debug!(%pattern, %node, "a leader is silent or deposed: following again");

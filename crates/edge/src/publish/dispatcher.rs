@@ -118,7 +118,7 @@ impl Inbox {
 /// Runs until the node stops, and then completes everything in flight.
 pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<Inbox>) {
     let stop = deps.stop.clone();
-    let mut news = directory.news();
+    let mut leader_changes = directory.leader_changes();
     let mut dispatcher = Dispatcher {
         deps,
         directory,
@@ -156,7 +156,7 @@ pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<In
             () = stop.cancelled() => break,
             () = inbox.wake.notified() => {}
             Some(node) = dispatcher.congested.next() => dispatcher.relieve(node),
-            change = news.recv() => match change {
+            change = leader_changes.recv() => match change {
                 Ok((shard, redirect)) => {
                     let now = dispatcher.deps.clock.now();
                     dispatcher.publishing.leader(now, shard, Some(redirect));
@@ -324,10 +324,10 @@ impl Dispatcher {
     }
 
     fn seek(&mut self, shard: ShardId, bypass_cache: bool) {
-        let belief = self.directory.belief(shard);
-        if !bypass_cache && belief.leader.is_some() {
+        let known = self.directory.known_leader(shard);
+        if !bypass_cache && known.leader.is_some() {
             let now = self.deps.clock.now();
-            self.publishing.leader(now, shard, Some(belief));
+            self.publishing.leader(now, shard, Some(known));
             return;
         }
         self.deps.metrics.leader_searches.inc();

@@ -149,10 +149,10 @@ impl Relays {
                 batch.hold(&relay, credit);
             }
             Work::Ended(link, relay, id, why) => {
-                let (node, belief) = (link.node(), self.belief(&relay, &why));
+                let (node, known) = (link.node(), self.known_leader(&relay, &why));
                 let on = Attachment { link, id };
                 relay.change(&self.room, |topic| {
-                    topic.ended(&on, node, &why, belief, effects);
+                    topic.ended(&on, node, &why, known, effects);
                 });
                 self.perform(&relay, effects, batch);
             }
@@ -176,7 +176,7 @@ impl Relays {
     }
 
     /// Returns the presumed leader of a topic's shard, after recording any redirect in `why`.
-    fn belief(&self, relay: &Relay, why: &Ended) -> Redirect {
+    fn known_leader(&self, relay: &Relay, why: &Ended) -> Redirect {
         let directory = &self.state.directory;
         let Some(shard) = directory.shard_of(relay.topic()) else {
             return Redirect::default();
@@ -184,7 +184,7 @@ impl Relays {
         if let Ended::NotLeader(redirect) = why {
             directory.learn(shard, *redirect);
         }
-        directory.belief(shard)
+        directory.known_leader(shard)
     }
 
     /// Performs the effects that `core::relay` has returned for a topic.

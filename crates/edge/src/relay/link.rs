@@ -142,10 +142,10 @@ impl Link {
 
     /// Returns the shards that another node leads in a newer term, which the linked node may not
     /// know yet.
-    pub(super) fn deposed(&self, belief: impl Fn(ShardId) -> Redirect) -> Vec<ShardId> {
+    pub(super) fn deposed(&self, known_leader: impl Fn(ShardId) -> Redirect) -> Vec<ShardId> {
         let mut deposed = Vec::new();
         self.state.lock().terms.retain(|shard, term| {
-            let newer = belief(*shard);
+            let newer = known_leader(*shard);
             let other = newer.leader.is_some_and(|leader| leader != self.node);
             let over = other && newer.term > *term;
             deposed.extend(over.then_some(*shard));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_core::attach::{LinkId, Listener, Listeners, Notice, Outbox};
+use fanfare_core::attach::{LinkId, Listener, Listeners, Notice, SendQueue};
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Page, Resumed, Since};
 use fanfare_core::id::{NodeId, ShardId};
@@ -29,7 +29,7 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::rule::{Class, RuleLayer, RuleTable, Slow};
 use fanfare_core::shard::{
-    At, Batch, Command, Effects, Entry, Outcome, Secret, Shard, Toll, Unreadable,
+    At, Batch, Command, Effects, Entry, Outcome, RuleImpact, Secret, Shard, Unreadable,
 };
 use fanfare_host::Tasks;
 use fanfare_rpc::peer::{Peer, Peers};
@@ -101,7 +101,7 @@ struct Inner {
 
 struct Link {
     node: NodeId,
-    outbox: Outbox,
+    queue: SendQueue,
     news: Arc<Notify>,
 }
 

@@ -1,7 +1,7 @@
 //! What operators see of a session: the client's name, and its joins.
 
 use fanfare_rpc::public::{Caller, SubscribeRequest, Subscriber as _};
-use fanfare_rpc::roster::{ClientOrder, SessionsAsked};
+use fanfare_rpc::roster::{ClientOrder, SessionsRequest};
 
 use super::*;
 
@@ -29,9 +29,9 @@ async fn sessions_are_listed_with_their_names_and_joins() {
 
     let roster = fixture.edge.roster();
     let listed = |agent: Option<&str>| -> Vec<String> {
-        let mut query = SessionsAsked {
+        let mut query = SessionsRequest {
             limit: 10,
-            ..SessionsAsked::default()
+            ..SessionsRequest::default()
         };
         query.whom.agent = agent.map(str::to_owned);
         let sessions = roster.page(&query).sessions.into_iter();
@@ -61,9 +61,9 @@ async fn sessions_with_many_long_joins_are_listed_in_shorter_pages() {
     }
 
     let roster = fixture.edge.roster();
-    let mut query = SessionsAsked {
+    let mut query = SessionsRequest {
         limit: SESSIONS,
-        ..SessionsAsked::default()
+        ..SessionsRequest::default()
     };
     let first = roster.page(&query);
     assert!((1..SESSIONS).contains(&first.sessions.len()));

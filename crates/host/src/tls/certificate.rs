@@ -54,7 +54,7 @@ impl Certificate {
     }
 
     /// Returns the certificate that peers see, or `None` if the chain is empty.
-    pub fn shown(&self) -> Option<PeerCertificate> {
+    pub fn peer_certificate(&self) -> Option<PeerCertificate> {
         self.0.cert.first().cloned().map(PeerCertificate)
     }
 }

@@ -248,7 +248,7 @@ impl Socket for Accepted {
         self.inner.local_addr()
     }
 
-    fn shown(&self) -> Option<PeerCertificate> {
-        self.active_socket().shown()
+    fn peer_certificate(&self) -> Option<PeerCertificate> {
+        self.active_socket().peer_certificate()
     }
 }

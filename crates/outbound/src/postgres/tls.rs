@@ -34,7 +34,7 @@ pub(super) struct SecureStream(Stream);
 
 impl TlsStream for SecureStream {
     fn channel_binding(&self) -> ChannelBinding {
-        let hash = self.0.socket().shown().and_then(|certificate| {
+        let hash = self.0.socket().peer_certificate().and_then(|certificate| {
             let der = certificate.der();
             Some(digest(signature_hash(der)?, der).as_ref().to_vec())
         });

@@ -19,7 +19,7 @@ use crate::keys::KeyAdmin;
 use crate::outbox::OutboxAdmin;
 use crate::pb::v1 as pb;
 use crate::roster::{
-    ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsAsked, SessionsPage, Target,
+    ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsPage, SessionsRequest, Target,
 };
 use crate::storage::{HistoryAdmin, NodeStorage};
 use crate::trace::TraceAdmin;
@@ -61,7 +61,7 @@ pub trait ClusterAdmin: KeyAdmin + HistoryAdmin + OutboxAdmin + TraceAdmin {
     fn repair(&self, caller: Caller, request: RepairRequest) -> Reply<Repair>;
 
     /// Returns a page of this node's sessions.
-    fn sessions(&self, caller: Caller, query: SessionsAsked) -> Reply<SessionsPage<SessionInfo>>;
+    fn sessions(&self, caller: Caller, query: SessionsRequest) -> Reply<SessionsPage<SessionInfo>>;
 
     /// Ends sessions on this node with `disconnected`, and returns how many were notified.
     fn disconnect(&self, caller: Caller, target: Target) -> Reply<u64>;

@@ -18,7 +18,7 @@ use crate::pb::v1 as pb;
 
 /// A request to list sessions by subject or topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SessionsWish {
+pub struct SimpleSessionsRequest {
     /// Only list sessions with a number above this.
     pub after: Option<u64>,
     /// The maximum number of rows, 1–500.
@@ -30,7 +30,7 @@ pub struct SessionsWish {
 /// A filter for sessions. All given conditions must hold, so an empty filter matches every session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Whom {
+pub struct SessionFilter {
     pub subject: Option<String>,
     /// A topic that the session is subscribed to.
     pub topic: Option<TopicName>,
@@ -39,7 +39,7 @@ pub struct Whom {
     pub agent: Option<String>,
 }
 
-impl Whom {
+impl SessionFilter {
     /// Returns whether a client matches this filter, ignoring `topic`.
     pub fn means(
         &self,
@@ -59,7 +59,7 @@ impl Whom {
 }
 
 /// Formats the filter like `subject alice, address 10.0.0.0/8`.
-impl fmt::Display for Whom {
+impl fmt::Display for SessionFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             subject,
@@ -83,26 +83,26 @@ impl fmt::Display for Whom {
 
 /// A request for a page of sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SessionsAsked {
+pub struct SessionsRequest {
     /// Only list sessions with a number above this.
     pub after: Option<u64>,
     /// The maximum number of rows, 1–500.
     pub limit: usize,
-    pub whom: Whom,
+    pub whom: SessionFilter,
 }
 
-impl From<SessionsWish> for SessionsAsked {
-    fn from(request: SessionsWish) -> Self {
-        let SessionsWish {
+impl From<SimpleSessionsRequest> for SessionsRequest {
+    fn from(request: SimpleSessionsRequest) -> Self {
+        let SimpleSessionsRequest {
             after,
             limit,
             subject,
             topic,
         } = request;
-        let whom = Whom {
+        let whom = SessionFilter {
             subject,
             topic,
-            ..Whom::default()
+            ..SessionFilter::default()
         };
         Self { after, limit, whom }
     }
@@ -217,7 +217,7 @@ pub struct SessionTopic {
 
 /// The session, or the subject of the sessions, to disconnect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DisconnectWish {
+pub enum DisconnectRequest {
     /// A session ID, as sent in `welcome`.
     Session(String),
     Subject(String),
@@ -229,16 +229,16 @@ pub enum Target {
     /// A session ID, as sent in `welcome`.
     Session(String),
     /// All sessions that match a filter, which must not be empty.
-    All(Whom),
+    All(SessionFilter),
 }
 
-impl From<DisconnectWish> for Target {
-    fn from(request: DisconnectWish) -> Self {
+impl From<DisconnectRequest> for Target {
+    fn from(request: DisconnectRequest) -> Self {
         match request {
-            DisconnectWish::Session(name) => Self::Session(name),
-            DisconnectWish::Subject(subject) => Self::All(Whom {
+            DisconnectRequest::Session(name) => Self::Session(name),
+            DisconnectRequest::Subject(subject) => Self::All(SessionFilter {
                 subject: Some(subject),
-                ..Whom::default()
+                ..SessionFilter::default()
             }),
         }
     }
@@ -335,7 +335,7 @@ pub struct NodeCounts {
 }
 
 wire! {
-    Whom = pb::SessionFilter { subject, topic, address, agent }
+    SessionFilter = pb::SessionFilter { subject, topic, address, agent }
     SessionInfo as {
         row: SessionRow {
             session, node, transport, subject, topics, topic_count, lag, waiting_bytes, delivered, age: age_ms

@@ -11,7 +11,7 @@ use fanfare_types::receipt::Refusal;
 use fanfare_types::rule::{
     Class, CreatePolicy, Definition, PatternRules, PushAfter, RuleLayer, Rules,
 };
-use fanfare_types::rule_change::{RuleChange, Toll};
+use fanfare_types::rule_change::{RuleChange, RuleImpact};
 
 use crate::caller::{Caller, Reply};
 use crate::convert::wire::{wire, wire_inner};
@@ -51,7 +51,7 @@ pub trait TopicAdmin: Send + Sync + 'static {
     ) -> Reply<TopicRow>;
 
     /// Returns the impact that a rule change would have on existing topics.
-    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<Toll>;
+    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<RuleImpact>;
 
     /// Sets the rules for all topics that match `pattern`.
     fn put_rule(&self, caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()>;
@@ -274,7 +274,7 @@ wire! {
     CreatePolicy as explicit = pb::CreatePolicy { explicit }
     (TopicPattern, PatternRules) as (pattern, rules) = pb::Rule { pattern, rules }
     Vec<(TopicPattern, PatternRules)> as rules = pb::ListRulesResponse { rules }
-    Toll = pb::WeighRulesResponse { topics, others, losing, messages }
+    RuleImpact = pb::WeighRulesResponse { topics, others, losing, messages }
 }
 
 wire_inner! { default: PatternRules = pb::Rules }

@@ -17,7 +17,7 @@ use fanfare_core::pattern_link::{
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::shard::Toll;
+use fanfare_core::shard::RuleImpact;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
@@ -276,7 +276,7 @@ impl Peer for Remote {
         .boxed()
     }
 
-    fn weigh(&self, shard: ShardId, change: Preview) -> Read<Toll> {
+    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {
         let send = async |to: Self, call| to.links().weigh(call).await;
         self.read("weigh", weigh_to_pb(shard, &change), send)
     }

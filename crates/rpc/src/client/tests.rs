@@ -18,7 +18,7 @@ use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copies, Copy};
-use fanfare_core::shard::Toll;
+use fanfare_core::shard::RuleImpact;
 use fanfare_core::testing::{self, draft, publish_request};
 use fanfare_core::view::{Command, NodeState, Outcome, View};
 use fanfare_host::Connector;
@@ -198,8 +198,8 @@ impl Peer for Script {
         .boxed()
     }
 
-    fn weigh(&self, _shard: ShardId, _change: Preview) -> Read<Toll> {
-        std::future::ready(Ok(Toll::default())).boxed()
+    fn preview(&self, _shard: ShardId, _change: Preview) -> Read<RuleImpact> {
+        std::future::ready(Ok(RuleImpact::default())).boxed()
     }
 }
 

@@ -23,7 +23,8 @@ wire! {
     ViewHash = pb::ViewHash { version, crc }
     Reach = pb::Reach { led, informed }
     ReplicaStatus as {
-        shard, replica, term, leads, applied, behind, checksums: StateChecksums { marks, unlike }, voters, bytes, damaged
+        shard, replica, term, leads, applied, behind, checksums: StateChecksums { marks, diverged: unlike },
+        voters, bytes, damaged
     } = pb::ReplicaStatus {
         shard, replica, term, leads, applied, behind, marks, unlike, voters, bytes, damaged
     }

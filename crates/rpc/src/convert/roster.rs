@@ -3,12 +3,12 @@
 use super::Malformed;
 use super::wire::Wire;
 use crate::pb::v1 as pb;
-use crate::roster::{ClientOrder, SESSIONS_PAGE, SessionsAsked, Target, Whom};
+use crate::roster::{ClientOrder, SESSIONS_PAGE, SessionFilter, SessionsRequest, Target};
 
 /// The default page size.
 const DEFAULT_PAGE: u32 = 100;
 
-impl TryFrom<pb::ListSessionsRequest> for SessionsAsked {
+impl TryFrom<pb::ListSessionsRequest> for SessionsRequest {
     type Error = Malformed;
 
     fn try_from(request: pb::ListSessionsRequest) -> Result<Self, Malformed> {
@@ -42,8 +42,8 @@ impl TryFrom<pb::ListSessionsRequest> for SessionsAsked {
     }
 }
 
-impl From<SessionsAsked> for pb::ListSessionsRequest {
-    fn from(SessionsAsked { after, limit, whom }: SessionsAsked) -> Self {
+impl From<SessionsRequest> for pb::ListSessionsRequest {
+    fn from(SessionsRequest { after, limit, whom }: SessionsRequest) -> Self {
         let pb::SessionFilter {
             subject,
             topic,
@@ -77,13 +77,13 @@ impl TryFrom<pb::DisconnectRequest> for Target {
                 return Ok(Self::Session(session));
             }
             Some(Raw::Session(_)) | None => return Err(no_target()),
-            Some(Raw::Subject(subject)) => Whom {
+            Some(Raw::Subject(subject)) => SessionFilter {
                 subject: Wire::from_wire(subject)?,
-                ..Whom::default()
+                ..SessionFilter::default()
             },
             Some(Raw::All(filter)) => filter.try_into()?,
         };
-        match all == Whom::default() {
+        match all == SessionFilter::default() {
             true => Err(no_target()),
             false => Ok(Self::All(all)),
         }
@@ -170,14 +170,14 @@ mod tests {
 
     #[test]
     fn a_disconnect_request_must_name_its_target() {
-        let shop = Whom {
+        let shop = SessionFilter {
             address: Some("10.0.0.0/8".parse().unwrap()),
             agent: Some("shop/".to_owned()),
-            ..Whom::default()
+            ..SessionFilter::default()
         };
-        let alice = Whom {
+        let alice = SessionFilter {
             subject: Some("alice".to_owned()),
-            ..Whom::default()
+            ..SessionFilter::default()
         };
         for target in [
             Target::Session("s-2-1f".to_owned()),
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn a_page_is_bounded_and_its_token_is_a_number() {
         let request = |page_size, page_token: &str| {
-            SessionsAsked::try_from(pb::ListSessionsRequest {
+            SessionsRequest::try_from(pb::ListSessionsRequest {
                 page_size,
                 page_token: page_token.to_owned(),
                 ..Default::default()

@@ -211,7 +211,7 @@ impl Links for PeerService {
     async fn weigh(&self, call: Request<pb::WeighRequest>) -> Rpc<pb::WeighAnswer> {
         let (_, call) = self.verify_call(call)?;
         let (shard, change) = weigh(call)?;
-        Ok(Response::new(self.peer.weigh(shard, change).await.into()))
+        Ok(Response::new(self.peer.preview(shard, change).await.into()))
     }
 }
 

@@ -16,7 +16,7 @@ use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copy, Findings, Verdict};
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, Rules};
-use fanfare_core::shard::{At, RuleChange, Toll};
+use fanfare_core::shard::{At, RuleChange, RuleImpact};
 use fanfare_core::testing::{self, shard_row, topic, trimmed};
 use fanfare_host::Connector as _;
 use futures_util::future::{FutureExt as _, TryFutureExt as _};
@@ -307,20 +307,20 @@ impl TopicAdmin for Arc<Script> {
     }
 
     /// Reports which kind of change it received through the number of topics.
-    fn weigh_rules(&self, _caller: Caller, change: Preview) -> Reply<Toll> {
+    fn weigh_rules(&self, _caller: Caller, change: Preview) -> Reply<RuleImpact> {
         let topics = match change {
             Preview::Rules(RuleChange::Pattern(_, Some(_))) => 1,
             Preview::Rules(RuleChange::Pattern(_, None)) => 2,
             Preview::Rules(RuleChange::Own { .. }) => 3,
             Preview::Defaults(_) => 4,
         };
-        let toll = Toll {
+        let impact = RuleImpact {
             topics,
             others: 4,
             losing: 5,
             messages: 6,
         };
-        std::future::ready(Ok(toll)).boxed()
+        std::future::ready(Ok(impact)).boxed()
     }
 
     fn put_rule(&self, _caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {

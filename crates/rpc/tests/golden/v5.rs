@@ -40,7 +40,7 @@ fn topics_are_forgotten_and_recreated() {
         ("place_back", 3 * HOUR + 1_000, place(&[("user.1", "f")])),
     ];
     let shard = assert_log_matches_golden("v5", log);
-    assert_eq!((shard.topic_count(), shard.trace_count()), (2, 2));
+    assert_eq!((shard.topic_count(), shard.remnant_count()), (2, 2));
 }
 
 #[test]

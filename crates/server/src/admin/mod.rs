@@ -35,7 +35,7 @@ use fanfare_rpc::public::{
     Sample, Statuses, TopicAdmin, TopicDump, Upgraded,
 };
 use fanfare_rpc::roster::{
-    ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsAsked, SessionsPage, Target,
+    ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsPage, SessionsRequest, Target,
 };
 use futures_util::future::FutureExt as _;
 use tokio::sync::{mpsc, watch};
@@ -327,7 +327,7 @@ impl ClusterAdmin for Admin {
         })
     }
 
-    fn sessions(&self, caller: Caller, query: SessionsAsked) -> Reply<SessionsPage<SessionInfo>> {
+    fn sessions(&self, caller: Caller, query: SessionsRequest) -> Reply<SessionsPage<SessionInfo>> {
         let page = (self.gate)(&caller).map(|_| self.roster.page(&query));
         async move { page }.boxed()
     }

@@ -12,7 +12,7 @@ use fanfare_rpc::inspect::{
     ClusterSessions, NodeReport, NodeRequest, NodeResponse, Responses, SessionAdmin, SessionQuery,
 };
 use fanfare_rpc::public::{Caller, Reply};
-use fanfare_rpc::roster::{SessionsAsked, Target, Unresponsive, parse_session_id};
+use fanfare_rpc::roster::{SessionsRequest, Target, Unresponsive, parse_session_id};
 use fanfare_rpc::trace::{ClusterTrace, TraceAdmin, TraceCoverage, TraceEntry, TraceQuery};
 
 use super::inspector::TIMEOUT;
@@ -31,7 +31,7 @@ impl SessionAdmin for Admin {
                     Ordering::Equal => Some(number),
                     Ordering::Greater => None,
                 });
-                NodeRequest::Sessions(SessionsAsked {
+                NodeRequest::Sessions(SessionsRequest {
                     after,
                     limit,
                     whom: whom.clone(),

@@ -33,12 +33,12 @@ pub(crate) fn leaders(
     view: &View,
 ) -> Vec<ShardStatus> {
     let mut best: BTreeMap<ShardId, ShardStatus> = BTreeMap::new();
-    let mut unlike: BTreeSet<ReplicaId> = BTreeSet::new();
+    let mut diverged: BTreeSet<ReplicaId> = BTreeSet::new();
     let others = handle.seen();
     let reported = others.values().flat_map(|seen| &seen.heartbeat.replicas);
     let applied = applied(reported.chain(own));
     let mut see = |node: NodeId, replica: &ReplicaStatus| {
-        unlike.extend(&replica.checksums.unlike);
+        diverged.extend(&replica.checksums.diverged);
         let known = best.entry(replica.shard).or_default();
         if replica.leads && replica.term >= known.term {
             *known = ShardStatus {
@@ -68,7 +68,7 @@ pub(crate) fn leaders(
     // shard has halted.
     for row in &view.shards {
         let ids = row.replicas.iter().map(|replica| replica.id);
-        for id in ids.filter(|id| unlike.contains(id)) {
+        for id in ids.filter(|id| diverged.contains(id)) {
             let known = best.entry(row.id).or_default();
             known.behind.retain(|(other, _)| *other != id);
             known.behind.push((id, DIVERGED_LAG));

@@ -73,13 +73,16 @@ impl Expiry {
     }
 
     pub(super) fn has_expired(&self, now: Duration) -> bool {
-        let ends = self.certificate.shown().and_then(|shown| shown.ends());
+        let ends = self
+            .certificate
+            .peer_certificate()
+            .and_then(|shown| shown.ends());
         ends.is_some_and(|ends| ends < now)
     }
 
     /// Returns the warning of [`ends_soon`] with instructions for renewal.
     pub(super) fn warning(&self, now: Duration) -> Option<String> {
-        let shown = self.certificate.shown()?;
+        let shown = self.certificate.peer_certificate()?;
         let when = ends_soon(&shown, now)?;
         let (cluster, node) = (&self.cluster, &self.node);
         let ours = shown.is_for(&Names::of(cluster, node).node);
@@ -97,7 +100,7 @@ impl Expiry {
     pub(super) fn report(&mut self, clock: &dyn Clock, metrics: &Metrics) {
         let (now, at) = (now(clock), clock.now());
         let port = self.key.split('.').next().unwrap_or(self.key);
-        let shown = self.certificate.shown();
+        let shown = self.certificate.peer_certificate();
         if let Some(ends) = shown.as_ref().and_then(PeerCertificate::ends) {
             metrics.certificates.set(port, ends.saturating_sub(now));
         }

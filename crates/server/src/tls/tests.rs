@@ -70,7 +70,7 @@ async fn handshake(listener: &dyn Listener, scheme: &str) -> (String, Option<Pee
         let mut stream = connector.connect(&address).await.unwrap();
         stream.write_all(b"ping").await.unwrap();
         stream.shutdown().await.unwrap();
-        stream.socket().shown()
+        stream.socket().peer_certificate()
     };
     let server = async {
         let (mut stream, _) = listener.accept().await.unwrap();
@@ -148,7 +148,7 @@ async fn an_expiring_certificate_is_logged_daily_and_shown_in_metrics() {
     let mut config = Config::default();
     config.edge.tls = files.tls();
     let node = Certificate::read(NODE[0], NODE[1]).unwrap();
-    let ends = node.shown().unwrap().ends().unwrap().as_secs();
+    let ends = node.peer_certificate().unwrap().ends().unwrap().as_secs();
     let (hour, day) = (3_600, 86_400);
     let clock = clock_at(ends - 15 * day);
     let metrics = Arc::new(Metrics::default());

@@ -99,14 +99,14 @@ fn setting_one_rule_leaves_the_others() {
     ];
     let set = |pattern: &str| {
         let rules = PatternRules::from(age(24));
-        let (whole, from) = rules.set_of(&pattern.parse().unwrap(), &configured);
+        let (whole, from) = rules.merged(&pattern.parse().unwrap(), &configured);
         (whole.rules, from.map(TopicPattern::as_str))
     };
     assert_eq!(set("audit.>"), (both(50_000, 24), None));
     assert_eq!(set("audit.a"), (both(50_000, 24), Some("audit.>")));
     assert_eq!(set("news"), (both(9, 24), Some(">")));
     assert_eq!(set("$sys.a"), (age(24), None));
-    assert!(both(1, 1).meets(&age(2)) && !retain(1).meets(&age(2)));
+    assert!(both(1, 1).overlaps(&age(2)) && !retain(1).overlaps(&age(2)));
 }
 
 #[test]
@@ -149,9 +149,9 @@ fn push_after_has_a_range_and_a_narrower_pattern_can_turn_it_off() {
 
     let (mut table, quiet) = (RuleTable::default(), "user.bot".parse().unwrap());
     assert!(table.put("user.*".parse().unwrap(), after("10s")));
-    let (inherited, _) = PatternRules::default().set_of(&quiet, table.rows());
+    let (inherited, _) = PatternRules::default().merged(&quiet, table.rows());
     assert_eq!(inherited, after("10s"));
-    let (off, _) = after("off").set_of(&quiet, table.rows());
+    let (off, _) = after("off").merged(&quiet, table.rows());
     assert_eq!(off, PatternRules::default());
     assert!(table.put(quiet, off));
     let delays = ["user.anna", "user.bot"].map(|name| table.push_after(&name.parse().unwrap()));

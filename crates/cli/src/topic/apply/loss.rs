@@ -1,7 +1,7 @@
 //! Counts the messages that several changes drop together. A node can weigh only one change, so each
 //! topic whose limits shrink is weighed with the rules that it will have in the end.
 
-use fanfare_client::{PatternRules, RuleChange, Toll, TopicRow};
+use fanfare_client::{PatternRules, RuleChange, RuleImpact, TopicRow};
 use fanfare_core::rule::{Class, RuleTable};
 use futures_util::future::try_join_all;
 
@@ -15,7 +15,7 @@ const CONCURRENT_TOPICS: usize = 32;
 const SAMPLED_TOPICS: u64 = 2_000;
 
 /// Returns true if the sum of the impacts of single changes shows whether messages are dropped.
-pub fn is_conclusive(sum: Toll, changes: usize) -> bool {
+pub fn is_conclusive(sum: RuleImpact, changes: usize) -> bool {
     match sum.messages {
         0 => sum.topics + sum.others <= SAMPLED_TOPICS,
         // One change may retain what another would drop by itself.
@@ -24,8 +24,8 @@ pub fn is_conclusive(sum: Toll, changes: usize) -> bool {
 }
 
 /// Returns what the rules of `table` would drop, or `None` if that cannot be counted.
-pub async fn count(client: &RetryingAdmin, table: &RuleTable) -> Option<Toll> {
-    let (mut total, mut listed) = (Toll::default(), 0);
+pub async fn count(client: &RetryingAdmin, table: &RuleTable) -> Option<RuleImpact> {
+    let (mut total, mut listed) = (RuleImpact::default(), 0);
     let mut topics = Topics::new(client, None);
     while let Some(rows) = topics.next_page().await.ok()? {
         listed += rows.len();
@@ -72,9 +72,9 @@ mod tests {
 
     #[test]
     fn a_sample_without_losses_does_not_prove_that_nothing_is_dropped() {
-        let harmless = |topics| Toll {
+        let harmless = |topics| RuleImpact {
             topics,
-            ..Toll::default()
+            ..RuleImpact::default()
         };
         assert!(is_conclusive(harmless(SAMPLED_TOPICS), 1));
         assert!(!is_conclusive(harmless(SAMPLED_TOPICS + 1), 1));

@@ -44,7 +44,7 @@ impl TokenWatch {
 impl PublishTask {
     pub(super) fn token_watch(&self) -> TokenWatch {
         let login = self.login;
-        let has_waiting = self.outbox.has_waiting();
+        let has_waiting = self.unacked.has_waiting();
         match self.line {
             Line::Down { .. } if self.awaits_token => TokenWatch::Unconnected {
                 login,
@@ -77,7 +77,7 @@ impl PublishTask {
             }
             Ok(_) | Err(_) => tokens.why_missing(None),
         };
-        self.outbox.on_unreachable(&why);
+        self.unacked.on_unreachable(&why);
         self.setup.status.on_failure(why.to_string(), false);
         self.unreachable = Some(why);
     }
@@ -87,14 +87,14 @@ impl PublishTask {
         if login > self.login {
             self.login = login;
             let is_older = |id: &u64| self.waiters.get(id).is_some_and(|one| one.login < login);
-            let reports = self.outbox.cancel(is_older, &ServerError::logged_out());
+            let reports = self.unacked.cancel(is_older, &ServerError::logged_out());
             self.report(reports, false);
         }
     }
 
     /// Fails all drafts, because there will be no more tokens.
     fn on_no_tokens(&mut self, error: &ServerError) {
-        let reports = self.outbox.cancel(|_| true, error);
+        let reports = self.unacked.cancel(|_| true, error);
         self.report(reports, false);
         self.setup.tokens.reopen();
     }
@@ -117,7 +117,7 @@ impl PublishTask {
             Line::Stream {
                 drafts: Some(_), ..
             } => false,
-            Line::Http { .. } if self.outbox.has_waiting() => {
+            Line::Http { .. } if self.unacked.has_waiting() => {
                 !matches!(tokens.current(), Ok(Some(_)))
             }
             Line::Down { .. } | Line::Opening(_) | Line::Stream { .. } | Line::Http { .. } => {
@@ -132,7 +132,7 @@ impl PublishTask {
         if newer.is_none() && !must_leave {
             return true;
         }
-        if self.outbox.has_in_flight() {
+        if self.unacked.has_in_flight() {
             return false;
         }
         let socket = self.line.socket();
@@ -141,7 +141,7 @@ impl PublishTask {
             None => Switch::Reconnect,
         };
         match (switch, socket) {
-            (Switch::Nothing, _) => self.outbox.release(),
+            (Switch::Nothing, _) => self.unacked.release(),
             (Switch::Refresh(frame), Some(socket)) => {
                 socket.refresh(*frame);
                 self.refresh_due = Some(now.saturating_add(REFRESH_TIMEOUT));
@@ -155,7 +155,7 @@ impl PublishTask {
     pub(super) fn on_refreshed(&mut self, response: Refreshed) {
         self.refresh_due = None;
         if response.is_ok() {
-            self.outbox.release();
+            self.unacked.release();
         }
         self.credential.on_refreshed(response);
     }
@@ -195,7 +195,7 @@ impl PublishTask {
                 self.credential.on_welcome(socket.expires_in_ms);
             }
         }
-        self.outbox.release();
+        self.unacked.release();
         self.line = line;
     }
 
@@ -216,7 +216,7 @@ impl PublishTask {
     pub(super) fn retry_now(&mut self) {
         let now = self.now();
         self.reconnect.on_retry_now(now);
-        self.outbox.retry_now(now);
+        self.unacked.retry_now(now);
         if let Line::Down { at } = &mut self.line {
             *at = now;
         }
@@ -243,16 +243,16 @@ impl PublishTask {
         let error = matches!(ending, Ending::Told(_));
         self.setup.status.on_failure(ending.to_string(), error);
         self.unreachable = Some(ending.clone());
-        let reports = self.outbox.on_broken(&ending.to_string(), now);
+        let reports = self.unacked.on_broken(&ending.to_string(), now);
         self.report(reports, false);
-        self.outbox.on_unreachable(ending);
+        self.unacked.on_unreachable(ending);
         let gives_up = match cause {
             Cause::Token => false,
             Cause::Denied => !self.awaits_newer_token(),
             Cause::Other => !self.plan_reconnect(ending, now),
         };
         if gives_up {
-            let reports = self.outbox.give_up(ending);
+            let reports = self.unacked.give_up(ending);
             self.report(reports, false);
         }
     }

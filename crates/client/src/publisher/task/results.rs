@@ -6,8 +6,8 @@ use fanfare_types::code::Advice;
 
 use super::{PublishTask, Waiter};
 use crate::credential::Cause;
+use crate::draft_queue::{PublishError, Report, Sent, earlier_failed};
 use crate::line::Line;
-use crate::outbox::{PublishError, Report, Sent, earlier_failed};
 use crate::sending::{Uploaded, may_be_stored};
 use crate::server_error::{Ending, Status};
 
@@ -32,7 +32,7 @@ impl PublishTask {
         if change.renews || (change.reroutes && self.setup.addresses().len() > 1) {
             *drafts = None;
         }
-        if drafts.is_none() && !self.outbox.has_in_flight() {
+        if drafts.is_none() && !self.unacked.has_in_flight() {
             self.move_on(self.now());
         }
     }
@@ -47,9 +47,9 @@ impl PublishTask {
                 self.batch_limit.on_rejected(bytes, &error);
                 for id in ids {
                     if may_be_stored(&error) {
-                        self.outbox.on_maybe_forwarded(id, &error);
+                        self.unacked.on_maybe_forwarded(id, &error);
                     }
-                    let report = self.outbox.requeue(id, now);
+                    let report = self.unacked.requeue(id, now);
                     self.report(report.map(|report| (id, report)), false);
                 }
                 return;
@@ -83,7 +83,7 @@ impl PublishTask {
                 status.on_ack();
                 self.credential.on_accepted();
                 if let Line::Http { .. } = self.line {
-                    self.outbox.on_http_ack(now);
+                    self.unacked.on_http_ack(now);
                 }
             }
             Err(ending) => {
@@ -107,14 +107,14 @@ impl PublishTask {
             Cause::Other => false,
         };
         let report = match sent {
-            Err(Ending::Told(error)) if awaits_token => self.outbox.hold(id, error, now),
-            Err(Ending::Told(error)) if cause == Cause::Denied => self.outbox.refuse(id, error),
+            Err(Ending::Told(error)) if awaits_token => self.unacked.hold(id, error, now),
+            Err(Ending::Told(error)) if cause == Cause::Denied => self.unacked.refuse(id, error),
             sent => {
                 let random = self.setup.machine.chance.next_u64();
-                self.outbox.on_sent(id, sent, now, random)
+                self.unacked.on_sent(id, sent, now, random)
             }
         };
-        status.count(&self.outbox);
+        status.count(&self.unacked);
         let renews = cause != Cause::Denied && advice == Some(Advice::Reauthenticate);
         self.report(report.map(|report| (id, report)), false);
         LineChange {
@@ -166,7 +166,7 @@ impl PublishTask {
                 })
             };
             let followers = match leaves_hole || reporter.chain.is_strict {
-                true => self.outbox.cancel(follows, &earlier_failed(error)),
+                true => self.unacked.cancel(follows, &earlier_failed(error)),
                 false => Vec::new(),
             };
             let is_follower = error.is_earlier_failed() && !reporter.chain.is_strict;

@@ -133,10 +133,10 @@ impl<T: From<Matched>> FollowedPattern<T> {
     pub fn stale_leaders(
         &self,
         now: Duration,
-        belief: impl Fn(ShardId) -> Redirect,
+        known_leader: impl Fn(ShardId) -> Redirect,
     ) -> BTreeSet<NodeId> {
         let stale = self.routes().filter(|(shard, _, route)| {
-            let known = belief(*shard);
+            let known = known_leader(*shard);
             let is_deposed = known.term > route.to.term && known.leader != route.to.leader;
             is_deposed || now >= route.heard + SILENCE_TIMEOUT
         });

@@ -165,14 +165,14 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
     }
 
-    /// Handles an attachment that was ended by the leader on `node`. `belief` is the assumed
+    /// Handles an attachment that was ended by the leader on `node`. `known` is the assumed
     /// leader, already updated from `why`.
     pub fn ended(
         &mut self,
         at: &A,
         node: NodeId,
         why: &Ended,
-        belief: Redirect,
+        known: Redirect,
         effects: &mut Vec<Effect<A, R>>,
     ) {
         if !self.is_on(at) {
@@ -181,7 +181,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         match why {
             Ended::NotLeader(_) => {
                 // If a different leader is known, it can be tried without a delay.
-                let other = belief.term > Term(0) && belief.leader != Some(node);
+                let other = known.term > Term(0) && known.leader != Some(node);
                 if !other {
                     effects.push(Effect::Pause);
                 }

@@ -145,17 +145,17 @@ fn unlinking_removes_only_that_links_listeners() {
     assert_eq!(listeners.iter().collect::<Vec<_>>(), [bob]);
 }
 
-/// Returns an outbox that has queued the response to one attachment.
-fn outbox() -> Outbox {
-    let mut outbox = Outbox::default();
+/// Returns a send queue that holds the response to one attachment.
+fn queue() -> SendQueue {
+    let mut queue = SendQueue::default();
     let attached = Listeners::default().attach(listener(1), None, &state(0), None);
-    outbox.attached(ShardId(0), TOPIC, attached);
-    outbox
+    queue.attached(ShardId(0), TOPIC, attached);
+    queue
 }
 
 /// Returns all messages that can be sent now.
-fn drain(outbox: &mut Outbox) -> Vec<LeaderMessage> {
-    std::iter::from_fn(|| outbox.next_message()).collect()
+fn drain(queue: &mut SendQueue) -> Vec<LeaderMessage> {
+    std::iter::from_fn(|| queue.next_message()).collect()
 }
 
 /// Returns a run of one message.
@@ -168,46 +168,46 @@ fn run(offset: u64, bytes: usize) -> Run {
 
 #[test]
 fn responses_overtake_runs_that_have_no_credit() {
-    let mut outbox = outbox();
-    let queue = |outbox: &mut Outbox, offset| {
-        let pushed = outbox.queue_run(AttachId(1), run(offset, 3 << 20), NOW);
+    let mut queue = queue();
+    let add_run = |queue: &mut SendQueue, offset| {
+        let pushed = queue.queue_run(AttachId(1), run(offset, 3 << 20), NOW);
         assert_eq!(pushed, Pushed::Queued);
     };
-    queue(&mut outbox, 1);
-    queue(&mut outbox, 2);
+    add_run(&mut queue, 1);
+    add_run(&mut queue, 2);
     // The last run exceeds the credit.
     assert!(matches!(
-        drain(&mut outbox)[..],
+        drain(&mut queue)[..],
         [
             LeaderMessage::Attached(_),
             LeaderMessage::Run(..),
             LeaderMessage::Run(..)
         ]
     ));
-    queue(&mut outbox, 3);
-    assert_eq!(drain(&mut outbox), []);
-    outbox.end(AttachId(9), Ended::Overloaded);
+    add_run(&mut queue, 3);
+    assert_eq!(drain(&mut queue), []);
+    queue.end(AttachId(9), Ended::Overloaded);
     let ended = LeaderMessage::Ended(AttachId(9), Ended::Overloaded);
-    assert_eq!(drain(&mut outbox), [ended]);
-    outbox.credit(4 << 20);
-    assert!(matches!(drain(&mut outbox)[..], [LeaderMessage::Run(..)]));
+    assert_eq!(drain(&mut queue), [ended]);
+    queue.credit(4 << 20);
+    assert!(matches!(drain(&mut queue)[..], [LeaderMessage::Run(..)]));
 }
 
 #[test]
 fn too_much_waiting_ends_the_attachment_as_lagging() {
-    let mut outbox = outbox();
+    let mut queue = queue();
     let pushed: Vec<_> = (1..=8)
-        .map(|offset| outbox.queue_run(AttachId(1), run(offset, 1 << 20), NOW))
+        .map(|offset| queue.queue_run(AttachId(1), run(offset, 1 << 20), NOW))
         .collect();
     assert_eq!(pushed.iter().filter(|p| **p == Pushed::Queued).count(), 4);
     assert!(matches!(
-        drain(&mut outbox)[..],
+        drain(&mut queue)[..],
         [
             LeaderMessage::Attached(_),
             LeaderMessage::Ended(_, Ended::Lagging)
         ]
     ));
-    assert_eq!(outbox.digests().count(), 0);
+    assert_eq!(queue.digests().count(), 0);
 }
 
 /// An event that affects a topic, its listeners or their link.
@@ -274,7 +274,7 @@ proptest! {
         events in prop::collection::vec(event(), 1..120),
         payload in prop::sample::select(vec![1_usize, 5_000]),
     ) {
-        let (mut listeners, mut outbox) = (Listeners::default(), Outbox::default());
+        let (mut listeners, mut queue) = (Listeners::default(), SendQueue::default());
         let (mut edge, mut head) = (Edge::default(), 0_u64);
         let mut used = std::collections::BTreeSet::new();
         for event in events {
@@ -287,7 +287,7 @@ proptest! {
                         let Notice::Run(to, run) = notices else {
                             return Err(TestCaseError::fail("nobody lags behind whole offers"));
                         };
-                        if outbox.queue_run(to.id, run, NOW) == Pushed::Ended {
+                        if queue.queue_run(to.id, run, NOW) == Pushed::Ended {
                             listeners.detach(to);
                         }
                     }
@@ -301,35 +301,35 @@ proptest! {
                         page(from, head.min(from + u64::from(limit)), head)
                     });
                     let attached = listeners.attach(listener(id), after, &state(head), page);
-                    outbox.attached(ShardId(0), TOPIC, attached);
+                    queue.attached(ShardId(0), TOPIC, attached);
                 }
                 Event::Detach(id) => {
                     // The edge still receives what was sent before the leader saw the detach.
                     listeners.detach(listener(id));
-                    outbox.detach(AttachId(id));
-                    while let Some(message) = outbox.next_message() {
+                    queue.detach(AttachId(id));
+                    while let Some(message) = queue.next_message() {
                         if !matches!(&message, LeaderMessage::Run(of, ..) if of.0 == id) {
                             edge.on_leader_message(message);
                         }
                     }
                     edge.live.remove(&AttachId(id));
                 }
-                Event::Credit(bytes) => outbox.credit(bytes),
+                Event::Credit(bytes) => queue.credit(bytes),
                 Event::Send => {
-                    if let Some(message) = outbox.next_message() {
+                    if let Some(message) = queue.next_message() {
                         edge.on_leader_message(message);
                     }
                 }
             }
-            outbox.credit(0);
+            queue.credit(0);
         }
         // With enough credit, all remaining listeners reach the head, and both ends agree on it.
         loop {
-            while let Some(message) = outbox.next_message() {
+            while let Some(message) = queue.next_message() {
                 edge.on_leader_message(message);
             }
-            outbox.credit(Outbox::WINDOW);
-            let Some(message) = outbox.next_message() else { break };
+            queue.credit(SendQueue::WINDOW);
+            let Some(message) = queue.next_message() else { break };
             edge.on_leader_message(message);
         }
         for (id, at) in &edge.live {
@@ -341,7 +341,7 @@ proptest! {
             sum.wrapping_add(digest_term(TOPIC, *at))
         });
         let digest = LeaderMessage::Digest { shard: ShardId(0), count: edge.live.len() as u64, sum };
-        let sent: Vec<_> = outbox.digests().collect();
+        let sent: Vec<_> = queue.digests().collect();
         prop_assert_eq!(sent, if edge.live.is_empty() { vec![] } else { vec![digest] });
     }
 }

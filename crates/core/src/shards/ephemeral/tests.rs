@@ -173,9 +173,9 @@ fn an_idle_stream_resumes_where_it_ended() {
     }
     stream.tick(60_000);
     assert!(stream.is_drained());
-    let trace = stream.trace(60_000);
+    let remnant = stream.remnant(60_000);
     let (name, rules) = (stream.name.clone(), stream.rules.clone());
-    let mut stream = Ephemeral::resume(name, &trace, rules, Secret([1; 32]), 90_000);
+    let mut stream = Ephemeral::resume(name, &remnant, rules, Secret([1; 32]), 90_000);
     assert_eq!(answer(&stream, at(2)), Answer::Recovered(at(2)));
     let missed = testing::trimmed(TrimmedBy::Age, at(1), at(2));
     assert_eq!(answer(&stream, at(1)), Answer::Gap(missed));

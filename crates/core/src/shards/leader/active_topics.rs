@@ -18,9 +18,9 @@ use crate::link::Ended;
 use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::receipt::Refusal;
+use crate::remnant::{Remnant, Remnants};
 use crate::rule::Class;
 use crate::shard::{Secret, Shard};
-use crate::trace::{Trace, Traces};
 
 /// What a request wants to do with a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +108,7 @@ pub struct ActiveTopics<T, R> {
     secret: Secret,
     rows: BTreeMap<TopicName, Row<T>>,
     /// Where to resume the ephemeral streams whose feeds were dropped as unused.
-    idle: Traces,
+    idle: Remnants,
     waiting: Waiting<R>,
     /// True if an ephemeral topic is waiting for epochs to be reserved in the log.
     wants_epochs: bool,
@@ -125,7 +125,7 @@ impl<T, R: Request> ActiveTopics<T, R> {
         Self {
             secret,
             rows: BTreeMap::new(),
-            idle: Traces::default(),
+            idle: Remnants::default(),
             waiting: Waiting::default(),
             wants_epochs: false,
         }
@@ -176,8 +176,8 @@ impl<T, R: Request> ActiveTopics<T, R> {
         }
         let rules = shard.rules_of(topic);
         let idle = self.idle.take(&self.secret, topic);
-        let stream = match idle.filter(|trace| shard.can_resume_stream(topic, trace.epoch)) {
-            Some(trace) => Ephemeral::resume(topic.clone(), &trace, rules, self.secret, now_ms),
+        let stream = match idle.filter(|remnant| shard.can_resume_stream(topic, remnant.epoch)) {
+            Some(remnant) => Ephemeral::resume(topic.clone(), &remnant, rules, self.secret, now_ms),
             None => {
                 let epoch = next_epoch();
                 self.wants_epochs |= epoch.is_none();
@@ -230,9 +230,9 @@ impl<T, R: Request> ActiveTopics<T, R> {
     ///
     /// Only a limited number of streams are remembered. A topic whose stream was forgotten starts a
     /// new epoch, so its readers receive a gap.
-    pub fn retire(&mut self, topic: &TopicName, resume_at: Option<Trace>) -> Option<T> {
-        if let Some(trace) = resume_at {
-            self.idle.keep(&self.secret, topic, trace);
+    pub fn retire(&mut self, topic: &TopicName, resume_at: Option<Remnant>) -> Option<T> {
+        if let Some(remnant) = resume_at {
+            self.idle.keep(&self.secret, topic, remnant);
         }
         self.remove(topic)
     }

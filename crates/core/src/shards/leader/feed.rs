@@ -18,9 +18,9 @@ use crate::link::{Attached, Ended, Run};
 use crate::message::{Draft, Message};
 use crate::name::TopicName;
 use crate::position::{Epoch, Position};
+use crate::remnant::Remnant;
 use crate::rule::{Class, Rules};
 use crate::shard::{Shard, Unreadable};
-use crate::trace::Trace;
 
 /// An active topic. Times are running times of the shard, in milliseconds.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ enum Source {
 #[derive(Clone, Copy, Debug)]
 pub struct Unused {
     /// Where an ephemeral stream resumes if it is used again.
-    pub resume_at: Option<Trace>,
+    pub resume_at: Option<Remnant>,
 }
 
 /// The result of checking the shard for new messages.
@@ -256,7 +256,7 @@ impl Feed {
     pub fn unused(&mut self, now_ms: u64) -> Option<Unused> {
         let resume_at = match self.stream(now_ms) {
             Some(stream) if !stream.is_drained() => return None,
-            stream => stream.map(|stream| stream.trace(now_ms)),
+            stream => stream.map(|stream| stream.remnant(now_ms)),
         };
         let is_unused = self.listeners.is_empty();
         is_unused.then_some(Unused { resume_at })

@@ -255,7 +255,7 @@ impl Shard {
                     self.add_tombstone(name, 0);
                 }
                 // The topic becomes ephemeral, so its forgotten durable stream ends here.
-                self.traces.take(&self.row.secret, name);
+                self.remnants.take(&self.row.secret, name);
                 let epoch = self.next_epoch();
                 step.digest.layer(own);
                 step.effects.block_ended = class == Class::Ephemeral;
@@ -374,7 +374,7 @@ impl Shard {
             note_topic(&mut step.digest, name, topic);
         }
         // The positions of forgotten topics also predate the loss.
-        self.traces.clear();
+        self.remnants.clear();
         self.row.hour_counter = self.row.counter;
         step.effects.repaired = true;
         step.effects.block_ended = true;

@@ -1,17 +1,17 @@
 //! The blocks of a shard's snapshot.
 //!
 //! They are written in this order: one `Header`, `Topics` (followed by `History` if a topic is
-//! larger than a block), `Keys`, `Tombstones`, `Traces`, `Outbound`, and one `End`. Their encoding
-//! is defined outside this crate.
+//! larger than a block), `Keys`, `Tombstones`, `Remnants`, `Outbound`, and one `End`. Their
+//! encoding is defined outside this crate.
 
 use crate::dedup::{KeyRow, Window};
 use crate::gap::TrimmedBy;
 use crate::history::Record;
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset};
+use crate::remnant::{Remnant, RemnantKey};
 use crate::rule::{Class, RuleLayer, RuleTable};
 use crate::shard::{At, OutboundRow, Secret};
-use crate::trace::{Trace, TraceKey};
 
 /// One block of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +28,8 @@ pub enum Block {
     },
     /// Deleted topics, oldest first.
     Tombstones(Vec<Tombstone>),
-    /// The traces of forgotten topics, sorted across all blocks. Requires feature level 5.
-    Traces(Vec<(TraceKey, Trace)>),
+    /// The remnants of forgotten topics, sorted across all blocks. Requires feature level 5.
+    Remnants(Vec<(RemnantKey, Remnant)>),
     /// Hooks, cursors, devices, announced members and the keys of the outbox. Requires level 10.
     Outbound(Vec<OutboundRow>),
     End(End),
@@ -166,7 +166,7 @@ impl End {
             Block::History(records) => self.messages += records.len() as u64,
             Block::Keys { rows, .. } => self.keys += rows.len() as u64,
             Block::Tombstones(stones) => self.tombstones += stones.len() as u64,
-            Block::Header(_) | Block::Traces(_) | Block::Outbound(_) | Block::End(_) => {}
+            Block::Header(_) | Block::Remnants(_) | Block::Outbound(_) | Block::End(_) => {}
         }
     }
 }

@@ -16,8 +16,8 @@ use crate::level::OUTBOUND;
 use crate::name::TopicName;
 use crate::position::Position;
 use crate::presence::MemberId;
+use crate::remnant::RemnantKey;
 use crate::rule::{Class, CreatePolicy, DEFINITIONS, Html, RuleLayer, RuleTable, Slow, Value};
-use crate::trace::TraceKey;
 
 /// An xxh3-128 hasher that writes numbers big endian, and text and bytes after their length.
 #[derive(Clone, Default)]
@@ -177,13 +177,13 @@ impl Digest {
                     self.number_if_set(stone.newest_index);
                 }
             }
-            Block::Traces(rows) => {
-                for (TraceKey(key), trace) in rows {
+            Block::Remnants(rows) => {
+                for (RemnantKey(key), remnant) in rows {
                     self.number128(*key);
-                    self.number(trace.epoch.0);
-                    self.number(trace.next.0);
-                    self.number128(trace.chain);
-                    self.number(trace.used_ms);
+                    self.number(remnant.epoch.0);
+                    self.number(remnant.next.0);
+                    self.number128(remnant.chain);
+                    self.number(remnant.used_ms);
                 }
             }
             Block::Outbound(rows) => rows.iter().for_each(|row| self.outbound_row(row)),

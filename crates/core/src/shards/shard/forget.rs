@@ -1,8 +1,8 @@
 //! Forgets unused topics.
 //!
 //! The topic's row is removed, so it no longer counts against the topic limit. A
-//! [`Trace`](crate::trace::Trace) records where its stream continues, so a returning reader or
-//! publisher finds the topic as it was.
+//! [`Remnant`](crate::remnant::Remnant) records where its stream continues, so a returning reader
+//! or publisher finds the topic as it was.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -75,13 +75,13 @@ impl Header {
 }
 
 impl Shard {
-    /// Returns a topic, reconstructing it from its trace if it was forgotten.
+    /// Returns a topic, reconstructing it from its remnant if it was forgotten.
     pub(super) fn find(&self, name: &TopicName) -> Option<Cow<'_, Topic>> {
         if let Some(topic) = self.topics.get(name) {
             return Some(Cow::Borrowed(topic));
         }
-        let trace = self.traces.get(&self.row.secret, name)?;
-        Some(Cow::Owned(Topic::from_trace(trace)))
+        let remnant = self.remnants.get(&self.row.secret, name)?;
+        Some(Cow::Owned(Topic::from_remnant(remnant)))
     }
 
     /// Forgets a topic if it is due. Its next check must just have been scheduled.
@@ -96,20 +96,20 @@ impl Shard {
         }
     }
 
-    /// Replaces the row of a topic that retains nothing by a trace.
+    /// Replaces the row of a topic that retains nothing by a remnant.
     pub(super) fn forget(&mut self, name: &TopicName, step: &mut Step) {
         let Some(topic) = self.topics.remove(name) else {
             return;
         };
-        let (rank, trace) = (topic.rank(), topic.trace());
-        // A trace has no name, so a query by pattern could not find it.
+        let (rank, remnant) = (topic.rank(), topic.remnant());
+        // A remnant has no name, so a query by pattern could not find it.
         let index = topic.newest_index();
         self.row.forgotten_index = self.row.forgotten_index.max(index);
         self.order.change(name, rank, None);
         self.remove_paged(name, &topic, step.index);
         step.digest.text("forgotten");
         step.digest.text(name.as_str());
-        if let Some(Epoch(lost)) = self.traces.keep(&self.row.secret, name, trace) {
+        if let Some(Epoch(lost)) = self.remnants.keep(&self.row.secret, name, remnant) {
             // Readers that have waited since before the evicted streams may have missed one (C27).
             let after = Epoch(lost.saturating_add(1));
             self.row.counter = self.row.counter.max(after);
@@ -121,12 +121,12 @@ impl Shard {
     /// existed before.
     pub(super) fn restore_forgotten(&mut self, name: &TopicName, step: &Step) {
         self.assert_loaded(name);
-        let Some(trace) = self.traces.take(&self.row.secret, name) else {
+        let Some(remnant) = self.remnants.take(&self.row.secret, name) else {
             return;
         };
-        let mut topic = Topic::from_trace(&trace);
+        let mut topic = Topic::from_remnant(&remnant);
         let rules = topic.rules(name, &self.row.rules);
-        let window = Window::resumed(&rules, trace.used_ms, self.row.running_ms);
+        let window = Window::resumed(&rules, remnant.used_ms, self.row.running_ms);
         topic.set_window(window);
         self.row.settle(name, &mut topic, Limits::from(&rules));
         self.insert_paged(name, &mut topic, step.index);

@@ -12,7 +12,6 @@ mod command;
 mod digest;
 mod forget;
 mod outbound;
-mod own;
 mod paged_apply;
 mod paging;
 mod pattern_search;
@@ -22,6 +21,7 @@ mod reading;
 mod residence;
 mod restore;
 mod retain;
+mod rule_changes;
 mod snapshot;
 mod tombstones;
 mod verify;
@@ -53,15 +53,15 @@ pub use snapshot::{Frozen, TopicDump};
 pub use verify::Sample;
 pub use walk::{Files, NeedsFiles, NoFiles};
 
-pub use crate::rule_change::{RuleChange, Toll};
+pub use crate::rule_change::{RuleChange, RuleImpact};
 pub use crate::secret::Secret;
 
 use crate::budget::Order;
 use crate::dedup::Dedup;
 use crate::name::TopicName;
 use crate::position::Epoch;
+use crate::remnant::Remnants;
 use crate::topic::Topic;
-use crate::trace::Traces;
 use apply::Step;
 use outbound::Outbound;
 use residence::Residence;
@@ -78,8 +78,8 @@ pub struct Shard {
     order: Order<TopicName>,
     dedup: Dedup,
     tombstones: Tombstones,
-    /// The traces of forgotten topics.
-    traces: Traces,
+    /// The remnants of forgotten topics.
+    remnants: Remnants,
     /// The bytes of all messages in memory. It is derived from the topics.
     bytes: u64,
     residence: Residence,
@@ -160,9 +160,9 @@ impl Shard {
         paged.unwrap_or(self.topics.len())
     }
 
-    /// Returns the number of forgotten topics that have a trace.
-    pub fn trace_count(&self) -> usize {
-        self.traces.len()
+    /// Returns the number of forgotten topics that have a remnant.
+    pub fn remnant_count(&self) -> usize {
+        self.remnants.len()
     }
 
     /// Returns this shard's topic limit: its share of `max_topics` plus an eighth, because names do

@@ -19,8 +19,8 @@ use crate::position::{Epoch, Offset, Position};
 use crate::rule::{Class, RuleTable, Rules};
 use crate::topic::Topic;
 
-/// The number of traces in a cluster up to which unused topics are always forgotten.
-const USUAL_TRACES: u32 = 100_000;
+/// The number of remnants in a cluster up to which unused topics are always forgotten.
+const USUAL_REMNANTS: u32 = 100_000;
 
 impl Shard {
     /// Turns all topics into paged ones, if the feature level has just begun to ask for that.
@@ -165,10 +165,10 @@ impl Shard {
         }
     }
 
-    /// Returns true if unused topics are forgotten now. A trace needs memory and a row does not, so
-    /// beyond a few traces that happens only if the shard is short of topics or of disk space.
+    /// Returns true if unused topics are forgotten now. A remnant needs memory and a row does not,
+    /// so beyond a few remnants that happens only if the shard is short of topics or of disk space.
     pub fn may_forget(&self) -> bool {
-        self.traces.len() < (USUAL_TRACES / self.shards.max(1)) as usize
+        self.remnants.len() < (USUAL_REMNANTS / self.shards.max(1)) as usize
             || self.topic_count() > self.max_topics() / 2
             || self.paging().is_some_and(|paging| paging.floor > 0)
     }

@@ -34,7 +34,7 @@ fn stage(block: &Block) -> Stage {
         Block::Topics(_) | Block::History(_) => (2, "topics"),
         Block::Keys { .. } => (3, "keys"),
         Block::Tombstones(_) => (4, "tombstones"),
-        Block::Traces(_) => (5, "traces"),
+        Block::Remnants(_) => (5, "traces"),
         Block::Outbound(_) => (6, "cursors and devices"),
         Block::End(_) => END,
     }
@@ -96,9 +96,9 @@ impl Restore {
                     self.shard.tombstones.push(stone.clone());
                 }
             }
-            Block::Traces(rows) => {
-                for (key, trace) in rows {
-                    if !self.shard.traces.adopt(*key, *trace) {
+            Block::Remnants(rows) => {
+                for (key, remnant) in rows {
+                    if !self.shard.remnants.adopt(*key, *remnant) {
                         return Err(BadSnapshot::Unsorted("traces"));
                     }
                 }

@@ -16,10 +16,10 @@ use crate::history::{History, Record};
 use crate::injected::bug;
 use crate::name::TopicName;
 use crate::position::Position;
+use crate::remnant::{RemnantKey, Remnants};
 use crate::ring::Ring;
 use crate::rule::Class;
 use crate::topic::Topic;
-use crate::trace::{TraceKey, Traces};
 
 /// A point-in-time copy of a shard, which yields the blocks of its snapshot one by one.
 pub struct Frozen {
@@ -29,9 +29,9 @@ pub struct Frozen {
     written: usize,
     keys: FrozenKeys,
     tombstones: Ring<Tombstone, 256>,
-    /// The traces. Those up to and including `traced` are written.
-    traces: Traces,
-    traced: Option<TraceKey>,
+    /// The remnants. Those up to and including `last_remnant` are written.
+    remnants: Remnants,
+    last_remnant: Option<RemnantKey>,
     outbound: FrozenRows,
     digest: Digest,
     end: Option<End>,
@@ -67,8 +67,8 @@ impl Shard {
                 false => self.dedup.freeze(),
             },
             tombstones: self.tombstones.freeze(),
-            traces: self.traces.clone(),
-            traced: None,
+            remnants: self.remnants.clone(),
+            last_remnant: None,
             outbound: self.outbound.freeze(),
             digest: Digest::default(),
             end: Some(End::default()),
@@ -112,7 +112,7 @@ impl Iterator for Frozen {
         let rows = rows.or_else(|| self.topics());
         let rows = rows.or_else(|| self.keys());
         let rows = rows.or_else(|| self.tombstones());
-        let rows = rows.or_else(|| self.traces());
+        let rows = rows.or_else(|| self.remnants());
         let rows = rows.or_else(|| self.outbound());
         if let (Some(block), Some(end)) = (&rows, &mut self.end) {
             self.digest.block(block);
@@ -178,10 +178,10 @@ impl Frozen {
             .map(Block::Tombstones)
     }
 
-    fn traces(&mut self) -> Option<Block> {
-        let rows = self.traces.after(self.traced, Block::MAX_ROWS);
-        self.traced = Some(rows.last()?.0);
-        Some(Block::Traces(rows))
+    fn remnants(&mut self) -> Option<Block> {
+        let rows = self.remnants.after(self.last_remnant, Block::MAX_ROWS);
+        self.last_remnant = Some(rows.last()?.0);
+        Some(Block::Remnants(rows))
     }
 
     fn outbound(&mut self) -> Option<Block> {

@@ -54,7 +54,7 @@ impl Block {
             Self::Header(_)
             | Self::Keys { .. }
             | Self::Tombstones(_)
-            | Self::Traces(_)
+            | Self::Remnants(_)
             | Self::Outbound(_)
             | Self::End(_) => true,
         }

@@ -12,8 +12,8 @@ use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::roster::{
-    ClientOrder, ClientRow, ClientsPage, MAX_LISTED_TOPICS, SessionInfo, SessionRow, SessionsAsked,
-    SessionsPage, Target, Whom,
+    ClientOrder, ClientRow, ClientsPage, MAX_LISTED_TOPICS, SessionFilter, SessionInfo, SessionRow,
+    SessionsPage, SessionsRequest, Target,
 };
 
 use super::{Row, SessionStats, Sessions, slot};
@@ -34,7 +34,7 @@ pub struct Roster(pub(crate) Sessions);
 
 impl Roster {
     /// Returns a page of sessions, ordered by id.
-    pub fn page(&self, query: &SessionsAsked) -> SessionsPage<SessionInfo> {
+    pub fn page(&self, query: &SessionsRequest) -> SessionsPage<SessionInfo> {
         let numbers = self.0.numbers(query.after, MAX_EXAMINED);
         let all = numbers.len() < MAX_EXAMINED;
         let mut page = SessionsPage::default();
@@ -61,7 +61,7 @@ impl Roster {
         page
     }
 
-    fn describe(&self, number: u64, row: &Row, whom: &Whom) -> Option<SessionInfo> {
+    fn describe(&self, number: u64, row: &Row, whom: &SessionFilter) -> Option<SessionInfo> {
         if !row.is_of(whom) {
             return None;
         }
@@ -173,7 +173,7 @@ impl Roster {
 
 impl Row {
     /// Returns true if the session matches the filter, ignoring the filter's topic.
-    fn is_of(&self, whom: &Whom) -> bool {
+    fn is_of(&self, whom: &SessionFilter) -> bool {
         let SessionStats { client, .. } = &*self.stats;
         let subject = self.stats.subject();
         let means = |program| whom.means(subject.as_deref(), client.address, program);

@@ -69,14 +69,14 @@ impl Inner {
     }
 
     /// Pretends that each affected topic loses two messages.
-    pub(super) fn weigh(&self, shard: ShardId, change: &Preview) -> Toll {
+    pub(super) fn preview(&self, shard: ShardId, change: &Preview) -> RuleImpact {
         let here = self.topics.keys().filter(|name| name.shard(2) == shard);
         let concerned = here.filter(|name| match change {
             Preview::Rules(change) => change.concerns(name),
             Preview::Defaults(_) => true,
         });
         let topics = concerned.count() as u64;
-        Toll {
+        RuleImpact {
             topics,
             others: 0,
             losing: topics,

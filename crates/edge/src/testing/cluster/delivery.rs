@@ -19,9 +19,9 @@ impl Inner {
             };
             match one {
                 Notice::Run(_, run) => {
-                    let _over = link.outbox.queue_run(who.id, run, Duration::ZERO);
+                    let _over = link.queue.queue_run(who.id, run, Duration::ZERO);
                 }
-                Notice::Ended(_, why) => link.outbox.end(who.id, why),
+                Notice::Ended(_, why) => link.queue.end(who.id, why),
             }
             link.news.notify_one();
         }
@@ -36,26 +36,26 @@ impl Inner {
             }
             EdgeMessage::Detach(ids) => {
                 for id in ids {
-                    self.links.get_mut(&link).unwrap().outbox.detach(id);
+                    self.links.get_mut(&link).unwrap().queue.detach(id);
                     for listeners in self.listeners.values_mut() {
                         listeners.detach(Listener { link, id });
                     }
                 }
             }
-            EdgeMessage::Credit(bytes) => self.links.get_mut(&link).unwrap().outbox.credit(bytes),
+            EdgeMessage::Credit(bytes) => self.links.get_mut(&link).unwrap().queue.credit(bytes),
         }
         self.links[&link].news.notify_one();
     }
 
     fn attach(&mut self, link: LinkId, request: &Attach) {
-        let Link { node, outbox, .. } = self.links.get_mut(&link).unwrap();
+        let Link { node, queue, .. } = self.links.get_mut(&link).unwrap();
         let (id, topic, after) = (request.id, &request.topic, request.after);
         self.attach_requests.push((*node, topic.clone(), after));
         if self.ignored.contains(topic) {
             return;
         }
         if self.lead.leader != Some(*node) {
-            return outbox.end(id, Ended::NotLeader(self.lead));
+            return queue.end(id, Ended::NotLeader(self.lead));
         }
         let state = &self.shards[&request.shard];
         let now = state.resume_from(topic, Since::Latest, false, self.lead.term);
@@ -69,12 +69,12 @@ impl Inner {
         };
         let listeners = self.listeners.entry(topic.clone()).or_default();
         let attached = listeners.attach(Listener { link, id }, after, &now, page);
-        outbox.attached(request.shard, topic.hash64(), attached);
+        queue.attached(request.shard, topic.hash64(), attached);
     }
 
     pub(super) fn next_message(&mut self, link: LinkId) -> Option<LeaderMessage> {
         loop {
-            let message = self.links.get_mut(&link)?.outbox.next_message()?;
+            let message = self.links.get_mut(&link)?.queue.next_message()?;
             if matches!(message, LeaderMessage::Run(..)) && self.lose > 0 {
                 self.lose -= 1;
                 self.lost += 1;
@@ -87,7 +87,7 @@ impl Inner {
     pub(super) fn digests(&self, link: LinkId) -> Vec<LeaderMessage> {
         self.links
             .get(&link)
-            .map(|link| link.outbox.digests().collect())
+            .map(|link| link.queue.digests().collect())
             .unwrap_or_default()
     }
 }

@@ -119,7 +119,7 @@ impl Peer for FakeNode {
         let link = LinkId(inner.next_link);
         let row = Link {
             node: self.node,
-            outbox: Outbox::default(),
+            queue: SendQueue::default(),
             news: news.clone(),
         };
         inner.links.insert(link, row);
@@ -225,14 +225,14 @@ impl Peer for FakeNode {
         })
     }
 
-    fn weigh(
+    fn preview(
         &self,
         shard: ShardId,
         change: Preview,
-    ) -> BoxFuture<'static, Result<Toll, ReadError>> {
+    ) -> BoxFuture<'static, Result<RuleImpact, ReadError>> {
         let result = self.cluster.with(|inner| {
             inner.reads(self.node, shard)?;
-            Ok(inner.weigh(shard, &change))
+            Ok(inner.preview(shard, &change))
         });
         std::future::ready(result).boxed()
     }

@@ -7,7 +7,7 @@ use fanfare_core::name::{BadTopicName, TopicName};
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::inspect::SessionQuery;
 use fanfare_rpc::roster::{
-    SESSIONS_PAGE, SessionInfo, Target, Unresponsive, Whom, parse_session_id,
+    SESSIONS_PAGE, SessionFilter, SessionInfo, Target, Unresponsive, parse_session_id,
 };
 use fanfare_rpc::trace::{TraceEntry, TraceQuery};
 use serde::Deserialize;
@@ -32,7 +32,7 @@ pub(super) fn add_routes(routes: &mut Routes) {
 
 async fn list(call: AdminCall) -> Result<Value, Refusal> {
     let query = call.query(&["subject", "topic", "after", "limit"])?;
-    let mut whom = Whom::default();
+    let mut whom = SessionFilter::default();
     whom.subject = query.get("subject").map(str::to_owned);
     whom.topic = query.topic("topic")?;
     let why = "must be the last `session` of the previous page";
@@ -82,11 +82,11 @@ fn target(body: &[u8]) -> Result<Target, Refusal> {
         let refuse = |why: BadTopicName| Refusal::new(Code::InvalidTopic, why.explain(&raw));
         raw.parse().map_err(|why| refuse(why).field("topic"))
     };
-    let mut whom = Whom::default();
+    let mut whom = SessionFilter::default();
     whom.subject = text("subject", &members.subject)?;
     whom.topic = text("topic", &members.topic)?.map(topic).transpose()?;
     match text("session", &members.session)? {
-        Some(session) if whom == Whom::default() => Ok(Target::Session(session)),
+        Some(session) if whom == SessionFilter::default() => Ok(Target::Session(session)),
         None if whom.subject.is_some() => Ok(Target::All(whom)),
         Some(_) | None => {
             let why = "send either `session`, or `subject` with an optional `topic`";

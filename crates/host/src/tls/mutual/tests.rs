@@ -59,7 +59,7 @@ async fn start_name_server(own: &Credentials, cleartext: Option<Arc<Cleartext>>)
             let mut stream = secured.over(&stream, from);
             let mut request = [0];
             if stream.read_exact(&mut request).await.is_ok() {
-                let shown = stream.socket().shown();
+                let shown = stream.socket().peer_certificate();
                 let is = shown.is_some_and(|shown| shown.is_for("n1.prod.example"));
                 stream.write_all(&[u8::from(is)]).await.ok();
             }
@@ -199,7 +199,7 @@ async fn certificate_expiry_uses_the_clock_of_the_verifier() {
     let ca = Authority::new();
     let names = [ALL, "n1.prod.example"];
     let certificate = ca.sign(&names, &BOTH, 2040);
-    let ends = certificate.shown().unwrap().ends().unwrap();
+    let ends = certificate.peer_certificate().unwrap().ends().unwrap();
     // 2040-01-01.
     assert_eq!(ends, Duration::from_secs(2_208_988_800));
     let clock = Arc::new(ManualClock((ends.as_secs() - 1).into()));

@@ -25,7 +25,7 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::cluster_admin_client::ClusterAdminClient;
 use crate::received::{CallError, Overview, Survey};
 use crate::roster::{
-    ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsAsked, SessionsPage, Target,
+    ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsPage, SessionsRequest, Target,
 };
 use crate::storage::ScrubStatus;
 use crate::trace::{ClusterTrace, TraceQuery};
@@ -48,7 +48,7 @@ service! {
         confirm_budget(ConfirmBudgetRequest) -> ConfirmBudgetResponse = confirm_budget(bytes: u64) -> ();
         start_scrub(StartScrubRequest) -> ScrubStatus = start_scrub() -> ScrubStatus;
         get_scrub(GetScrubRequest) -> ScrubStatus = scrub_status() -> ScrubStatus;
-        list_sessions(ListSessionsRequest) -> ListSessionsResponse = sessions(query: SessionsAsked) -> SessionsPage<SessionInfo>;
+        list_sessions(ListSessionsRequest) -> ListSessionsResponse = sessions(query: SessionsRequest) -> SessionsPage<SessionInfo>;
         disconnect(DisconnectRequest) -> DisconnectResponse = disconnect(target: Target) -> u64;
         erase_trace(EraseTraceRequest) -> EraseTraceResponse = erase_trace(subject: String) -> Vec<String>;
         get_metrics(GetMetricsRequest) -> NodeMetrics = counts() -> NodeCounts;

@@ -4,7 +4,7 @@
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::position::{Epoch, Position};
 use fanfare_types::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
-use fanfare_types::rule_change::{RuleChange, Toll};
+use fanfare_types::rule_change::{RuleChange, RuleImpact};
 use tonic::transport::Channel;
 use tonic::{Request, Response};
 
@@ -309,7 +309,7 @@ impl PublicClient {
     }
 
     /// Returns the impact of a rule change without applying it.
-    pub async fn weigh_rules(&self, change: RuleChange) -> Result<Toll, CallError> {
+    pub async fn weigh_rules(&self, change: RuleChange) -> Result<RuleImpact, CallError> {
         use pb::weigh_rules_request::Change;
         let change = Some(match change {
             RuleChange::Pattern(pattern, Some(rules)) => Change::Put(put_to_pb(&pattern, &rules)),
@@ -392,7 +392,7 @@ impl PublicClient {
     }
 
     /// Returns the impact of [`set_defaults`](Self::set_defaults) without applying it.
-    pub async fn weigh_defaults(&self, rules: RuleLayer) -> Result<Toll, CallError> {
+    pub async fn weigh_defaults(&self, rules: RuleLayer) -> Result<RuleImpact, CallError> {
         use pb::weigh_rules_request::Change;
         let rules = Some(rules.into());
         let change = Some(Change::Defaults(pb::SetDefaultsRequest { rules }));

@@ -142,7 +142,7 @@ fn heartbeats_carry_every_replica_field_and_are_bounded() {
                 index: 64,
                 chain: 1 << 127,
             }],
-            unlike: vec![ReplicaId(5)],
+            diverged: vec![ReplicaId(5)],
         },
         voters: Some(vec![ReplicaId(2), ReplicaId(5)]),
         ..heartbeat().replicas.remove(0)

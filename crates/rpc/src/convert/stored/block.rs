@@ -6,8 +6,8 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use fanfare_core::dedup::{KeyHash, KeyRow, Narrower, Window};
 use fanfare_core::history::Record;
 use fanfare_core::position::{Epoch, Offset};
+use fanfare_core::remnant::{Remnant, RemnantKey};
 use fanfare_core::shard::{At, Block, EarlierRules, End, Header, Paging, Tombstone, TopicRow};
-use fanfare_core::trace::{Trace, TraceKey};
 
 use super::shard::known;
 use crate::convert::content::{self, MetaCache};
@@ -18,8 +18,8 @@ use crate::pb::stored::block as pbb;
 
 /// The size in bytes of a stored row of the dedup table.
 const KEY_ROW: usize = 40;
-/// The size in bytes of a stored trace with its key.
-const TRACE: usize = 56;
+/// The size in bytes of a stored remnant with its key.
+const REMNANT: usize = 56;
 
 wire! {
     Header as {
@@ -70,8 +70,8 @@ impl From<&Block> for pb::Block {
             Block::Tombstones(rows) => pbb::Block::Tombstones(pbb::Tombstones {
                 rows: rows.to_wire(),
             }),
-            Block::Traces(rows) => pbb::Block::Traces(pbb::Traces {
-                rows: traces_to_pb(rows),
+            Block::Remnants(rows) => pbb::Block::Traces(pbb::Traces {
+                rows: remnants_to_pb(rows),
             }),
             Block::Outbound(rows) => pbb::Block::Offline(rows.into()),
             Block::End(end) => pbb::Block::End(end.into()),
@@ -107,7 +107,7 @@ impl TryFrom<pb::Block> for Block {
             pbb::Block::Tombstones(pbb::Tombstones { rows }) => {
                 Wire::from_wire(Unindexed(rows)).map(Self::Tombstones)
             }
-            pbb::Block::Traces(pbb::Traces { rows }) => traces(rows).map(Self::Traces),
+            pbb::Block::Traces(pbb::Traces { rows }) => remnants(rows).map(Self::Remnants),
             pbb::Block::Offline(rows) => rows.try_into().map(Self::Outbound),
             pbb::Block::End(end) => end.try_into().map(Self::End),
         }
@@ -183,15 +183,15 @@ fn keys(mut raw: Bytes) -> Result<Vec<KeyRow>, Malformed> {
     Ok(rows)
 }
 
-fn traces_to_pb(rows: &[(TraceKey, Trace)]) -> Bytes {
-    let mut out = BytesMut::with_capacity(rows.len() * TRACE);
-    for (TraceKey(key), trace) in rows {
-        let Trace {
+fn remnants_to_pb(rows: &[(RemnantKey, Remnant)]) -> Bytes {
+    let mut out = BytesMut::with_capacity(rows.len() * REMNANT);
+    for (RemnantKey(key), remnant) in rows {
+        let Remnant {
             epoch: Epoch(epoch),
             next: Offset(next),
             chain,
             used_ms,
-        } = trace;
+        } = remnant;
         out.put_u128(*key);
         out.put_u64(*epoch);
         out.put_u64(*next);
@@ -201,20 +201,20 @@ fn traces_to_pb(rows: &[(TraceKey, Trace)]) -> Bytes {
     out.freeze()
 }
 
-fn traces(mut raw: Bytes) -> Result<Vec<(TraceKey, Trace)>, Malformed> {
-    if !raw.len().is_multiple_of(TRACE) {
+fn remnants(mut raw: Bytes) -> Result<Vec<(RemnantKey, Remnant)>, Malformed> {
+    if !raw.len().is_multiple_of(REMNANT) {
         return Err(Malformed::new("traces.rows", "ends within a row"));
     }
-    let mut rows = Vec::with_capacity(raw.len() / TRACE);
+    let mut rows = Vec::with_capacity(raw.len() / REMNANT);
     while raw.has_remaining() {
-        let key = TraceKey(raw.get_u128());
-        let trace = Trace {
+        let key = RemnantKey(raw.get_u128());
+        let remnant = Remnant {
             epoch: Epoch(raw.get_u64()),
             next: Offset(raw.get_u64()),
             chain: raw.get_u128(),
             used_ms: raw.get_u64(),
         };
-        rows.push((key, trace));
+        rows.push((key, remnant));
     }
     Ok(rows)
 }

@@ -10,11 +10,11 @@ use fanfare_core::grant::Grants;
 use fanfare_core::history::Record;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::position::{Epoch, Offset};
+use fanfare_core::remnant::{Remnant, RemnantKey};
 use fanfare_core::shard::{
     At, Batch, Block, Command, EarlierRules, End, Entry, Header, Paging, Secret, Tombstone,
     TopicRow,
 };
-use fanfare_core::trace::{Trace, TraceKey};
 use fanfare_core::view::{
     self, Addresses, Bootstrap, NewNode, Node, NodeState, Placement, Repaired, Replica, ShardRow,
     StoreState, View,
@@ -183,7 +183,7 @@ pub(crate) fn block() -> impl Strategy<Value = Block> {
         time_ms: number(),
         newest_index: number(),
     });
-    let trace = made!(Trace {
+    let remnant = made!(Remnant {
         epoch: id(Epoch),
         next: id(Offset),
         chain: any::<u128>(),
@@ -205,7 +205,7 @@ pub(crate) fn block() -> impl Strategy<Value = Block> {
             rows: vec(key, 0..4)
         }),
         vec(tombstone, 0..3).prop_map(Block::Tombstones),
-        vec((id(TraceKey), trace), 0..3).prop_map(Block::Traces),
+        vec((id(RemnantKey), remnant), 0..3).prop_map(Block::Remnants),
         end.prop_map(Block::End),
     ]
 }

@@ -326,8 +326,11 @@ async fn a_rule_change_preview_reaches_the_service_intact() {
     ];
     for (topics, change) in (1..).zip(changes) {
         let change = Some(change);
-        let toll = ok(admin.weigh_rules(pb::WeighRulesRequest { change })).await;
-        assert_eq!((toll.topics, toll.losing, toll.messages), (topics, 5, 6));
+        let impact = ok(admin.weigh_rules(pb::WeighRulesRequest { change })).await;
+        assert_eq!(
+            (impact.topics, impact.losing, impact.messages),
+            (topics, 5, 6)
+        );
     }
     let none = admin.weigh_rules(pb::WeighRulesRequest::default());
     assert_eq!(bad_field(none).await, "change");

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::public::Statuses;
 use crate::roster::{
-    ClientOrder, ClientRow, ClientsPage, DisconnectWish, NodeCounts, SessionInfo, SessionRow,
-    SessionsAsked, SessionsPage, SessionsWish, Target,
+    ClientOrder, ClientRow, ClientsPage, DisconnectRequest, NodeCounts, SessionInfo, SessionRow,
+    SessionsPage, SessionsRequest, SimpleSessionsRequest, Target,
 };
 use crate::testing::session_row;
 use crate::trace::{ClusterTrace, TraceAdmin, TraceQuery};
@@ -54,7 +54,7 @@ impl ClusterAdmin for Arc<Script> {
     fn sessions(
         &self,
         _caller: Caller,
-        request: SessionsAsked,
+        request: SessionsRequest,
     ) -> Reply<SessionsPage<SessionInfo>> {
         std::future::ready(Ok(sessions(&request))).boxed()
     }
@@ -125,7 +125,7 @@ impl ClusterAdmin for Arc<Script> {
 }
 
 fn alice() -> Target {
-    DisconnectWish::Subject("alice".to_owned()).into()
+    DisconnectRequest::Subject("alice".to_owned()).into()
 }
 
 fn clients() -> Vec<ClientRow> {
@@ -138,7 +138,7 @@ fn clients() -> Vec<ClientRow> {
 }
 
 /// Lists the sessions of node 2, which are numbers 31 and 47.
-fn sessions(request: &SessionsAsked) -> SessionsPage<SessionInfo> {
+fn sessions(request: &SessionsRequest) -> SessionsPage<SessionInfo> {
     let row = |number: u64| SessionRow {
         session: format!("s-2-{number:x}"),
         subject: request.whom.subject.clone(),
@@ -167,11 +167,11 @@ fn counts() -> NodeCounts {
 async fn sessions_come_in_pages_and_are_ended_by_subject() {
     let public = public().await;
     let client = public.client();
-    let mut request = SessionsWish {
+    let mut request = SimpleSessionsRequest {
         limit: 1,
         subject: Some("alice".to_owned()),
         topic: Some(topic("news")),
-        ..SessionsWish::default()
+        ..SimpleSessionsRequest::default()
     };
     let first = client.sessions(request.clone().into()).await.unwrap();
     assert_eq!(

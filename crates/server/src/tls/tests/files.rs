@@ -43,7 +43,10 @@ fn a_file_in_the_wrong_form_is_named_with_its_fix() {
 
 #[test]
 fn a_short_certificate_is_reported_in_the_last_third_of_its_life() {
-    let shown = Certificate::read(SHORT, NODE[1]).unwrap().shown().unwrap();
+    let shown = Certificate::read(SHORT, NODE[1])
+        .unwrap()
+        .peer_certificate()
+        .unwrap();
     let hours = |count: u64| Duration::from_secs(count * 3_600);
     assert_eq!(shown.lifetime(), Some(hours(6 * 24)));
     let is_reported = |left| ends_soon(&shown, shown.ends().unwrap() - hours(left)).is_some();

@@ -73,9 +73,9 @@ fn receive(followed: &mut Followed, run: Run) -> Effects {
     effects
 }
 
-fn end(followed: &mut Followed, why: &Ended, belief: Redirect) -> Effects {
+fn end(followed: &mut Followed, why: &Ended, known: Redirect) -> Effects {
     let mut effects = Vec::new();
-    followed.ended(&1, NODE, why, belief, &mut effects);
+    followed.ended(&1, NODE, why, known, &mut effects);
     effects
 }
 
@@ -204,7 +204,7 @@ fn a_hole_that_many_pages_do_not_fill_is_left_to_the_sessions() {
 
 #[test]
 fn a_retry_is_delayed_only_if_no_other_leader_is_known() {
-    let ends = |belief| end(&mut live(1), &Ended::NotLeader(belief), belief);
+    let ends = |known| end(&mut live(1), &Ended::NotLeader(known), known);
     let led = |leader, term| Redirect {
         leader,
         term: Term(term),

@@ -77,12 +77,12 @@ fn an_idle_stream_resumes_unless_its_topic_was_deleted() {
     let topic = name("e.a");
     let feed = both.1.get_mut(&topic).unwrap();
     feed.publish(&draft("e.a", "x"), 0, 0).unwrap();
-    let trace = feed.stream(0).unwrap().trace(0);
+    let remnant = feed.stream(0).unwrap().remnant(0);
     let head = |both: &(World, Topics)| both.1.get(&topic).unwrap().history().unwrap().head();
-    both.1.retire(&topic, Some(trace)).unwrap();
+    both.1.retire(&topic, Some(remnant)).unwrap();
     serve(&mut both, "e.a", Use::Read, None).unwrap();
     assert_eq!(head(&both), pos(101, 1));
-    both.1.retire(&topic, Some(trace)).unwrap();
+    both.1.retire(&topic, Some(remnant)).unwrap();
     both.0.create("e.a", ephemeral()).unwrap();
     both.0.delete("e.a").unwrap();
     let epoch = both.0.effects.deleted[0].1.0 + 1;

@@ -24,7 +24,7 @@ fn one_topic_per_user_does_not_fill_the_cluster_permanently() {
         assert_eq!(world.place(draft("user.4", "hi")), full, "not yet");
         world.idle(1);
         assert_eq!(
-            (world.shard.topic_count(), world.shard.trace_count()),
+            (world.shard.topic_count(), world.shard.remnant_count()),
             (0, 3)
         );
         assert_eq!(world.publish("user.4"), pos(104, 1));
@@ -144,7 +144,7 @@ fn a_forgotten_topic_can_be_ended_and_created_like_any_other() {
         assert_eq!(world.publish("chat"), pos(102, 2));
         world.create("live", ephemeral()).unwrap();
         assert_eq!(world.shard.class_of(&name("live")), Class::Ephemeral);
-        assert_eq!(world.shard.trace_count(), 0);
+        assert_eq!(world.shard.remnant_count(), 0);
     }
 }
 
@@ -199,7 +199,7 @@ fn many_topics_are_forgotten_incrementally() {
     }
     assert_eq!(left, 0);
     let restored = Shard::restore(SHARDS, world.blocks()).unwrap();
-    assert_eq!(restored.trace_count(), 3_000);
+    assert_eq!(restored.remnant_count(), 3_000);
     assert_eq!(restored.freeze().collect::<Vec<_>>(), world.blocks());
 }
 
@@ -221,7 +221,7 @@ fn many_unused_topics_keep_their_rows_on_disk_until_the_shard_needs_room() {
             world.publish(&format!("user.{n}"));
         }
         world.idle(8 * DAY);
-        assert_eq!(world.shard.trace_count(), 6_250);
+        assert_eq!(world.shard.remnant_count(), 6_250);
         world.apply(pressure);
         world.idle(1);
         assert!(world.shard.topic_count() <= 1);

@@ -20,7 +20,7 @@ fn indexes(shard: &Shard) -> Indexes {
             Block::Tombstones(more) => all.stones.extend(more),
             Block::History(_)
             | Block::Keys { .. }
-            | Block::Traces(_)
+            | Block::Remnants(_)
             | Block::Outbound(_)
             | Block::End(_) => {}
         }

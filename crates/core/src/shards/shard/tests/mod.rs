@@ -7,11 +7,11 @@ mod hooks;
 mod indexes;
 mod lifecycle;
 mod outbox;
-mod own;
 mod publish;
 mod random;
 mod readers;
 mod retention;
+mod rule_changes;
 mod snapshots;
 mod trimming;
 

@@ -64,7 +64,7 @@ fn large_topics_and_many_rows_are_cut_into_blocks() {
             Block::Keys { rows, .. } => assert!(rows.len() <= Block::MAX_ROWS),
             Block::Header(_)
             | Block::Tombstones(_)
-            | Block::Traces(_)
+            | Block::Remnants(_)
             | Block::Outbound(_)
             | Block::End(_) => {}
         }

@@ -2,15 +2,15 @@
 
 use std::ops::Bound;
 
-use fanfare_rpc::roster::{SessionInfo, SessionsAsked, SessionsPage};
+use fanfare_rpc::roster::{SessionInfo, SessionsPage, SessionsRequest};
 
 use super::{JOIN_BYTES, Roster, Row};
 
 impl Roster {
     /// Like [`page`](Self::page), but examines as many sessions as it takes to fill the page. It
     /// yields after each slot of sessions, so that it does not block other tasks.
-    pub async fn search(&self, query: &SessionsAsked) -> SessionsPage<SessionInfo> {
-        let SessionsAsked { after, limit, whom } = query;
+    pub async fn search(&self, query: &SessionsRequest) -> SessionsPage<SessionInfo> {
+        let SessionsRequest { after, limit, whom } = query;
         let range = (
             after.map_or(Bound::Unbounded, Bound::Excluded),
             Bound::Unbounded,

@@ -1,14 +1,14 @@
-//! The operations by which the publisher's task overrides the outbox: holding drafts for a new
+//! The operations by which the publisher's task overrides the draft queue: holding drafts for a new
 //! token, cancelling them, and ending their backoff.
 
 use std::time::Duration;
 
 use fanfare_types::code::Outcome;
 
-use super::{Entry, Outbox, Report};
+use super::{DraftQueue, Entry, Report};
 use crate::server_error::{Ending, ServerError, Status};
 
-impl Outbox {
+impl DraftQueue {
     /// Removes a draft from those in flight, and records the error that it got.
     fn remove_failed(&mut self, id: u64, error: Box<ServerError>) -> Option<Entry> {
         let mut row = self.in_flight.remove(&id)?;

@@ -12,7 +12,7 @@ use crate::history::Limits;
 use crate::level::OWN_RULES;
 use crate::name::TopicName;
 use crate::rule::{Class, RuleLayer, RuleTable, Rules};
-use crate::rule_change::{RuleChange, Toll};
+use crate::rule_change::{RuleChange, RuleImpact};
 
 /// Returns a topic's own rules after a change. The class is fixed at creation.
 fn changed(before: &RuleLayer, own: &RuleLayer, whole: bool) -> RuleLayer {
@@ -80,7 +80,12 @@ impl Shard {
 
     /// Returns the impact of a change on one topic that it concerns. `table` is the rule table
     /// after the change. Messages that only files have are counted with a [`Reading`](super::Reading).
-    pub fn toll(&self, change: &RuleChange, table: &RuleTable, info: &TopicInfo) -> Toll {
+    pub fn rule_impact(
+        &self,
+        change: &RuleChange,
+        table: &RuleTable,
+        info: &TopicInfo,
+    ) -> RuleImpact {
         let (after, holds) = self.rules_after(change, table, info);
         let messages = match self
             .reading(&info.name)
@@ -92,7 +97,7 @@ impl Shard {
             }
             None => (self.excess(info, &after)).saturating_sub(self.excess(info, &info.rules)),
         };
-        Toll::of_topic(holds, messages)
+        RuleImpact::of_topic(holds, messages)
     }
 
     /// Returns a topic's rules after a change, and whether the change is what determines them.
@@ -111,7 +116,7 @@ impl Shard {
                     ..configured.rules.clone()
                 };
                 let ruled = table.pattern_of(name) == Some(pattern);
-                let holds = ruled && class == info.rules.class && !rules.meets(&info.own);
+                let holds = ruled && class == info.rules.class && !rules.overlaps(&info.own);
                 (info.own.clone(), holds)
             }
             RuleChange::Pattern(pattern, None) => {

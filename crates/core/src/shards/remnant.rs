@@ -1,6 +1,6 @@
 //! What remains of an unused stream: the point at which it resumes.
 //!
-//! A trace is much smaller than a topic, but is enough to tell a returning reader what it missed,
+//! A remnant is much smaller than a topic, but is enough to tell a returning reader what it missed,
 //! if anything.
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ mod tests;
 
 /// The point at which a stream without retained messages resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trace {
+pub struct Remnant {
     pub epoch: Epoch,
     /// The offset of the next message.
     pub next: Offset,
@@ -30,8 +30,8 @@ pub struct Trace {
     pub used_ms: u64,
 }
 
-impl Trace {
-    /// Creates the trace of a stream that was last used at running time `used_ms`.
+impl Remnant {
+    /// Creates the remnant of a stream that was last used at running time `used_ms`.
     pub(crate) fn of(history: &History, used_ms: u64) -> Self {
         Self {
             epoch: history.epoch(),
@@ -52,9 +52,9 @@ impl Trace {
 /// The xxh3-128 of a secret and a topic name. The secret keeps clients from choosing names that
 /// collide. Part of the stored format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TraceKey(pub u128);
+pub struct RemnantKey(pub u128);
 
-impl TraceKey {
+impl RemnantKey {
     fn new(secret: &Secret, topic: &TopicName) -> Self {
         let mut hash = Xxh3::new();
         hash.update(&secret.0);
@@ -63,46 +63,46 @@ impl TraceKey {
     }
 }
 
-/// Traces by topic name, copied on write. Above [`Traces::MAX`], the least recently used eighth is
-/// evicted.
+/// Remnants by topic name, copied on write. Above [`Remnants::MAX`], the least recently used eighth
+/// is evicted.
 #[derive(Clone, Debug, Default)]
-pub struct Traces {
-    rows: Arc<BTreeMap<TraceKey, Trace>>,
+pub struct Remnants {
+    rows: Arc<BTreeMap<RemnantKey, Remnant>>,
 }
 
-impl Traces {
-    /// Maximum number of traces in a shard, which is about 10 MiB.
+impl Remnants {
+    /// Maximum number of remnants in a shard, which is about 10 MiB.
     pub const MAX: usize = 100_000;
 
-    /// Returns the number of traces.
+    /// Returns the number of remnants.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Returns true if there are no traces.
+    /// Returns true if there are no remnants.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// Returns the trace of a topic, if it has one.
-    pub fn get(&self, secret: &Secret, topic: &TopicName) -> Option<&Trace> {
+    /// Returns the remnant of a topic, if it has one.
+    pub fn get(&self, secret: &Secret, topic: &TopicName) -> Option<&Remnant> {
         if self.is_empty() {
             return None;
         }
-        self.rows.get(&TraceKey::new(secret, topic))
+        self.rows.get(&RemnantKey::new(secret, topic))
     }
 
-    /// Removes and returns the trace of a stream that resumes.
-    pub fn take(&mut self, secret: &Secret, topic: &TopicName) -> Option<Trace> {
+    /// Removes and returns the remnant of a stream that resumes.
+    pub fn take(&mut self, secret: &Secret, topic: &TopicName) -> Option<Remnant> {
         self.get(secret, topic)?;
-        Arc::make_mut(&mut self.rows).remove(&TraceKey::new(secret, topic))
+        Arc::make_mut(&mut self.rows).remove(&RemnantKey::new(secret, topic))
     }
 
-    /// Stores a topic's trace. Returns the highest epoch of the traces that this replaced or
+    /// Stores a topic's remnant. Returns the highest epoch of the remnants that this replaced or
     /// evicted.
-    pub fn keep(&mut self, secret: &Secret, topic: &TopicName, trace: Trace) -> Option<Epoch> {
+    pub fn keep(&mut self, secret: &Secret, topic: &TopicName, remnant: Remnant) -> Option<Epoch> {
         let rows = Arc::make_mut(&mut self.rows);
-        let before = rows.insert(TraceKey::new(secret, topic), trace);
+        let before = rows.insert(RemnantKey::new(secret, topic), remnant);
         let before = before.map(|before| before.epoch);
         if rows.len() <= Self::MAX {
             return before;
@@ -121,24 +121,28 @@ impl Traces {
         highest
     }
 
-    /// Removes all traces.
+    /// Removes all remnants.
     pub(crate) fn clear(&mut self) {
         self.rows = Arc::default();
     }
 
-    /// Returns up to `limit` traces after `key`, in key order.
-    pub(crate) fn after(&self, key: Option<TraceKey>, limit: usize) -> Vec<(TraceKey, Trace)> {
+    /// Returns up to `limit` remnants after `key`, in key order.
+    pub(crate) fn after(
+        &self,
+        key: Option<RemnantKey>,
+        limit: usize,
+    ) -> Vec<(RemnantKey, Remnant)> {
         let from = key.map_or(Unbounded, Excluded);
         let rows = self.rows.range((from, Unbounded)).take(limit);
         rows.map(|(key, row)| (*key, *row)).collect()
     }
 
-    /// Adds a trace from a snapshot. Returns false if it does not sort after all existing ones.
-    pub(crate) fn adopt(&mut self, key: TraceKey, trace: Trace) -> bool {
+    /// Adds a remnant from a snapshot. Returns false if it does not sort after all existing ones.
+    pub(crate) fn adopt(&mut self, key: RemnantKey, remnant: Remnant) -> bool {
         let last = self.rows.last_key_value();
         let next = last.is_none_or(|(last, _)| *last < key);
         if next {
-            Arc::make_mut(&mut self.rows).insert(key, trace);
+            Arc::make_mut(&mut self.rows).insert(key, remnant);
         }
         next
     }

@@ -17,7 +17,7 @@ use crate::position::Position;
 /// Attach responses and end notices go before runs and need no credit, so the edge never waits for
 /// them behind data that it has no room for.
 #[derive(Debug, Default)]
-pub struct Outbox {
+pub struct SendQueue {
     responses: VecDeque<LeaderMessage>,
     runs: VecDeque<(AttachId, Run, Duration)>,
     /// Total bytes in `runs`.
@@ -53,7 +53,7 @@ pub enum Pushed {
     Ended,
 }
 
-impl Outbox {
+impl SendQueue {
     /// Bytes of runs that may be in flight on a link. This is both the initial and the maximum
     /// credit.
     pub const WINDOW: u64 = 4 << 20;

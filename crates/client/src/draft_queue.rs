@@ -115,7 +115,7 @@ impl Entry {
 
 /// The drafts without an outcome, numbered in the order of their submission.
 #[derive(Debug, Default)]
-pub(crate) struct Outbox {
+pub(crate) struct DraftQueue {
     timeouts: PublishTimeouts,
     timeouts_disabled: bool,
     /// When the timeouts were last turned on. None of them starts earlier.
@@ -133,7 +133,7 @@ pub(crate) struct Outbox {
     pub(crate) overtaken: u64,
 }
 
-impl Outbox {
+impl DraftQueue {
     pub(crate) fn new(timeouts: PublishTimeouts) -> Self {
         Self {
             timeouts,

@@ -11,12 +11,12 @@ fn own(world: &mut World, topic: &str, own: RuleLayer, whole: bool) -> Result<To
 }
 
 /// Returns the impact of a change on all topics.
-fn toll(world: &World, change: &RuleChange) -> Toll {
+fn rule_impact(world: &World, change: &RuleChange) -> RuleImpact {
     let table = world.shard.table_after(change);
-    let mut all = Toll::default();
+    let mut all = RuleImpact::default();
     for info in world.shard.list(None, None, 100) {
         if change.concerns(&info.name) {
-            all += world.shard.toll(change, &table, &info);
+            all += world.shard.rule_impact(change, &table, &info);
         }
     }
     all
@@ -80,8 +80,8 @@ fn the_predicted_impact_of_a_change_matches_its_effect() {
         let all = world.shard.list(None, None, 100);
         all.iter().map(TopicInfo::retained).sum()
     };
-    let tolls = changes.map(|change| {
-        let impact = toll(&world, &change);
+    let impacts = changes.map(|change| {
+        let impact = rule_impact(&world, &change);
         let mut table = world.shard.table_after(&change);
         table.version += 1;
         let before = retained(&world);
@@ -95,9 +95,9 @@ fn the_predicted_impact_of_a_change_matches_its_effect() {
         assert_eq!(impact.messages, before - retained(&after), "{change:?}");
         (impact.topics, impact.others, impact.losing, impact.messages)
     });
-    let none = tolls[5].3;
+    let none = impacts[5].3;
     assert_eq!(
-        tolls,
+        impacts,
         [
             (3, 1, 3, 60),
             (3, 1, 3, 15),
