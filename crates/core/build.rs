@@ -10,7 +10,6 @@ const SOURCES: [&str; 2] = ["src", "../types/src"];
 /// hashed until it is listed here, because a hash that covers too little lets a leader discard a
 /// healthy replica of another build.
 const UNREPLICATED: [&str; 3] = ["src/edge", "src/shards/lasting", "src/shards/leader"];
-const INLINE_TESTS: &str = "#[cfg(test)]\nmod tests {";
 
 fn main() -> io::Result<()> {
     let mut files = Vec::new();
@@ -23,9 +22,7 @@ fn main() -> io::Result<()> {
         // Watching a directory would include its tests. A new file is noticed through the `mod` line
         // in its parent.
         println!("cargo:rerun-if-changed={}", file.display());
-        let text = read(&file)?;
-        let end = text.find(INLINE_TESTS).unwrap_or(text.len());
-        hasher.write(&text.as_bytes()[..end]);
+        hasher.write(read(&file)?.as_bytes());
     }
     println!("cargo:rustc-env=FANFARE_RULES={}", hasher.finish().max(1));
     Ok(())

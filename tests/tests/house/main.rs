@@ -164,14 +164,31 @@ fn every_file_has_a_header_and_stays_short() {
     for path in sources() {
         let text = fs::read_to_string(&path).unwrap();
         let shown = path.strip_prefix(root()).unwrap().display().to_string();
-        assert!(text.starts_with("//!"), "{shown} has no //! header");
+        // The scope of a `tests.rs` is that of its parent.
+        let is_described = text.starts_with("//!") || path.ends_with("tests.rs");
+        assert!(is_described, "{shown} has no //! header");
         let lines = text.lines().count();
         assert!(lines <= 500, "{shown} has {lines} lines");
     }
 }
 
-/// Tests belong in the file that they test or in a `tests.rs` below it, and shared helpers in
-/// `testing.rs`.
+/// Cargo rebuilds a crate's dependents when any of its files changes, unless only tests compile it.
+#[test]
+fn a_library_has_no_inline_test_modules() {
+    for (krate, _) in LAYERS.iter().filter(|(krate, _)| *krate != "cli") {
+        let mut files = Vec::new();
+        walk(&root().join("crates").join(krate).join("src"), &mut files);
+        files.retain(|path| path.extension().is_some_and(|e| e == "rs"));
+        for path in files {
+            let text = fs::read_to_string(&path).unwrap();
+            let is_inline = |line: &str| line.contains("mod ") && line.ends_with("tests {");
+            let shown = path.display();
+            assert!(!text.lines().any(is_inline), "{shown}: use a tests.rs");
+        }
+    }
+}
+
+/// Tests belong in a `tests.rs` below the file that they test, and shared helpers in `testing.rs`.
 #[test]
 fn a_test_only_file_is_named_as_one() {
     for path in sources() {

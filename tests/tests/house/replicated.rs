@@ -37,8 +37,7 @@ fn replicated_code_imports_only_what_is_hashed() {
             continue;
         }
         let text = fs::read_to_string(&file).unwrap();
-        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-        let code = product.lines().map(|line| line.split("//").next().unwrap());
+        let code = text.lines().map(|line| line.split("//").next().unwrap());
         for path in code.flat_map(|line| line.split("crate::").skip(1)) {
             let mut words = path.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
             let module = words.next().unwrap();

@@ -54,11 +54,4 @@ impl Slot {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_entry_takes_24_bytes() {
-        assert_eq!(size_of::<Slot>(), 24);
-    }
-}
+mod tests;

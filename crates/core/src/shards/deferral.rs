@@ -47,35 +47,4 @@ impl Deferral {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MS: fn(u64) -> Duration = Duration::from_millis;
-
-    #[test]
-    fn new_entries_wait_for_the_end_of_the_period() {
-        let mut deferral = Deferral::default();
-        deferral.on_commit(41);
-        assert!(deferral.is_spare(41) && !deferral.is_spare(42));
-        for now in [1_200, 1_230, 1_399] {
-            assert_eq!(deferral.send_at(MS(now), 42), Some(MS(1_400)));
-        }
-        assert_eq!(deferral.send_at(MS(1_200), 41), None, "it is catching up");
-    }
-
-    #[test]
-    fn nothing_waits_for_a_while_after_a_slow_commit() {
-        let mut deferral = Deferral::default();
-        deferral.suspend(MS(1_000));
-        assert_eq!(deferral.send_at(MS(2_999), 1), None);
-        assert_eq!(deferral.send_at(MS(3_000), 1), Some(MS(3_200)));
-    }
-
-    #[test]
-    fn a_busy_group_sends_its_delayed_appends_every_few_commits() {
-        let mut deferral = Deferral::default();
-        let sent: Vec<u64> = (1..50).filter(|index| deferral.on_commit(*index)).collect();
-        assert_eq!(sent, [16, 32, 48]);
-        assert!(!deferral.on_commit(3), "an older index changes nothing");
-    }
-}
+mod tests;

@@ -89,19 +89,4 @@ const HOME: &str = "<!doctype html><html lang=\"en\"><meta \
                                <code>/v1/tail</code>.</p></html>\n";
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_code_has_an_explanation_page() {
-        let text = explain(Code::NoQuorum);
-        assert!(
-            text.contains("HTTP 503")
-                && text.contains("not_placed")
-                && text.contains("retry_later")
-        );
-        for code in Code::ALL {
-            assert!(explain(*code).contains(code.title()));
-        }
-    }
-}
+mod tests;

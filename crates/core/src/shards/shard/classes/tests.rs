@@ -1,0 +1,36 @@
+use super::*;
+use crate::rule::RuleLayer;
+
+fn table(rows: &[(&str, Option<Class>)]) -> RuleTable {
+    let mut table = RuleTable::default();
+    for (pattern, class) in rows {
+        let layer = RuleLayer {
+            class: *class,
+            ..RuleLayer::default()
+        };
+        assert!(table.put(pattern.parse().unwrap(), layer));
+    }
+    table
+}
+
+#[test]
+fn only_a_pattern_that_overlaps_an_ephemeral_one_can_end_its_streams() {
+    let live = Some(Class::Ephemeral);
+    let old = table(&[("live.>", live), ("news", None)]);
+    let ended = |rows: &[(&str, Option<Class>)]| may_end_streams(&old, &table(rows));
+    assert!(!ended(&[("live.>", live), ("news", None)]));
+    assert!(!ended(&[
+        ("live.>", live),
+        ("chat.*", None),
+        ("live", None)
+    ]));
+    assert!(!ended(&[("live.>", live), ("news", live)]));
+    assert!(ended(&[("live.>", None)]));
+    assert!(ended(&[]));
+    assert!(ended(&[
+        ("live.>", live),
+        ("news", None),
+        ("live.a.b", None)
+    ]));
+    assert!(ended(&[("live.>", live), ("news", None), ("*.a", None)]));
+}

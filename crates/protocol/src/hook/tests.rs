@@ -1,0 +1,19 @@
+use fanfare_types::gap::{GapReason, TrimmedBy};
+use fanfare_types::id::ShardId;
+
+use super::*;
+
+#[test]
+fn a_gap_without_a_topic_has_the_time_of_sending() {
+    let lost = HookBody::Lost {
+        shard: ShardId(0),
+        reason: GapReason::Trimmed(TrimmedBy::Budget),
+        missed: 3,
+        total: 9,
+    };
+    let expected = concat!(
+        r#"{"type":"items","timestamp":"1970-01-01T00:00:01.500Z","hook":"orders","#,
+        r#""items":[{"type":"gap","reason":"trimmed","by":"budget","missed":3}]}"#
+    );
+    assert_eq!(str::from_utf8(&body("orders", &lost, 1_500)), Ok(expected));
+}

@@ -1,0 +1,31 @@
+use super::*;
+
+#[test]
+fn the_fingerprint_ignores_the_order_of_patterns() {
+    let config = |subscribe: [&str; 2], open| {
+        let mut config = Config::default();
+        config.auth.anonymous.subscribe = subscribe.map(str::to_owned).to_vec();
+        config.insecure_open = open;
+        config
+    };
+    let fingerprint = |config: &Config| access(config, None)();
+    let one = fingerprint(&config(["a", "b"], false));
+    assert_eq!(one, fingerprint(&config(["b", "a"], false)));
+    assert_ne!(one, fingerprint(&config(["b", "c"], false)));
+    assert_ne!(one, fingerprint(&config(["a", "b"], true)));
+}
+
+#[test]
+fn allowed_hosts_include_the_advertised_name() {
+    let config = Edge {
+        allowed_hosts: vec!["Push.example".to_owned()],
+        advertise: "N1:8080".to_owned(),
+        ..Edge::default()
+    };
+    let hosts = hosts(&config);
+    assert!(
+        ["push.example", "n1"]
+            .iter()
+            .all(|name| hosts.iter().any(|host| host == name))
+    );
+}
