@@ -85,11 +85,11 @@ impl State {
     }
 
     /// Starts the next snapshot immediately if one is due, because logs may grow faster than one
-    /// snapshot per round can handle.
+    /// snapshot per round can handle. After a failure the same one would be due, so that waits.
     pub(super) fn on_written(&mut self, written: &Result<u64, SnapshotError>, me: &ShardsRef) {
         let now = self.shared.deps.now();
         self.snapshots.ended(written, now);
-        if !self.stopping {
+        if !self.stopping && written.is_ok() {
             self.snapshot(now, me);
         }
     }
