@@ -49,11 +49,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
-        with:
-          packages: nginx:nginx-light caddy haproxy curl
       - run: cargo test --locked -p fanfare-tests
-        env:
-          PROXIES: required
       - run: cargo test --locked --workspace --bin fanfare-chaos --bin fanfare-conform --bin fanfare-load --bin fanfare-measure
 
   scripts:

@@ -14,7 +14,7 @@ use fanfare_host::{Disk, Open};
 use parking_lot::Mutex;
 
 use crate::dirs::parse;
-use crate::disk::{create_dir, is_bad_data};
+use crate::disk::create_dir;
 use crate::wal::bit_flips::correct_bit_flips;
 use crate::wal::quarantine::{free_name, set_aside};
 use crate::wal::{Job, Record, RecordKind, Wal, WalOptions, survey};

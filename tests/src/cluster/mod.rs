@@ -79,7 +79,9 @@ impl Cluster {
         simulated::block_on(async |world| {
             let plan = setup.plan(dir.path())?;
             let nodes = simulated::Nodes::start(world, &plan, setup).await?;
-            Self::new(Nodes::Simulated(nodes), plan)?.play(story).await
+            Self::new(Nodes::Simulated(Box::new(nodes)), plan)?
+                .play(story)
+                .await
         })
     }
 
@@ -94,7 +96,7 @@ impl Cluster {
         init_logs();
         let dir = tempfile::tempdir()?;
         let plan = setup.plan(dir.path())?;
-        let cluster = Self::new(Nodes::start_real(&plan, &setup)?, plan)?;
+        let cluster = Self::new(Nodes::start_real(&plan, setup)?, plan)?;
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().build()?.block_on(cluster.play(story))
     }

@@ -17,13 +17,13 @@ use crate::{process, wait};
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) enum Nodes {
-    Simulated(simulated::Nodes),
+    Simulated(Box<simulated::Nodes>),
     Real(Arc<dev::Cluster>),
 }
 
 impl Nodes {
-    pub(super) fn start_real(plan: &Plan, setup: &Setup) -> Result<Self> {
-        let node = |at| {
+    pub(super) fn start_real(plan: &Plan, setup: Setup) -> Result<Self> {
+        let node = move |at| {
             let mut node = setup.node(plan, at);
             let raft = &mut node.config.raft;
             raft.election = process::election().unwrap_or(raft.election);

@@ -50,7 +50,7 @@ pub(super) fn block_on(test: impl AsyncFnOnce(World) -> Result<()>) -> Result<()
 pub(super) struct Nodes {
     world: World,
     plan: Plan,
-    setup: Box<Setup>,
+    setup: Setup,
     running: Vec<Mutex<Option<Running>>>,
 }
 
@@ -79,7 +79,7 @@ impl Nodes {
         let nodes = Self {
             world,
             plan: plan.clone(),
-            setup: Box::new(setup),
+            setup,
             running: plan.nodes.iter().map(|_| Mutex::default()).collect(),
         };
         for own in &plan.nodes {

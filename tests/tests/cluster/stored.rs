@@ -39,7 +39,7 @@ async fn data_stored_by_earlier_releases_is_readable() -> Result<()> {
         opened.with_context(|| packed.display().to_string())
     };
     stream::iter(entries)
-        .try_for_each_concurrent(3, |expected| open(expected))
+        .try_for_each_concurrent(3, &open)
         .await
 }
 

@@ -17,7 +17,7 @@ use crate::support::{
 };
 
 fn client(cluster: &Cluster, at: usize) -> Result<Client> {
-    Ok(machine::client(&[&cluster.node(at).edge])?)
+    machine::client(&[&cluster.node(at).edge])
 }
 
 fn offsets(page: &History) -> Vec<u64> {

@@ -5,7 +5,7 @@ mod night;
 mod page;
 mod world;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use page::Page;
@@ -50,10 +50,7 @@ fn verify_pages(pages: &[&str]) -> Result<()> {
             world.configure(lines)?;
             continue;
         }
-        let begun = Instant::now();
         let output = runtime.block_on(world.run(&step.script, BLOCK));
-        let took = begun.elapsed().as_secs_f64();
-        eprintln!("{took:6.1} s  line {}, {}", step.line, step.heading);
         let place = || {
             format!(
                 "line {}, section \"{}\":\n{}\n{}",

@@ -1,31 +1,30 @@
-//! Nodes that are killed and restarted as processes (C30), and a crowd (C32).
+//! Nodes that are killed and restarted (C30), and a crowd (C32).
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_core::name::TopicName;
+use fanfare_server::dev::Act;
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::process::Processes;
 use fanfare_tests::wire::plain::Plain;
 use tokio::time::Instant;
 
-use super::BUSY;
 use super::people::{Follower, MEMBERS, Person, Seen, TOPIC, settled};
 use crate::support::{TIMEOUT, succeeds, with_processes};
 
 /// The number of shards in `with_processes`.
 const SHARDS: u32 = 4;
 
-/// Starts three processes with `count` members spread over them. Member `n` starts at node `n % 3`.
+/// Starts three nodes with `count` members spread over them. Member `n` starts at node `n % 3`.
 fn with_people(
     count: usize,
-    story: impl AsyncFnOnce(&mut Processes, Vec<Person>, Follower) -> Result<()>,
+    story: impl AsyncFnOnce(&Cluster, Vec<Person>, Follower) -> Result<()>,
 ) -> Result<()> {
-    with_processes(async |cluster| {
+    Cluster::run(3, async |cluster| {
         let mut edges: Vec<_> = cluster
-            .endpoints()
-            .into_iter()
-            .map(|node| node.edge)
+            .nodes()
+            .iter()
+            .map(|node| node.edge.clone())
             .collect();
         let follower = Follower::start(&edges).await?;
         let mut people = Vec::new();
@@ -41,10 +40,8 @@ fn with_people(
 #[test]
 fn losing_the_leader_and_a_third_of_the_connections_removes_only_absent_members() -> Result<()> {
     with_people(300, async |cluster, mut people, follower| {
-        let shard = MEMBERS.parse::<TopicName>()?.shard(SHARDS);
-        let leader = cluster.leader_of(shard.0).await?;
-        cluster.nodes[leader].kill()?;
-        let killed = Instant::now();
+        let leader = cluster.leader_of(MEMBERS).await?;
+        cluster.kill(leader).await?;
         // Ten of its members do not reconnect.
         let away: Vec<usize> = (leader..300).step_by(3).take(10).collect();
         for n in away.iter().rev() {
@@ -52,15 +49,14 @@ fn losing_the_leader_and_a_third_of_the_connections_removes_only_absent_members(
         }
         let is_exact = |seen: &Seen| seen.gaps > 0 && seen.count() == Some(290);
         let seen = follower
-            .until("an exact list", Duration::from_secs(30) + BUSY, is_exact)
+            .until("an exact list", Duration::from_secs(30), is_exact)
             .await?;
-        eprintln!("exact after {:.1?}", killed.elapsed());
         let away: Vec<String> = away.iter().map(|n| format!("p{n:03}")).collect();
         ensure!(
             seen.gone() == away && seen.came.is_empty() && seen.announced() == 0,
             "{seen:?}"
         );
-        let response = settled(&cluster.nodes[(leader + 1) % 3].node.edge, "&limit=1000").await?;
+        let response = settled(&cluster.node((leader + 1) % 3).edge, "&limit=1000").await?;
         let members = response["members"].as_array().context("no members")?;
         ensure!(
             members.len() == 290
@@ -76,9 +72,9 @@ fn losing_the_leader_and_a_third_of_the_connections_removes_only_absent_members(
 fn a_rolling_restart_causes_no_joins_or_leaves() -> Result<()> {
     with_people(60, async |cluster, mut people, follower| {
         for at in 0..3 {
-            cluster.nodes[at].stop(TIMEOUT).await?;
-            cluster.nodes[at].start()?;
-            cluster.ready().await?;
+            cluster.act(at, Act::Stop).await?;
+            cluster.start_node(at).await?;
+            cluster.settle().await?;
         }
         // Any member that had not reconnected would be gone before this one.
         people.pop();

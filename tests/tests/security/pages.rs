@@ -306,7 +306,7 @@ fn s73_user_content_cannot_inject_an_element() -> Result<()> {
 
 #[test]
 fn s74_every_response_has_the_security_headers() -> Result<()> {
-    Cluster::run(1, async |cluster| {
+    Cluster::run_real(1, async |cluster| {
         let edge = &cluster.node(0).edge;
         let evil = "Host: evil.example\r\n";
         let mut client = Plain::open(edge).await?;

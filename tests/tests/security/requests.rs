@@ -1,5 +1,7 @@
 //! Malicious HTTP/1.1 requests are rejected or disconnected, and nothing in them is published.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
@@ -161,9 +163,10 @@ async fn endless(edge: &str) -> Result<()> {
     writes.write_all(head.as_bytes()).await?;
     let piece = [&b"10000\r\n"[..], &vec![b'x'; 64 << 10], b"\r\n"].concat();
     let sends = async {
-        let mut sent = 0;
+        let (mut sent, mut pace) = (0, tokio::time::interval(Duration::from_millis(10)));
         while writes.write_all(&piece).await.is_ok() {
             sent += piece.len();
+            pace.tick().await;
         }
         sent
     };

@@ -18,7 +18,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl Leadership {
     /// Proposes one entry at a time, until the leadership ends.
     pub(crate) async fn run_announcements(self: Arc<Self>) {
-        self.over.run_until_cancelled(self.announce()).await;
+        self.over
+            .run_until_cancelled(Box::pin(self.announce()))
+            .await;
     }
 
     async fn announce(&self) {

@@ -9,6 +9,7 @@ use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ShardId};
 use fanfare_host::{MemDisk, RealClock, Tasks};
 
 use super::*;
+use crate::disk::is_bad_data;
 use crate::testing::{
     Counter, DIR, LOG, Numbers, TestNetwork, append, bytes_of, files_below, open_store, put_file,
 };

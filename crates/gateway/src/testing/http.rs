@@ -17,7 +17,7 @@ use serde_json::Value;
 use tower::ServiceExt as _;
 
 use super::Fixture;
-use super::pipe::pipe;
+use super::pipe;
 
 /// The URI that publishes to the topic `news`.
 pub(crate) const NEWS: &str = "/v1/publish?topic=news";
