@@ -62,6 +62,7 @@ jobs:
       matrix:
         include:
           - { script: openapi }
+          - { script: proxy }
           - { script: dialects }
           - { script: outbound }
           - { script: clients }
