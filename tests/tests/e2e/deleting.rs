@@ -143,7 +143,7 @@ fn the_client_deletes_although_its_node_was_the_leader_and_has_died() -> Result<
         let position: Position = cluster.position("chat", 2).await?.parse()?;
         let leader = cluster.leader_of("chat").await?;
         let other = (leader + 1) % 3;
-        let edges: Vec<_> = cluster.nodes().iter().map(|node| &node.edge).collect();
+        let edges = [leader, other].map(|at| &cluster.node(at).edge);
         let client = machine::client(&edges)?;
         cluster.kill(leader).await?;
 
