@@ -218,9 +218,7 @@ impl Process {
 
     /// Returns the current value of a metric.
     pub async fn metric(&self, name: &str) -> Result<f64> {
-        let text = http::get(&self.ops, "/metrics").await?.text();
-        let value = http::metrics(&text).get(name).copied();
-        value.with_context(|| format!("{} has no metric {name}", self.name))
+        http::metric(&self.ops, name).await
     }
 
     /// Sends SIGTERM, and fails unless the process exits with code 0 within `limit`.
@@ -266,16 +264,7 @@ impl Process {
 
     /// Waits until `/readyz` reports that the node is ready.
     pub async fn ready(&self) -> Result<()> {
-        let ready = wait::until("readiness", TIMEOUT, || async {
-            let response = http::get(&self.ops, "/readyz").await?;
-            ensure!(
-                response.status.is_success(),
-                "{} {}",
-                response.status,
-                response.text()
-            );
-            Ok(())
-        });
+        let ready = wait::until("readiness", TIMEOUT, || http::ensure_ready(&self.ops));
         ready
             .await
             .with_context(|| format!("{}:\n{}", self.name, self.tail()))
@@ -284,6 +273,16 @@ impl Process {
     /// Returns all that the node has logged.
     pub fn logged(&self) -> String {
         fs::read_to_string(self.log()).unwrap_or_default()
+    }
+
+    /// Waits until the log has all these parts, and returns it.
+    pub async fn wait_for_log(&self, parts: &[&str]) -> Result<String> {
+        wait::until(&format!("{parts:?} in the log"), TIMEOUT, || async {
+            let log = self.logged();
+            ensure!(parts.iter().all(|part| log.contains(part)), "{log}");
+            Ok(log)
+        })
+        .await
     }
 
     /// Returns the last lines of the log, for error messages.

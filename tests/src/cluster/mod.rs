@@ -4,6 +4,7 @@
 
 mod bridge;
 mod nodes;
+mod partition;
 mod setup;
 mod simulated;
 
@@ -12,10 +13,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::position::Position;
 use fanfare_core::view::View;
+use fanfare_server::config::Config;
 use fanfare_server::dev::{Act, Addresses, ClusterHandle, Plan};
 use futures_util::future::join_all;
 use tonic::transport::Channel;
@@ -30,6 +32,7 @@ use crate::wire::http;
 use crate::wire::session::Node;
 pub use bridge::Pacer;
 use nodes::Nodes;
+pub use partition::Partition;
 pub use setup::{Logs, Setup};
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -54,6 +57,8 @@ pub struct Cluster {
     nodes: Vec<Node>,
     ops: Vec<String>,
     plan: Plan,
+    /// The number of storage nodes, including the spare ones.
+    storage: usize,
     /// A token that grants everything, if the nodes have a secret.
     operator: Option<String>,
 }
@@ -77,9 +82,9 @@ impl Cluster {
         init_logs();
         let dir = tempfile::tempdir()?;
         simulated::block_on(async |world| {
-            let plan = setup.plan(dir.path())?;
+            let (plan, edges) = (setup.plan(dir.path())?, setup.edges);
             let nodes = simulated::Nodes::start(world, &plan, setup).await?;
-            Self::new(Nodes::Simulated(Box::new(nodes)), plan)?
+            Self::new(Nodes::Simulated(Box::new(nodes)), plan, edges)?
                 .play(story)
                 .await
         })
@@ -95,13 +100,13 @@ impl Cluster {
     pub fn run_real_with(setup: Setup, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
         init_logs();
         let dir = tempfile::tempdir()?;
-        let plan = setup.plan(dir.path())?;
-        let cluster = Self::new(Nodes::start_real(&plan, setup)?, plan)?;
+        let (plan, edges) = (setup.plan(dir.path())?, setup.edges);
+        let cluster = Self::new(Nodes::start_real(&plan, setup)?, plan, edges)?;
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().build()?.block_on(cluster.play(story))
     }
 
-    fn new(inner: Nodes, plan: Plan) -> Result<Self> {
+    fn new(inner: Nodes, plan: Plan, edges: usize) -> Result<Self> {
         let node = |own: &Addresses| Node {
             edge: own.edge.to_string(),
             grpc: own.grpc.to_string(),
@@ -111,12 +116,17 @@ impl Cluster {
             nodes: plan.nodes.iter().map(node).collect(),
             ops: plan.nodes.iter().map(|own| own.ops.to_string()).collect(),
             operator: setup::operator_token(&plan.auth)?,
+            storage: plan.nodes.len() - edges,
             plan,
         })
     }
 
     async fn play(&self, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
         self.settle().await?;
+        for at in self.storage..self.nodes.len() {
+            self.start_node(at).await?;
+            self.ready(at).await?;
+        }
         wait::within("the story", TEST_TIMEOUT, Box::pin(story(self))).await?
     }
 
@@ -125,7 +135,7 @@ impl Cluster {
     /// after messages would wait for a confirmation.
     pub async fn settle(&self) -> Result<()> {
         wait::until("the cluster to settle", LIMIT, || async {
-            let all = 0..self.nodes.len();
+            let all = 0..self.storage;
             let running = all.filter_map(|at| Some((at, self.inner.inspector(at)?)));
             let (mut versions, mut served) = (Vec::new(), 0);
             for (at, inspector) in running {
@@ -153,7 +163,7 @@ impl Cluster {
         &self.nodes[at]
     }
 
-    /// Returns the addresses of all nodes, including the spare ones.
+    /// Returns the addresses of all nodes, including the spare ones and the edge nodes.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
@@ -270,11 +280,7 @@ impl Cluster {
     /// Waits until a node has at least `least` sessions.
     pub async fn sessions(&self, at: usize, least: u64) -> Result<()> {
         wait::until("sessions", LIMIT, || async {
-            let text = http::get(&self.ops[at], "/metrics").await?.text();
-            let open = http::metrics(&text)
-                .get("fanfare_sessions")
-                .copied()
-                .unwrap_or(0.0);
+            let open = http::metric(&self.ops[at], "fanfare_sessions").await?;
             ensure!(open >= least as f64, "{open} sessions");
             Ok(())
         })
@@ -356,7 +362,7 @@ impl Cluster {
             if leader != to {
                 // Retry until the successor is able to take over.
                 let begun = self.begin_transfer(shard, to).await?;
-                anyhow::bail!("node {leader} leads; begun: {begun}");
+                bail!("node {leader} leads; begun: {begun}");
             }
             Ok(())
         })
@@ -386,6 +392,20 @@ impl Cluster {
     /// Starts a node and waits until it is ready.
     pub async fn start_node(&self, at: usize) -> Result<()> {
         self.act(at, Act::Start).await
+    }
+
+    /// Waits until `/readyz` says that a node can take clients.
+    pub async fn ready(&self, at: usize) -> Result<()> {
+        wait::until("readiness", LIMIT, || http::ensure_ready(&self.ops[at])).await
+    }
+
+    /// Changes a node's configuration from its next start on.
+    pub fn configure(&self, at: usize, edit: impl FnOnce(&mut Config)) -> Result<()> {
+        let Nodes::Simulated(nodes) = &self.inner else {
+            bail!("only a node on simulated time can be configured again");
+        };
+        edit(&mut nodes.configs[at].lock());
+        Ok(())
     }
 
     /// Applies an action to a node.

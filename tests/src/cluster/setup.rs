@@ -1,6 +1,6 @@
 //! The configuration of a test cluster.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,10 +8,11 @@ use anyhow::Result;
 use fanfare_core::grant::Grants;
 use fanfare_host::{DiskLayer, FailPoints, Faults};
 use fanfare_server::barrier::Barriers;
-use fanfare_server::config::{Auth, Config, Edge};
+use fanfare_server::config::{Auth, Config, Edge, Role};
 use fanfare_server::dev::{Addresses, NodePlan, Plan, Times};
 use fanfare_server::token::Claims;
 
+use super::partition::Partition;
 use crate::port::free_address;
 use crate::wire::machine;
 
@@ -22,6 +23,10 @@ pub struct Setup {
     pub nodes: usize,
     /// Additional nodes that join when the test starts them.
     pub spare: usize,
+    /// Edge nodes, named `e1` and so on. Their indexes follow those of the storage nodes.
+    pub edges: usize,
+    /// Lets the test cut off a node, on simulated time. The test keeps a clone to control it.
+    pub partition: Option<Partition>,
     /// Each node's history budget in bytes, or `None` for the default.
     pub history_budget: Option<u64>,
     /// Each node's `history.disk` in bytes, or `None` for the default.
@@ -61,7 +66,7 @@ impl Setup {
 
     pub(super) fn plan(&self, dir: &Path) -> Result<Plan> {
         let free = || anyhow::Ok(free_address()?.parse()?);
-        let nodes = (0..self.nodes + self.spare).map(|_| {
+        let nodes = (0..self.nodes + self.spare + self.edges).map(|_| {
             Ok(Addresses {
                 edge: free()?,
                 grpc: free()?,
@@ -71,7 +76,7 @@ impl Setup {
         });
         Ok(Plan {
             nodes: nodes.collect::<Result<_>>()?,
-            spare: self.spare,
+            spare: self.spare + self.edges,
             dir: dir.to_owned(),
             shards: if self.shards == 0 { 2 } else { self.shards },
             workers: 2,
@@ -86,6 +91,11 @@ impl Setup {
     pub(super) fn node(&self, plan: &Plan, at: usize) -> NodePlan {
         let mut node = plan.node(at, &Config::default());
         let NodePlan { config, mode, .. } = &mut node;
+        if let Some(edge) = at.checked_sub(self.nodes + self.spare) {
+            config.role = Role::Edge;
+            config.name = format!("e{}", edge + 1);
+            config.data = PathBuf::new();
+        }
         config.history.budget = self.history_budget.unwrap_or(config.history.budget);
         config.history.disk = self.history_disk.unwrap_or(config.history.disk);
         if let Some(logs) = self.logs {

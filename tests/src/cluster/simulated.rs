@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use fanfare_host::simulated::{InlineDisk, Machine, Network, PausedClock};
-use fanfare_host::{Clock, Disk, RealClock, RealDisk, SystemRng, VolatileDisk};
-use fanfare_server::dev::{Act, ClusterHandle, NodePlan, Plan};
+use fanfare_host::{Clock, Connector, Disk, RealClock, RealDisk, SystemRng, VolatileDisk};
+use fanfare_server::config::Config;
+use fanfare_server::dev::{Act, ClusterHandle, Plan};
 use fanfare_server::node::{Deps, Listeners, Node, Removed};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::partition::RelayConnector;
 use super::{LIMIT, Setup, TEST_TIMEOUT, bridge};
 use crate::wait;
 use crate::wire::machine;
@@ -51,6 +53,8 @@ pub(super) struct Nodes {
     world: World,
     plan: Plan,
     setup: Setup,
+    /// The configuration of each node at its next start.
+    pub(super) configs: Vec<Mutex<Config>>,
     running: Vec<Mutex<Option<Running>>>,
 }
 
@@ -76,9 +80,11 @@ impl Drop for Power {
 impl Nodes {
     /// Starts the founders and waits until they are ready.
     pub(super) async fn start(world: World, plan: &Plan, setup: Setup) -> Result<Self> {
+        let configs = (0..plan.nodes.len()).map(|at| Mutex::new(setup.node(plan, at).config));
         let nodes = Self {
             world,
             plan: plan.clone(),
+            configs: configs.collect(),
             setup,
             running: plan.nodes.iter().map(|_| Mutex::default()).collect(),
         };
@@ -97,7 +103,7 @@ impl Nodes {
         match act {
             Act::Start => {
                 ensure!(self.running[at].lock().is_none(), "it is already running");
-                let running = self.power_on(self.setup.node(&self.plan, at)).await?;
+                let running = self.power_on(at).await?;
                 *self.running[at].lock() = Some(running);
                 self.ready(at).await?;
             }
@@ -117,7 +123,9 @@ impl Nodes {
         Ok(())
     }
 
-    async fn power_on(&self, plan: NodePlan) -> Result<Running> {
+    async fn power_on(&self, at: usize) -> Result<Running> {
+        let mut plan = self.setup.node(&self.plan, at);
+        plan.config = self.configs[at].lock().clone();
         let power = Power {
             machine: self.world.network.machine(),
             disk: VolatileDisk::new(Arc::new(InlineDisk::new(RealDisk, LATENCY))),
@@ -130,7 +138,7 @@ impl Nodes {
             clock: Arc::clone(&self.world.clock),
             rng: Arc::new(SystemRng),
             disk,
-            connector: Arc::new(power.machine.clone()),
+            connector: self.connector(at, power.machine.clone()),
             listeners: Listeners {
                 edge: power.machine.listen(plan.config.edge.listen)?,
                 grpc: power.machine.listen(plan.config.grpc.listen)?,
@@ -140,6 +148,19 @@ impl Nodes {
         };
         let node = Node::start(plan.config, deps, plan.mode).await?;
         Ok(Running { node, power })
+    }
+
+    fn connector(&self, own: usize, machine: Machine) -> Arc<dyn Connector> {
+        let Some(partition) = self.setup.partition.clone() else {
+            return Arc::new(machine);
+        };
+        let peers = self.plan.nodes.iter().map(|node| node.peer.to_string());
+        Arc::new(RelayConnector {
+            partition,
+            machine,
+            own,
+            peers: peers.collect(),
+        })
     }
 
     async fn ready(&self, at: usize) -> Result<()> {

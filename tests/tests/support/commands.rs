@@ -7,12 +7,12 @@ use fanfare_tests::cluster::Pacer;
 use fanfare_tests::operator::CommandOutput;
 use fanfare_tests::port::free_address;
 use fanfare_tests::process::binary;
-use fanfare_tests::wait::within;
+use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::session::Node;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 
-use super::{TIMEOUT, Terminal};
+use super::{TIMEOUT, Terminal, contains};
 
 /// Builds `fanfare ARGS`, with its output captured.
 pub fn command(args: &[&str]) -> Result<Command> {
@@ -57,6 +57,15 @@ pub async fn piped_with(node: &Node, args: &[&str], env: &[(&str, &str)]) -> Res
 /// Like `piped`, for a command that must succeed. Returns its standard output.
 pub async fn succeeds(node: &Node, args: &[&str]) -> Result<String> {
     Ok(piped(node, args).await?.done()?.stdout)
+}
+
+/// Waits until `cluster status` prints all these parts.
+pub async fn status_with(node: &Node, parts: &[&str]) -> Result<CommandOutput> {
+    until("the status", TIMEOUT, || async {
+        let output = piped(node, &["cluster", "status"]).await?;
+        contains(&output.stdout, parts).map(|()| output)
+    })
+    .await
 }
 
 /// A running command.

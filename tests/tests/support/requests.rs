@@ -7,13 +7,14 @@ use fanfare_host::Stream;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
+pub use fanfare_tests::wire::http::metric;
 use fanfare_tests::wire::http::{self, HttpResponse};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tonic::Code;
 
-use super::TIMEOUT;
+use super::{TIMEOUT, contains};
 
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
@@ -66,6 +67,14 @@ pub async fn publish_keyed(edge: &str, topic: &str, key: &str, text: &str) -> Re
     send_as(edge, Method::POST, &path, None, &headers, text).await
 }
 
+/// Publishes text with a key, and retries until it is acked.
+pub async fn wait_for_ack(edge: &str, topic: &str, key: &str, text: &str) -> Result<()> {
+    until("an ack", TIMEOUT, || async {
+        expect_status(&publish_keyed(edge, topic, key, text).await?, 200)
+    })
+    .await
+}
+
 /// Publishes a batch of JSON lines.
 pub async fn post_batch(edge: &str, token: Option<&str>, lines: &str) -> Result<HttpResponse> {
     let path = "/v1/publish/batch?timeout=30";
@@ -87,13 +96,6 @@ pub fn ephemeral() -> pb::Rules {
     }
 }
 
-/// Returns the value of a metric. `name` includes any labels.
-pub async fn metric(ops: &str, name: &str) -> Result<f64> {
-    let text = http::get(ops, "/metrics").await?.text();
-    let value = http::metrics(&text).get(name).copied();
-    value.with_context(|| format!("no metric {name}"))
-}
-
 /// Returns the sum of a metric over all nodes.
 pub async fn metric_total(cluster: &Cluster, name: &str) -> Result<f64> {
     let mut sum = 0.0;
@@ -109,6 +111,26 @@ pub async fn wait_for_metric(ops: &str, name: &str, expected: f64) -> Result<()>
         let found = metric(ops, name).await?;
         ensure!(found == expected, "{found}, not {expected}");
         Ok(())
+    })
+    .await
+}
+
+/// Waits until a metric is above zero, and returns it.
+pub async fn wait_for_count(ops: &str, name: &str) -> Result<f64> {
+    until(name, TIMEOUT, || async {
+        let found = metric(ops, name).await?;
+        ensure!(found > 0.0, "it is 0");
+        Ok(found)
+    })
+    .await
+}
+
+/// Waits until `/readyz` says that a node is not ready, for a reason with all these parts.
+pub async fn unready_because(ops: &str, parts: &[&str]) -> Result<()> {
+    until("the reason", TIMEOUT, || async {
+        let response = http::get(ops, "/readyz").await?;
+        expect_status(&response, 503)?;
+        contains(&response.text(), parts)
     })
     .await
 }

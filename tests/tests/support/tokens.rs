@@ -2,12 +2,29 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use fanfare_server::config::Hidden;
+use fanfare_tests::cluster::Setup;
 use fanfare_tests::wire::machine;
 use jsonwebtoken::{Algorithm, EncodingKey};
 use serde_json::{Value, json};
 
 /// The secret shared by the nodes and the token issuer of these tests.
 pub const SECRET: &str = "a-secret-of-stories-that-has-32-bytes-and-more";
+
+/// Configures open nodes that also accept tokens.
+pub fn with_secret(nodes: usize) -> Setup {
+    let mut setup = Setup::of(nodes);
+    setup.auth.secret = Hidden(SECRET.to_owned());
+    setup
+}
+
+/// Configures nodes that require a token for everything.
+pub fn requiring_tokens(nodes: usize) -> Setup {
+    Setup {
+        closed: true,
+        ..with_secret(nodes)
+    }
+}
 
 /// Seconds since 1970.
 pub fn now() -> u64 {

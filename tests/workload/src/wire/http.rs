@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -188,4 +188,18 @@ pub fn metrics(text: &str) -> BTreeMap<String, f64> {
         Some((name.to_owned(), value.parse().ok()?))
     })
     .collect()
+}
+
+/// Returns the value of a metric at an ops address. `name` includes any labels.
+pub async fn metric(ops: &str, name: &str) -> Result<f64> {
+    let text = get(ops, "/metrics").await?.text();
+    let value = metrics(&text).get(name).copied();
+    value.with_context(|| format!("{ops} has no metric {name}"))
+}
+
+/// Fails with the reason if the node at this ops address is not ready.
+pub async fn ensure_ready(ops: &str) -> Result<()> {
+    let response = get(ops, "/readyz").await?;
+    ensure!(response.status == 200, "{}", response.text());
+    Ok(())
 }
