@@ -5,7 +5,6 @@ pub mod certificates;
 pub mod cluster;
 pub mod load;
 pub mod operator;
-pub mod partition;
 pub mod port;
 pub mod process;
 pub mod tunnel;

@@ -12,9 +12,12 @@ use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::load::Traffic;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
-use fanfare_tests::wire::http;
 
-use crate::support::{TIMEOUT, contains, expect_status, load_plan, post_text, publish_keyed};
+use super::history::files;
+use crate::support::{
+    TIMEOUT, contains, expect_status, load_plan, post_text, publish_keyed, unready_because,
+    wait_for_ack,
+};
 
 /// The number of shards in `with_faults`.
 pub const SHARDS: u32 = 2;
@@ -48,20 +51,11 @@ fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_sp
         faults[leader].set_space(full());
         cluster.new_leader_of("load.0", leader).await?;
         wait_for_full_nodes(cluster, 1).await?;
-        until("the node to be unready", TIMEOUT, || async {
-            let ready = http::get(cluster.ops(leader), "/readyz").await?;
-            ensure!(ready.text().contains("disk is full"), "{}", ready.text());
-            Ok(())
-        })
-        .await?;
+        unready_because(cluster.ops(leader), &["disk is full"]).await?;
         // The other nodes keep accepting messages.
         traffic.acks(100, TIMEOUT).await?;
         faults[leader].set_space(None);
-        until("free space again", TIMEOUT, || async {
-            let ready = http::get(cluster.ops(leader), "/readyz").await?;
-            expect_status(&ready, 200)
-        })
-        .await?;
+        cluster.ready(leader).await?;
         traffic.acks(100, TIMEOUT).await?;
         let (outcome, _) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");
@@ -111,24 +105,14 @@ fn with_three_full_disks_every_publish_fails_definitely_until_space_is_freed() -
         for disk in faults {
             disk.set_space(None);
         }
-        until("publishing to recover", TIMEOUT, || async {
-            let response = publish_keyed(&cluster.node(2).edge, "news", "more", "more").await?;
-            expect_status(&response, 200)
-        })
-        .await?;
+        wait_for_ack(&cluster.node(2).edge, "news", "more", "more").await?;
         cluster.head(0, "news", 6).await
     })
 }
 
 fn segments(data: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(data.join("log"))? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|end| end == "wal") {
-            found.push(path);
-        }
-    }
-    found.sort();
+    let mut found = files::all(&data.join("log"))?;
+    found.retain(|path| path.extension().is_some_and(|end| end == "wal"));
     Ok(found)
 }
 
@@ -231,11 +215,7 @@ fn corruption_under_a_running_leader_loses_nothing() -> Result<()> {
         // One node is down and misses the following messages.
         cluster.kill(2).await?;
         for key in ["a", "b", "c"] {
-            until("a majority of two", TIMEOUT, || async {
-                let response = publish_keyed(&cluster.node(0).edge, "rot", key, body).await?;
-                expect_status(&response, 200)
-            })
-            .await?;
+            wait_for_ack(&cluster.node(0).edge, "rot", key, body).await?;
         }
         // After a restart, the other two have the messages only on disk.
         cluster.kill(0).await?;
@@ -299,28 +279,6 @@ fn a_truncated_log_refuses_to_start_and_nothing_is_touched() -> Result<()> {
 
 /// Paths and lengths of all files.
 fn listing(dir: &Path) -> Result<Vec<(PathBuf, u64)>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            found.extend(listing(&entry.path())?);
-        } else {
-            found.push((entry.path(), entry.metadata()?.len()));
-        }
-    }
-    found.sort();
-    Ok(found)
-}
-
-#[test]
-fn a_wiped_disk_is_reported_as_data_loss_with_advice() -> Result<()> {
-    Cluster::run(3, async |cluster| {
-        cluster.publish(0, "news", 1..=5).await?;
-        cluster.kill(2).await?;
-        fs::remove_dir_all(cluster.data(2))?;
-        let why = refused_start(cluster, 2).await?;
-        contains(&why, &["has lost its data", "replace"])?;
-        cluster.publish(0, "news", 6..=10).await?;
-        cluster.head(1, "news", 10).await
-    })
+    let entry = |path: PathBuf| anyhow::Ok((path.clone(), path.metadata()?.len()));
+    files::all(dir)?.into_iter().map(entry).collect()
 }

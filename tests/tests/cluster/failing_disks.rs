@@ -1,7 +1,8 @@
 //! A real process whose disk fails a sync: the node exits, its shards get new leaders, and after a
 //! restart it has everything that it acknowledged.
 
-use std::io::Write as _;
+#![cfg(target_os = "linux")]
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -11,27 +12,21 @@ use fanfare_tests::process::Processes;
 
 use crate::support::{TIMEOUT, contains, in_temp_dir, load_plan};
 
-/// Builds the preload library in `dir`. Returns `None` if it cannot be built here.
-fn shim(dir: &Path) -> Result<Option<PathBuf>> {
+/// Builds the preload library in `dir`. Rust needs a C compiler anyway, to link.
+fn shim(dir: &Path) -> Result<PathBuf> {
     let (source, built) = (dir.join("failing_sync.c"), dir.join("failing_sync.so"));
     std::fs::write(&source, include_str!("failing_sync.c"))?;
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-o"]);
     compiler.arg(&built).arg(&source).arg("-ldl");
-    let made = cfg!(target_os = "linux") && compiler.status().is_ok_and(|status| status.success());
-    Ok(made.then_some(built))
+    ensure!(compiler.status()?.success(), "the library does not build");
+    Ok(built)
 }
 
 #[test]
 fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()> {
     in_temp_dir(async |dir| {
-        let Some(shim) = shim(dir)? else {
-            writeln!(
-                std::io::stderr(),
-                "NOT RUN: a disk that fails to sync needs Linux and a C compiler"
-            )?;
-            return Ok(());
-        };
+        let shim = shim(dir)?;
         let mut cluster = Processes::start(3, dir, 4).await?;
         let fails = dir.join("fails");
         let node = &mut cluster.nodes[0];

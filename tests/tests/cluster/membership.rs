@@ -126,7 +126,7 @@ fn adding_and_removing_nodes_does_not_disturb_clients() -> Result<()> {
         let drain = pb::DrainNodeRequest {
             node: "n1".to_owned(),
         };
-        // It is rejected during an election, and a slow metadata leader leaves its outcome unknown.
+        // It is rejected during an election.
         wait::until("the drain to be accepted", TIMEOUT, || async {
             cluster.admin(1).await?.drain_node(drain.clone()).await?;
             anyhow::Ok(())

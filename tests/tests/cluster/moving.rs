@@ -149,25 +149,7 @@ impl Ring<'_> {
         let before = view(self.cluster, of.planner)?;
         self.note(&before)?;
         self.newest = ReplicaId(before.next_replica - 1);
-        wait::until("the placement", TIMEOUT, || async {
-            let view = view(self.cluster, of.planner)?;
-            let (from, to) = (node_at(&view, of.source)?, node_at(&view, of.target)?);
-            let row = view.shard(of.shard).context("no such shard")?;
-            let instead = |node: NodeId| if node == from { to } else { node };
-            let place = Command::Place {
-                base: view.version,
-                rows: vec![Placement {
-                    shard: of.shard,
-                    nodes: row.replicas.iter().map(|r| instead(r.node)).collect(),
-                    preferred: row.preferred.map(instead),
-                }],
-            };
-            match self.cluster.metadata(of.planner)?.propose(&place).await? {
-                Outcome::Done { .. } | Outcome::Added { .. } => Ok(()),
-                Outcome::Refused(refusal) => bail!("{refusal}"),
-            }
-        })
-        .await
+        move_replica(self.cluster, of.planner, of.shard, of.source, of.target).await
     }
 
     /// Records the replica ids of a view, and verifies that none is reused for another shard or
@@ -278,4 +260,34 @@ pub fn stored(data: &Path) -> Result<BTreeSet<(u32, u64)>> {
         }
     }
     Ok(found)
+}
+
+/// Records in the metadata, through node `by`, that the shard's replica on one node moves to another.
+pub async fn move_replica(
+    cluster: &Cluster,
+    by: usize,
+    shard: ShardId,
+    source: usize,
+    target: usize,
+) -> Result<()> {
+    wait::until("the placement", TIMEOUT, || async {
+        let view = view(cluster, by)?;
+        let (from, to) = (node_at(&view, source)?, node_at(&view, target)?);
+        ensure!(view.nodes[&to].history_disk > 0, "no disk budget yet");
+        let row = view.shard(shard).context("no such shard")?;
+        let instead = |node: NodeId| if node == from { to } else { node };
+        let command = Command::Place {
+            base: view.version,
+            rows: vec![Placement {
+                shard,
+                nodes: row.replicas.iter().map(|r| instead(r.node)).collect(),
+                preferred: row.preferred.map(instead),
+            }],
+        };
+        match cluster.metadata(by)?.propose(&command).await? {
+            Outcome::Done { .. } | Outcome::Added { .. } => Ok(()),
+            Outcome::Refused(refusal) => bail!("{refusal}"),
+        }
+    })
+    .await
 }

@@ -1,38 +1,32 @@
 //! A whole node is cut off from the others while its clients still reach it.
 
-#![cfg(target_os = "linux")]
-
 use anyhow::{Result, ensure};
-use fanfare_core::name::TopicName;
-use fanfare_tests::partition::Network;
-use fanfare_tests::wait::until;
+use fanfare_tests::cluster::{Cluster, Partition, Setup};
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Transport;
 
-use crate::support::{TIMEOUT, next_message, post_text, subscribe};
-
-const SHARDS: u32 = 4;
-
-fn shard_of(topic: &str) -> Result<u32> {
-    Ok(topic.parse::<TopicName>()?.shard(SHARDS).0)
-}
+use crate::support::{next_message, post_text, subscribe, wait_for_ack};
 
 /// C8, C9 and C22.
-#[tokio::test]
-async fn a_leader_that_is_cut_off_delivers_nothing_false_and_gives_no_stale_head() -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let (network, cluster) = Network::start(3, dir.path(), SHARDS).await?;
-    let leader = cluster.leader_of(shard_of("news")?).await?;
-    let (minority, majority) = (
-        &cluster.nodes[leader].node,
-        &cluster.nodes[(leader + 1) % 3].node,
-    );
+#[test]
+fn a_leader_that_is_cut_off_delivers_nothing_false_and_gives_no_stale_head() -> Result<()> {
+    let network = Partition::default();
+    let setup = Setup {
+        partition: Some(network.clone()),
+        ..Setup::of(3)
+    };
+    Cluster::run_with(setup, async |cluster| story(cluster, &network).await)
+}
+
+async fn story(cluster: &Cluster, network: &Partition) -> Result<()> {
+    let leader = cluster.leader_of("news").await?;
+    let (minority, majority) = (cluster.node(leader), cluster.node((leader + 1) % 3));
     http::publish(&minority.edge, "news", "before").await?;
     let mut witness = subscribe(Transport::Sse, minority, "news", "earliest").await?;
     ensure!(next_message(&mut witness).await?.text() == "before");
 
     // The leader appends the first messages to its log, and refuses later ones once it misses its majority.
-    network.isolate(leader, &cluster.nodes[leader])?;
+    network.isolate(leader);
     let mut unknown = Vec::new();
     loop {
         let text = format!("minority {}", unknown.len());
@@ -43,18 +37,13 @@ async fn a_leader_that_is_cut_off_delivers_nothing_false_and_gives_no_stale_head
             _ => anyhow::bail!("without a majority: {}", response.text()),
         }
     }
-    let publish = |text| {
-        until("an ack", TIMEOUT, move || {
-            http::publish(&majority.edge, "news", text)
-        })
-    };
-    publish("during").await?;
+    wait_for_ack(&majority.edge, "news", "during", "during").await?;
     let stale = http::get(&minority.edge, "/v1/poll?topic=news&from=latest").await?;
     ensure!(stale.json()?["code"] == "not_ready", "{}", stale.text());
 
     network.heal();
-    cluster.ready().await?;
-    publish("after").await?;
+    cluster.ready(leader).await?;
+    wait_for_ack(&majority.edge, "news", "after", "after").await?;
     let mut reader = subscribe(Transport::Sse, majority, "news", "earliest").await?;
     ensure!(next_message(&mut reader).await?.text() == "before");
     let mut texts = Vec::new();
@@ -65,7 +54,6 @@ async fn a_leader_that_is_cut_off_delivers_nothing_false_and_gives_no_stale_head
         texts.push(committed.text());
     }
     texts.retain(|text| !unknown.contains(text));
-    texts.dedup();
     ensure!(texts == ["during", "after"], "{texts:?}");
     Ok(())
 }

@@ -1,18 +1,18 @@
-//! One wildcard subscriber of 10,000 topics, while the processes of its cluster stop and die.
+//! One wildcard subscriber of 10,000 topics, while the nodes of its cluster stop and die.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fanfare_tests::process::Processes;
+use fanfare_server::dev::Act;
+use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Node;
 use fanfare_tests::wire::ws::{Ws, WsEvent};
 use serde_json::{Value, json};
 
-use crate::support::{TIMEOUT, cursor_of, in_temp_dir, post_batch};
+use crate::support::{TIMEOUT, cursor_of, metric, post_batch};
 
 const TOPICS: usize = 10_000;
 const BATCH: usize = 250;
@@ -105,14 +105,14 @@ impl Subscriber {
 
 #[test]
 fn a_subscriber_of_ten_thousand_topics_gets_every_message_once_through_restarts() -> Result<()> {
-    in_temp_dir(async |dir| {
+    let setup = Setup {
         // The write buffers get an eighth of this, which is less than the absence below fills.
-        let mut cluster = Processes::prepared(3, dir, |node| {
-            node.env("FANFARE_HISTORY__BUDGET", Path::new("4MiB"))
-        })?;
-        cluster.init(4).await?;
-        cluster.ready().await?;
-        let (nodes, mut acked) = (cluster.endpoints(), Messages::new());
+        history_budget: Some(4 << 20),
+        shards: 4,
+        ..Setup::of(3)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let (nodes, mut acked) = (cluster.nodes(), Messages::new());
         let poll = async |cursor: &str| {
             let path = format!("/v1/poll?pattern=orders.%3E&cursor={cursor}");
             until("a poll", TIMEOUT, || async {
@@ -129,43 +129,29 @@ fn a_subscriber_of_ten_thousand_topics_gets_every_message_once_through_restarts(
         // Each node restarts while messages are in flight, and then the subscriber's node is killed.
         for round in 0..4 {
             let reading = async {
-                subscriber.read(&nodes, 100).await?;
-                let node = &mut cluster.nodes[if round < 3 { round } else { subscriber.node }];
-                let fault = async {
-                    if round < 3 {
-                        node.stop(TIMEOUT).await
-                    } else {
-                        node.kill()
-                    }
+                subscriber.read(nodes, 100).await?;
+                let (at, fault) = match round {
+                    0..3 => (round, Act::Stop),
+                    _ => (subscriber.node, Act::Kill),
                 };
-                tokio::try_join!(fault, subscriber.read(&nodes, 1_400))?;
-                node.start()?;
-                cluster.ready().await
+                tokio::try_join!(cluster.act(at, fault), subscriber.read(nodes, 1_400))?;
+                cluster.start_node(at).await?;
+                cluster.ready(at).await
             };
-            let publishing = publish(&nodes, round * 1_500..(round + 1) * 1_500, &mut acked);
-            within(
-                "a round",
-                TIMEOUT,
-                Box::pin(async { tokio::try_join!(reading, publishing) }),
-            )
-            .await??;
+            let publishing = publish(nodes, round * 1_500..(round + 1) * 1_500, &mut acked);
+            Box::pin(async { tokio::try_join!(reading, publishing) }).await?;
         }
 
         // The subscriber returns to a restarted node, which has nothing in its caches.
         (subscriber.ws, subscriber.node) = (None, 0);
-        publish(&nodes, 6_000..12_000, &mut acked).await?;
-        let node = &mut cluster.nodes[1];
-        node.kill()?;
-        node.start()?;
-        node.ready().await?;
-        let cold_reads = || node.metric("fanfare_history_cold_reads_total");
+        publish(nodes, 6_000..12_000, &mut acked).await?;
+        cluster.kill(1).await?;
+        cluster.start_node(1).await?;
+        cluster.ready(1).await?;
+        let cold_reads = || metric(cluster.ops(1), "fanfare_history_cold_reads_total");
         let before = cold_reads().await?;
-        within(
-            "the catch-up",
-            TIMEOUT,
-            subscriber.read(&nodes[1..2], 6_000),
-        )
-        .await??;
+        let catch_up = subscriber.read(&nodes[1..2], 6_000);
+        within("the catch-up", TIMEOUT, catch_up).await??;
         ensure!(cold_reads().await? > before, "the catch-up read no files");
 
         ensure!(acked.len() == TOPICS);

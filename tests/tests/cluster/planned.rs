@@ -3,14 +3,12 @@
 //! `fanfare-load --operations` measures.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fanfare_checker::{Event, Line};
-use fanfare_server::dev::{Act, Times};
+use fanfare_server::dev::Act;
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::load::Traffic;
-use fanfare_tests::wait;
 
 use crate::support::{TIMEOUT, load_plan, verify_load};
 
@@ -27,14 +25,6 @@ fn story(operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<
 fn story_with_fault(
     operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>,
 ) -> Result<Vec<Line>> {
-    let lines = under_load(operate)?;
-    one_epoch(&lines)?;
-    all_acked(&lines)?;
-    Ok(lines)
-}
-
-/// Runs load around the test, verifies the contract and returns the observations.
-fn under_load(operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<Vec<Line>> {
     let mut seen = Vec::new();
     let setup = Setup {
         shards: SHARDS,
@@ -48,6 +38,8 @@ fn under_load(operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Re
         seen = verify_load(traffic).await?;
         Ok(())
     })?;
+    one_epoch(&seen)?;
+    all_acked(&seen)?;
     Ok(seen)
 }
 
@@ -93,29 +85,6 @@ fn all_acked(lines: &[Line]) -> Result<()> {
     let lost: Vec<_> = drafts.iter().filter(|(_, acked)| !**acked).collect();
     ensure!(lost.is_empty(), "never acked: {lost:?}");
     Ok(())
-}
-
-/// The node is also a follower of the shards that it does not lead.
-#[test]
-fn a_killed_leader_loses_nothing_and_catches_up() -> Result<()> {
-    under_load(async |cluster, traffic| {
-        let leader = cluster.leader_of("load.0").await?;
-        traffic.fault("kill", "leader");
-        cluster.kill(leader).await?;
-        traffic.acks(200, TIMEOUT).await?;
-        cluster.start_node(leader).await
-    })
-    .map(drop)
-}
-
-#[test]
-fn all_killed_at_once_come_back_with_everything_acked() -> Result<()> {
-    under_load(async |cluster, traffic| {
-        traffic.fault("kill", "all");
-        cluster.act_on_all(Act::Kill).await?;
-        cluster.act_on_all(Act::Start).await
-    })
-    .map(drop)
 }
 
 #[test]
@@ -172,36 +141,4 @@ fn a_successor_that_is_killed_as_it_takes_over_leaves_the_shard_to_another() -> 
         cluster.start_node(successor).await
     })
     .map(drop)
-}
-
-#[test]
-fn leaderships_return_to_their_preferred_nodes_one_by_one_once_the_cluster_is_stable() -> Result<()>
-{
-    let times = Times {
-        stable_period: Duration::from_secs(1),
-        ..Times::default()
-    };
-    let setup = Setup {
-        times: Some(times),
-        shards: 4,
-        ..Setup::of(3)
-    };
-    Cluster::run_with(setup, async |cluster| {
-        for shard in 0..4 {
-            cluster.transfer(shard, 0).await?;
-        }
-        // With four shards, no node is the preferred leader of more than two.
-        wait::until("leaderships on all nodes", TIMEOUT, || async {
-            // A node that one slow sync has marked as slow gets no shards until it syncs again.
-            cluster.publish(0, "news", 1..=1).await?;
-            let mut led = [0; 3];
-            for shard in 0..4 {
-                led[cluster.leader_of_shard(shard).await?] += 1;
-            }
-            led.sort_unstable();
-            ensure!(led == [1, 1, 2], "they lead {led:?}");
-            Ok(())
-        })
-        .await
-    })
 }

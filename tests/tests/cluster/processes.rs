@@ -3,9 +3,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::load::{Plan, Traffic, run};
-use fanfare_tests::wait::until;
 
-use crate::support::{TIMEOUT, contains, in_temp_dir, load_plan, with_node, with_processes};
+use crate::support::{TIMEOUT, in_temp_dir, load_plan, with_node, with_processes};
 
 #[test]
 fn a_process_killed_and_started_again_loses_nothing() -> Result<()> {
@@ -62,10 +61,7 @@ fn a_process_that_waits_for_its_peers_stops_on_request() -> Result<()> {
         for so_far in ["listening", "started"] {
             std::fs::write(node.log(), "")?;
             node.start()?;
-            until(so_far, TIMEOUT, || async {
-                contains(&node.logged(), &[so_far])
-            })
-            .await?;
+            node.wait_for_log(&[so_far]).await?;
             node.stop(TIMEOUT).await?;
             let hung = node.tail().contains("took too long");
             ensure!(!hung, "{}", node.tail());

@@ -8,8 +8,7 @@ use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 
 use crate::support::{
-    TIMEOUT, ephemeral, expect_status, gaps_and_texts, next_gap, post_text, publish_keyed,
-    read_numbers, subscribe,
+    TIMEOUT, ephemeral, gaps_and_texts, next_gap, post_text, read_numbers, subscribe, wait_for_ack,
 };
 
 const SHARDS: u32 = 4;
@@ -65,12 +64,7 @@ async fn read(cluster: &Cluster, topic: &str, count: u64) -> Result<String> {
 }
 
 async fn published(cluster: &Cluster, topic: &str, text: &str) -> Result<()> {
-    let edge = &cluster.node(0).edge;
-    until("an ack", TIMEOUT, || async {
-        let response = publish_keyed(edge, topic, text, text).await?;
-        expect_status(&response, 200)
-    })
-    .await
+    wait_for_ack(&cluster.node(0).edge, topic, text, text).await
 }
 
 #[test]

@@ -1,83 +1,64 @@
 //! A node loses its disk and is replaced by another, with the commands an operator would type; then
 //! a node under the old name comes back as a new one.
 
-use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::operator::fanfare;
-use fanfare_tests::wait::until;
-use fanfare_tests::wire::grpc;
-use fanfare_tests::wire::http;
+use anyhow::{Result, ensure};
+use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::wire::session::Transport;
 
-use crate::support::{TIMEOUT, contains, with_processes};
+use super::disks::refused_start;
+use super::membership::{holds, id, until};
+use crate::support::{contains, piped, read_numbers, subscribe, succeeds};
 
 #[test]
 fn a_lost_node_is_replaced_and_its_name_used_again() -> Result<()> {
-    with_processes(async |cluster| {
-        let edge = cluster.nodes[0].node.edge.clone();
-        for n in 1..=20 {
-            http::publish(&edge, "kept", &n.to_string()).await?;
-        }
-
-        cluster.nodes[1].kill()?;
-        let others = [0, 2].map(|at| cluster.nodes[at].node.grpc.clone());
-        let refused = async |args: &[&str], why: &str| {
-            let output = fanfare(args, &others, TIMEOUT).await?.exits(4)?;
-            contains(&output.stderr, &[why])
+    let setup = Setup {
+        spare: 1,
+        shards: 4,
+        ..Setup::of(3)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let node = cluster.node(0);
+        let refused = async |old: &str, new: &str, why: &str| {
+            let output = piped(node, &["cluster", "replace", old, new]).await?;
+            contains(&output.exits(4)?.stderr, &[why])
         };
+        cluster.publish(0, "kept", 1..=20).await?;
+        cluster.kill(1).await?;
         // Try the names in the wrong order, before the dead node has been detected.
-        refused(&["cluster", "replace", "n1", "n2"], "n2 does not respond").await?;
+        refused("n1", "n2", "n2 does not respond").await?;
 
-        let node = &mut cluster.nodes[1];
-        std::fs::remove_dir_all(node.data())?;
-        node.start()?;
-        let code = node.exited(TIMEOUT).await?;
-        ensure!(code.is_some_and(|code| code != 0), "{code:?}");
-        contains(
-            &node.logged(),
-            &["lost its data", "fanfare cluster replace n2"],
-        )?;
+        std::fs::remove_dir_all(cluster.data(1))?;
+        let why = refused_start(cluster, 1).await?;
+        contains(&why, &["has lost its data", "fanfare cluster replace n2"])?;
+        cluster.kill(1).await?;
+        cluster.publish(0, "kept", 21..=25).await?;
+        refused("n2", "n4", "there is no node named n4").await?;
 
-        refused(
-            &["cluster", "replace", "n2", "n4"],
-            "there is no node named n4",
-        )
-        .await?;
-
-        let new = cluster.add("n4")?;
-        cluster.nodes[new].ready().await?;
-        let args = ["cluster", "replace", "n2", "n4", "--timeout", "60s"];
-        let done = fanfare(&args, &others, TIMEOUT).await?.done()?;
-        ensure!(done.stdout.contains("n2 is removed for good"), "{done}");
-
-        let now = grpc::view(&others[0]).await?;
-        let id = |name: &str| now.nodes.iter().find(|n| n.name == name).map(|n| n.id);
-        let (old, successor) = (id("n2").context("n2")?, id("n4").context("n4")?);
-        for row in &now.shards {
-            let on: Vec<u64> = row.replicas.iter().map(|r| r.node).collect();
-            ensure!(on.contains(&successor) && !on.contains(&old), "{row:?}");
+        cluster.start_node(3).await?;
+        cluster.ready(3).await?;
+        let done = succeeds(node, &["cluster", "replace", "n2", "n4", "--timeout", "5m"]).await?;
+        contains(&done, &["n2 is removed for good"])?;
+        let view = cluster.view_of(0).await?;
+        let (old, successor) = (id(&view, "n2")?, id(&view, "n4")?);
+        for row in &view.shards {
+            ensure!(holds(row, successor) && !holds(row, old), "{row:?}");
         }
-        for (args, tells) in [
-            (&["cluster", "status"][..], false),
-            (&["cluster", "status", "--all"][..], true),
-        ] {
-            let shown = fanfare(args, &others, TIMEOUT).await?.done()?;
-            ensure!(shown.stdout.contains(" gone ") == tells, "{shown}");
-        }
-        refused(&args, "already removed").await?;
+        let shown = succeeds(node, &["cluster", "status"]).await?;
+        ensure!(!shown.contains(" gone "), "{shown}");
+        let all = succeeds(node, &["cluster", "status", "--all"]).await?;
+        contains(&all, &[" gone "])?;
+        refused("n2", "n4", "already removed").await?;
 
         // The same machine, with its empty disk: from now on it is another node.
-        cluster.nodes[1].start()?;
-        cluster.nodes[1].ready().await?;
-        until("n1 to know the new n2", TIMEOUT, || async {
-            let now = grpc::view(&others[0]).await?;
-            let alive = now.nodes.iter().filter(|node| node.name == "n2");
-            let ids: Vec<u64> = alive.map(|node| node.id).collect();
-            ensure!(ids.len() == 2 && ids[1] > successor, "{:?}", now.nodes);
+        cluster.start_node(1).await?;
+        until(cluster, 0, "n1 to know the new n2", |view| {
+            let named = view.nodes.iter().filter(|node| node.name == "n2");
+            let ids: Vec<u64> = named.map(|node| node.id).collect();
+            ensure!(ids.len() == 2 && ids[1] > successor, "{:?}", view.nodes);
             Ok(())
         })
         .await?;
-        let edge = cluster.nodes[new].node.edge.clone();
-        let kept = http::get(&edge, "/v1/poll?topic=kept&from=earliest&limit=100").await?;
-        ensure!(kept.text().contains("20"), "{}", kept.text());
-        Ok(())
+        let mut session = subscribe(Transport::Sse, cluster.node(3), "kept", "earliest").await?;
+        read_numbers(&mut session, 1..=25).await.map(drop)
     })
 }

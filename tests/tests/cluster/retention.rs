@@ -118,18 +118,13 @@ fn a_rule_too_large_for_any_shard_is_refused_with_the_limit() -> Result<()> {
             retain_bytes: Some(retain_bytes),
             ..crate::support::ephemeral()
         };
-        // The budgets are in the view soon after the nodes have started.
-        until("a refusal", TIMEOUT, || async {
-            let mut admin = cluster.topic_admin(1).await?;
-            let request = pb::PutRuleRequest {
-                pattern: "big.>".to_owned(),
-                rules: Some(rules(SHARE + 1)),
-            };
-            let status = admin.put_rule(request).await;
-            let status = status.err().context("the rule was accepted")?;
-            contains(status.message(), &["retain_bytes", "at most 64 KiB"])
-        })
-        .await?;
+        let request = pb::PutRuleRequest {
+            pattern: "big.>".to_owned(),
+            rules: Some(rules(SHARE + 1)),
+        };
+        let status = cluster.topic_admin(1).await?.put_rule(request).await;
+        let status = status.err().context("the rule was accepted")?;
+        contains(status.message(), &["retain_bytes", "at most 64 KiB"])?;
         cluster.put_rule("big.>", rules(SHARE)).await
     })
 }

@@ -8,7 +8,7 @@ use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::load::{Plan, Traffic};
 use fanfare_tests::wait;
 
-use crate::support::{TIMEOUT, load_plan, metric, verify_load};
+use crate::support::{TIMEOUT, load_plan, metric, verify_load, wait_for_count};
 
 const SHARDS: u32 = 4;
 
@@ -24,16 +24,6 @@ fn plan() -> Plan {
         payload: 16 << 10,
         ..load_plan(300, 12, 12, 6)
     }
-}
-
-/// Waits until a node's counter is above zero.
-async fn counts(cluster: &Cluster, node: usize, name: &str) -> Result<()> {
-    wait::until(name, TIMEOUT, || async {
-        let count = metric(cluster.ops(node), name).await?;
-        ensure!(count >= 1.0, "node {node} counts {count}");
-        Ok(())
-    })
-    .await
 }
 
 /// Waits until these nodes must have purged entries written from now on, because one shard's share
@@ -68,11 +58,11 @@ fn a_node_behind_purged_logs_comes_back_by_snapshots() -> Result<()> {
         let others = [(away + 1) % 3, (away + 2) % 3];
         purged(cluster, &others, &traffic).await?;
         cluster.start_node(away).await?;
-        counts(cluster, away, "fanfare_snapshots_installed_total").await?;
+        wait_for_count(cluster.ops(away), "fanfare_snapshots_installed_total").await?;
         // Only a growing log needs a snapshot, so keep the traffic running until every node has
         // written one, including the node that just came back.
         for node in 0..3 {
-            counts(cluster, node, "fanfare_snapshots_written_total").await?;
+            wait_for_count(cluster.ops(node), "fanfare_snapshots_written_total").await?;
         }
         verify_load(traffic).await?;
         for node in 0..3 {

@@ -12,7 +12,7 @@ use fanfare_tests::wire::http;
 use super::damage::filed;
 use super::inboxes::{Inboxes, TOPICS, items, mark, summary, topic};
 use super::{SCRUB, files, scrub, setup, with_file_faults};
-use crate::support::{TIMEOUT, contains, piped, succeeds};
+use crate::support::{TIMEOUT, contains, piped, status_with, succeeds};
 
 const ACCEPT: &[&str] = &["cluster", "repair", "0", "--accept-data-loss"];
 
@@ -35,11 +35,9 @@ async fn is_unreadable(cluster: &Cluster, inbox: usize, file: &str) -> Result<()
 }
 
 async fn status_names(cluster: &Cluster, file: &str) -> Result<()> {
-    until("the status to name the file", TIMEOUT, || async {
-        let status = piped(cluster.node(0), &["cluster", "status"]).await?.stdout;
-        contains(&status, &["shard 0 is damaged", file])
-    })
-    .await
+    status_with(cluster.node(0), &["n1: shard 0 is damaged", file])
+        .await
+        .map(drop)
 }
 
 #[test]
@@ -55,7 +53,8 @@ fn a_bad_block_fails_its_readers_until_a_repair_turns_it_into_a_gap() -> Result<
         inboxes.verify_one(node, 0).await?;
         // Neither a scrub nor a repair without consent gives anything up.
         piped(node, SCRUB).await?.exits(1)?;
-        piped(node, &["cluster", "repair", "0"]).await?.exits(1)?;
+        let preview = piped(node, &["cluster", "repair", "all"]).await?;
+        contains(&preview.exits(1)?.stdout, &["--accept-data-loss"])?;
         is_unreadable(cluster, 16, &path.to_string_lossy()).await?;
 
         succeeds(node, ACCEPT).await?;

@@ -4,13 +4,13 @@ use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 use fanfare_host::{Operation, StallGuard};
-use fanfare_tests::cluster::Cluster;
-use fanfare_tests::process::Processes;
+use fanfare_server::dev::Act;
+use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
 
 use super::inboxes::{Inboxes, mark};
-use super::{BUDGET, FileFaults, SCRUB, files, scrub, setup, wait_for_calls, with_file_faults};
-use crate::support::{TIMEOUT, in_temp_dir, succeeds};
+use super::{FileFaults, files, scrub, setup, wait_for_calls, with_file_faults};
+use crate::support::TIMEOUT;
 
 /// Kills a single node while `stall` stops one of its disk calls, and verifies its recovery.
 async fn crash(cluster: &Cluster, inboxes: &mut Inboxes, stall: StallGuard) -> Result<()> {
@@ -99,27 +99,22 @@ fn a_kill_before_the_inputs_of_a_merge_are_deleted_loses_nothing() -> Result<()>
 }
 
 #[test]
-fn many_times_the_memory_budget_returns_after_sigkill_of_all_nodes() -> Result<()> {
-    in_temp_dir(async |dir| {
-        let mut cluster = Processes::prepared(3, dir, |node| {
-            node.env("FANFARE_HISTORY__BUDGET", Path::new(&BUDGET.to_string()));
-            node.env("FANFARE_LOG__SEGMENT", Path::new("1MiB"));
-        })?;
-        cluster.init(2).await?;
-        cluster.ready().await?;
-        let (mut inboxes, nodes) = (Inboxes::default(), cluster.endpoints());
+fn many_times_the_memory_budget_returns_after_a_kill_of_all_nodes() -> Result<()> {
+    let setup = Setup {
+        shards: 2,
+        ..setup(3)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let mut inboxes = Inboxes::default();
         // After the scrub, the first messages are in no log.
-        inboxes.publish(&nodes[0], 10).await?;
-        succeeds(&nodes[0], &["cluster", "status", "--wait", "2m"]).await?;
-        succeeds(&nodes[0], SCRUB).await?;
-        inboxes.publish(&nodes[1], 40).await?;
-        cluster.kill_all()?;
-        for node in &mut cluster.nodes {
-            node.start()?;
-        }
-        cluster.ready().await?;
-        inboxes.publish(&nodes[2], 1).await?;
-        for node in &nodes {
+        inboxes.publish(cluster.node(0), 10).await?;
+        scrub(cluster).await?;
+        inboxes.publish(cluster.node(1), 40).await?;
+        cluster.act_on_all(Act::Kill).await?;
+        cluster.act_on_all(Act::Start).await?;
+        cluster.settle().await?;
+        inboxes.publish(cluster.node(2), 1).await?;
+        for node in cluster.nodes() {
             inboxes.verify(node).await?;
         }
         Ok(())

@@ -10,8 +10,8 @@ use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 
 use super::inboxes::{Inboxes, mark};
-use super::{files, scrub, setup, wait_for_count, with_file_faults};
-use crate::support::{TIMEOUT, wait_for_metric};
+use super::{files, scrub, setup, with_file_faults};
+use crate::support::{TIMEOUT, wait_for_count, wait_for_metric};
 
 const ALL: &[usize] = &[0, 1, 2];
 
@@ -48,10 +48,10 @@ fn is_served_and_healed(leads: bool, damage: impl Fn(&Path, u64) -> Result<()>) 
             cluster.transfer(0, victim).await?;
         }
         inboxes.verify(cluster.node(victim)).await?;
-        wait_for_count(cluster, victim, "fanfare_history_damaged_replicas").await?;
+        wait_for_count(cluster.ops(victim), "fanfare_history_damaged_replicas").await?;
 
         drop(healing);
-        wait_for_count(cluster, victim, "fanfare_history_healed_blocks_total").await?;
+        wait_for_count(cluster.ops(victim), "fanfare_history_healed_blocks_total").await?;
         wait_for_metric(cluster.ops(victim), "fanfare_history_damaged_replicas", 0.0).await?;
         files::wait_for_cleanup(cluster, victim).await?;
         ensure!(!path.exists(), "{} is still there", path.display());
@@ -96,7 +96,7 @@ fn different_damage_on_all_three_replicas_loses_nothing() -> Result<()> {
             inboxes.verify(node).await?;
         }
         for at in 0..3 {
-            wait_for_count(cluster, at, "fanfare_history_healed_blocks_total").await?;
+            wait_for_count(cluster.ops(at), "fanfare_history_healed_blocks_total").await?;
         }
         inboxes.verify_replicas(cluster, ALL).await
     })

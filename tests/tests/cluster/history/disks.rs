@@ -13,9 +13,9 @@ use futures_util::future::try_join_all;
 use super::crashes::stall_merge;
 use super::damage::filed;
 use super::inboxes::{Inboxes, TOPICS, topic};
-use super::{SCRUB, files, scrub, setup, wait_for_calls, wait_for_count, with_file_faults};
+use super::{SCRUB, files, scrub, setup, wait_for_calls, with_file_faults};
 use crate::cluster::disks::wait_for_full_nodes;
-use crate::support::{TIMEOUT, succeeds};
+use crate::support::{TIMEOUT, succeeds, wait_for_count};
 
 #[test]
 fn a_full_disk_trims_nothing_and_files_can_still_be_shrunk() -> Result<()> {
@@ -62,7 +62,7 @@ fn a_flush_that_runs_out_of_space_is_repeated_and_the_node_continues() -> Result
         let mut inboxes = filed(cluster).await?;
         let failure = (Operation::Write, ErrorKind::StorageFull);
         fail_flush(cluster, (&faults[0].messages, &mut inboxes), failure).await?;
-        wait_for_count(cluster, 0, "fanfare_snapshots_failed_total").await?;
+        wait_for_count(cluster.ops(0), "fanfare_snapshots_failed_total").await?;
         inboxes.verify(cluster.node(0)).await?;
         scrub(cluster).await?;
         assert_eq!(cluster.ended(), None);

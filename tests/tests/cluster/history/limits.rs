@@ -1,17 +1,14 @@
 //! A shard whose files outgrow its share of `history.disk`.
 
-use std::slice::from_ref;
-
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::operator::fanfare;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
 use serde_json::json;
 
 use super::inboxes::{Inboxes, dump, items, summary, topic};
 use super::{files, setup};
-use crate::support::{TIMEOUT, contains, metric_total, post_batch};
+use crate::support::{TIMEOUT, contains, metric_total, post_batch, status_with};
 
 const DISK: u64 = 1 << 20;
 
@@ -96,11 +93,7 @@ fn messages_that_retain_last_keeps_above_the_share_stay_and_publishes_are_refuse
         assert_eq!(error["code"], "storage_full");
         contains(&error.to_string(), &["retain_last"])?;
         inboxes.verify(node).await?;
-        until("a remark in the status", TIMEOUT, || async {
-            let status = fanfare(&["cluster", "status"], from_ref(&node.grpc), TIMEOUT).await?;
-            contains(&status.stdout, &["refuses durable messages", "retain_last"])
-        })
-        .await?;
+        status_with(node, &["refuses durable messages", "retain_last"]).await?;
 
         cluster.put_rule("inbox.*", keep(1)).await?;
         until("publishing to recover", TIMEOUT, || {

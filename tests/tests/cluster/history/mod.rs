@@ -16,11 +16,10 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use fanfare_host::{Disk, DiskLayer, Faults, FaultyDisk, Operation};
-use fanfare_tests::cluster::Logs;
-use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::cluster::{Cluster, Logs, Setup};
 use fanfare_tests::wait::until;
 
-use crate::support::{TIMEOUT, metric, succeeds};
+use crate::support::{TIMEOUT, succeeds};
 
 /// The memory for history. One round of [`inboxes::Inboxes`] fills the write buffer.
 const BUDGET: u64 = 256 << 10;
@@ -60,17 +59,23 @@ fn setup(nodes: usize) -> Setup {
     }
 }
 
-/// Runs a test with control over the faults of each node's files. Stalling a call needs real threads.
+/// Adds control over the faults of each node's files to a setup.
+fn add_file_faults(setup: &mut Setup) -> Vec<FileFaults> {
+    let count = setup.nodes + setup.spare;
+    let faults: Vec<_> = (0..count).map(|_| FileFaults::default()).collect();
+    let layers = faults
+        .iter()
+        .map(|one| Arc::new(one.clone()) as Arc<dyn DiskLayer>);
+    setup.disk_layers = layers.collect();
+    faults
+}
+
+/// Runs a test that may stall the calls on each node's files, which needs real threads.
 fn with_file_faults(
     mut setup: Setup,
     story: impl AsyncFnOnce(&Cluster, &[FileFaults]) -> Result<()>,
 ) -> Result<()> {
-    let count = setup.nodes + setup.spare;
-    let faults: Vec<_> = (0..count).map(|_| FileFaults::default()).collect();
-    setup.disk_layers = faults
-        .iter()
-        .map(|one| Arc::new(one.clone()) as _)
-        .collect();
+    let faults = add_file_faults(&mut setup);
     Cluster::run_real_with(setup, async |cluster| story(cluster, &faults).await)
 }
 
@@ -78,15 +83,6 @@ fn with_file_faults(
 async fn scrub(cluster: &Cluster) -> Result<()> {
     succeeds(cluster.node(0), &["cluster", "status", "--wait", "2m"]).await?;
     succeeds(cluster.node(0), SCRUB).await.map(drop)
-}
-
-/// Waits until a metric of a node is above zero.
-async fn wait_for_count(cluster: &Cluster, at: usize, name: &str) -> Result<()> {
-    until(name, TIMEOUT, || async {
-        ensure!(metric(cluster.ops(at), name).await? > 0.0, "it is 0");
-        Ok(())
-    })
-    .await
 }
 
 /// Waits until this many calls of one kind have begun.

@@ -7,7 +7,7 @@ use fanfare_tests::wait::until;
 
 use super::damage::filed;
 use super::inboxes::{TOPICS, dump, topic};
-use super::{files, scrub, setup, with_file_faults};
+use super::{FileFaults, add_file_faults, files, scrub, setup};
 use crate::cluster::disks::wait_for_full_nodes;
 use crate::support::{TIMEOUT, succeeds};
 
@@ -17,6 +17,13 @@ const NEARLY_NONE: Space = Space {
     free: 32 << 20,
     total: 1 << 30,
 };
+
+/// Runs a test with three nodes and control over their free space.
+fn story(tell: impl AsyncFnOnce(&Cluster, &[FileFaults]) -> Result<()>) -> Result<()> {
+    let mut setup = setup(3);
+    let faults = add_file_faults(&mut setup);
+    Cluster::run_with(setup, async |cluster| tell(cluster, &faults).await)
+}
 
 /// Waits until a node has less than half of `before` bytes of history files.
 async fn wait_until_halved(cluster: &Cluster, at: usize, before: u64) -> Result<()> {
@@ -30,7 +37,7 @@ async fn wait_until_halved(cluster: &Cluster, at: usize, before: u64) -> Result<
 
 #[test]
 fn full_nodes_accept_deletions_and_free_their_space_at_once() -> Result<()> {
-    with_file_faults(setup(3), async |cluster, faults| {
+    story(async |cluster, faults| {
         let inboxes = filed(cluster).await?;
         let before = files::bytes(&cluster.data(0))?;
         for disk in faults {
@@ -49,7 +56,7 @@ fn full_nodes_accept_deletions_and_free_their_space_at_once() -> Result<()> {
 
 #[test]
 fn a_full_follower_frees_space_without_the_entries_that_it_has_missed() -> Result<()> {
-    with_file_faults(setup(3), async |cluster, faults| {
+    story(async |cluster, faults| {
         let mut inboxes = filed(cluster).await?;
         let before = files::bytes(&cluster.data(2))?;
         cluster.transfer(0, 0).await?;
@@ -69,7 +76,7 @@ fn a_full_follower_frees_space_without_the_entries_that_it_has_missed() -> Resul
 
 #[test]
 fn a_full_follower_frees_space_although_its_write_buffer_does_not_fit() -> Result<()> {
-    with_file_faults(setup(3), async |cluster, faults| {
+    story(async |cluster, faults| {
         let mut inboxes = filed(cluster).await?;
         let before = files::bytes(&cluster.data(2))?;
         cluster.transfer(0, 0).await?;

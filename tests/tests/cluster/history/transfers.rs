@@ -1,17 +1,15 @@
 //! Replicas that receive files: after an absence, in a move, and when either end is killed.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, ensure};
 use fanfare_core::id::ShardId;
-use fanfare_core::view::{Command, Outcome, Placement};
 use fanfare_host::{Faults, Operation, StallGuard};
 use fanfare_server::dev::Act;
 use fanfare_tests::cluster::{Cluster, Setup};
-use fanfare_tests::wait::until;
 
 use super::inboxes::Inboxes;
-use super::{SCRUB, files, scrub, setup, wait_for_calls, wait_for_count, with_file_faults};
-use crate::cluster::moving::{node_at, view};
-use crate::support::{TIMEOUT, contains, metric, piped};
+use super::{SCRUB, files, scrub, setup, wait_for_calls, with_file_faults};
+use crate::cluster::moving::move_replica;
+use crate::support::{contains, metric, piped, wait_for_count};
 
 const RECEIVED: &str = "fanfare_history_received_bytes_total";
 /// The index of the node to which the shard moves.
@@ -31,38 +29,13 @@ fn a_node_behind_the_log_receives_only_the_messages_that_it_missed() -> Result<(
         cluster.start_node(2).await?;
         inboxes.publish(node, 1).await?;
         inboxes.verify_replicas(cluster, &[0, 1, 2]).await?;
-        wait_for_count(cluster, 2, RECEIVED).await?;
-        let received = metric(cluster.ops(2), RECEIVED).await? as u64;
+        let received = wait_for_count(cluster.ops(2), RECEIVED).await? as u64;
         let all = files::bytes(&cluster.data(2))?;
         ensure!(received < all / 4, "it received {received} of {all} bytes");
         cluster.kill(2).await?;
         cluster.start_node(2).await?;
         inboxes.verify_replicas(cluster, &[0, 1, 2]).await
     })
-}
-
-/// Moves the replica on node `source` to the target.
-async fn begin_move(cluster: &Cluster, source: usize) -> Result<()> {
-    until("the placement", TIMEOUT, || async {
-        let view = view(cluster, 0)?;
-        let (from, to) = (node_at(&view, source)?, node_at(&view, TARGET)?);
-        ensure!(view.nodes[&to].history_disk > 0, "no disk budget yet");
-        let row = view.shard(ShardId(0)).context("no shard")?;
-        let instead = |node| if node == from { to } else { node };
-        let place = Command::Place {
-            base: view.version,
-            rows: vec![Placement {
-                shard: row.id,
-                nodes: row.replicas.iter().map(|one| instead(one.node)).collect(),
-                preferred: row.preferred.map(instead),
-            }],
-        };
-        match cluster.metadata(0)?.propose(&place).await? {
-            Outcome::Done { .. } | Outcome::Added { .. } => Ok(()),
-            Outcome::Refused(refusal) => bail!("{refusal}"),
-        }
-    })
-    .await
 }
 
 /// A move of which the target has about half of the files, and waits before the next one.
@@ -83,7 +56,7 @@ async fn move_half_way(cluster: &Cluster, target: &Faults) -> Result<HalfWay> {
     }
     let mut stall = target.hold(Operation::Create);
     cluster.start_node(TARGET).await?;
-    begin_move(cluster, (sender + 1) % 3).await?;
+    move_replica(cluster, 0, ShardId(0), (sender + 1) % 3, TARGET).await?;
     // Stalling the two calls in turns lets exactly one file pass.
     for file in 1..=2 {
         wait_for_calls(target, Operation::Create, file).await?;
@@ -134,10 +107,8 @@ fn a_move_is_completed_when_the_receiver_is_killed() -> Result<()> {
         cluster.kill(TARGET).await?;
         drop(half.stall);
         cluster.start_node(TARGET).await?;
-        (half
-            .inboxes
-            .verify_replicas(cluster, &[half.sender, TARGET]))
-        .await?;
+        let ends = [half.sender, TARGET];
+        half.inboxes.verify_replicas(cluster, &ends).await?;
         files::wait_for_cleanup(cluster, TARGET).await
     })
 }
