@@ -4,15 +4,16 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use fanfare_tests::certificates::Certificates;
+use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::http;
 use serde_json::Value;
 
-use super::{unready_because, wait_for_status, with_edges};
+use super::{wait_for_status, with_edges};
 use crate::support::{
-    SECRET, TIMEOUT, command, contains, expect_status, hello, in_temp_dir, piped_with, run_to_end,
-    token, wait_for_metric,
+    TIMEOUT, command, contains, expect_status, hello, in_temp_dir, piped_with, run_to_end, token,
+    unready_because, wait_for_metric, with_secret,
 };
 
 #[test]
@@ -22,9 +23,9 @@ fn an_edge_node_waits_for_its_cluster_and_writes_no_file() -> Result<()> {
         let mut edge = cluster.edge("e1")?;
         edge.env("FANFARE_DATA", &edge.data());
         edge.start()?;
-        unready_because(&edge, &[&cluster.nodes[0].peer, "cannot reach"]).await?;
+        unready_because(&edge.ops, &[&cluster.nodes[0].peer, "cannot reach"]).await?;
         cluster.nodes[0].start()?;
-        unready_because(&edge, &["fanfare cluster init"]).await?;
+        unready_because(&edge.ops, &["fanfare cluster init"]).await?;
         let init = http::post(&edge.ops, "/cluster/init?shards=2", "text/plain", "").await?;
         contains(&init.text(), &["this is an edge node"])?;
 
@@ -34,7 +35,7 @@ fn an_edge_node_waits_for_its_cluster_and_writes_no_file() -> Result<()> {
 
         // It outlasts its storage node, and registers with the next start of it.
         cluster.nodes[0].kill()?;
-        unready_because(&edge, &["n1 at", "cannot be reached"]).await?;
+        unready_because(&edge.ops, &["n1 at", "cannot be reached"]).await?;
         cluster.nodes[0].start()?;
         edge.ready().await?;
         wait_for_metric(&cluster.nodes[0].ops, "fanfare_edge_nodes", 1.0).await?;
@@ -47,16 +48,15 @@ fn an_edge_node_waits_for_its_cluster_and_writes_no_file() -> Result<()> {
 
 #[test]
 fn a_killed_edge_node_returns_under_the_same_or_another_name() -> Result<()> {
-    with_edges(2, async |cluster, edges| {
-        edges.iter_mut().try_for_each(Process::kill)?;
-        edges[1].rename("e3");
-        for edge in &mut *edges {
-            edge.start()?;
-            edge.ready().await?;
-            http::publish(&edge.node.edge, "news", "back").await?;
+    with_edges(2, async |cluster| {
+        tokio::try_join!(cluster.kill(1), cluster.kill(2))?;
+        cluster.configure(2, |config| "e3".clone_into(&mut config.name))?;
+        for at in [1, 2] {
+            cluster.start_node(at).await?;
+            cluster.publish(at, "news", 1..=1).await?;
         }
         let remaining = ["e1 edge active", "e3 edge active", "n1 storage active"];
-        wait_for_status(&cluster.nodes[0], &remaining).await
+        wait_for_status(cluster.node(0), &remaining).await
     })
 }
 
@@ -76,7 +76,7 @@ fn a_refused_edge_node_says_why_and_joins_once_it_can() -> Result<()> {
             other.kill()?;
             other.rename(name);
             other.start()?;
-            unready_because(&other, &[why]).await?;
+            unready_because(&other.ops, &[why]).await?;
         }
         ensure!(cluster.nodes[0].metric("fanfare_edge_nodes").await? <= 1.0);
         first.stop(TIMEOUT).await?;
@@ -95,7 +95,7 @@ fn an_open_edge_node_does_not_join_a_cluster_that_requires_credentials() -> Resu
         cluster.init(2).await?;
         let mut edge = cluster.edge("e1")?;
         edge.start()?;
-        unready_because(&edge, &["it has `insecure_open`", "than n1"]).await?;
+        unready_because(&edge.ops, &["it has `insecure_open`", "than n1"]).await?;
         edge.kill()?;
         secure(&mut edge);
         edge.start()?;
@@ -105,33 +105,29 @@ fn an_open_edge_node_does_not_join_a_cluster_that_requires_credentials() -> Resu
 
 #[test]
 fn a_running_open_edge_node_requires_credentials_once_its_cluster_does() -> Result<()> {
-    in_temp_dir(async |dir| {
-        let with_secret = |node: &mut Process| node.env("FANFARE_AUTH__SECRET", Path::new(SECRET));
-        let mut cluster = Processes::prepared(1, dir, with_secret)?;
-        cluster.init(2).await?;
-        let mut edge = cluster.edge("e1")?;
-        with_secret(&mut edge);
-        edge.start()?;
-        edge.ready().await?;
-        let address = &edge.node.edge;
+    let setup = Setup {
+        edges: 1,
+        ..with_secret(1)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let address = &cluster.node(1).edge;
         let mut anonymous = hello(address, None).await?;
         expect_status(&http::get(address, "/v1/rules").await?, 200)?;
 
-        let storage = &mut cluster.nodes[0];
-        storage.kill()?;
-        storage.open_to_all(false);
-        storage.start()?;
+        cluster.kill(0).await?;
+        cluster.configure(0, |config| config.insecure_open = false)?;
+        cluster.start_node(0).await?;
         let last = within("the end of the session", TIMEOUT, anonymous.frame()).await??;
         ensure!(last["code"] == "unauthenticated", "{last}");
         hello(address, Some(&token("anna", Value::Null))).await?;
         // Losing the cluster does not open the node again.
-        storage.kill()?;
-        unready_because(&edge, &["although it has `insecure_open`"]).await?;
+        cluster.kill(0).await?;
+        unready_because(cluster.ops(1), &["although it has `insecure_open`"]).await?;
         for path in ["/v1/rules", "/v1/poll?topic=payroll"] {
             expect_status(&http::get(address, path).await?, 401)?;
         }
         let key = ["token", "key", "create", "mine", "--admin"];
-        ensure!(piped_with(&edge.node, &key, &[]).await?.code == Some(4));
+        ensure!(piped_with(cluster.node(1), &key, &[]).await?.code == Some(4));
         Ok(())
     })
 }
@@ -159,7 +155,8 @@ fn an_edge_node_needs_its_own_certificate_or_the_shared_one() -> Result<()> {
             edge.ready().await?;
             http::publish(&edge.node.edge, "news", name).await?;
         }
-        unready_because(&start("e3", &foreign, "edge")?, &["TLS"]).await?;
+        let stranger = start("e3", &foreign, "edge")?;
+        unready_because(&stranger.ops, &["TLS"]).await?;
         let mut misnamed = start("e4", &trusted, "e1")?;
         ensure!(
             misnamed.exited(TIMEOUT).await? == Some(2),
@@ -173,7 +170,8 @@ fn an_edge_node_needs_its_own_certificate_or_the_shared_one() -> Result<()> {
 
 #[test]
 fn an_edge_node_with_a_wrong_configuration_exits_and_says_what_to_correct() -> Result<()> {
-    with_edges(0, async |cluster, _| {
+    in_temp_dir(async |dir| {
+        let cluster = Processes::start(1, dir, 2).await?;
         let mut edge = cluster.edge("e1")?;
         edge.env("FANFARE_CLUSTER", Path::new("other"));
         edge.start()?;

@@ -1,26 +1,30 @@
 //! Operator commands about edge nodes, and those that are sent to one.
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_server::dev::Act;
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wait::{until, within};
 use serde_json::Value;
 
-use super::{unready_because, wait_for_status, with_edges};
-use crate::support::{TIMEOUT, contains, hello, in_temp_dir, piped, succeeds, wait_for_metric};
+use super::{wait_for_status, with_edges};
+use crate::support::{
+    TIMEOUT, contains, hello, in_temp_dir, piped, succeeds, unready_because, wait_for_metric,
+};
+
+const ALL: [&str; 3] = ["e1 edge active", "e2 edge active", "n1 storage active"];
 
 #[test]
 fn commands_sent_to_an_edge_node_see_all_nodes_or_say_where_to_go() -> Result<()> {
-    with_edges(2, async |cluster, edges| {
-        let (storage, asked) = (&cluster.nodes[0], &edges[0].node);
-        let all = ["e1 edge active", "e2 edge active", "n1 storage active"];
-        wait_for_status(storage, &all).await?;
-        wait_for_status(&edges[0], &all).await?;
-        wait_for_metric(&storage.ops, "fanfare_edge_nodes", 2.0).await?;
-        wait_for_metric(&edges[0].ops, "fanfare_storage_links", 1.0).await?;
+    with_edges(2, async |cluster| {
+        let (storage, asked) = (cluster.node(0), cluster.node(1));
+        wait_for_status(storage, &ALL).await?;
+        wait_for_status(asked, &ALL).await?;
+        wait_for_metric(cluster.ops(0), "fanfare_edge_nodes", 2.0).await?;
+        wait_for_metric(cluster.ops(1), "fanfare_storage_links", 1.0).await?;
         succeeds(asked, &["topic", "set", "score.*", "--retain-count", "3"]).await?;
 
-        let mut ws = hello(&edges[1].node.edge, None).await?;
+        let mut ws = hello(&cluster.node(2).edge, None).await?;
         // A node that responds slowly is left out, so each command may have to be repeated.
         let session = until("the session on the other node", TIMEOUT, || async {
             let top = succeeds(asked, &["top", "--interval", "100ms"]).await?;
@@ -31,17 +35,8 @@ fn commands_sent_to_an_edge_node_see_all_nodes_or_say_where_to_go() -> Result<()
             Ok(session["session"].as_str().unwrap_or_default().to_owned())
         })
         .await?;
-        let disconnect = async {
-            loop {
-                if let Err(why) = piped(asked, &["disconnect", &session]).await {
-                    return why;
-                }
-            }
-        };
-        let last = tokio::select! {
-            why = disconnect => return Err(why),
-            last = within("the end of the session", TIMEOUT, ws.frame()) => last??,
-        };
+        succeeds(asked, &["disconnect", &session]).await?;
+        let last = within("the end of the session", TIMEOUT, ws.frame()).await??;
         ensure!(last["code"] == "disconnected", "{last}");
 
         for change in [
@@ -52,10 +47,7 @@ fn commands_sent_to_an_edge_node_see_all_nodes_or_say_where_to_go() -> Result<()
             let args: Vec<&str> = change.split(' ').collect();
             let refused = piped(asked, &args).await?;
             ensure!(refused.code != Some(0), "{refused}");
-            contains(
-                &refused.stderr,
-                &["this is an edge node", &storage.node.grpc],
-            )?;
+            contains(&refused.stderr, &["this is an edge node", &storage.grpc])?;
         }
         Ok(())
     })
@@ -103,37 +95,33 @@ fn commands_reach_an_edge_node_at_an_address_that_the_shared_certificate_lacks()
 
 #[test]
 fn an_edge_node_is_drained_and_stopped_but_never_counts_for_safety() -> Result<()> {
-    with_edges(2, async |cluster, edges| {
-        let storage = &cluster.nodes[0];
-        wait_for_status(
-            storage,
-            &["e1 edge active", "e2 edge active", "n1 storage active"],
-        )
-        .await?;
-        let refused = piped(&storage.node, &["cluster", "remove", "e1", "--yes"]).await?;
+    with_edges(2, async |cluster| {
+        let storage = cluster.node(0);
+        wait_for_status(storage, &ALL).await?;
+        let refused = piped(storage, &["cluster", "remove", "e1", "--yes"]).await?;
         contains(&refused.stderr, &["e1 is an edge node: stop it"])?;
         // Two edge nodes do not make up for the only storage node.
-        let refused = piped(&storage.node, &["cluster", "remove", "n1", "--yes"]).await?;
+        let refused = piped(storage, &["cluster", "remove", "n1", "--yes"]).await?;
         ensure!(refused.code != Some(0), "{refused}");
 
-        let mut ws = hello(&edges[0].node.edge, None).await?;
+        let mut ws = hello(&cluster.node(1).edge, None).await?;
         until("the drain", TIMEOUT, || {
-            succeeds(&storage.node, &["cluster", "drain", "e1"])
+            succeeds(storage, &["cluster", "drain", "e1"])
         })
         .await?;
         let last = within("the end of the session", TIMEOUT, ws.frame()).await??;
         ensure!(last["type"] == "disconnect", "{last}");
-        unready_because(&edges[0], &["draining"]).await?;
+        unready_because(cluster.ops(1), &["draining"]).await?;
         wait_for_status(
             storage,
             &["e1 edge draining", "e2 edge active", "n1 storage active"],
         )
         .await?;
 
-        edges[0].stop(TIMEOUT).await?;
+        cluster.act(1, Act::Stop).await?;
         wait_for_status(storage, &["e2 edge active", "n1 storage active"]).await?;
-        edges[1].kill()?;
-        succeeds(&storage.node, &["cluster", "status", "--wait", "2m"]).await?;
+        cluster.kill(2).await?;
+        succeeds(storage, &["cluster", "status", "--wait", "2m"]).await?;
         Ok(())
     })
 }
