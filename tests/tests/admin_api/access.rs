@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use ::http::Method;
 use anyhow::{Result, ensure};
-use fanfare_server::config::{Auth, Hidden};
-use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 
 use super::{call, call_as};
-use crate::support::{SECRET, expect_status, get_with, piped_with, send_as, token};
+use crate::support::{
+    expect_status, get_with, piped_with, requiring_tokens, send_as, token, with_secret,
+};
 
 /// Returns each operation with its request line.
 fn operations(document: &Value) -> impl Iterator<Item = (String, &Value)> {
@@ -25,16 +26,7 @@ fn operations(document: &Value) -> impl Iterator<Item = (String, &Value)> {
 
 #[test]
 fn every_admin_route_refuses_callers_without_admin() -> Result<()> {
-    let auth = Auth {
-        secret: Hidden(SECRET.to_owned()),
-        ..Auth::default()
-    };
-    let setup = Setup {
-        closed: true,
-        auth,
-        ..Setup::of(1)
-    };
-    Cluster::run_with(setup, async |cluster| {
+    Cluster::run_with(requiring_tokens(1), async |cluster| {
         let node = cluster.node(0);
         let document = call(node, "GET /v1/openapi.json", "").await?;
         let grants = json!({ "subscribe": [">"], "publish": [">"], "delete": ["chat.>"] });
@@ -86,9 +78,7 @@ fn every_admin_route_refuses_callers_without_admin() -> Result<()> {
 
 #[test]
 fn an_open_node_grants_admin_only_to_callers_without_a_token_over_http_and_grpc() -> Result<()> {
-    let mut setup = Setup::of(1);
-    setup.auth.secret = Hidden(SECRET.to_owned());
-    Cluster::run_with(setup, async |cluster| {
+    Cluster::run_with(with_secret(1), async |cluster| {
         let (node, command) = (cluster.node(0), ["topic", "rules"]);
         ensure!(call(node, "GET /v1/rules", "").await?["rules"] == json!([]));
         piped_with(node, &command, &[]).await?.done()?;

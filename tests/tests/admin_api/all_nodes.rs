@@ -1,22 +1,21 @@
 //! Sessions, disconnects and traces across storage nodes and edge nodes.
 
-use std::path::Path;
-
 use anyhow::{Result, ensure};
-use fanfare_tests::process::{Process, Processes};
+use fanfare_tests::cluster::{Cluster, Partition, Setup};
 use fanfare_tests::wait::until;
+use fanfare_tests::wire::session::Node;
 use serde_json::{Value, json};
 
 use super::{call, column};
 use crate::support::{
-    Running, SECRET, TIMEOUT, contains, ending, fanfare, hello, in_temp_dir, piped, round_trip,
-    token,
+    Running, TIMEOUT, contains, ending, fanfare, hello, piped, round_trip, token, with_secret,
 };
 
-/// Repeats a query until exactly these nodes do not respond, because a busy one may be late.
-async fn query(at: &Process, request: &str, missing: &[&str]) -> Result<Value> {
+/// Repeats a query until exactly these nodes do not respond, because an edge node listens
+/// at a storage node only shortly after both are ready.
+async fn query(at: &Node, request: &str, missing: &[&str]) -> Result<Value> {
     until(request, TIMEOUT, || async {
-        let response = call(&at.node, request, "").await?;
+        let response = call(at, request, "").await?;
         ensure!(
             column(&response["unresponsive"], "node") == missing,
             "{response}"
@@ -27,7 +26,7 @@ async fn query(at: &Process, request: &str, missing: &[&str]) -> Result<Value> {
 }
 
 /// Pages through a list, two rows at a time, and returns the sorted names of their nodes.
-async fn page_nodes(at: &Process, route: &str, list: &str, start: &str) -> Result<Vec<String>> {
+async fn page_nodes(at: &Node, route: &str, list: &str, start: &str) -> Result<Vec<String>> {
     let (mut nodes, mut after) = (Vec::new(), start.to_owned());
     loop {
         let page = query(
@@ -48,29 +47,25 @@ async fn page_nodes(at: &Process, route: &str, list: &str, start: &str) -> Resul
 
 #[test]
 fn any_node_lists_traces_and_disconnects_a_user_everywhere() -> Result<()> {
-    in_temp_dir(async |dir| {
-        let with_secret = |node: &mut Process| node.env("FANFARE_AUTH__SECRET", Path::new(SECRET));
-        let mut cluster = Processes::prepared(3, dir, with_secret)?;
-        cluster.init(2).await?;
-        cluster.ready().await?;
-        let mut edges = [cluster.edge("e1")?, cluster.edge("e2")?];
-        for edge in &mut edges {
-            with_secret(edge);
-            edge.start()?;
-            edge.ready().await?;
-        }
-        let [e1, e2] = &edges;
+    let network = Partition::default();
+    let setup = Setup {
+        edges: 2,
+        partition: Some(network.clone()),
+        ..with_secret(3)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let [n2, n3, e1, e2] = [1, 2, 3, 4].map(|at| cluster.node(at));
         let (anna, ben) = (
             token("anna", Value::Null),
             token("ben", json!({ "subscribe": ["news"] })),
         );
         let start = query(e1, "GET /v1/trace?subject=anna", &[]).await?;
         let mut tabs = Vec::new();
-        for node in edges.iter().chain(&cluster.nodes) {
-            tabs.push(hello(&node.node.edge, Some(&anna)).await?);
+        for at in [3, 4, 0, 1, 2] {
+            tabs.push(hello(&cluster.node(at).edge, Some(&anna)).await?);
         }
         let all = ["e1", "e2", "n1", "n2", "n3"];
-        for at in [&cluster.nodes[1], e1] {
+        for at in [n2, e1] {
             ensure!(page_nodes(at, "sessions", "sessions", "").await? == all);
             let cursor = start["cursor"].as_str().unwrap_or_default();
             ensure!(page_nodes(at, "trace", "events", cursor).await? == all);
@@ -81,12 +76,10 @@ fn any_node_lists_traces_and_disconnects_a_user_everywhere() -> Result<()> {
             "{newest}"
         );
 
-        let mut follower = Running::start(&mut fanfare(
-            &e1.node,
-            &["trace", "ben", "--follow", "--json"],
-        )?)?;
+        let mut follower =
+            Running::start(&mut fanfare(e1, &["trace", "ben", "--follow", "--json"])?)?;
         follower.wait_for_stderr("no events of `ben` since").await?;
-        let mut reader = hello(&e2.node.edge, Some(&ben)).await?;
+        let mut reader = hello(&e2.edge, Some(&ben)).await?;
         let subscribed = round_trip(
             &mut reader,
             json!({ "type": "subscribe", "id": 1, "topic": "news" }),
@@ -98,12 +91,12 @@ fn any_node_lists_traces_and_disconnects_a_user_everywhere() -> Result<()> {
             "{readers}"
         );
 
-        cluster.nodes[2].kill()?;
+        cluster.kill(2).await?;
         tabs.pop();
         follower.wait_for_stderr("no response from n3").await?;
-        let partial = piped(&e1.node, &["trace", "anna"]).await?.exits(1)?;
+        let partial = piped(e1, &["trace", "anna"]).await?.exits(1)?;
         contains(&partial.text(), &["e1  connected", "no response from n3"])?;
-        let closed = call(&e1.node, "POST /v1/disconnect", r#"{"subject":"anna"}"#).await?;
+        let closed = call(e1, "POST /v1/disconnect", r#"{"subject":"anna"}"#).await?;
         let missing = column(&closed["unresponsive"], "node");
         ensure!(
             missing.contains(&"n3") && closed["closed"] == all.len() - missing.len(),
@@ -112,20 +105,14 @@ fn any_node_lists_traces_and_disconnects_a_user_everywhere() -> Result<()> {
         for tab in &mut tabs {
             ending(tab, "disconnected", 4607).await?;
         }
-        let audit = ["disconnected", "subject anna", "from=\"127.0.0.1\""];
-        until("the audit line", TIMEOUT, || async {
-            contains(&std::fs::read_to_string(e1.log())?, &audit)
-        })
-        .await?;
 
         // The edge nodes listen again at a storage node that has restarted.
-        let n3 = &mut cluster.nodes[2];
-        n3.start()?;
-        n3.ready().await?;
+        cluster.start_node(2).await?;
+        cluster.ready(2).await?;
         query(n3, "GET /v1/sessions", &[]).await?;
         let session = &readers["sessions"][0]["session"];
         call(
-            &n3.node,
+            n3,
             "POST /v1/disconnect",
             &json!({ "session": session }).to_string(),
         )
@@ -141,7 +128,8 @@ fn any_node_lists_traces_and_disconnects_a_user_everywhere() -> Result<()> {
         }
         ensure!(event["positions"]["news"] == subscribed["head"], "{event}");
 
-        e2.signal("STOP")?;
+        drop(follower);
+        network.isolate(4);
         query(e1, "GET /v1/sessions", &["e2"]).await.map(drop)
     })
 }

@@ -4,27 +4,17 @@ mod access;
 mod all_nodes;
 mod rules;
 
-use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::wait::until;
+use anyhow::{Context as _, Result};
 use fanfare_tests::wire::session::Node;
 use serde_json::Value;
 
-use crate::support::{TIMEOUT, send_as};
+use crate::support::send_as;
 
-/// Sends a request such as `GET /v1/rules`, and returns its JSON. It is repeated while a busy
-/// machine has no leader.
+/// Sends a request such as `GET /v1/rules`, and returns its JSON.
 async fn call_as(node: &Node, token: Option<&str>, request: &str, body: &str) -> Result<Value> {
     let (method, path) = request.split_once(' ').context("no method")?;
-    let response = until(request, TIMEOUT, || async {
-        let response = send_as(&node.edge, method.parse()?, path, token, &[], body).await?;
-        ensure!(
-            response.status != 503 && response.status != 504,
-            "{}",
-            response.text()
-        );
-        Ok(response)
-    });
-    response.await?.json()
+    let response = send_as(&node.edge, method.parse()?, path, token, &[], body).await?;
+    response.json()
 }
 
 async fn call(node: &Node, request: &str, body: &str) -> Result<Value> {
