@@ -3,17 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_core::name::TopicName;
 use fanfare_server::dev::Act;
-use fanfare_tests::cluster::Cluster;
+use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wire::plain::Plain;
 use tokio::time::Instant;
 
 use super::people::{Follower, MEMBERS, Person, Seen, TOPIC, settled};
-use crate::support::{TIMEOUT, succeeds, with_processes};
-
-/// The number of shards in `with_processes`.
-const SHARDS: u32 = 4;
 
 /// Starts three nodes with `count` members spread over them. Member `n` starts at node `n % 3`.
 fn with_people(
@@ -90,27 +85,28 @@ fn a_rolling_restart_causes_no_joins_or_leaves() -> Result<()> {
 
 #[test]
 fn a_new_leader_gives_the_members_of_a_killed_edge_node_their_grace_period() -> Result<()> {
-    with_processes(async |cluster| {
-        let mut edges = cluster.start_edges(2).await?;
-        let addresses: Vec<String> = edges.iter().map(|edge| edge.node.edge.clone()).collect();
+    let setup = Setup {
+        edges: 2,
+        ..Setup::of(3)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let addresses = [3, 4].map(|at| cluster.node(at).edge.clone());
         let follower = Follower::start(&addresses[1..]).await?;
         let _moves = Person::join(&addresses, "moves").await?;
         let _stays = Person::join(&addresses[1..], "stays").await?;
         let _absent = Person::join(&addresses[..1], "absent").await?;
         follower.until_count(3).await?;
 
-        let shard = MEMBERS.parse::<TopicName>()?.shard(SHARDS);
-        let successor = &cluster.nodes[(cluster.leader_of(shard.0).await? + 1) % 3];
+        let shard = cluster.shard_of(MEMBERS).await?;
+        let successor = (cluster.leader_of_shard(shard).await? + 1) % 3;
         let killed = Instant::now();
-        edges[0].kill()?;
-        let transfer = ["cluster", "transfer", &shard.to_string(), &successor.name];
-        succeeds(&successor.node, &transfer).await?;
+        cluster.kill(3).await?;
+        cluster.transfer(shard, successor).await?;
         let seen = follower.until_count(2).await?;
         ensure!(
             seen.gone() == ["absent"] && seen.came.is_empty(),
             "{seen:?}"
         );
-        // A slow machine can only make this later.
         let (_, left) = seen.went[0];
         ensure!(left >= killed + Duration::from_secs(10), "{seen:?}");
         Ok(())
