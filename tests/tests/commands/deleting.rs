@@ -4,16 +4,15 @@ use std::fs;
 
 use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
-use fanfare_server::config::{Auth, Hidden};
-use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::{Node, Transport};
 use serde_json::{Value, json};
 
 use crate::support::{
-    Running, SECRET, TIMEOUT, contains, expect_status, fanfare, next_attached, next_gap, piped,
-    post_batch, read_numbers, send_as, subscribe, succeeds, token,
+    Running, TIMEOUT, contains, expect_status, fanfare, next_attached, next_gap, piped, post_batch,
+    read_numbers, send_as, subscribe, succeeds, token, with_secret,
 };
 
 /// Returns the payloads in a backup of these topics, and the reasons of its gaps.
@@ -28,14 +27,7 @@ async fn items(node: &Node, pattern: &str) -> Result<Value> {
 
 #[test]
 fn the_messages_of_one_author_are_counted_and_then_deleted() -> Result<()> {
-    let setup = Setup {
-        auth: Auth {
-            secret: Hidden(SECRET.to_owned()),
-            ..Auth::default()
-        },
-        ..Setup::of(1)
-    };
-    Cluster::run_with(setup, async |cluster| {
+    Cluster::run_with(with_secret(1), async |cluster| {
         let node = cluster.node(0);
         for (topic, author) in [
             ("chat.1", "ben"),

@@ -1,16 +1,15 @@
 //! `fanfare members`, `fanfare sub --join`, and the grant `presence` in tokens and keys.
 
 use anyhow::{Result, ensure};
-use fanfare_server::config::{Auth, Hidden};
-use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::session::{Node, TRANSPORTS};
 use fanfare_tests::wire::{http, machine};
 use serde_json::{Value, json};
 
 use crate::support::{
-    Running, SECRET, TIMEOUT, contains, expect_status, fanfare, piped, piped_with, run_to_end,
-    succeeds,
+    Running, SECRET, TIMEOUT, contains, expect_status, fanfare, piped, piped_with,
+    requiring_tokens, run_to_end, succeeds,
 };
 
 /// Waits until `chat` has `count` members, and returns that response.
@@ -148,15 +147,7 @@ fn a_large_topic_is_paged_through_and_its_list_arrives_over_every_transport() ->
 
 #[test]
 fn tokens_and_keys_grant_presence_and_a_token_sets_the_data() -> Result<()> {
-    let setup = Setup {
-        closed: true,
-        auth: Auth {
-            secret: Hidden(SECRET.to_owned()),
-            ..Auth::default()
-        },
-        ..Setup::of(1)
-    };
-    Cluster::run_with(setup, async |cluster| {
+    Cluster::run_with(requiring_tokens(1), async |cluster| {
         let node = cluster.node(0);
         let run = async |token: &str, args: &[&str], code: i32| {
             let env = [("FANFARE_AUTH__SECRET", SECRET), ("FANFARE_TOKEN", token)];

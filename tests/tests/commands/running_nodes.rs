@@ -3,7 +3,6 @@
 use std::net::TcpListener;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::plain::Plain;
 use fanfare_tests::wire::session::Node;
@@ -83,11 +82,7 @@ async fn dev_serves_clients_beyond_loopback_and_warns_only_of_that() -> Result<(
 fn sighup_does_not_end_a_node() -> Result<()> {
     with_node(&[], async |node| {
         node.signal("HUP")?;
-        wait::until("the reload", TIMEOUT, || async {
-            ensure!(std::fs::read_to_string(node.log())?.contains("reloading"));
-            Ok(())
-        })
-        .await?;
+        node.wait_for_log(&["reloading"]).await?;
         http::publish(&node.node.edge, "news", "still here").await?;
         node.signal("TERM")?;
         node.signal("HUP")?;

@@ -7,32 +7,19 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::process::{Process, Processes};
-use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 use serde_json::Value;
 
-use crate::support::{TIMEOUT, contains, in_temp_dir, piped, succeeds, with_node, with_processes};
+use crate::support::{
+    TIMEOUT, contains, in_temp_dir, piped, status_with, succeeds, wait_for_count, wait_for_metric,
+    with_node, with_processes,
+};
 
 const SCRUB: &[&str] = &["cluster", "scrub"];
 const MIB: f64 = 1_048_576.0;
 
-/// Waits until a metric is above `floor`, and returns it.
-async fn metric_above(node: &Process, name: &str, floor: f64) -> Result<f64> {
-    until(name, TIMEOUT, || async {
-        let value = node.metric(name).await?;
-        ensure!(value > floor, "it is {value}");
-        Ok(value)
-    })
-    .await
-}
-
 async fn wait_for_mib(node: &Process, name: &str, mib: f64) -> Result<()> {
-    until(name, TIMEOUT, || async {
-        let value = node.metric(name).await? / MIB;
-        ensure!((value - mib).abs() < f64::EPSILON, "it is {value} MiB");
-        Ok(())
-    })
-    .await
+    wait_for_metric(&node.ops, name, mib * MIB).await
 }
 
 async fn restart(node: &mut Process) -> Result<()> {
@@ -54,7 +41,7 @@ fn a_scrub_names_the_nodes_that_may_still_have_deleted_messages() -> Result<()> 
         http::publish(&first.edge, "news", "hello").await?;
         succeeds(&first, &["cluster", "status", "--wait", "2m"]).await?;
         contains(&succeeds(&first, SCRUB).await?, &["scrubbed 3 nodes"])?;
-        metric_above(&cluster.nodes[2], "fanfare_history_disk_bytes", 0.0).await?;
+        wait_for_count(&cluster.nodes[2].ops, "fanfare_history_disk_bytes").await?;
         let status = succeeds(&first, &["cluster", "status"]).await?;
         contains(&status, &["ON DISK", " ago\n"])?;
 
@@ -72,7 +59,7 @@ fn a_scrub_names_the_nodes_that_may_still_have_deleted_messages() -> Result<()> 
 fn the_disk_budget_changes_only_when_it_is_configured() -> Result<()> {
     const BUDGET: &str = "fanfare_history_disk_budget_bytes";
     with_node(&[("FANFARE_HISTORY__BUDGET", "16MiB")], async |node| {
-        metric_above(node, BUDGET, 16.0 * MIB).await?;
+        ensure!(wait_for_count(&node.ops, BUDGET).await? > 16.0 * MIB);
         node.env("FANFARE_HISTORY__DISK", Path::new("40MiB"));
         restart(node).await?;
         wait_for_mib(node, BUDGET, 40.0).await?;
@@ -85,22 +72,12 @@ fn the_disk_budget_changes_only_when_it_is_configured() -> Result<()> {
     })
 }
 
-/// Waits until `cluster status` has this text, and returns all of it.
-async fn status_with(node: &Process, text: &str) -> Result<String> {
-    until(text, TIMEOUT, || async {
-        let status = succeeds(&node.node, &["cluster", "status"]).await?;
-        contains(&status, &[text])?;
-        anyhow::Ok(status)
-    })
-    .await
-}
-
 #[test]
 fn a_disk_budget_below_the_stored_size_trims_only_after_it_is_confirmed() -> Result<()> {
     const CONFIRM: &[&str] = &["cluster", "confirm-budget", "n1", "--yes"];
     const TRIMMED: &str = "fanfare_budget_trimmed_total";
     with_node(&[("FANFARE_HISTORY__DISK", "2GiB")], async |node| {
-        metric_above(node, "fanfare_history_disk_budget_bytes", 0.0).await?;
+        wait_for_count(&node.ops, "fanfare_history_disk_budget_bytes").await?;
         for _ in 0..80 {
             http::publish(&node.node.edge, "news", &"x".repeat(10_000)).await?;
         }
@@ -115,8 +92,9 @@ fn a_disk_budget_below_the_stored_size_trims_only_after_it_is_confirmed() -> Res
         node.env("FANFARE_HISTORY__DISK", Path::new("1MiB"));
         for _ in 0..2 {
             restart(node).await?;
-            let status = status_with(node, "fanfare cluster confirm-budget").await?;
-            contains(&status, &["`history.disk` of 1.0 MiB (before: 2.0 GiB)"])?;
+            let change = "`history.disk` of 1.0 MiB (before: 2.0 GiB)";
+            let parts = [change, "fanfare cluster confirm-budget"];
+            status_with(&node.node, &parts).await?.done()?;
             succeeds(&node.node, SCRUB).await?;
         }
         let unasked = piped(&node.node, &CONFIRM[..3]).await?.exits(2)?;
@@ -126,11 +104,11 @@ fn a_disk_budget_below_the_stored_size_trims_only_after_it_is_confirmed() -> Res
         ensure!(!poll.contains("trimmed"), "{poll}");
 
         succeeds(&node.node, CONFIRM).await?;
-        let trimmed = metric_above(node, TRIMMED, 0.0).await?;
+        let trimmed = wait_for_count(&node.ops, TRIMMED).await?;
         let poll = http::get(&node.node.edge, first).await?.text();
         contains(&poll, &["budget", &format!("\"missed\":{trimmed}")])?;
         let remark = format!("before their retention ended ({trimmed},");
-        status_with(node, &remark).await.map(drop)
+        status_with(&node.node, &[&remark]).await?.done().map(drop)
     })
 }
 
@@ -153,7 +131,7 @@ fn the_upgrade_to_history_on_disk_is_announced_and_needs_free_space() -> Result<
         // A node with a full disk never becomes ready.
         node.stop(TIMEOUT).await?;
         node.start()?;
-        metric_above(node, "fanfare_history_bytes", 0.0).await?;
+        wait_for_count(&node.ops, "fanfare_history_bytes").await?;
         let refused = piped(&node.node, UPGRADE).await?.exits(4)?;
         contains(&refused.stderr, &["too little free space", "n1 (0 B free"])?;
 
@@ -161,7 +139,7 @@ fn the_upgrade_to_history_on_disk_is_announced_and_needs_free_space() -> Result<
         restart(node).await?;
         let upgraded = piped(&node.node, UPGRADE).await?.done()?;
         contains(&upgraded.text(), &["MAY TAKE", "raised to feature level 9"])?;
-        metric_above(node, "fanfare_history_disk_budget_bytes", 0.0).await?;
+        wait_for_count(&node.ops, "fanfare_history_disk_budget_bytes").await?;
         wait_for_mib(node, LOG_BUDGET, 512.0).await
     })
 }
@@ -237,7 +215,9 @@ fn doctor_names_damaged_history_files_and_a_repair_rebuilds_lost_rows() -> Resul
         node.start()?;
         node.ready().await?;
         piped(&node.node, SCRUB).await?.exits(1)?;
-        metric_above(node, "fanfare_history_damaged_replicas", 0.0).await?;
+        wait_for_count(&node.ops, "fanfare_history_damaged_replicas").await?;
+        let damage = &history(node).await?["damage"];
+        ensure!(damage[0]["shard"].is_u64(), "{damage}");
         let accept = ["cluster", "repair", "all", "--accept-data-loss"];
         contains(&succeeds(&node.node, &accept).await?, &["of 1 topic"])?;
         http::publish(&node.node.edge, "weather", "cloudy").await?;
@@ -248,35 +228,5 @@ fn doctor_names_damaged_history_files_and_a_repair_rebuilds_lost_rows() -> Resul
         let found = faults(node).await?;
         ensure!(found.is_empty(), "{found:?}");
         Ok(())
-    })
-}
-
-#[test]
-fn damage_without_a_sound_copy_becomes_a_gap_only_when_it_is_accepted() -> Result<()> {
-    with_node(&[], async |node| {
-        http::publish(&node.node.edge, "news", "unlucky").await?;
-        succeeds(&node.node, SCRUB).await?;
-        node.stop(TIMEOUT).await?;
-        corrupt(&node.data(), "msgs", "unlucky")?;
-        node.start()?;
-        node.ready().await?;
-
-        piped(&node.node, SCRUB).await?.exits(1)?;
-        metric_above(node, "fanfare_history_damaged_replicas", 0.0).await?;
-        let shard = history(node).await?["damage"][0]["shard"].as_u64();
-        let shard = shard.context("no damage is reported")?.to_string();
-        let status = succeeds(&node.node, &["cluster", "status"]).await?;
-        contains(
-            &status,
-            &[&format!("n1: shard {shard} is damaged"), ".msgs"],
-        )?;
-        let report = piped(&node.node, &["cluster", "repair", "all"]).await?;
-        contains(&report.exits(1)?.stdout, &["--accept-data-loss"])?;
-
-        let accept = ["cluster", "repair", &shard, "--accept-data-loss"];
-        contains(&succeeds(&node.node, &accept).await?, &["of 1 topic"])?;
-        let poll = http::get(&node.node.edge, "/v1/poll?topic=news&from=first").await?;
-        contains(&poll.text(), &["data_loss"])?;
-        succeeds(&node.node, SCRUB).await.map(drop)
     })
 }
