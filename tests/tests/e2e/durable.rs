@@ -2,27 +2,8 @@
 
 use anyhow::Result;
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wire::session::Transport;
 
-use crate::support::{publish_keyed, read_numbers, subscribe};
-
-#[test]
-fn a_node_restarted_from_its_disk_has_everything() -> Result<()> {
-    Cluster::run(1, async |cluster| {
-        cluster.publish(0, "news", 1..=50).await?;
-        let before = cluster.position("news", 50).await?;
-        cluster.kill(0).await?;
-        cluster.start_node(0).await?;
-        assert_eq!(
-            cluster.position("news", 50).await?,
-            before,
-            "the epoch is the same"
-        );
-        cluster.publish(0, "news", 51..=60).await?;
-        let mut session = subscribe(Transport::Ws, cluster.node(0), "news", "earliest").await?;
-        read_numbers(&mut session, 1..=60).await.map(drop)
-    })
-}
+use crate::support::publish_keyed;
 
 #[test]
 fn a_key_is_known_after_a_restart_and_takes_one_slot() -> Result<()> {

@@ -2,8 +2,7 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_client::Item;
-use fanfare_server::config::{Auth, Hidden};
-use fanfare_tests::cluster::{Cluster, Setup, authorized};
+use fanfare_tests::cluster::{Cluster, authorized};
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::grpc::pb::publisher_client::PublisherClient;
 use fanfare_tests::wire::grpc::{self, pb};
@@ -13,8 +12,8 @@ use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 
 use crate::support::{
-    SECRET, TIMEOUT, ephemeral, expect_status, hello, next_attached, next_message, post_batch,
-    post_text, round_trip, subscribe, token,
+    TIMEOUT, ephemeral, expect_status, hello, next_attached, next_message, post_batch, post_text,
+    requiring_tokens, round_trip, subscribe, token,
 };
 
 const MIB: usize = 1 << 20;
@@ -105,15 +104,7 @@ fn the_largest_payload_passes_from_every_publisher_to_every_reader() -> Result<(
 
 #[test]
 fn only_clients_that_may_publish_to_such_a_pattern_may_send_large_frames() -> Result<()> {
-    let setup = Setup {
-        closed: true,
-        auth: Auth {
-            secret: Hidden(SECRET.to_owned()),
-            ..Auth::default()
-        },
-        ..Setup::of(1)
-    };
-    Cluster::run_with(setup, async |cluster| {
+    Cluster::run_with(requiring_tokens(1), async |cluster| {
         let edge = &cluster.node(0).edge;
         let anna = token("anna", json!({ "publish": ["*.anna"] }));
         let bert = token("bert", json!({ "publish": ["chat.>"] }));

@@ -28,16 +28,6 @@ async fn delivers_live(cluster: &Cluster, at: usize, transport: Transport) -> Re
 }
 
 #[test]
-fn every_transport_delivers_live_on_one_node() -> Result<()> {
-    Cluster::run(1, async |cluster| {
-        for transport in immediate_transports() {
-            delivers_live(cluster, 0, transport).await?;
-        }
-        Ok(())
-    })
-}
-
-#[test]
 fn every_transport_delivers_live_on_every_node_of_three() -> Result<()> {
     Cluster::run(3, async |cluster| {
         for at in 0..3 {

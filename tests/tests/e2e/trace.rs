@@ -2,8 +2,7 @@
 
 use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
-use fanfare_server::config::Hidden;
-use fanfare_tests::cluster::{Cluster, Setup, authorized};
+use fanfare_tests::cluster::{Cluster, authorized};
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http::HttpResponse;
@@ -11,18 +10,13 @@ use fanfare_tests::wire::ws::Ws;
 use serde_json::{Value, json};
 
 use crate::support::{
-    SECRET, TIMEOUT, contains, hello, issued_at, now, post_batch, round_trip, send_as, token,
-    with_node,
+    SECRET, TIMEOUT, contains, hello, issued_at, now, post_batch, requiring_tokens, round_trip,
+    send_as, token, with_node,
 };
 
 /// Runs a test with one node that requires tokens.
 pub(super) fn with_tokens(story: impl AsyncFnOnce(&Cluster) -> Result<()>) -> Result<()> {
-    let mut setup = Setup {
-        closed: true,
-        ..Setup::of(1)
-    };
-    setup.auth.secret = Hidden(SECRET.to_owned());
-    Cluster::run_with(setup, story)
+    Cluster::run_with(requiring_tokens(1), story)
 }
 
 async fn get(cluster: &Cluster, path: &str, token: Option<&str>) -> Result<HttpResponse> {
@@ -192,7 +186,7 @@ fn the_log_can_have_the_same_events_with_the_same_session_id() -> Result<()> {
             let session = welcome["session"].as_str().context("no session")?;
             ws.close().await?;
             until("the events in the log", TIMEOUT, || async {
-                let log = std::fs::read_to_string(node.log())?;
+                let log = node.logged();
                 ensure!(!log.contains(&token));
                 let lines: String = log.lines().filter(|line| line.contains(session)).collect();
                 contains(&lines, &["subscribed", "disconnected", "news="])
