@@ -201,14 +201,8 @@ async fn revoke(cluster: &Cluster, at: usize, subject: &str) -> Result<()> {
 /// Waits on a stream or poll and returns its final output.
 async fn waits(cluster: &Cluster, at: usize, path: &str, credential: &str) -> Result<String> {
     let edge = &cluster.node(at).edge;
-    // A busy machine may have no leader for a moment.
-    until(path, TIMEOUT, || async {
-        let response = send_as(edge, Method::GET, path, Some(credential), &[], "").await?;
-        let text = response.text();
-        ensure!(!text.contains("not_ready"), "{text}");
-        Ok(text)
-    })
-    .await
+    let response = send_as(edge, Method::GET, path, Some(credential), &[], "").await?;
+    Ok(response.text())
 }
 
 /// Verifies that `revoke` ends a credential's sessions on all nodes, with the reason.

@@ -310,9 +310,7 @@ fn s39_a_flood_of_empty_frames_ends_the_session() -> Result<()> {
         let begins = [0x01, 0x80, 0, 0, 0, 0];
         let parts = [&begins[..], &[0x00, 0x80, 0, 0, 0, 0].repeat(100_000)].concat();
         for flood in [ping, parts] {
-            // A busy machine may have no leader for a moment.
-            let open = || ws::raw(edge, "topic=public.news");
-            let (stream, _) = until("a session", TIMEOUT, open).await?;
+            let (stream, _) = ws::raw(edge, "topic=public.news").await?;
             let (mut read, mut write) = tokio::io::split(stream);
             let sent = async {
                 // It may be closed before all is sent.

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, ensure};
-use fanfare_host::{Connector, Stream, TcpConnector};
+use anyhow::{Result, bail, ensure};
+use fanfare_host::{Connector as _, Stream, TcpConnector};
+use fanfare_server::dev::Act;
 use fanfare_tests::certificates::Certificates;
+use fanfare_tests::cluster::Cluster;
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc;
@@ -13,8 +15,8 @@ use serde_json::json;
 use tonic::Code;
 
 use crate::support::{
-    SECRET, TIMEOUT, contains, expect_status, grpc_message, in_temp_dir, piped, piped_with,
-    post_http2, token, with_node, with_processes,
+    SECRET, TIMEOUT, contains, grpc_message, in_temp_dir, piped, piped_with, post_http2,
+    status_with, token, unready_because, with_node, with_secret,
 };
 
 fn use_certificate(node: &mut Process, certificates: &Certificates, name: &str) {
@@ -78,18 +80,10 @@ fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> R
 
 /// Waits until a node reports that it finds no cluster, and returns its log.
 async fn alone(node: &Process) -> Result<String> {
-    until("a log line about it", TIMEOUT, || async {
-        let response = http::get(&node.ops, "/readyz").await?;
-        expect_status(&response, 503)?;
-        let log = std::fs::read_to_string(node.log())?;
-        ensure!(
-            log.contains("does not belong to a cluster yet"),
-            "{}: {log}",
-            response.text()
-        );
-        Ok(log)
-    })
-    .await
+    let log = node
+        .wait_for_log(&["does not belong to a cluster yet"])
+        .await?;
+    unready_because(&node.ops, &[]).await.map(|()| log)
 }
 
 #[test]
@@ -182,62 +176,48 @@ fn s65_a_message_that_is_too_large_for_nodes_changes_nothing() -> Result<()> {
 
 #[test]
 fn a_secured_node_that_is_left_alone_can_repair_its_cluster() -> Result<()> {
-    with_processes(async |cluster| {
-        for node in &mut cluster.nodes {
-            node.kill()?;
-            node.open_to_all(false);
-            node.env("FANFARE_AUTH__SECRET", SECRET.as_ref());
-        }
+    Cluster::run_with(with_secret(3), async |cluster| {
         // Its own disk is all that is left.
-        let last = &mut cluster.nodes[2];
-        last.start()?;
-        let admin = token("me", json!({ "admin": true }));
+        cluster.act_on_all(Act::Kill).await?;
+        cluster.configure(2, |config| config.insecure_open = false)?;
+        let last = cluster.node(2);
         let repair = async |token: &str| {
             let args = ["cluster", "repair", "metadata"];
-            piped_with(&last.node, &args, &[("FANFARE_TOKEN", token)]).await
+            piped_with(last, &args, &[("FANFARE_TOKEN", token)]).await
         };
-        until("what is left", TIMEOUT, || async {
-            let output = repair(&admin).await?;
-            contains(&output.stdout, &["--lost n1,n2"])
-        })
-        .await?;
-        let stranger = repair(&token("anna", json!(null))).await?;
-        ensure!(stranger.stderr.contains("forbidden"), "{stranger}");
-        let publish = http::post(&last.node.edge, "/v1/publish?topic=a", "text/plain", "x");
-        ensure!(publish.await?.json()?["code"] == "not_ready");
-        Ok(())
+        let story = async {
+            until("the admin service", TIMEOUT, || cluster.view_of(2)).await?;
+            let admin = token("me", json!({ "admin": true }));
+            until("what is left", TIMEOUT, || async {
+                contains(&repair(&admin).await?.stdout, &["--lost n1,n2"])
+            })
+            .await?;
+            let stranger = repair(&token("anna", json!(null))).await?;
+            ensure!(stranger.stderr.contains("forbidden"), "{stranger}");
+            let publish = http::post(&last.edge, "/v1/publish?topic=a", "text/plain", "x");
+            ensure!(publish.await?.json()?["code"] == "not_ready");
+            Ok(())
+        };
+        tokio::select! {
+            started = cluster.start_node(2) => bail!("its start has ended: {started:?}"),
+            done = Box::pin(story) => done,
+        }
     })
 }
 
 #[test]
 fn a_node_with_another_secret_is_named() -> Result<()> {
-    in_temp_dir(async |dir| {
-        let other = "the secret of a node that was forgotten in a change";
-        let mut cluster = Processes::prepared(2, dir, |node| {
-            let secret = if node.name == "n2" { other } else { SECRET };
-            node.env("FANFARE_AUTH__SECRET", secret.as_ref());
-        })?;
-        cluster.init(2).await?;
-        cluster.ready().await?;
-        let first = cluster.nodes[0].node.clone();
-        let status = || piped(&first, &["cluster", "status"]);
-        until("the warning", TIMEOUT, || async {
-            let output = status().await?;
-            ensure!(
-                output
-                    .stdout
-                    .contains("n1: accepts different clients than n2"),
-                "{output}"
-            );
-            Ok(())
-        })
-        .await?;
-        cluster.nodes[1].kill()?;
-        cluster.nodes[1].env("FANFARE_AUTH__SECRET", SECRET.as_ref());
-        cluster.nodes[1].start()?;
-        cluster.ready().await?;
+    Cluster::run_with(with_secret(2), async |cluster| {
+        let restart_with = async |secret: &str| {
+            cluster.kill(1).await?;
+            cluster.configure(1, |config| secret.clone_into(&mut config.auth.secret.0))?;
+            cluster.start_node(1).await
+        };
+        restart_with("the secret of a node that was forgotten in a change").await?;
+        status_with(cluster.node(0), &["n1: accepts different clients than n2"]).await?;
+        restart_with(SECRET).await?;
         until("no warning", TIMEOUT, || async {
-            let output = status().await?;
+            let output = piped(cluster.node(0), &["cluster", "status"]).await?;
             ensure!(!output.stdout.contains("different clients"), "{output}");
             Ok(())
         })

@@ -181,7 +181,7 @@ fn the_audit_line_of_a_revocation_escapes_what_a_terminal_would_obey() -> Result
         until("the audit line", TIMEOUT, || async {
             let headers = [("authorization", &*bearer)];
             http::send(&node.node.edge, Method::POST, REVOKE, &headers, body).await?;
-            let log = fs::read_to_string(node.log())?;
+            let log = node.logged();
             let line = log.lines().find(|line| line.contains("tokens revoked"));
             let line = line.context("no line")?;
             let parts = [r"u202ena", "topics: chat.7", "127.0.0.1", "\"me\""];
@@ -200,7 +200,7 @@ fn a_json_log_escapes_what_a_terminal_would_obey_in_a_client_name() -> Result<()
             let hello = json!({ "type": "hello", "client": "shop\u{9b}2J\u{202e}" });
             ws.send(&hello).await?;
             ws.frame().await?;
-            let log = fs::read_to_string(node.log())?;
+            let log = node.logged();
             let line = log.lines().find(|line| line.contains("shop"));
             let line = line.context("no line")?;
             ensure!(line.is_ascii() && line.contains("u202e"), "{line}");

@@ -326,7 +326,6 @@ fn s58_a_very_slow_reader_gets_a_gap_or_can_resume() -> Result<()> {
                     }
                 }
             }
-            // A busy machine may be slow to read, too.
             ensure!(ends == (opened > 1), "{opened} times");
             ensure!(
                 (1..MESSAGES).contains(&stand.missed),

@@ -251,7 +251,6 @@ fn s16_a_node_with_weak_keys_does_not_start() -> Result<()> {
 #[test]
 fn s17_a_session_ends_when_its_token_expires() -> Result<()> {
     closed(1, async |cluster| {
-        // Long enough for a busy machine to open all the sessions.
         let short = signed(&head(), &with("exp", json!(now() + 20)));
         let edge = &cluster.node(0).edge;
         let mut ws = Ws::open(edge, "").await?;
