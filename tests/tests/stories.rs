@@ -6,7 +6,6 @@ mod cluster;
 mod commands;
 mod e2e;
 mod edge_nodes;
-mod operations;
 mod presence;
 mod security;
 mod support;

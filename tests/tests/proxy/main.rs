@@ -1,9 +1,12 @@
 //! Clients behind nginx, Caddy and HAProxy, configured as in deploy/. No transport is buffered, no
-//! message is lost when a node dies or stops, and one client's errors do not affect the others. They
-//! need the proxies, so they run only by name: `.ci/proxy` does that.
+//! message is lost when a node dies or stops, and one client's errors do not affect the others. The
+//! tests that need curl are here, too. All of them run only by name: `.ci/proxy` does that.
 
+mod curl;
 mod nginx;
+mod operations;
 mod others;
+mod security_page;
 mod sessions;
 mod starting;
 mod streams;

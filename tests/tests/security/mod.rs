@@ -16,7 +16,6 @@ mod limits;
 mod nodes;
 mod operator;
 mod order;
-mod page;
 mod pages;
 mod payloads;
 mod presence;
@@ -65,8 +64,8 @@ fn closed(nodes: usize, story: impl AsyncFnOnce(&Cluster) -> Result<()>) -> Resu
     Cluster::run_with(setup(nodes), story)
 }
 
-/// Sends a request with an optional token. Retries if a busy machine has no leader for a moment,
-/// because that is unrelated to the token.
+/// Sends a request with an optional token. Retries after a 503, as in an election, because that is
+/// unrelated to the token.
 async fn ask(
     node: &Node,
     method: Method,

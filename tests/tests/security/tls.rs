@@ -1,8 +1,7 @@
-//! Clients over TLS, using our commands and common third-party programs.
+//! Clients over TLS, and the renewal of certificates.
 
 use std::fs;
 use std::path::Path;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,9 +12,8 @@ use fanfare_tests::operator::CommandOutput;
 use fanfare_tests::process::Process;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
-use tokio::process::Command;
 
-use crate::support::{command, contains, in_temp_dir, open_stream, run_to_end, wait_for_metric};
+use crate::support::{command, in_temp_dir, open_stream, run_to_end, wait_for_metric};
 
 /// Long enough for a certificate reload, which happens every minute.
 const MINUTE: Duration = Duration::from_secs(150);
@@ -138,37 +136,6 @@ fn a_port_may_accept_both_during_a_migration_and_counts_plaintext_clients() -> R
 }
 
 #[test]
-fn curl_speaks_http_2_over_tls() -> Result<()> {
-    let version = std::process::Command::new("curl").arg("--version").output();
-    if !version.is_ok_and(|printed| String::from_utf8_lossy(&printed.stdout).contains("HTTP2")) {
-        // Skip the test if curl is missing or lacks HTTP/2.
-        return Ok(());
-    }
-    with_tls(&[], async |node, certificates| {
-        let url = format!(
-            "https://{}/v1/publish?topic=news&timeout=30",
-            node.node.edge
-        );
-        let mut curl = Command::new("curl");
-        curl.args([
-            "-sS",
-            "--http2",
-            "--noproxy",
-            "*",
-            "-w",
-            " %{http_version} %{http_code}",
-            "-d",
-            "hello",
-            "--cacert",
-        ]);
-        curl.arg(certificates.ca()).arg(&url).stdout(Stdio::piped());
-        let printed = run_to_end(&mut curl).await?.done()?.stdout;
-        ensure!(printed.ends_with(" 2 200"), "{printed}");
-        Ok(())
-    })
-}
-
-#[test]
 fn s66_certificates_are_renewed_by_their_files_and_broken_ones_change_nothing() -> Result<()> {
     in_temp_dir(async |dir| {
         let old = Certificates::make(&dir.join("certs"), &["n1"])?;
@@ -199,11 +166,8 @@ fn s66_certificates_are_renewed_by_their_files_and_broken_ones_change_nothing() 
             trusts(&new, &node.node.edge)
         })
         .await?;
-        until("a warning about the broken certificate", MINUTE, || async {
-            let log = fs::read_to_string(node.log())?;
-            contains(&log, &["`grpc.tls`", "the old one stays"])
-        })
-        .await?;
+        node.wait_for_log(&["`grpc.tls`", "the old one stays"])
+            .await?;
         trusts(&own, &node.node.grpc).await
     })
 }

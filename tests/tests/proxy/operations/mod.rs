@@ -1,7 +1,6 @@
 //! Runs every command of docs/operations.md and its related pages, in order, against local processes.
 //! `world.rs` maps the hosts, ports, paths and services of the pages to this machine.
 
-mod night;
 mod page;
 mod world;
 
@@ -16,21 +15,21 @@ const BLOCK: Duration = Duration::from_secs(600);
 /// The minimum number of blocks. Fewer mean that the pages were not parsed correctly.
 const BLOCKS: usize = 15;
 /// The page that creates the cluster. Each later page continues with that of the previous one.
-const OPERATIONS: &str = include_str!("../../../docs/operations.md");
+const OPERATIONS: &str = include_str!("../../../../docs/operations.md");
 
 #[test]
 fn the_commands_for_authentication_do_what_the_pages_say() -> Result<()> {
-    verify_pages(&[OPERATIONS, include_str!("../../../docs/enable-auth.md")])
+    verify_pages(&[OPERATIONS, include_str!("../../../../docs/enable-auth.md")])
 }
 
 #[test]
 fn the_commands_for_scaling_backups_and_incidents_do_what_the_pages_say() -> Result<()> {
     verify_pages(&[
         OPERATIONS,
-        include_str!("../../../docs/scaling.md"),
-        include_str!("../../../docs/backups.md"),
-        include_str!("../../../docs/incidents.md"),
-        include_str!("../../../docs/disk-incidents.md"),
+        include_str!("../../../../docs/scaling.md"),
+        include_str!("../../../../docs/backups.md"),
+        include_str!("../../../../docs/incidents.md"),
+        include_str!("../../../../docs/disk-incidents.md"),
     ])
 }
 

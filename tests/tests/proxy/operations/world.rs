@@ -103,7 +103,7 @@ impl World {
             symlink(&script, bin.join(name))?;
         }
         symlink(fs::canonicalize(binary()?)?, bin.join("fanfare"))?;
-        let mut lines = include_str!("../../../deploy/fanfare.service").lines();
+        let mut lines = include_str!("../../../../deploy/fanfare.service").lines();
         let exec = lines.find_map(|line| line.strip_prefix("ExecStart="));
         let exec = exec.context("the service has no ExecStart")?;
         let exec = exec.replace("/usr/bin/fanfare", "fanfare");
