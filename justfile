@@ -6,7 +6,7 @@ default:
 check:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets -- -D warnings
-    cargo clippy --workspace --test proxy --test determinism --test scenarios -- -D warnings
+    cargo clippy --workspace --test interop --test determinism --test scenarios -- -D warnings
     cargo clippy --package fanfare-client -- -D warnings
     cargo test --workspace
     cargo test --workspace --bin fanfare-chaos --bin fanfare-conform --bin fanfare-load --bin fanfare-measure

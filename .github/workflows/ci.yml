@@ -28,7 +28,7 @@ jobs:
           cache: lint
       - run: cargo fmt --all --check
       - run: cargo clippy --locked --workspace --all-targets -- -D warnings
-      - run: cargo clippy --locked --workspace --test proxy --test determinism --test scenarios -- -D warnings
+      - run: cargo clippy --locked --workspace --test interop --test determinism --test scenarios -- -D warnings
       - run: cargo clippy --locked --package fanfare-client -- -D warnings
       - run: cargo clippy --manifest-path tests/peers/Cargo.toml --all-targets -- -D warnings
       - run: .ci/lint
@@ -63,7 +63,7 @@ jobs:
       matrix:
         include:
           - { script: openapi }
-          - { script: proxy }
+          - { script: interop }
           - { script: dialects }
           - { script: outbound }
           - { script: clients }

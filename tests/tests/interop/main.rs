@@ -1,6 +1,6 @@
 //! Clients behind nginx, Caddy and HAProxy, configured as in deploy/. No transport is buffered, no
 //! message is lost when a node dies or stops, and one client's errors do not affect the others. The
-//! tests that need curl are here, too. All of them run only by name: `.ci/proxy` does that.
+//! tests that need curl are here, too. All of them run only by name: `.ci/interop` does that.
 
 mod curl;
 mod nginx;
@@ -39,7 +39,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn ensure_installed(program: &str) -> Result<()> {
     let found = others::find_program(program).map(drop);
-    found.with_context(|| format!("there is no {program}: .ci/proxy installs it"))
+    found.with_context(|| format!("there is no {program}: .ci/interop installs it"))
 }
 
 /// Runs a test with a cluster of processes.
