@@ -25,7 +25,6 @@ pub(crate) use self::http::{HttpResponse, NEWS, batch, call, post, remote_post};
 use crate::config::{GatewayConfig, GatewayDeps, Hosts};
 use crate::dialect::{Dialect, Secret, Secrets};
 use crate::{Gateway, GrpcApi, HttpRouter};
-pub(crate) use fanfare_host::simulated::pipe;
 pub(crate) use wait_budget::WaitBudget;
 
 /// Returns a gateway that has not started yet.

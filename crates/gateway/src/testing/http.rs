@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use fanfare_host::Stream;
+use fanfare_host::simulated::pipe;
 use fanfare_http::HttpService;
 use fanfare_protocol::poll::PollBody;
 use http::{HeaderMap, Response, request};
@@ -17,7 +18,6 @@ use serde_json::Value;
 use tower::ServiceExt as _;
 
 use super::Fixture;
-use super::pipe;
 
 /// The URI that publishes to the topic `news`.
 pub(crate) const NEWS: &str = "/v1/publish?topic=news";

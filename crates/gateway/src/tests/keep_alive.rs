@@ -1,52 +1,31 @@
 //! Publishes that follow each other on one connection bypass the router. They must get the same
 //! responses, and pass the same checks.
 
-use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::body::Body;
 use fanfare_core::grant::Grants;
 use fanfare_edge::limits::Rate;
-use fanfare_host::{Listener, Stream};
+use fanfare_host::simulated::{Machine, Network};
+use fanfare_host::{Connector as _, Stream};
 use fanfare_http::{ClientLimits, Limits, ListenerContext};
-use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::sync::{Mutex, mpsc};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
 use super::signed_in::{LIFETIME, SignedIn, token};
 use super::*;
 use crate::PollShortcut;
-use crate::testing::pipe;
 
 /// Private addresses have no rate limit. This one is reserved for documentation, and is never
 /// contacted.
-const CLIENT: ([u8; 4], u16) = ([192, 0, 2, 1], 1);
-
-struct PipeListener(Mutex<mpsc::Receiver<Stream>>);
-
-impl Listener for PipeListener {
-    fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, SocketAddr)>> {
-        async {
-            match self.0.lock().await.recv().await {
-                Some(stream) => Ok((stream, CLIENT.into())),
-                None => std::future::pending().await,
-            }
-        }
-        .boxed()
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-}
+const CLIENT: [u8; 4] = [192, 0, 2, 1];
+const SERVER: &str = "127.0.0.1:80";
 
 /// A client of the real HTTP server, which sends the same headers with every publish.
 struct Publisher {
-    listener: mpsc::Sender<Stream>,
+    machine: Machine,
     connection: Option<Stream>,
     headers: String,
     /// The number of requests that have reached the router.
@@ -56,7 +35,8 @@ struct Publisher {
 
 impl Publisher {
     fn new(fixture: &Fixture, headers: &str) -> Self {
-        let (listener, accepted) = mpsc::channel(1);
+        let network = Network::new(Duration::ZERO);
+        let listener = network.machine().listen(SERVER.parse().unwrap()).unwrap();
         let routed = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&routed);
         let service = fixture
@@ -79,15 +59,12 @@ impl Publisher {
             abort: CancellationToken::new(),
         };
         let stop = context.stop.clone();
-        let (pipes, limits) = (
-            Box::new(PipeListener(accepted.into())),
-            Limits::public(100, client),
-        );
+        let limits = Limits::public(100, client);
         let server =
-            fanfare_http::accept::<_, PollShortcut>("test", pipes, service, limits, context);
+            fanfare_http::accept::<_, PollShortcut>("test", listener, service, limits, context);
         fixture.deps.tracker.spawn(server);
         Self {
-            listener,
+            machine: network.machine_at(CLIENT.into()),
             connection: None,
             headers: headers.to_owned(),
             routed,
@@ -98,9 +75,7 @@ impl Publisher {
     /// Returns the whole response, which the server writes at once.
     async fn publish(&mut self, query: &str, body: &str) -> String {
         if self.connection.is_none() {
-            let (client, server) = pipe(64 << 10);
-            assert!(self.listener.send(server).await.is_ok());
-            self.connection = Some(client);
+            self.connection = Some(self.machine.connect(SERVER).await.unwrap());
         }
         let connection = self.connection.as_mut().unwrap();
         let request = format!(
