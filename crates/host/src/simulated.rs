@@ -5,6 +5,7 @@
 
 mod clock;
 mod disk;
+mod manual_clock;
 mod network;
 mod pipe;
 #[cfg(test)]
@@ -12,5 +13,6 @@ mod tests;
 
 pub use clock::PausedClock;
 pub use disk::InlineDisk;
+pub use manual_clock::ManualClock;
 pub use network::{Machine, Network};
 pub use pipe::pipe;

@@ -20,8 +20,6 @@ mod http1;
 mod http2;
 mod hyper_server;
 mod limits;
-#[cfg(any(test, feature = "manual-clock"))]
-mod manual_clock;
 mod preface;
 mod service;
 mod shortcut;
@@ -37,8 +35,6 @@ pub use context::ListenerContext;
 #[cfg(any(test, fuzzing))]
 pub use differential::compare_with_hyper;
 pub use limits::{ClientLimits, Limits};
-#[cfg(any(test, feature = "manual-clock"))]
-pub use manual_clock::ManualClock;
 pub use service::HttpService;
 pub use shortcut::{NextPoll, PollShortcut, PostHandler, PostReply, PostShortcut};
 pub use stream_reset::StreamReset;

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_host::simulated::ManualClock;
 use fanfare_host::{Connector as _, Listener as _, Stream, TcpConnector, TcpListener};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::sync::DropGuard;
@@ -12,7 +13,6 @@ use crate::accept::accept;
 use crate::connection::Connection;
 use crate::fake_service::{NoShortcut, test_context};
 use crate::limits::Limits;
-use crate::manual_clock::ManualClock;
 use crate::service::HttpService;
 
 /// Far longer than any step of a test takes.

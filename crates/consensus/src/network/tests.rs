@@ -1,6 +1,7 @@
 //! Tests how the append pipeline sends requests, and which responses it passes on to openraft.
 
 use fanfare_host::MemDisk;
+use fanfare_host::simulated::ManualClock;
 use futures_util::FutureExt as _;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
@@ -10,7 +11,7 @@ use super::pipeline::{MAX_BATCHED_BYTES, WINDOW};
 use super::*;
 use crate::raft_types::{CommittedLeaderId, Encoded};
 use crate::snapshot::Transfers;
-use crate::testing::{Counter, GROUP, ManualClock, open_snapshots};
+use crate::testing::{Counter, GROUP, open_snapshots};
 
 type Request = AppendEntriesRequest<Types<Counter>>;
 type Response = Result<Bytes, TransportError>;
@@ -145,7 +146,7 @@ async fn a_heartbeat_without_a_response_times_out() {
     let option = RPCOption::new(Duration::from_secs(1));
     let mut sent = std::pin::pin!(peer.append_entries(request(40, None), option));
     assert!(sent.as_mut().now_or_never().is_none());
-    clock.pass(Duration::from_secs(1));
+    clock.advance(Duration::from_secs(1));
     let response = sent.now_or_never();
     assert!(matches!(response, Some(Err(RPCError::Unreachable(_)))));
 }
@@ -177,7 +178,7 @@ async fn a_commit_notification_is_sent_alone_only_if_no_append_follows() {
     let (mut peer, wire, clock) = scripted_peer();
     let mut leader = Leader::start(&mut peer, &wire).await;
     assert_eq!(wire.waiting(), (0, 0));
-    clock.pass(Duration::from_secs(1));
+    clock.advance(Duration::from_secs(1));
     assert_eq!(leader.acknowledged(), None);
     assert_eq!(wire.waiting(), (1, 0));
 }
@@ -187,9 +188,9 @@ async fn a_batched_append_without_a_response_times_out() {
     let (mut peer, wire, clock) = scripted_peer();
     let mut leader = Leader::start(&mut peer, &wire).await;
     leader.send(request(41, Some((42, 1))));
-    clock.pass(Duration::from_secs(9));
+    clock.advance(Duration::from_secs(9));
     assert_eq!(leader.acknowledged(), None);
-    clock.pass(Duration::from_secs(1));
+    clock.advance(Duration::from_secs(1));
     let response = leader.responses.next().now_or_never();
     assert!(matches!(
         response,
@@ -215,7 +216,7 @@ async fn a_spare_follower_gets_its_entries_late_and_together() {
     delay_an_append(&mut leader, &wire, &spares);
     leader.send(request(43, Some((44, 1))));
     spares.on_commit(44);
-    clock.pass(Duration::from_millis(200));
+    clock.advance(Duration::from_millis(200));
     assert_eq!(leader.acknowledged(), None);
     wire.respond_to_call();
     assert_eq!(leader.acknowledged(), Some(44));
@@ -231,7 +232,7 @@ async fn a_spare_follower_that_becomes_needed_is_no_longer_delayed() {
     assert_eq!(leader.acknowledged(), None);
     wire.respond_to_call();
     assert_eq!(leader.acknowledged(), Some(43));
-    clock.pass(Duration::from_secs(5));
+    clock.advance(Duration::from_secs(5));
     leader.send(request(43, Some((44, 1))));
     assert_eq!(wire.waiting(), (1, 0), "its ack came before the commit");
 }

@@ -1,8 +1,7 @@
-//! Test clocks: one whose wall time can be set back, and one that is fully manual.
+//! A test clock whose wall time can be set back.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
 use fanfare_host::{Clock, RealClock};
@@ -42,35 +41,5 @@ impl Clock for TestClock {
 
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
         self.real.sleep_until(at)
-    }
-}
-
-/// A clock that only advances when [`pass`](Self::pass) is called. Its timers wake no task, so
-/// a test polls them.
-#[derive(Default)]
-pub(crate) struct ManualClock(Arc<AtomicU64>);
-
-impl ManualClock {
-    pub(crate) fn pass(&self, time: Duration) {
-        let time = u64::try_from(time.as_millis()).unwrap();
-        self.0.fetch_add(time, Ordering::SeqCst);
-    }
-}
-
-impl Clock for ManualClock {
-    fn now(&self) -> Duration {
-        Duration::from_millis(self.0.load(Ordering::SeqCst))
-    }
-
-    fn wall_ms(&self) -> u64 {
-        0
-    }
-
-    fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
-        let clock = Self(Arc::clone(&self.0));
-        Box::pin(std::future::poll_fn(move |_| match clock.now() >= at {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
-        }))
     }
 }

@@ -10,7 +10,7 @@ mod network;
 mod power;
 
 pub(crate) use cases::{power_cut_outcomes, setting};
-pub(crate) use clock::{ManualClock, TestClock};
+pub(crate) use clock::TestClock;
 pub(crate) use cluster::{Cluster, GROUP, WAIT, soon};
 pub(crate) use counted_files::CountedFiles;
 pub(crate) use counter::{Counter, Numbers, PANIC};

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use std::sync::atomic::Ordering;
 
+use fanfare_host::simulated::ManualClock;
 use fanfare_host::{PeerCertificate, RealClock, RealDisk, TcpConnector, TlsConnector};
-use fanfare_http::ManualClock;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

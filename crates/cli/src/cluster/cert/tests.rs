@@ -1,5 +1,6 @@
 //! Tests for `fanfare cluster cert`, in temporary directories.
 
+use fanfare_host::simulated::PausedClock;
 use fanfare_host::{Clock, RealDisk};
 use fanfare_server::config::{Config, PeerTls};
 use fanfare_server::tls;
@@ -125,23 +126,6 @@ fn a_missing_authority_key_is_reported() {
     }
 }
 
-/// A clock that is this many seconds ahead of real time.
-struct OffsetClock(u64);
-
-impl Clock for OffsetClock {
-    fn now(&self) -> Duration {
-        Duration::ZERO
-    }
-
-    fn wall_ms(&self) -> u64 {
-        RealClock::new().wall_ms() + self.0 * 1_000
-    }
-
-    fn sleep_until(&self, at: Duration) -> futures_util::future::BoxFuture<'static, ()> {
-        RealClock::new().sleep_until(at)
-    }
-}
-
 #[test]
 fn a_node_reports_certificate_expiry_and_how_to_renew() {
     let dir = TempDir::new().unwrap();
@@ -159,7 +143,8 @@ fn a_node_reports_certificate_expiry_and_how_to_renew() {
     };
     let day = 86_400;
     let check_after = |days: u64| {
-        let clock: Arc<dyn Clock> = Arc::new(OffsetClock(days * day - 60));
+        let then_ms = RealClock::new().wall_ms() + (days * day - 60) * 1_000;
+        let clock: Arc<dyn Clock> = Arc::new(PausedClock::starting_at(then_ms));
         tls::check(&config, &RealDisk, &clock).map_err(|why| why.to_string())
     };
     assert_eq!(check_after(2).unwrap(), Vec::<String>::new());

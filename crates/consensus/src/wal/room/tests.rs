@@ -1,9 +1,10 @@
 use std::path::Path;
 
+use fanfare_host::simulated::ManualClock;
 use fanfare_host::{Disk as _, Faults, FaultyDisk, MemDisk, Open, RealDisk};
 
 use super::*;
-use crate::testing::{ManualClock, never, options};
+use crate::testing::{never, options};
 
 /// Returns a monitor with no reserve, and its clock.
 fn monitor(dir: &Path) -> (Arc<SpaceMonitor>, Arc<ManualClock>) {
@@ -31,7 +32,7 @@ fn a_log_whose_directory_was_removed_accepts_nothing_until_it_is_back() {
     make(&dir);
     let (room, clock) = monitor(&dir);
     let check = || {
-        clock.pass(CHECK_INTERVAL);
+        clock.advance(CHECK_INTERVAL);
         room.store()
     };
     assert_eq!(check(), Store::Takes);
@@ -79,7 +80,7 @@ fn a_failed_space_check_does_not_count_as_a_full_disk() {
     // A symlink loop makes the check fail.
     RealDisk.rename(&data, &aside).unwrap();
     std::os::unix::fs::symlink(&data, &data).unwrap();
-    clock.pass(CHECK_INTERVAL);
+    clock.advance(CHECK_INTERVAL);
     assert_eq!(room.store(), Store::Takes);
     assert!(room.known.lock().failing);
 }

@@ -1,5 +1,6 @@
+use fanfare_host::simulated::ManualClock;
+
 use super::*;
-use crate::testing::ManualClock;
 
 #[test]
 fn one_slow_sync_among_quick_ones_is_soon_forgotten() {
@@ -7,7 +8,7 @@ fn one_slow_sync_among_quick_ones_is_soon_forgotten() {
     let time = SyncTime::by(hand.clone());
     let sync = |took| {
         time.begin();
-        hand.pass(Duration::from_millis(took));
+        hand.advance(Duration::from_millis(took));
         time.end();
         time.average().unwrap()
     };
@@ -16,7 +17,7 @@ fn one_slow_sync_among_quick_ones_is_soon_forgotten() {
     assert_eq!(sync(801), Duration::from_millis(101));
     (0..50).for_each(|_| assert!(sync(1) < Duration::from_millis(101)));
     assert!(sync(1) < Duration::from_millis(2));
-    hand.pass(Duration::from_secs(61));
+    hand.advance(Duration::from_secs(61));
     assert_eq!(time.average(), None, "the disk was idle");
 }
 
@@ -24,14 +25,14 @@ fn one_slow_sync_among_quick_ones_is_soon_forgotten() {
 fn a_stalled_sync_is_detected() {
     let hand = Arc::new(ManualClock::default());
     let time = SyncTime::by(hand.clone());
-    hand.pass(MAX_AGE);
+    hand.advance(MAX_AGE);
     assert_eq!(time.work_elapsed(), Duration::ZERO, "the disk is idle");
     for _ in 0..2 {
         time.begin();
-        hand.pass(Duration::from_secs(7));
+        hand.advance(Duration::from_secs(7));
         time.begin();
         time.end();
-        hand.pass(Duration::from_secs(1));
+        hand.advance(Duration::from_secs(1));
         assert_eq!(
             time.work_elapsed(),
             Duration::from_secs(8),

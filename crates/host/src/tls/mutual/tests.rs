@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::*;
 use crate::clock::RealClock;
 use crate::net::{Listener as _, TcpConnector, TcpListener};
+use crate::simulated::ManualClock;
 
 const ALL: &str = "prod.example";
 const BOTH: [Usage; 2] = [Usage::ServerAuth, Usage::ClientAuth];
@@ -177,23 +178,6 @@ fn credentials_that_peers_would_refuse_are_refused_locally() {
     assert!(why(ca.sign(&names, &BOTH, 3000), &other).contains("refuse"));
 }
 
-/// A clock that the test sets manually.
-struct ManualClock(std::sync::atomic::AtomicU64);
-
-impl Clock for ManualClock {
-    fn now(&self) -> Duration {
-        Duration::ZERO
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.0.load(std::sync::atomic::Ordering::Relaxed) * 1_000
-    }
-
-    fn sleep_until(&self, _: Duration) -> BoxFuture<'static, ()> {
-        futures_util::future::pending().boxed()
-    }
-}
-
 #[tokio::test]
 async fn certificate_expiry_uses_the_clock_of_the_verifier() {
     let ca = Authority::new();
@@ -202,7 +186,8 @@ async fn certificate_expiry_uses_the_clock_of_the_verifier() {
     let ends = certificate.peer_certificate().unwrap().ends().unwrap();
     // 2040-01-01.
     assert_eq!(ends, Duration::from_secs(2_208_988_800));
-    let clock = Arc::new(ManualClock((ends.as_secs() - 1).into()));
+    let clock = Arc::new(ManualClock::default());
+    clock.advance(ends - Duration::from_secs(1));
     let own = Credentials::new(
         certificate,
         &ca.pem,
@@ -213,9 +198,7 @@ async fn certificate_expiry_uses_the_clock_of_the_verifier() {
     let address = start_name_server(&own, None).await;
     let connector = connector(&own, false);
     assert_eq!(greeted(connector.connect(&address).await).await.unwrap(), 1);
-    clock
-        .0
-        .store(ends.as_secs() + 1, std::sync::atomic::Ordering::Relaxed);
+    clock.advance(Duration::from_secs(2));
     let why = connector.connect(&address).await.map(drop).unwrap_err();
     assert!(why.to_string().contains("expired"), "{why}");
 }

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fanfare_edge::token::Issuer;
+use fanfare_host::simulated::ManualClock;
 use fanfare_host::{
     Certificate, Connector, File, Listener as _, Open, RealDisk, Space, TcpConnector, TcpListener,
     TlsAcceptor,
 };
-use fanfare_http::ManualClock;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

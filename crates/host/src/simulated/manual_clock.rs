@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use fanfare_host::Clock;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::watch;
+
+use crate::Clock;
 
 /// How long to wait for a timer to be set, in real time.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
