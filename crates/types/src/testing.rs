@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::gap::{Answer, Gap, GapReason, Policy, Resumed, TrimmedBy};
+use crate::gap::{Answer, Gap, GapReason, Page, Policy, Resumed, TrimmedBy};
 use crate::id::Term;
 use crate::message::{Content, ContentType, Draft, Key, Message};
 use crate::name::TopicName;
@@ -86,6 +86,18 @@ pub fn resumed(answer: Answer, head: Position) -> Resumed {
         policy: Policy::default(),
         term: Term(1),
         last_deletion: 0,
+    }
+}
+
+/// Returns a page of a topic that retains all messages up to `head`.
+pub fn page(messages: Vec<Arc<Message>>, head: Position) -> Page {
+    Page {
+        gap: None,
+        messages,
+        head,
+        start: Position::new(head.epoch.0, 1),
+        last_deletion: 0,
+        trimmed_wall_ms: None,
     }
 }
 

@@ -150,14 +150,7 @@ impl Peer for Script {
 
     fn page(&self, request: PageRequest) -> Read<Page> {
         let messages = (request.after.offset.0 + 1..=5).map(message).collect();
-        let page = Page {
-            gap: None,
-            messages,
-            head: Position::new(7, 5),
-            start: Position::new(7, 1),
-            last_deletion: 0,
-            trimmed_wall_ms: None,
-        };
+        let page = testing::page(messages, Position::new(7, 5));
         std::future::ready(Ok(page)).boxed()
     }
 

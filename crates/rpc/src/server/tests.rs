@@ -226,11 +226,8 @@ impl History for Arc<Script> {
         assert_eq!(request.limit, 100);
         let page = Page {
             gap: Some(gap()),
-            messages: vec![message(10)],
-            head: Position::new(7, 12),
             start: Position::new(7, 10),
-            last_deletion: 0,
-            trimmed_wall_ms: None,
+            ..testing::page(vec![message(10)], Position::new(7, 12))
         };
         let page = HistoryPage {
             page,

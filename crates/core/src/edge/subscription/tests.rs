@@ -210,14 +210,7 @@ fn a_page_that_does_not_fit_is_not_taken() {
         at(7, 9),
         Slow::CatchUp,
     ));
-    let page = Page {
-        gap: None,
-        messages: vec![],
-        head: at(7, 9),
-        start: at(7, 1),
-        last_deletion: 0,
-        trimmed_wall_ms: None,
-    };
+    let page = testing::page(vec![], at(7, 9));
     assert_eq!(
         subscription.on_page(&page, numbers(&[at(7, 4)])),
         PageOutcome::Nothing

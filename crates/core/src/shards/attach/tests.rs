@@ -29,15 +29,7 @@ fn state(head: u64) -> Resumed {
 
 fn page(after: u64, to: u64, head: u64) -> Option<Page> {
     let head = Position::new(EPOCH, head);
-    let messages = messages(after + 1..=to);
-    Some(Page {
-        gap: None,
-        messages,
-        head,
-        start: Position::new(EPOCH, 1),
-        last_deletion: 0,
-        trimmed_wall_ms: None,
-    })
+    Some(testing::page(messages(after + 1..=to), head))
 }
 
 pub(crate) fn listener(id: u64) -> Listener {

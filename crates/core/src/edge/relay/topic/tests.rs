@@ -42,11 +42,9 @@ fn run(from: u64, to: u64) -> Run {
     }
 }
 
-/// Returns a topic that is live on attachment 1, after this offset.
-fn live(offset: u64) -> Followed {
-    let mut followed = Followed::default();
-    assert!(followed.attach(1) && !followed.attach(2), "one is enough");
-    let attached = Attached {
+/// Returns the response to an attach at the head, which has this offset.
+fn attached_at(offset: u64) -> Attached {
+    Attached {
         id: crate::link::AttachId(0),
         term: Term(3),
         head: at(offset),
@@ -55,9 +53,15 @@ fn live(offset: u64) -> Followed {
         policy: Policy::default(),
         live: Live::Yes(run(offset + 1, offset)),
         last_deletion: 0,
-    };
+    }
+}
+
+/// Returns a topic that is live on attachment 1, after this offset.
+fn live(offset: u64) -> Followed {
+    let mut followed = Followed::default();
+    assert!(followed.attach(1) && !followed.attach(2), "one is enough");
     let mut effects = Vec::new();
-    followed.attached(&1, attached, &Whole, NOW, &mut effects);
+    followed.attached(&1, attached_at(offset), &Whole, NOW, &mut effects);
     let served = [
         Effect::Served(1, Term(3)),
         Effect::SendRules,
@@ -112,13 +116,9 @@ fn a_deletion_empties_the_tail_but_keeps_its_position() {
     assert!(followed.attach(2));
     let attached = Attached {
         id: crate::link::AttachId(1),
-        term: Term(3),
-        head: at(4),
-        start: Position::NONE,
-        exists: true,
-        policy: Policy::default(),
         live: Live::Yes(run(4, 4)),
         last_deletion: 50,
+        ..attached_at(4)
     };
     let mut effects = Vec::new();
     followed.attached(&2, attached, &Whole, NOW, &mut effects);
@@ -149,12 +149,8 @@ fn filling_a_hole_continues_after_a_page_that_has_only_a_deleted_message() {
 /// Returns a page of a topic whose head is at offset 9.
 fn page(from: u64, to: u64) -> Page {
     Page {
-        gap: None,
-        messages: messages(from, to),
-        head: at(9),
         start: Position::NONE,
-        last_deletion: 0,
-        trimmed_wall_ms: None,
+        ..crate::testing::page(messages(from, to), at(9))
     }
 }
 
