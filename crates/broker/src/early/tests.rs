@@ -1,7 +1,6 @@
 //! Tests for drafts that arrive before the leader can serve.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use fanfare_core::id::{NodeId, Term};
 use fanfare_core::link::{Redirect, Verdict};

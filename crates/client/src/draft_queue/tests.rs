@@ -4,7 +4,6 @@
 use fanfare_types::receipt::Refusal;
 
 use super::*;
-use crate::server_error::Status;
 use crate::testing::{acked, cut, draft, failure};
 
 const S: Duration = Duration::from_secs(1);

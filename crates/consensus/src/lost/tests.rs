@@ -1,9 +1,6 @@
 //! Tests a corrupt store: shard replicas are lost individually, the metadata replica is never
 //! touched, and a lost replica stays lost until it is removed.
 
-use std::path::Path;
-use std::sync::Arc;
-
 use bytes::Bytes;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ShardId};
 use fanfare_host::{MemDisk, RealClock, Tasks};

@@ -1,7 +1,6 @@
 //! Tests data directories with a missing, stale or foreign part, and stores that have no markers
 //! yet.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId};

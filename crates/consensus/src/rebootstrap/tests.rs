@@ -1,9 +1,5 @@
 //! Tests recreating a group from its surviving replica after it has lost its majority.
 
-use std::sync::Arc;
-
-use fanfare_core::id::{ReplicaId, Term};
-
 use super::*;
 use crate::testing::{Cluster, Counter, GROUP, Numbers};
 

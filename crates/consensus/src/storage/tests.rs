@@ -1,13 +1,10 @@
 //! Runs openraft's storage test suite on the real log, and tests the guarantees of the log's
 //! writer.
 
-use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
 
-use bytes::Bytes;
 use fanfare_core::id::ReplicaId;
 use fanfare_host::{Faults, FaultyDisk, MemDisk, Operation, Space, StallGuard, VolatileDisk};
 use openraft::StorageError;

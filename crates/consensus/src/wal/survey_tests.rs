@@ -2,7 +2,6 @@
 //! segment is quarantined unchanged, and all other replicas keep their data.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;

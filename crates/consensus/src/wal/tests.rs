@@ -1,8 +1,6 @@
 //! Tests reading, recovery and reclaiming. A torn tail is cut, and corruption before a durability
 //! mark is an error.
 
-use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -1,7 +1,5 @@
 //! Tests of publish streams against a fake cluster whose leaders move, fail and stop responding.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use fanfare_core::code::Outcome;
 use fanfare_core::grant::Grants;

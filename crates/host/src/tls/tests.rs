@@ -1,7 +1,5 @@
 //! Tests the TLS client and server over real sockets.
 
-use std::sync::Arc;
-
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;

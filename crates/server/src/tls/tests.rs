@@ -4,8 +4,6 @@ mod files;
 
 use std::path::PathBuf;
 
-use std::sync::atomic::Ordering;
-
 use fanfare_host::simulated::ManualClock;
 use fanfare_host::{PeerCertificate, RealClock, RealDisk, TcpConnector, TlsConnector};
 use tempfile::TempDir;

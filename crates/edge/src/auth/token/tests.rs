@@ -3,8 +3,6 @@
 
 mod providers;
 
-use std::time::Duration;
-
 use fanfare_core::grant::{Act, Grants};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use serde_json::{Value, json};

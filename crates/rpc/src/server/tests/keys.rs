@@ -1,7 +1,5 @@
 //! Tests for API keys and revocations, against a scripted cluster.
 
-use std::sync::Arc;
-
 use fanfare_core::credential::{ApiKey, Revoked};
 use fanfare_core::grant::Grants;
 

@@ -15,7 +15,6 @@ mod rule_changes;
 mod snapshots;
 mod trimming;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;

@@ -1,7 +1,6 @@
 //! Tests of subscribers and polls on topics that exist, do not exist yet, or were deleted.
 
 use super::*;
-use crate::id::Term;
 
 #[test]
 fn since_selects_where_a_subscriber_starts() {
