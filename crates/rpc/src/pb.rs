@@ -3,8 +3,11 @@
     unreachable_pub,
     clippy::allow_attributes,
     clippy::allow_attributes_without_reason,
-    clippy::large_enum_variant,
     reason = "generated"
+)]
+#![cfg_attr(
+    feature = "node",
+    expect(clippy::large_enum_variant, reason = "generated")
 )]
 
 /// The public services, package `fanfare.v1`.
