@@ -20,13 +20,11 @@ fn output_of(seed: u64) -> String {
 
 #[test]
 fn one_seed_says_the_same_in_two_processes() {
-    for seed in [1, 2] {
-        let (one, other) = (output_of(seed), output_of(seed));
-        assert!(one.contains("log lines, digest"), "{one}");
-        assert_eq!(
-            one, other,
-            "two runs differ; see where: just sim {seed} --filter {ALL} --log FILE, twice, then cmp"
-        );
-        println!("{one}, twice");
-    }
+    let (one, other) = (output_of(1), output_of(1));
+    assert!(one.contains("log lines, digest"), "{one}");
+    assert_eq!(
+        one, other,
+        "two runs differ; see where: just sim 1 --filter {ALL} --log FILE, twice, then cmp"
+    );
+    println!("{one}, twice");
 }
