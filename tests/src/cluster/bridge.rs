@@ -5,6 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Result;
+use fanfare_host::simulated::PausedClock;
+use fanfare_host::{Clock, RealClock};
+use futures_util::future::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -15,6 +18,36 @@ const STEP: Duration = Duration::from_millis(5);
 
 thread_local! {
     static PROCESSES: Cell<usize> = const { Cell::new(0) };
+    static SKIPPED_MS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// The clock of a test on simulated time. While a process runs, its wall time skips ahead to the
+/// real one. On a busy machine it would otherwise fall behind the times that the process reads.
+pub(super) struct TestClock(PausedClock);
+
+impl TestClock {
+    pub(super) fn start() -> Self {
+        SKIPPED_MS.set(0);
+        Self(PausedClock::starting_at(RealClock::new().wall_ms()))
+    }
+}
+
+impl Clock for TestClock {
+    fn now(&self) -> Duration {
+        self.0.now()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        if PROCESSES.get() > 0 {
+            let behind = RealClock::new().wall_ms().saturating_sub(self.0.wall_ms());
+            SKIPPED_MS.set(SKIPPED_MS.get().max(behind));
+        }
+        self.0.wall_ms() + SKIPPED_MS.get()
+    }
+
+    fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
+        self.0.sleep_until(at)
+    }
 }
 
 /// Keeps simulated time from running faster than real time, so that a process has the time that
@@ -42,6 +75,8 @@ impl Pacer {
 
 impl Drop for Pacer {
     fn drop(&mut self) {
+        // The last reading must be later than the end of the process.
+        machine::current().clock.wall_ms();
         PROCESSES.set(PROCESSES.get() - usize::from(self.0.is_some()));
     }
 }

@@ -6,8 +6,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use fanfare_host::simulated::{InlineDisk, Machine, Network, PausedClock};
-use fanfare_host::{Clock, Connector, Disk, RealClock, RealDisk, SystemRng, VolatileDisk};
+use fanfare_host::simulated::{InlineDisk, Machine, Network};
+use fanfare_host::{Clock, Connector, Disk, RealDisk, SystemRng, VolatileDisk};
 use fanfare_server::config::Config;
 use fanfare_server::dev::{Act, ClusterHandle, Plan};
 use fanfare_server::node::{Deps, Listeners, Node, Removed};
@@ -39,7 +39,7 @@ pub(super) fn block_on(test: impl AsyncFnOnce(World) -> Result<()>) -> Result<()
     runtime.block_on(async {
         let world = World {
             network: Network::new(LATENCY),
-            clock: Arc::new(PausedClock::starting_at(RealClock::new().wall_ms())),
+            clock: Arc::new(bridge::TestClock::start()),
         };
         let (clients, clock) = (world.network.machine(), Arc::clone(&world.clock));
         tokio::select! {
