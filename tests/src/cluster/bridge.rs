@@ -50,20 +50,21 @@ impl Clock for TestClock {
     }
 }
 
-/// Keeps simulated time from running faster than real time, so that a process has the time that
-/// the test's timeouts promise it. It may run slower, so a stall of the nodes still does not count.
+/// Keeps simulated time in step with real time, so that the timeouts of a process and those of the
+/// nodes agree. After a stall the nodes catch up step by step, so they still do not notice it.
 /// On real time this does nothing.
 pub struct Pacer(Option<AbortOnDropHandle<()>>);
 
 impl Pacer {
     /// Paces the time until this is dropped.
     pub fn start() -> Self {
-        let pace = async {
-            // Tokio does not advance paused time while a blocking task runs.
-            while tokio::task::spawn_blocking(|| std::thread::sleep(STEP))
-                .await
-                .is_ok()
-            {
+        let (real, simulated) = (std::time::Instant::now(), tokio::time::Instant::now());
+        let pace = async move {
+            loop {
+                if let Some(ahead) = (simulated.elapsed() + STEP).checked_sub(real.elapsed()) {
+                    // Tokio does not advance paused time while a blocking task runs.
+                    drop(tokio::task::spawn_blocking(move || std::thread::sleep(ahead)).await);
+                }
                 tokio::time::sleep(STEP).await;
             }
         };
