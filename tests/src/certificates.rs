@@ -46,10 +46,10 @@ impl Certificates {
 
     /// Enables TLS on every port of a node except `ops`.
     pub fn secure(&self, node: &mut Process) {
-        let ports = ["EDGE", "GRPC"].map(|port| self.port(port, &node.name));
-        for (key, value) in ports.into_iter().flatten().chain(self.peer(&node.name)) {
-            node.env(&key, &value);
-        }
+        let name = node.name.clone();
+        node.envs(self.port("EDGE", &name));
+        node.envs(self.port("GRPC", &name));
+        node.envs(self.peer(&name));
     }
 
     /// Returns the settings that enable mutual TLS between nodes.

@@ -1,5 +1,6 @@
 //! Nodes as processes on loopback: the binary is built once, or named by `FANFARE_BIN`.
 
+use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -69,7 +70,7 @@ pub struct Process {
     args: Vec<String>,
     /// The binary to run, or `None` for [`binary`].
     runs: Option<PathBuf>,
-    env: Vec<(String, PathBuf)>,
+    env: Vec<(OsString, OsString)>,
     /// The file descriptor limit, or `None` to inherit that of this process.
     descriptors: Option<u32>,
     /// The log destination, or `None` for its log file.
@@ -115,6 +116,14 @@ impl Process {
         Self::new("n1", dir, &[], free_address()?, &["--single-node"])
     }
 
+    /// Starts a single-node cluster with these environment variables, and waits until it is ready.
+    pub async fn single(dir: &Path, env: &[(&str, &str)]) -> Result<Self> {
+        let mut node = Self::alone(dir)?;
+        node.envs(env.iter().copied());
+        node.start_ready().await?;
+        Ok(node)
+    }
+
     /// Gives an edge node another name from its next start on.
     pub fn rename(&mut self, name: &str) {
         self.args.retain(|arg| !arg.starts_with("--name="));
@@ -128,8 +137,19 @@ impl Process {
     }
 
     /// Sets an environment variable for the next start.
-    pub fn env(&mut self, name: &str, value: &Path) {
-        self.env.push((name.to_owned(), value.to_owned()));
+    pub fn env(&mut self, name: impl AsRef<OsStr>, value: impl AsRef<OsStr>) {
+        self.env
+            .push((name.as_ref().to_owned(), value.as_ref().to_owned()));
+    }
+
+    /// Like `env`, for several variables.
+    pub fn envs<K: AsRef<OsStr>, V: AsRef<OsStr>>(
+        &mut self,
+        all: impl IntoIterator<Item = (K, V)>,
+    ) {
+        for (name, value) in all {
+            self.env(name, value);
+        }
     }
 
     /// Sets the file descriptor limit for the next start.
@@ -189,6 +209,12 @@ impl Process {
         }
         self.child = Some(command.spawn().context("starting the binary")?);
         Ok(())
+    }
+
+    /// Starts the process, and waits until it is ready.
+    pub async fn start_ready(&mut self) -> Result<()> {
+        self.start()?;
+        self.ready().await
     }
 
     /// Returns the path of the log file.
@@ -307,17 +333,17 @@ pub struct Processes {
 impl Processes {
     /// Starts `count` nodes in `dir` and initializes the cluster.
     pub async fn start(count: usize, dir: &Path, shards: u32) -> Result<Self> {
-        Self::start_with(count, dir, shards, None).await
+        Self::start_with(count, dir, shards, |_| {}).await
     }
 
-    /// Like `start`, optionally with another binary.
+    /// Like `start`, but calls `prepare` on each node before it starts.
     pub async fn start_with(
         count: usize,
         dir: &Path,
         shards: u32,
-        binary: Option<PathBuf>,
+        prepare: impl Fn(&mut Process),
     ) -> Result<Self> {
-        let cluster = Self::uninitialized(count, dir, binary.as_ref())?;
+        let cluster = Self::prepared(count, dir, prepare)?;
         cluster.initialized(shards).await
     }
 
@@ -328,12 +354,7 @@ impl Processes {
         Ok(self)
     }
 
-    /// Starts `count` nodes without initializing the cluster.
-    pub fn uninitialized(count: usize, dir: &Path, binary: Option<&PathBuf>) -> Result<Self> {
-        Self::prepared(count, dir, |node| node.runs(binary.cloned()))
-    }
-
-    /// Like `uninitialized`, but calls `prepare` on each node before it starts.
+    /// Calls `prepare` on each of `count` nodes and starts it, without initializing the cluster.
     pub fn prepared(count: usize, dir: &Path, prepare: impl Fn(&mut Process)) -> Result<Self> {
         let mut cluster = Self::laid_out(count, dir)?;
         for node in &mut cluster.nodes {
@@ -389,22 +410,6 @@ impl Processes {
             edge.ready().await?;
         }
         Ok(edges)
-    }
-
-    /// Starts a single-node cluster.
-    pub async fn single(dir: &Path) -> Result<Self> {
-        Self::single_with(dir, &[]).await
-    }
-
-    /// Like `single`, with these environment variables.
-    pub async fn single_with(dir: &Path, env: &[(&str, &str)]) -> Result<Self> {
-        let mut node = Process::alone(dir)?;
-        for (name, value) in env {
-            node.env(name, Path::new(value));
-        }
-        node.start()?;
-        node.ready().await?;
-        Ok(Self { nodes: vec![node] })
     }
 
     /// Returns the client addresses of each node.

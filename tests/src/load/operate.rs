@@ -190,8 +190,7 @@ impl<'a> Operator<'a> {
         let limit = self.limit();
         let node = &mut self.cluster.nodes[at];
         node.stop(limit).await?;
-        node.start()?;
-        node.ready().await?;
+        node.start_ready().await?;
         self.end(begun).await
     }
 

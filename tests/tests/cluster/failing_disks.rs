@@ -33,8 +33,7 @@ fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()>
         node.kill()?;
         node.env("LD_PRELOAD", &shim);
         node.env("FAILING_SYNC", &fails);
-        node.start()?;
-        node.ready().await?;
+        node.start_ready().await?;
 
         let traffic = Traffic::start(&load_plan(100, 12, 12, 3), &cluster.endpoints()).await?;
         traffic.acks(100, TIMEOUT).await?;
@@ -53,8 +52,7 @@ fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()>
         let again = node.exited(TIMEOUT).await?;
         ensure!(again.is_some_and(|code| code != 0), "exit code {again:?}");
         std::fs::remove_file(&fails)?;
-        node.start()?;
-        node.ready().await?;
+        node.start_ready().await?;
         traffic.acks(100, TIMEOUT).await?;
         let (outcome, _) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}");

@@ -73,7 +73,8 @@ fn commands_show_the_other_nodes_while_one_hangs() -> Result<()> {
 #[test]
 fn a_healthy_cluster_survives_the_loss_of_any_node() -> Result<()> {
     in_temp_dir(async |dir| {
-        let mut cluster = Processes::single(dir).await?;
+        let nodes = vec![Process::single(dir, &[]).await?];
+        let mut cluster = Processes { nodes };
         cluster.add("n2")?;
         cluster.add("n3")?;
         // Wait for the other nodes to appear, because a single node already counts as stable.
@@ -124,7 +125,7 @@ fn a_stopped_node_that_does_not_return_is_reported_as_silent() -> Result<()> {
 #[test]
 fn a_node_without_a_cluster_says_what_to_do() -> Result<()> {
     in_temp_dir(async |dir| {
-        let cluster = Processes::uninitialized(2, dir, None)?;
+        let cluster = Processes::prepared(2, dir, |_| {})?;
         until("the expected output", TIMEOUT, || async {
             let output = run_command(&["cluster", "status"], &cluster.nodes).await?;
             ensure!(output.stderr.contains("fanfare cluster init"), "{output}");

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::slice::from_ref;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::process::Processes;
+use fanfare_tests::process::Process;
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::pb::hook_admin_client::HookAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
@@ -48,8 +48,8 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(packed).arg("-C").arg(dir.path());
     ensure!(tar.status().context("running tar")?.success(), "tar failed");
-    let mut cluster = Processes::single(dir.path()).await?;
-    let Node { edge, grpc } = cluster.nodes[0].node.clone();
+    let mut node = Process::single(dir.path(), &[]).await?;
+    let Node { edge, grpc } = node.node.clone();
     let mut expected: Map<String, Value> = serde_json::from_slice(expected)?;
     let name = packed.file_name().and_then(|name| name.to_str());
     let level = name.and_then(|name| name.strip_prefix("level-")?.strip_suffix(".tar.gz"));
@@ -80,9 +80,8 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     // After a scrub the log has no messages, so the restarted node reads them from its files.
     let scrub = operator::fanfare(&["cluster", "scrub"], from_ref(&grpc), TIMEOUT).await?;
     scrub.done()?;
-    cluster.kill_all()?;
-    cluster.nodes[0].start()?;
-    cluster.ready().await?;
+    node.kill()?;
+    node.start_ready().await?;
     let all = ["old level", "new level", "from files"];
     let restarted = verify_and_publish(&edge, &mut expected, &all).await;
     restarted.context("after kill -9")?;

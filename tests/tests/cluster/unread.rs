@@ -4,7 +4,6 @@
 use std::fs;
 use std::io::{self, Read as _};
 use std::net::TcpListener;
-use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::process::Process;
@@ -15,8 +14,7 @@ use crate::support::{TIMEOUT, command, expect_status, in_temp_dir, post_text, ru
 /// Verifies that the node starts, is elected, accepts messages, reports its dropped log lines, and
 /// stops gracefully.
 async fn verify_still_serves(mut node: Process) -> Result<()> {
-    node.start()?;
-    node.ready().await?;
+    node.start_ready().await?;
     for i in 0..40 {
         let response = post_text(&node.node.edge, &format!("topic=t{i}"), "hello").await?;
         expect_status(&response, 200)?;
@@ -52,7 +50,7 @@ fn a_node_continues_when_the_reader_of_its_log_stalls() -> Result<()> {
         let (_reader, log) = io::pipe()?;
         node.logs_to(log);
         // Trace output overflows both the pipe and the log queue.
-        node.env("FANFARE_LOGS__FILTER", Path::new("trace"));
+        node.env("FANFARE_LOGS__FILTER", "trace");
         verify_still_serves(node).await
     })
 }
@@ -63,14 +61,13 @@ async fn a_json_log_contains_only_json() -> Result<()> {
     let mut node = Process::alone(dir.path())?;
     let (mut reader, log) = io::pipe()?;
     node.logs_to(log);
-    node.env("FANFARE_LOGS__FORMAT", Path::new("json"));
-    node.env("FANFARE_LOGS__FILTER", Path::new("error"));
+    node.env("FANFARE_LOGS__FORMAT", "json");
+    node.env("FANFARE_LOGS__FILTER", "error");
     let read = std::thread::spawn(move || {
         let mut log_text = String::new();
         reader.read_to_string(&mut log_text).map(|_| log_text)
     });
-    node.start()?;
-    node.ready().await?;
+    node.start_ready().await?;
     node.stop(TIMEOUT).await?;
     let log_text = read.join().expect("the reader ends")?;
     let first: Value = serde_json::from_str(log_text.lines().next().context("nothing")?)?;

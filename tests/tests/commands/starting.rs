@@ -10,7 +10,7 @@ use crate::support::{Running, TIMEOUT, contains, fanfare, in_temp_dir, succeeds}
 #[test]
 fn a_change_and_a_message_wait_for_a_node_that_is_starting() -> Result<()> {
     in_temp_dir(async |dir| {
-        let cluster = Processes::uninitialized(1, dir, None)?;
+        let cluster = Processes::prepared(1, dir, |_| {})?;
         let node = &cluster.nodes[0].node;
         wait::until("a connection to the port", TIMEOUT, || {
             http::get(&node.edge, "/")

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::process::{Process, Processes};
+use fanfare_tests::process::Process;
 use fanfare_tests::wire::http;
 use serde_json::Value;
 
@@ -24,8 +24,7 @@ async fn wait_for_mib(node: &Process, name: &str, mib: f64) -> Result<()> {
 
 async fn restart(node: &mut Process) -> Result<()> {
     node.stop(TIMEOUT).await?;
-    node.start()?;
-    node.ready().await
+    node.start_ready().await
 }
 
 /// Returns what `cluster status --json` says about the history of the first node.
@@ -60,11 +59,11 @@ fn the_disk_budget_changes_only_when_it_is_configured() -> Result<()> {
     const BUDGET: &str = "fanfare_history_disk_budget_bytes";
     with_node(&[("FANFARE_HISTORY__BUDGET", "16MiB")], async |node| {
         ensure!(wait_for_count(&node.ops, BUDGET).await? > 16.0 * MIB);
-        node.env("FANFARE_HISTORY__DISK", Path::new("40MiB"));
+        node.env("FANFARE_HISTORY__DISK", "40MiB");
         restart(node).await?;
         wait_for_mib(node, BUDGET, 40.0).await?;
         node.clear_env();
-        node.env("FANFARE_HISTORY__BUDGET", Path::new("16MiB"));
+        node.env("FANFARE_HISTORY__BUDGET", "16MiB");
         restart(node).await?;
         let history = history(node).await?;
         ensure!(history["disk_budget_bytes"] == 40 << 20, "{history}");
@@ -89,7 +88,7 @@ fn a_disk_budget_below_the_stored_size_trims_only_after_it_is_confirmed() -> Res
         ensure!(shown > Some(780), "{status}");
         contains(&succeeds(&node.node, CONFIRM).await?, &["has no budget"])?;
 
-        node.env("FANFARE_HISTORY__DISK", Path::new("1MiB"));
+        node.env("FANFARE_HISTORY__DISK", "1MiB");
         for _ in 0..2 {
             restart(node).await?;
             let change = "`history.disk` of 1.0 MiB (before: 2.0 GiB)";
@@ -121,13 +120,12 @@ fn the_upgrade_to_history_on_disk_is_announced_and_needs_free_space() -> Result<
         let mut tar = Command::new("tar");
         tar.arg("-xzf").arg(stored.join("level-8.tar.gz"));
         ensure!(tar.arg("-C").arg(dir).status()?.success(), "tar failed");
-        let mut cluster = Processes::single(dir).await?;
-        let node = &mut cluster.nodes[0];
+        let node = &mut Process::single(dir, &[]).await?;
         let refused = piped(&node.node, SCRUB).await?.exits(4)?;
         contains(&refused.stderr, &["fanfare cluster upgrade"])?;
         wait_for_mib(node, LOG_BUDGET, 2_048.0).await?;
 
-        node.env("FANFARE_LOG__RESERVE", Path::new("900TiB"));
+        node.env("FANFARE_LOG__RESERVE", "900TiB");
         // A node with a full disk never becomes ready.
         node.stop(TIMEOUT).await?;
         node.start()?;
@@ -212,8 +210,7 @@ fn doctor_names_damaged_history_files_and_a_repair_rebuilds_lost_rows() -> Resul
         fs::rename(&aside, &messages)?;
 
         // This is what `doctor` advises for a single node.
-        node.start()?;
-        node.ready().await?;
+        node.start_ready().await?;
         piped(&node.node, SCRUB).await?.exits(1)?;
         wait_for_count(&node.ops, "fanfare_history_damaged_replicas").await?;
         let damage = &history(node).await?["damage"];

@@ -1,7 +1,5 @@
 //! Clients of edge nodes: every transport, credentials, and load while nodes are killed.
 
-use std::path::Path;
-
 use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_server::dev::Act;
@@ -39,13 +37,12 @@ fn what_is_published_at_one_edge_node_is_read_at_another_on_every_transport() ->
 #[test]
 fn an_edge_node_deletes_and_disconnects_and_writes_the_audit_log() -> Result<()> {
     in_temp_dir(async |dir| {
-        let with_secret = |node: &mut Process| node.env("FANFARE_AUTH__SECRET", Path::new(SECRET));
+        let with_secret = |node: &mut Process| node.env("FANFARE_AUTH__SECRET", SECRET);
         let cluster = Processes::prepared(1, dir, with_secret)?;
         cluster.init(2).await?;
         let mut node = cluster.edge("e1")?;
         with_secret(&mut node);
-        node.start()?;
-        node.ready().await?;
+        node.start_ready().await?;
         let edge = &node.node.edge;
         let position = http::publish(edge, "news", "1").await?;
         let _session = hello(edge, Some(&token("anna", Value::Null))).await?;

@@ -1,7 +1,5 @@
 //! How edge nodes join, are refused, restart and are forgotten.
 
-use std::path::Path;
-
 use anyhow::{Result, ensure};
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::cluster::{Cluster, Setup};
@@ -21,7 +19,7 @@ fn an_edge_node_waits_for_its_cluster_and_writes_no_file() -> Result<()> {
     in_temp_dir(async |dir| {
         let mut cluster = Processes::laid_out(1, dir)?;
         let mut edge = cluster.edge("e1")?;
-        edge.env("FANFARE_DATA", &edge.data());
+        edge.env("FANFARE_DATA", edge.data());
         edge.start()?;
         unready_because(&edge.ops, &[&cluster.nodes[0].peer, "cannot reach"]).await?;
         cluster.nodes[0].start()?;
@@ -63,7 +61,7 @@ fn a_killed_edge_node_returns_under_the_same_or_another_name() -> Result<()> {
 #[test]
 fn a_refused_edge_node_says_why_and_joins_once_it_can() -> Result<()> {
     in_temp_dir(async |dir| {
-        let limit = |node: &mut Process| node.env("FANFARE_PEER__MAX_EDGES", Path::new("1"));
+        let limit = |node: &mut Process| node.env("FANFARE_PEER__MAX_EDGES", "1");
         let cluster = Processes::prepared(1, dir, limit)?;
         cluster.init(2).await?;
         let mut first = cluster.start_edges(1).await?.remove(0);
@@ -89,7 +87,7 @@ fn an_open_edge_node_does_not_join_a_cluster_that_requires_credentials() -> Resu
     in_temp_dir(async |dir| {
         let secure = |node: &mut Process| {
             node.open_to_all(false);
-            node.env("FANFARE_AUTH__SECRET", Path::new(&"5e".repeat(32)));
+            node.env("FANFARE_AUTH__SECRET", "5e".repeat(32));
         };
         let cluster = Processes::prepared(1, dir, secure)?;
         cluster.init(2).await?;
@@ -98,8 +96,7 @@ fn an_open_edge_node_does_not_join_a_cluster_that_requires_credentials() -> Resu
         unready_because(&edge.ops, &["it has `insecure_open`", "than n1"]).await?;
         edge.kill()?;
         secure(&mut edge);
-        edge.start()?;
-        edge.ready().await
+        edge.start_ready().await
     })
 }
 
@@ -137,16 +134,11 @@ fn an_edge_node_needs_its_own_certificate_or_the_shared_one() -> Result<()> {
     in_temp_dir(async |dir| {
         let trusted = Certificates::make(&dir.join("trusted"), &["n1", "e1", "edge"])?;
         let foreign = Certificates::make(&dir.join("foreign"), &["edge"])?;
-        let present = |node: &mut Process, certificates: &Certificates, name: &str| {
-            for (key, value) in certificates.peer(name) {
-                node.env(&key, &value);
-            }
-        };
-        let cluster = Processes::prepared(1, dir, |node| present(node, &trusted, "n1"))?;
+        let cluster = Processes::prepared(1, dir, |node| node.envs(trusted.peer("n1")))?;
         cluster.init(2).await?;
         let start = |name: &str, certificates: &Certificates, certified: &str| {
             let mut edge = cluster.edge(name)?;
-            present(&mut edge, certificates, certified);
+            edge.envs(certificates.peer(certified));
             edge.start()?;
             anyhow::Ok(edge)
         };
@@ -173,7 +165,7 @@ fn an_edge_node_with_a_wrong_configuration_exits_and_says_what_to_correct() -> R
     in_temp_dir(async |dir| {
         let cluster = Processes::start(1, dir, 2).await?;
         let mut edge = cluster.edge("e1")?;
-        edge.env("FANFARE_CLUSTER", Path::new("other"));
+        edge.env("FANFARE_CLUSTER", "other");
         edge.start()?;
         ensure!(edge.exited(TIMEOUT).await? == Some(1), "{}", edge.tail());
         contains(&edge.logged(), &["correct `seeds` or `cluster`"])?;

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use fanfare_server::dev::Act;
 use fanfare_tests::certificates::Certificates;
-use fanfare_tests::process::{Process, Processes};
+use fanfare_tests::process::Processes;
 use fanfare_tests::wait::{until, within};
 use serde_json::Value;
 
@@ -57,23 +57,15 @@ fn commands_sent_to_an_edge_node_see_all_nodes_or_say_where_to_go() -> Result<()
 fn commands_reach_an_edge_node_at_an_address_that_the_shared_certificate_lacks() -> Result<()> {
     in_temp_dir(async |dir| {
         let certificates = Certificates::make(&dir.join("certificates"), &["n1", "edge"])?;
-        let present = |node: &mut Process, name: &str| {
-            for (key, value) in certificates.port("GRPC", name) {
-                node.env(&key, &value);
-            }
-        };
-        let cluster = Processes::prepared(1, dir, |node| present(node, "n1"))?;
+        let cluster =
+            Processes::prepared(1, dir, |node| node.envs(certificates.port("GRPC", "n1")))?;
         cluster.init(2).await?;
         let mut edge = cluster.edge("e1")?;
-        present(&mut edge, "edge");
+        edge.envs(certificates.port("GRPC", "edge"));
         // This is the address of its listener, but certificates list it only in the IPv4 form.
         let (host, port) = edge.node.grpc.rsplit_once(':').context("no port")?;
-        edge.env(
-            "FANFARE_GRPC__ADVERTISE",
-            format!("[::ffff:{host}]:{port}").as_ref(),
-        );
-        edge.start()?;
-        edge.ready().await?;
+        edge.env("FANFARE_GRPC__ADVERTISE", format!("[::ffff:{host}]:{port}"));
+        edge.start_ready().await?;
         let (storage, ca) = (&cluster.nodes[0].node, certificates.ca());
         let grpc = format!("--grpc=https://{}", storage.grpc);
         let args = [

@@ -14,11 +14,8 @@ fn curl_speaks_http_2_over_tls() -> Result<()> {
     in_temp_dir(async |dir| {
         let certificates = Certificates::make(&dir.join("certs"), &["n1"])?;
         let mut node = Process::alone(dir)?;
-        for (name, path) in certificates.port("EDGE", "n1") {
-            node.env(&name, &path);
-        }
-        node.start()?;
-        node.ready().await?;
+        node.envs(certificates.port("EDGE", "n1"));
+        node.start_ready().await?;
         let edge = &node.node.edge;
         let mut curl = Command::new("curl");
         curl.args(["-sS", "--http2", "--noproxy", "*", "-d", "hello"]);

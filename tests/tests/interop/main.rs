@@ -131,8 +131,7 @@ fn killing_a_node_behind_the_proxy_loses_no_message() -> Result<()> {
         traffic.fault("kill", &victim.name);
         victim.kill()?;
         traffic.acks(300, TIMEOUT).await?;
-        victim.start()?;
-        victim.ready().await?;
+        victim.start_ready().await?;
         traffic.acks(300, TIMEOUT).await?;
         let (outcome, lines) = traffic.finish().await?;
         ensure!(outcome.is_clean(), "{outcome}\n{}", nginx.log());

@@ -21,7 +21,7 @@ fn a_starting_node_behind_nginx_blocks_no_client() -> Result<()> {
 async fn story(cluster: &mut Processes) -> Result<()> {
     let of_other = tempfile::tempdir()?;
     // This node is never initialized.
-    let starting = Processes::uninitialized(1, of_other.path(), None)?;
+    let starting = Processes::prepared(1, of_other.path(), |_| {})?;
     let behind = [&cluster.nodes[1], &cluster.nodes[2], &starting.nodes[0]];
     let behind = behind.map(|node| node.node.clone());
     wait::until("a connection to its port", TIMEOUT, || {

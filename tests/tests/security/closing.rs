@@ -35,23 +35,21 @@ struct World {
 
 impl World {
     fn settle(node: &mut Process, certificates: &Certificates, step: Step) {
-        let secret = ("FANFARE_AUTH__SECRET".to_owned(), PathBuf::from(SECRET));
-        // Everything that these clients do is allowed with or without a token.
-        let all = ["SUBSCRIBE", "PUBLISH", "HISTORY"];
-        let all = all.map(|right| (format!("FANFARE_AUTH__ANONYMOUS__{right}"), ">".into()));
         node.clear_env();
-        node.env("FANFARE_SHUTDOWN__GRACE", Path::new("2s"));
+        node.env("FANFARE_SHUTDOWN__GRACE", "2s");
         node.open_to_all(step != Step::Closed);
         if step == Step::Open {
             return;
         }
         certificates.secure(node);
-        for (key, value) in all.into_iter().chain([secret]) {
-            node.env(&key, &value);
+        node.env("FANFARE_AUTH__SECRET", SECRET);
+        // Everything that these clients do is allowed with or without a token.
+        for right in ["SUBSCRIBE", "PUBLISH", "HISTORY"] {
+            node.env(format!("FANFARE_AUTH__ANONYMOUS__{right}"), ">");
         }
         let both = if step == Step::Both { "true" } else { "false" };
         for port in ["EDGE", "GRPC", "PEER"] {
-            node.env(&format!("FANFARE_{port}__CLEARTEXT"), Path::new(both));
+            node.env(format!("FANFARE_{port}__CLEARTEXT"), both);
         }
     }
 
@@ -64,8 +62,7 @@ impl World {
             node.stop(TIMEOUT).await?;
             Self::settle(node, &self.certificates, step);
             node.runs(self.old.clone().filter(|_| step == Step::Open));
-            node.start()?;
-            node.ready().await?;
+            node.start_ready().await?;
         }
         self.wait_until_stable(traffic, closed).await
     }
@@ -97,7 +94,7 @@ async fn story(dir: &Path) -> Result<()> {
     // An older release, if given, can migrate and roll back too, because no feature level is
     // raised.
     let old = std::env::var_os("OLDER_RELEASE").map(PathBuf::from);
-    let cluster = Processes::start_with(3, dir, 4, old.clone()).await?;
+    let cluster = Processes::start_with(3, dir, 4, |node| node.runs(old.clone())).await?;
     let ca = std::fs::read_to_string(certificates.ca())?;
     let mut world = World {
         certificates,

@@ -34,15 +34,10 @@ fn s48_a_node_survives_descriptor_exhaustion() -> Result<()> {
         let mut node = Process::alone(dir)?;
         node.descriptors(DESCRIPTORS);
         // Make the node open new files constantly, and keep connections from timing out.
-        for (name, value) in [
-            ("LOG__SEGMENT", "1MiB"),
-            ("LOG__BUDGET", "4MiB"),
-            ("EDGE__HEADER_TIMEOUT", "10m"),
-        ] {
-            node.env(&format!("FANFARE_{name}"), value.as_ref());
-        }
-        node.start()?;
-        node.ready().await?;
+        node.env("FANFARE_LOG__SEGMENT", "1MiB");
+        node.env("FANFARE_LOG__BUDGET", "4MiB");
+        node.env("FANFARE_EDGE__HEADER_TIMEOUT", "10m");
+        node.start_ready().await?;
         let mut publisher = Plain::open(&node.node.edge).await?;
         let payload = "x".repeat(60 << 10);
         let mut publish = async || {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ::http::Method;
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use fanfare_host::{Certificate, Listener as _, Stream, TcpListener, TlsAcceptor};
-use fanfare_tests::process::Processes;
+use fanfare_tests::process::Process;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http::HttpResponse;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
@@ -99,8 +99,7 @@ async fn story(dir: &Path, issuer: &Issuer, url: &str) -> Result<()> {
         ("FANFARE_AUTH__AUDIENCE", "push"),
         ("FANFARE_AUTH__USER__SUBSCRIBE", "user.{sub}.>"),
     ];
-    let nodes = Processes::single_with(dir, &env).await?;
-    let node = nodes.nodes.first().context("a node")?;
+    let node = Process::single(dir, &env).await?;
     let claims = json!({
         "iss": ISSUER, "aud": ["push", "account"], "sub": "7f3a", "exp": now() + 300,
         "iat": now(), "typ": "Bearer", "scope": "openid email", "realm_access": { "roles": ["user"] },

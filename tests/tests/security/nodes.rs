@@ -19,12 +19,6 @@ use crate::support::{
     status_with, token, unready_because, with_node, with_secret,
 };
 
-fn use_certificate(node: &mut Process, certificates: &Certificates, name: &str) {
-    for (key, path) in certificates.peer(name) {
-        node.env(&key, &path);
-    }
-}
-
 /// The names of the nodes that a cluster knows.
 async fn known(node: &Process) -> Result<Vec<String>> {
     let view = grpc::view(&node.node.grpc).await?;
@@ -48,14 +42,10 @@ fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> R
     in_temp_dir(async |dir| {
         let names = ["n1", "n2", "n3", "n4"];
         let certificates = Certificates::make(&dir.join("certs"), &names)?;
-        let mut cluster = Processes::prepared(3, dir, |node| {
-            let name = node.name.clone();
-            use_certificate(node, &certificates, &name);
-        })?;
-        cluster.init(4).await?;
-        cluster.ready().await?;
+        let present = |node: &mut Process| node.envs(certificates.peer(&node.name));
+        let mut cluster = Processes::start_with(3, dir, 4, present).await?;
         http::publish(&cluster.nodes[0].node.edge, "news", "hello").await?;
-        let at = cluster.add_prepared("n4", |node| use_certificate(node, &certificates, "n4"))?;
+        let at = cluster.add_prepared("n4", present)?;
         cluster.nodes[at].ready().await?;
         until("n4 in the view of n1", TIMEOUT, || async {
             let names = known(&cluster.nodes[0]).await?;
@@ -65,13 +55,11 @@ fn nodes_with_certificates_form_a_cluster_and_admit_any_node_that_has_one() -> R
         .await?;
         // A certificate from another CA is rejected, even if it names this cluster.
         let foreign_certificates = Certificates::make(&dir.join("strangers"), &["n5", "n6"])?;
-        let at = cluster.add_prepared("n5", |node| {
-            use_certificate(node, &foreign_certificates, "n5")
-        })?;
+        let at = cluster.add_prepared("n5", |node| node.envs(foreign_certificates.peer("n5")))?;
         let log = alone(&cluster.nodes[at]).await?;
         ensure!(log.contains("TLS: "), "{log}");
         // A cleartext node cannot connect at all.
-        let at = cluster.add_prepared("n6", |_| {})?;
+        let at = cluster.add("n6")?;
         alone(&cluster.nodes[at]).await?;
         ensure!(known(&cluster.nodes[0]).await?.len() == 4);
         Ok(())
@@ -91,7 +79,7 @@ fn s61_a_node_with_the_certificate_of_another_does_not_start() -> Result<()> {
     in_temp_dir(async |dir| {
         let certificates = Certificates::make(&dir.join("certs"), &["n1", "n2"])?;
         let mut node = Process::alone(dir)?;
-        use_certificate(&mut node, &certificates, "n2");
+        node.envs(certificates.peer("n2"));
         node.start()?;
         let code = node.exited(TIMEOUT).await?;
         let why = node.tail();
@@ -108,9 +96,8 @@ fn s62_a_caller_without_node_credentials_is_refused_whatever_its_token() -> Resu
     in_temp_dir(async |dir| {
         let certificates = Certificates::make(&dir.join("certs"), &["n1"])?;
         let mut node = Process::alone(dir)?;
-        use_certificate(&mut node, &certificates, "n1");
-        node.start()?;
-        node.ready().await?;
+        node.envs(certificates.peer("n1"));
+        node.start_ready().await?;
         let identify = "/fanfare.peer.v1.Members/Identify";
         let refused = call_without_tls(&node.peer, identify, b"").await;
         ensure!(refused.is_err(), "in cleartext: {refused:?}");

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_tests::process::Processes;
+use fanfare_tests::process::Process;
 use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::ws::Ws;
@@ -157,8 +157,7 @@ async fn the_sessions_of_a_withdrawn_secret_end_at_a_reload_and_the_others_conti
         "FANFARE_AUTH__SECRET_FILE",
         file.to_str().context("a path")?,
     )];
-    let nodes = Processes::single_with(dir.path(), &env).await?;
-    let node = &nodes.nodes[0];
+    let node = &Process::single(dir.path(), &env).await?;
     let key = jsonwebtoken::EncodingKey::from_secret(kept.as_bytes())?;
     let claims = json!({ "sub": "me", "exp": now() + 3_600, "fanfare": { "admin": true } });
     let admin = jsonwebtoken::encode(&jsonwebtoken::Header::default(), &claims, &key)?;

@@ -1,7 +1,6 @@
 //! Clients over TLS, and the renewal of certificates.
 
 use std::fs;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,15 +26,10 @@ fn with_tls(
         let certificates = Certificates::make(&dir.join("certs"), &["n1"])?;
         let mut node = Process::alone(dir)?;
         for port in ["EDGE", "GRPC"] {
-            for (name, path) in certificates.port(port, "n1") {
-                node.env(&name, &path);
-            }
+            node.envs(certificates.port(port, "n1"));
         }
-        for (name, value) in env {
-            node.env(name, Path::new(value));
-        }
-        node.start()?;
-        node.ready().await?;
+        node.envs(env.iter().copied());
+        node.start_ready().await?;
         story(&node, &certificates).await
     })
 }
@@ -143,15 +137,9 @@ fn s66_certificates_are_renewed_by_their_files_and_broken_ones_change_nothing() 
         // The gRPC port has its own certificate files.
         let own = Certificates::make(&dir.join("grpc"), &["n1"])?;
         let mut node = Process::alone(dir)?;
-        for (name, path) in old
-            .port("EDGE", "n1")
-            .into_iter()
-            .chain(own.port("GRPC", "n1"))
-        {
-            node.env(&name, &path);
-        }
-        node.start()?;
-        node.ready().await?;
+        node.envs(old.port("EDGE", "n1"));
+        node.envs(own.port("GRPC", "n1"));
+        node.start_ready().await?;
         let trusts = async |certificates: &Certificates, at: &str| {
             let ca = fs::read_to_string(certificates.ca())?;
             let connector = TlsConnector::trusting(Arc::new(TcpConnector), &ca)?;

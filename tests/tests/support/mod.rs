@@ -43,9 +43,8 @@ pub fn with_node(
     story: impl AsyncFnOnce(&mut Process) -> Result<()>,
 ) -> Result<()> {
     in_temp_dir(async |dir| {
-        let mut cluster = Processes::single_with(dir, env).await?;
-        let node = &mut cluster.nodes[0];
-        story(node).await.with_context(|| node.tail())
+        let mut node = Process::single(dir, env).await?;
+        story(&mut node).await.with_context(|| node.tail())
     })
 }
 

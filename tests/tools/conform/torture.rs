@@ -143,8 +143,7 @@ async fn kill(cluster: &mut Processes, witness: &Witness) -> Result<()> {
     let node = &mut cluster.nodes[which];
     witness.fault(&format!("kill {}", node.name));
     node.kill()?;
-    node.start()?;
-    node.ready().await
+    node.start_ready().await
 }
 
 /// Compares what the nodes hold with what the application saw.

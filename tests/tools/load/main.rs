@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use clap::Parser as _;
 use fanfare_tests::load::{self, Operation, Operator};
-use fanfare_tests::process::Processes;
+use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::tunnel::Tunnel;
 
 use args::Args;
@@ -51,7 +51,7 @@ async fn main() -> Result<ExitCode> {
 async fn start(args: &Args, dir: &Path) -> Result<(Processes, Vec<Tunnel>)> {
     let plan = &args.plan;
     if !args.tls {
-        let old = args.old_binary.clone();
+        let old = |node: &mut Process| node.runs(args.old_binary.clone());
         let cluster = Processes::start_with(plan.nodes, dir, plan.shards, old).await?;
         return Ok((cluster, Vec::new()));
     }

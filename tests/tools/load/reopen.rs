@@ -38,9 +38,7 @@ const LARGE_PAYLOAD: usize = 24_000;
 pub async fn reopen(plan: &Plan, dir: &Path, old: &Path) -> Result<String> {
     let cluster = Processes::prepared(plan.nodes, dir, |node| {
         node.runs(Some(old.to_owned()));
-        for (name, value) in SETTINGS {
-            node.env(name, Path::new(value));
-        }
+        node.envs(SETTINGS);
     })?;
     cluster.init(plan.shards).await?;
     let reader = |n| Reader::new(&Plan::topic(n));

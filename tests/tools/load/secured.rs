@@ -23,10 +23,7 @@ pub async fn start(count: usize, dir: &Path, shards: u32) -> Result<(Processes, 
         certificates.secure(node);
         for (port, way) in ["EDGE", "GRPC"].into_iter().zip(&tunnels) {
             way.speak_tls(true);
-            node.env(
-                &format!("FANFARE_{port}__ADVERTISE"),
-                way.address().as_ref(),
-            );
+            node.env(format!("FANFARE_{port}__ADVERTISE"), way.address());
         }
         node.node = addresses;
         ways.extend(tunnels);

@@ -62,8 +62,7 @@ pub(super) async fn upgrade(operator: &mut Operator<'_>, args: &Args) -> Result<
         operator.down(&operator.cluster.nodes[last].node, false);
         verify_start_fails(operator, last).await?;
         operator.cluster.nodes[last].runs(None);
-        operator.cluster.nodes[last].start()?;
-        operator.cluster.nodes[last].ready().await?;
+        operator.cluster.nodes[last].start_ready().await?;
         operator.down(&operator.cluster.nodes[last].node, true);
         operator.until_stable().await?;
     } else {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_bench::Phase;
-use fanfare_tests::process::Processes;
+use fanfare_tests::process::Process;
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::ws::{self, Ws};
@@ -174,8 +174,7 @@ async fn repeat(kind: Abuse, edge: Arc<str>, next: Arc<AtomicU64>) {
 pub async fn abuse(plan: &AbusePlan) -> Result<String> {
     ensure_descriptors(plan.clients * KINDS.len() * 2)?;
     let dir = tempfile::tempdir()?;
-    let cluster = Processes::single_with(dir.path(), &SMALL).await?;
-    let node = &cluster.nodes[0];
+    let node = &Process::single(dir.path(), &SMALL).await?;
     let edge: Arc<str> = node.node.edge.as_str().into();
     for topic in 0..10 {
         http::publish(&edge, &format!("stalled.{topic}"), "x").await?;
@@ -202,8 +201,7 @@ pub async fn abuse(plan: &AbusePlan) -> Result<String> {
     abusers.shutdown().await;
     let left = Instant::now();
     wait::until("readiness", TIMEOUT, || async {
-        let response = http::get(&node.ops, "/readyz").await?;
-        ensure!(response.status.is_success(), "{}", response.text());
+        http::ensure_ready(&node.ops).await?;
         http::publish(&edge, "healthy.again", "x").await
     })
     .await?;

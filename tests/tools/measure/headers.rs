@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use fanfare_bench::{Latency, histogram, record_latency};
-use fanfare_tests::process::Processes;
+use fanfare_tests::process::Process;
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use tokio::io::AsyncWriteExt as _;
@@ -68,8 +68,8 @@ async fn time_requests(edge: &str, plan: &HeadersPlan) -> Result<Latency> {
 pub async fn headers(plan: &HeadersPlan) -> Result<String> {
     ensure_descriptors(plan.clients)?;
     let dir = tempfile::tempdir()?;
-    let cluster = Processes::single(dir.path()).await?;
-    let edge = &cluster.nodes[0].node.edge;
+    let node = Process::single(dir.path(), &[]).await?;
+    let edge = &node.node.edge;
     // Warm up, so that the cost of the first requests is not measured.
     let warm = HeadersPlan {
         seconds: 1,

@@ -33,8 +33,7 @@ pub async fn idle(plan: &IdlePlan) -> Result<String> {
     let (machine, _) = configure_tls(plan.tls, dir.path(), std::slice::from_mut(&mut node))?;
     let scheme = if plan.tls { "https://" } else { "" };
     let address = format!("{scheme}{}", node.node.edge);
-    node.start()?;
-    node.ready().await?;
+    node.start_ready().await?;
     for n in 0..100 {
         http::publish(&node.node.edge, &format!("idle.{n}"), "x").await?;
     }

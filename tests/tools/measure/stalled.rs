@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fanfare_tests::process::Processes;
+use fanfare_tests::process::Process;
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::ws;
@@ -37,8 +37,7 @@ pub struct StalledPlan {
 /// Runs the measurement and returns its report.
 pub async fn stalled(plan: &StalledPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
-    let cluster = Processes::single(dir.path()).await?;
-    let node = &cluster.nodes[0];
+    let node = &Process::single(dir.path(), &[]).await?;
     let edge = &node.node.edge;
     for topic in 0..TOPICS {
         http::publish(edge, &format!("stalled.{topic}"), "x").await?;

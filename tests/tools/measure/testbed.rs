@@ -38,11 +38,10 @@ pub(super) fn configure_tls(
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     let certificates = Certificates::make(&dir.join("certs"), &names)?;
     for node in nodes {
-        for (name, path) in certificates.port("EDGE", &node.name) {
-            node.env(&name, &path);
-        }
+        let files = certificates.port("EDGE", &node.name);
+        node.envs(files);
         // The publishers use cleartext.
-        node.env("FANFARE_EDGE__CLEARTEXT", Path::new("true"));
+        node.env("FANFARE_EDGE__CLEARTEXT", "true");
     }
     let authority = std::fs::read_to_string(certificates.ca())?;
     Ok((Machine::real().trusting(&authority)?, "https"))

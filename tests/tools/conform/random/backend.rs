@@ -46,13 +46,13 @@ pub(super) struct Backend {
 impl Backend {
     pub(super) async fn start(dir: &Path) -> Result<Self> {
         let readable = format!("{PUBLIC},{TRIMMED}");
-        let processes = Processes::prepared(3, dir, |node| {
+        let processes = Processes::start_with(3, dir, 2, |node| {
             node.open_to_all(false);
-            node.env("FANFARE_AUTH__SECRET", SECRET.as_ref());
-            node.env("FANFARE_AUTH__ANONYMOUS__SUBSCRIBE", readable.as_ref());
-            node.env("FANFARE_AUTH__ANONYMOUS__PUBLISH", PUBLIC.as_ref());
-        })?;
-        let processes = processes.initialized(2).await?;
+            node.env("FANFARE_AUTH__SECRET", SECRET);
+            node.env("FANFARE_AUTH__ANONYMOUS__SUBSCRIBE", &readable);
+            node.env("FANFARE_AUTH__ANONYMOUS__PUBLISH", PUBLIC);
+        })
+        .await?;
         let rights = json!({"admin": true, "subscribe": [">"], "publish": [">"]});
         let token = sign("backend", &rights, Duration::from_secs(7 * 86_400))?;
         let backend = Self {
@@ -173,8 +173,7 @@ impl Backend {
         node.kill()?;
         drop(self.notes.send(format!("{} is killed", node.name)));
         sleep(DOWNTIME).await;
-        node.start()?;
-        node.ready().await?;
+        node.start_ready().await?;
         drop(self.notes.send(format!("{} is ready", node.name)));
         *allowed = Instant::now() + MIN_TIME_BETWEEN_KILLS;
         Ok(true)

@@ -32,17 +32,16 @@ impl Cluster {
     /// Starts nodes of the current binary with all dialects, or nodes of `old_binary` without any.
     pub async fn start(protocol: Protocol, old_binary: Option<&Path>) -> Result<Self> {
         let dir = tempfile::tempdir()?;
-        let processes = Processes::prepared(3, dir.path(), |node| {
+        let processes = Processes::start_with(3, dir.path(), 16, |node| {
             node.runs(old_binary.map(Path::to_owned));
             if old_binary.is_none() {
-                for (name, value) in SETTINGS {
-                    node.env(name, Path::new(value));
-                }
+                node.envs(SETTINGS);
             }
-        })?;
+        })
+        .await?;
         Ok(Self {
             protocol,
-            processes: processes.initialized(16).await?,
+            processes,
             _dir: dir,
         })
     }

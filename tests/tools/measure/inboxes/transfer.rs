@@ -108,8 +108,7 @@ pub async fn move_shard(plan: &MovePlan) -> Result<String> {
     }
 
     let node = &mut cluster.nodes[sender];
-    node.start()?;
-    node.ready().await?;
+    node.start_ready().await?;
     traffic.events().trouble(&node.node, Trouble::Down, true);
     cluster.nodes[leaving].exited(TIMEOUT).await?;
     status::until_stable(&cluster, TIMEOUT).await?;
