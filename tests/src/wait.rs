@@ -5,7 +5,9 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
+
+use crate::wire::http;
 
 /// Calls `probe` every 20 ms until it succeeds, for at most `limit`. On timeout, the error names
 /// the condition and includes the probe's last error.
@@ -45,6 +47,21 @@ where
         Ok(value) => Ok(value),
         Err(_) => bail!("waited {limit:?} for {name}; last: {last:?}"),
     }
+}
+
+/// Waits until a metric at an ops address satisfies `holds`, and returns its value.
+pub async fn for_metric(
+    ops: &str,
+    name: &str,
+    limit: Duration,
+    holds: impl Fn(f64) -> bool,
+) -> Result<f64> {
+    until(&format!("{name} at {ops}"), limit, || async {
+        let value = http::metric(ops, name).await?;
+        ensure!(holds(value), "it is {value}");
+        Ok(value)
+    })
+    .await
 }
 
 /// Awaits a future with a timeout. The error includes `name`.

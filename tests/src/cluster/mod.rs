@@ -279,12 +279,9 @@ impl Cluster {
 
     /// Waits until a node has at least `least` sessions.
     pub async fn sessions(&self, at: usize, least: u64) -> Result<()> {
-        wait::until("sessions", LIMIT, || async {
-            let open = http::metric(&self.ops[at], "fanfare_sessions").await?;
-            ensure!(open >= least as f64, "{open} sessions");
-            Ok(())
-        })
-        .await
+        let enough = |open: f64| open >= least as f64;
+        wait::for_metric(&self.ops[at], "fanfare_sessions", LIMIT, enough).await?;
+        Ok(())
     }
 
     /// The shard of a topic.

@@ -9,11 +9,11 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_host::{Faults, Space};
 use fanfare_server::dev::Act;
 use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::files;
 use fanfare_tests::load::Traffic;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
 
-use super::history::files;
 use crate::support::{
     TIMEOUT, contains, expect_status, load_plan, post_text, publish_keyed, unready_because,
     wait_for_ack,
@@ -111,9 +111,7 @@ fn with_three_full_disks_every_publish_fails_definitely_until_space_is_freed() -
 }
 
 fn segments(data: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = files::all(&data.join("log"))?;
-    found.retain(|path| path.extension().is_some_and(|end| end == "wal"));
-    Ok(found)
+    files::with_extensions(&data.join("log"), &["wal"])
 }
 
 /// Counts up to `limit` occurrences of the text in a node's log. Scanning all of it is slow.

@@ -66,12 +66,8 @@ fn a_node_behind_purged_logs_comes_back_by_snapshots() -> Result<()> {
         }
         verify_load(traffic).await?;
         for node in 0..3 {
-            wait::until("a log within its bound", TIMEOUT, || async {
-                let bytes = metric(cluster.ops(node), "fanfare_log_bytes").await?;
-                ensure!(bytes <= LOGS.budget as f64, "{bytes} bytes");
-                Ok(())
-            })
-            .await?;
+            let is_bounded = |bytes: f64| bytes <= LOGS.budget as f64;
+            wait::for_metric(cluster.ops(node), "fanfare_log_bytes", TIMEOUT, is_bounded).await?;
         }
         // Restart all nodes at once, from their snapshots and the log after them.
         cluster.act_on_all(Act::Kill).await?;

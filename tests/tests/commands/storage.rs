@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_tests::files::with_extensions;
 use fanfare_tests::process::Process;
 use fanfare_tests::wire::http;
 use serde_json::Value;
@@ -145,19 +146,13 @@ fn the_upgrade_to_history_on_disk_is_announced_and_needs_free_space() -> Result<
 /// Flips a bit of `text` in every history file of one kind that has it, and returns those files.
 fn corrupt(data: &Path, kind: &str, text: &str) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    for replica in fs::read_dir(data.join("replicas"))? {
-        for file in fs::read_dir(replica?.path()).into_iter().flatten() {
-            let path = file?.path();
-            if path.extension().is_none_or(|ending| ending != kind) {
-                continue;
-            }
-            let mut bytes = fs::read(&path)?;
-            let mut windows = bytes.windows(text.len());
-            if let Some(at) = windows.position(|window| window == text.as_bytes()) {
-                bytes[at] ^= 1;
-                fs::write(&path, bytes)?;
-                files.push(path);
-            }
+    for path in with_extensions(&data.join("replicas"), &[kind])? {
+        let mut bytes = fs::read(&path)?;
+        let mut windows = bytes.windows(text.len());
+        if let Some(at) = windows.position(|window| window == text.as_bytes()) {
+            bytes[at] ^= 1;
+            fs::write(&path, bytes)?;
+            files.push(path);
         }
     }
     ensure!(!files.is_empty(), "no file of {kind} has {text}");
@@ -187,11 +182,9 @@ fn doctor_names_damaged_history_files_and_a_repair_rebuilds_lost_rows() -> Resul
         ensure!(found.is_empty(), "{found:?}");
 
         let rows = corrupt(&node.data(), "rows", "weather")?.remove(0);
-        let directory = fs::read_dir(rows.parent().context("a parent")?)?;
-        let mut paths = directory.flatten().map(|entry| entry.path());
-        let messages = paths.find(|path| path.extension().is_some_and(|end| end == "msgs"));
+        let messages = with_extensions(rows.parent().context("a parent")?, &["msgs"])?;
         let (messages, aside) = (
-            messages.context("no messages")?,
+            messages.first().context("no messages")?.clone(),
             rows.with_extension("aside"),
         );
         fs::rename(&messages, &aside)?;

@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use fanfare_host::Stream;
 use fanfare_tests::cluster::Cluster;
-use fanfare_tests::wait::until;
+use fanfare_tests::wait::{for_metric, until};
 use fanfare_tests::wire::grpc::pb;
 pub use fanfare_tests::wire::http::metric;
 use fanfare_tests::wire::http::{self, HttpResponse};
@@ -107,22 +107,15 @@ pub async fn metric_total(cluster: &Cluster, name: &str) -> Result<f64> {
 
 /// Waits until a metric has this value.
 pub async fn wait_for_metric(ops: &str, name: &str, expected: f64) -> Result<()> {
-    until(name, TIMEOUT, || async {
-        let found = metric(ops, name).await?;
-        ensure!(found == expected, "{found}, not {expected}");
-        Ok(())
-    })
-    .await
+    let reached = for_metric(ops, name, TIMEOUT, |found| found == expected).await;
+    reached
+        .map(drop)
+        .with_context(|| format!("expected {expected}"))
 }
 
 /// Waits until a metric is above zero, and returns it.
 pub async fn wait_for_count(ops: &str, name: &str) -> Result<f64> {
-    until(name, TIMEOUT, || async {
-        let found = metric(ops, name).await?;
-        ensure!(found > 0.0, "it is 0");
-        Ok(found)
-    })
-    .await
+    for_metric(ops, name, TIMEOUT, |found| found > 0.0).await
 }
 
 /// Waits until `/readyz` says that a node is not ready, for a reason with all these parts.

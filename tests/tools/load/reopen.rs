@@ -140,12 +140,8 @@ impl Run {
     async fn cause_snapshots(&mut self, count: usize) -> Result<()> {
         self.extend(count, LARGE_PAYLOAD).await?;
         for node in &self.cluster.nodes {
-            wait::until("a snapshot", self.limit, || async {
-                let written = node.metric("fanfare_snapshots_written_total").await?;
-                ensure!(written > 0.0, "{} has written none", node.name);
-                Ok(())
-            })
-            .await?;
+            let written = "fanfare_snapshots_written_total";
+            wait::for_metric(&node.ops, written, self.limit, |count| count > 0.0).await?;
         }
         Ok(())
     }

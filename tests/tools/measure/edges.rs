@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use fanfare_client::{Draft, Machine, PublishOptions, Publisher};
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wait;
@@ -110,11 +110,7 @@ async fn subscribe(edges: &[Process]) -> Result<JoinSet<()>> {
     for edge in edges {
         let mut ws = Ws::open(&edge.node.edge, &topics.join("&")).await?;
         readers.spawn(async move { while ws.frame().await.is_ok() {} });
-        wait::until("the session", TIMEOUT, || async {
-            ensure!(edge.metric("fanfare_sessions").await? == 1.0);
-            Ok(())
-        })
-        .await?;
+        wait::for_metric(&edge.ops, "fanfare_sessions", TIMEOUT, |open| open == 1.0).await?;
     }
     Ok(readers)
 }

@@ -12,6 +12,8 @@ use serde_json::json;
 
 use super::testbed::{configure_tls, mib};
 
+const TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Memory per connection of idle WebSocket subscribers on one node.
 #[derive(Clone, Debug, clap::Args)]
 pub struct IdlePlan {
@@ -47,12 +49,8 @@ pub async fn idle(plan: &IdlePlan) -> Result<String> {
         ws.request(&subscribe, "subscribed").await?;
         open.push(ws);
     }
-    let sessions = wait::until("all sessions", Duration::from_secs(30), || async {
-        let open = node.metric("fanfare_sessions").await?;
-        ensure!(open as usize == plan.subscribers, "{open}");
-        Ok(open)
-    })
-    .await?;
+    let all = |open: f64| open as usize == plan.subscribers;
+    let sessions = wait::for_metric(&node.ops, "fanfare_sessions", TIMEOUT, all).await?;
     tokio::time::sleep(Duration::from_secs(plan.seconds)).await;
     let after = node.resident()?;
     // Deliver one message to each, because what that allocates is part of a session's memory.

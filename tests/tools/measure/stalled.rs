@@ -59,12 +59,8 @@ pub async fn stalled(plan: &StalledPlan) -> Result<String> {
             http::publish(edge, &format!("stalled.{topic}"), &piece).await?;
         }
     }
-    let behind = wait::until("all to stall", TIMEOUT, || async {
-        let behind = node.metric("fanfare_sessions_behind").await?;
-        ensure!(behind as usize >= plan.subscribers, "{behind} are behind");
-        Ok(behind)
-    })
-    .await?;
+    let all = |behind: f64| behind as usize >= plan.subscribers;
+    let behind = wait::for_metric(&node.ops, "fanfare_sessions_behind", TIMEOUT, all).await?;
     let loaded = run_bench(load(), |_| {}).await?.delivered.all.latency;
     let stalled = node.resident()?;
     ensure!(

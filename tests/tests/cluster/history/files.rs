@@ -1,46 +1,24 @@
 //! Finds and damages the files in a node's data directory.
 
 use std::fs;
-use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
+pub use fanfare_tests::files::all;
+use fanfare_tests::files::{size, unless_deleted, with_extensions};
 use fanfare_tests::wait::until;
 
 use crate::support::{TIMEOUT, metric};
 
-/// Returns `None` for a file that a running node has deleted meanwhile.
-fn unless_deleted<T>(result: io::Result<T>) -> Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => Ok(Some(result?)),
-    }
-}
-
-/// Returns all files below a directory, sorted by path.
-pub fn all(dir: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in unless_deleted(fs::read_dir(dir))?.into_iter().flatten() {
-        let path = entry?.path();
-        match path.is_dir() {
-            true => found.extend(all(&path)?),
-            false => found.push(path),
-        }
-    }
-    found.sort();
-    Ok(found)
-}
-
 /// Returns the files of shard replicas that have this extension.
 pub fn of_kind(data: &Path, extension: &str) -> Result<Vec<PathBuf>> {
     let replicas = data.join("replicas");
-    let mut found = all(&replicas)?;
+    let mut found = with_extensions(&replicas, &[extension])?;
     found.retain(|path| {
         let inside = path.strip_prefix(&replicas).unwrap_or(path);
         inside.to_string_lossy().starts_with("shard-")
-            && path.extension().is_some_and(|own| own == extension)
     });
     Ok(found)
 }
@@ -51,13 +29,10 @@ pub fn bytes(data: &Path) -> Result<u64> {
 }
 
 fn shard_bytes(data: &Path, shard: u32) -> Result<u64> {
-    let (mut sum, replica) = (0, format!("/shard-{shard}-"));
+    let replica = format!("/shard-{shard}-");
     let mut paths = [of_kind(data, "rows")?, of_kind(data, "msgs")?].concat();
     paths.retain(|path| path.to_string_lossy().contains(&replica));
-    for path in paths {
-        sum += unless_deleted(fs::metadata(path))?.map_or(0, |file| file.len());
-    }
-    Ok(sum)
+    size(&paths)
 }
 
 /// Fails if a shard's files exceed its share on any node. Only the leader's size causes a trim, so a

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use fanfare_bench::{Latency, histogram, record_latency};
+use fanfare_tests::files::{unless_deleted, with_extensions};
 use fanfare_tests::load::{print_progress, status};
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wire::grpc;
@@ -162,16 +163,15 @@ async fn resumes(
 
 /// Compares the disk reads of resumes with the number of files that hold the resumed messages.
 fn reads_per_file(inboxes: Inboxes, node: &Process, reads: &BTreeMap<u64, u64>) -> Result<String> {
-    let mut files = usage::files(&node.data())?;
-    files.retain(|(path, _)| path.extension().is_some_and(|own| own == "msgs"));
+    let mut files = with_extensions(&node.data(), &["msgs"])?;
     let number = |path: &Path| path.file_stem()?.to_str()?.parse::<u64>().ok();
-    files.sort_by_key(|(path, _)| number(path));
-    let dirs = BTreeSet::from_iter(files.iter().map(|(path, _)| path.parent()));
+    files.sort_by_key(|path| number(path));
+    let dirs = BTreeSet::from_iter(files.iter().map(|path| path.parent()));
     let dirs = Vec::from_iter(dirs.into_iter().take(SEARCHED_SHARDS));
     // A merged file comes after those that it replaces, which may not have been deleted yet.
     let mut holders = BTreeMap::<u64, BTreeMap<u64, &Path>>::new();
-    for (path, _) in files.iter().filter(|one| dirs.contains(&one.0.parent())) {
-        let bytes = usage::unless_deleted(std::fs::read(path))?.unwrap_or_default();
+    for path in files.iter().filter(|path| dirs.contains(&path.parent())) {
+        let bytes = unless_deleted(std::fs::read(path))?.unwrap_or_default();
         for (inbox, round) in (0..bytes.len()).filter_map(|at| Inboxes::identify(&bytes[at..])) {
             if reads.contains_key(&inbox) && round + RESUMED >= inboxes.rounds {
                 holders.entry(inbox).or_default().insert(round, path);

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use anyhow::Result;
+use fanfare_tests::files;
 use fanfare_tests::load::status;
 use fanfare_tests::process::{Process, Processes};
 
@@ -73,7 +74,7 @@ impl std::fmt::Display for ColdStart {
 pub(super) async fn crash(cluster: &mut Processes, shards: u32) -> Result<ColdStart> {
     cluster.kill_all()?;
     cluster.nodes.iter().try_for_each(usage::drop_page_cache)?;
-    let log = usage::files(&cluster.nodes[0].data().join("log"))?;
+    let log_bytes = files::size(&files::all(&cluster.nodes[0].data().join("log"))?)?;
     let began = Instant::now();
     cluster.nodes.iter_mut().try_for_each(Process::start)?;
     cluster.ready().await?;
@@ -82,6 +83,6 @@ pub(super) async fn crash(cluster: &mut Processes, shards: u32) -> Result<ColdSt
     Ok(ColdStart {
         ready,
         serving: began.elapsed().as_secs_f64(),
-        log_bytes: log.iter().map(|(_, bytes)| bytes).sum(),
+        log_bytes,
     })
 }

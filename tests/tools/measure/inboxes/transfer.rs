@@ -8,10 +8,10 @@ use fanfare_tests::load::{Plan, Traffic, status};
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
-use fanfare_tests::{operator, wait};
+use fanfare_tests::{files, operator, wait};
 
 use super::fill::Filler;
-use super::{Inboxes, Options, PREFIX, Report, TIMEOUT, read, start, usage, with_progress};
+use super::{Inboxes, Options, PREFIX, Report, TIMEOUT, read, start, with_progress};
 use crate::testbed::mib;
 
 const RECEIVED: &str = "fanfare_history_received_bytes_total";
@@ -201,8 +201,7 @@ pub async fn catch_up(plan: &CatchUpPlan) -> Result<String> {
 }
 
 fn history_bytes(node: &Process, extensions: &[&str]) -> Result<u64> {
-    let sum = |extension: &&str| Ok(usage::sizes(node, extension)?.iter().sum::<u64>());
-    extensions.iter().map(sum).sum()
+    files::size(&files::with_extensions(&node.data(), extensions)?)
 }
 
 /// Scrubs the running nodes, after which their logs have no messages.

@@ -1,11 +1,10 @@
 //! What a node uses, according to Linux: memory, I/O, and the files of its data directory.
 
 use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use fanfare_tests::files::{self, unless_deleted};
 use fanfare_tests::process::Process;
 use rustix::fs::Advice;
 
@@ -49,16 +48,16 @@ impl Usage {
     /// Describes this usage and the node's files, relative to the bytes of all payloads.
     pub(super) fn describe(&self, node: &Process, payload: u64) -> Result<String> {
         let times = |bytes: u64| bytes as f64 / payload as f64;
-        let (messages, rows) = (sizes(node, "msgs")?, sizes(node, "rows")?);
-        let history = messages.iter().chain(&rows).sum();
-        let all = files(&node.data())?.iter().map(|(_, bytes)| bytes).sum();
+        let tables = files::with_extensions(&node.data(), &["msgs", "rows"])?;
+        let history = files::size(&tables)?;
+        let all = files::size(&files::all(&node.data())?)?;
         Ok(format!(
             "peak RSS {:.0} MiB, {:.0} CPU seconds; {} history files of {:.0} MiB ({:.2} times the \
              payload), data directory {:.0} MiB ({:.2} times); passed to write {:.2} times the \
              payload (including sockets), to the disk {:.2} times, to history files {:.2} times",
             mib(self.peak_resident),
             self.cpu.as_secs_f64(),
-            messages.len() + rows.len(),
+            tables.len(),
             mib(history),
             times(history),
             mib(all),
@@ -89,38 +88,9 @@ fn field(node: &Process, file: &str, name: &str) -> Result<u64> {
     value.with_context(|| format!("{path} has no {name}\n{}", node.tail()))
 }
 
-/// Returns `None` for a file that a running node has deleted meanwhile.
-pub(super) fn unless_deleted<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        other => other.map(Some),
-    }
-}
-
-/// Returns the path and length of every file below a directory.
-pub(super) fn files(dir: &Path) -> Result<Vec<(PathBuf, u64)>> {
-    let mut all = Vec::new();
-    for entry in unless_deleted(fs::read_dir(dir))?.into_iter().flatten() {
-        let entry = entry?;
-        match unless_deleted(entry.metadata())? {
-            Some(about) if about.is_dir() => all.extend(files(&entry.path())?),
-            Some(about) => all.push((entry.path(), about.len())),
-            None => {}
-        }
-    }
-    Ok(all)
-}
-
-/// Returns the lengths of a node's files with this extension.
-pub(super) fn sizes(node: &Process, extension: &str) -> Result<Vec<u64>> {
-    let all = files(&node.data())?.into_iter();
-    let wanted = all.filter(|(path, _)| path.extension().is_some_and(|own| own == extension));
-    Ok(wanted.map(|(_, bytes)| bytes).collect())
-}
-
 /// Removes a node's files from the page cache. This needs no privileges, and affects no other file.
 pub(super) fn drop_page_cache(node: &Process) -> Result<()> {
-    for (path, _) in files(&node.data())? {
+    for path in files::all(&node.data())? {
         if let Some(file) = unless_deleted(fs::File::open(path))? {
             // Only pages that have been written to the disk can be dropped.
             file.sync_data()?;
