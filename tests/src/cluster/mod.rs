@@ -170,14 +170,12 @@ impl Cluster {
 
     /// Connects to a node's `ClusterAdmin` service.
     pub async fn admin(&self, at: usize) -> Result<ClusterAdminClient<Channel>> {
-        let channel = grpc::channel(&self.nodes[at].grpc).await?;
-        Ok(ClusterAdminClient::new(channel))
+        grpc::cluster_admin(&self.nodes[at].grpc).await
     }
 
     /// Connects to a node's `TopicAdmin` service.
     pub async fn topic_admin(&self, at: usize) -> Result<TopicAdminClient<Channel>> {
-        let channel = grpc::channel(&self.nodes[at].grpc).await?;
-        Ok(TopicAdminClient::new(channel))
+        grpc::topic_admin(&self.nodes[at].grpc).await
     }
 
     /// Returns a token that grants everything, if the nodes have a secret.

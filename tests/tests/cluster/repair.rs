@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
-use fanfare_tests::wire::grpc::pb;
+use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 
 use crate::support::{
@@ -91,9 +91,8 @@ fn losing_two_disks_of_three_stops_service_until_an_operator_accepts_the_loss() 
         // The other two nodes can acknowledge the messages without the one that survives.
         let shard = cluster.shard_of(DURABLE).await?;
         until("the survivor to have all messages", TIMEOUT, || async {
-            let mut admin = cluster.admin(0).await?;
-            let dump = admin.dump_shard(pb::DumpShardRequest { shard }).await?;
-            let topic = dump.into_inner().message().await?;
+            let dump = grpc::dump_shard(&cluster.node(0).grpc, shard).await?;
+            let topic = dump.first();
             ensure!(topic.is_some_and(|topic| topic.rows.len() == 5), "it lags");
             Ok(())
         })

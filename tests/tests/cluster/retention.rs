@@ -1,7 +1,7 @@
 //! A cluster with small history budgets: all replicas trim the same messages, and a reader from an
 //! older position learns how much it missed and why.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::{self, pb};
@@ -34,15 +34,9 @@ fn small_history() -> Setup {
 /// The topic as the i-th node's replica has it.
 async fn dump(cluster: &Cluster, at: usize, topic: &str) -> Result<pb::TopicDump> {
     let shard = cluster.shard_of(topic).await?;
-    let mut admin = cluster.admin(at).await?;
-    let result = admin.dump_shard(pb::DumpShardRequest { shard }).await?;
-    let mut stream = result.into_inner();
-    while let Some(part) = stream.message().await? {
-        if part.topic == topic {
-            return Ok(part);
-        }
-    }
-    bail!("node {at} has no {topic}")
+    let parts = grpc::dump_shard(&cluster.node(at).grpc, shard).await?;
+    let found = parts.into_iter().find(|part| part.topic == topic);
+    found.with_context(|| format!("node {at} has no {topic}"))
 }
 
 /// The replicas' rows once they are equal and within the shard's share.

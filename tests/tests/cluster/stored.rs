@@ -9,7 +9,6 @@ use std::slice::from_ref;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::process::Process;
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::pb::hook_admin_client::HookAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
@@ -64,7 +63,7 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     let before = verify_and_publish(&edge, &mut expected, &["old level"]).await;
     before.context("before the upgrade")?;
 
-    let admin = ClusterAdminClient::new(grpc::channel(&grpc).await?);
+    let admin = grpc::cluster_admin(&grpc).await?;
     let mut raised = true;
     while raised {
         // Old levels are not raised while a shard has no leader.

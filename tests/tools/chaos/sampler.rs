@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::Result;
 use fanfare_checker::Event;
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::session::Node;
 use fanfare_workload::EventLog;
@@ -77,7 +76,7 @@ async fn sample_node(
     events: &EventLog,
     seen: &LeaderChanges,
 ) -> Result<()> {
-    let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
+    let mut admin = grpc::cluster_admin(&node.grpc).await?;
     let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();
     seen.see(&view);
     let topics = traffic::topics();

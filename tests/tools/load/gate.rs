@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_tests::load::{Operator, print_progress};
 use fanfare_tests::wait;
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::machine;
 use fanfare_tests::wire::presence::{self, Connection, QueryTransport, Visit};
@@ -233,7 +232,7 @@ async fn create_key(node: &Node, name: &str) -> Result<()> {
         presence: vec![TOPIC.to_owned()],
         ..pb::CreateKeyRequest::default()
     };
-    let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
+    let mut admin = grpc::cluster_admin(&node.grpc).await?;
     admin
         .create_key(request)
         .await

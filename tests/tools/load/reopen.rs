@@ -10,8 +10,6 @@ use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::load::{Plan, print_progress, status};
 use fanfare_tests::process::{Process, Processes};
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use fanfare_tests::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
 use fanfare_tests::{operator, wait};
@@ -122,7 +120,7 @@ impl Run {
         });
         self.short.pages = vec![page.await?];
         wait::until("the topic to be deleted", self.limit, || async {
-            let mut admin = TopicAdminClient::new(grpc::channel(&node.grpc).await?);
+            let mut admin = grpc::topic_admin(&node.grpc).await?;
             let name = DELETED.to_owned();
             match admin
                 .delete(pb::DeleteTopicRequest { name, epoch: None })
@@ -236,11 +234,8 @@ impl Run {
         wait::until_every("equal replicas", self.limit, RETRY_DELAY, || async {
             let (mut topics, mut copies) = (BTreeMap::new(), BTreeSet::new());
             for endpoint in &endpoints {
-                let mut admin = ClusterAdminClient::new(grpc::channel(endpoint).await?);
                 for shard in 0..shards {
-                    let dumps = admin.dump_shard(pb::DumpShardRequest { shard }).await?;
-                    let mut dumps = dumps.into_inner();
-                    while let Some(mut dump) = dumps.message().await? {
+                    for mut dump in grpc::dump_shard(endpoint, shard).await? {
                         copies.insert((std::mem::take(&mut dump.node), dump.topic.clone()));
                         let first = topics.entry(dump.topic.clone());
                         let first = first.or_insert_with(|| dump.clone());

@@ -9,7 +9,6 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::load::{Operation, Operator, Plan, print_progress, status};
 use fanfare_tests::process::{Process, binary};
 use fanfare_tests::wait;
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
 
@@ -165,7 +164,7 @@ async fn epochs(operator: &Operator<'_>) -> Result<BTreeMap<String, u64>> {
     let endpoint = endpoint.first().context("no node is running")?;
     // Older binaries have short election timeouts, so a shard may briefly have no leader.
     let sample = wait::until("a sample of all topics", operator.limit(), || async {
-        let mut admin = ClusterAdminClient::new(grpc::channel(endpoint).await?);
+        let mut admin = grpc::cluster_admin(endpoint).await?;
         let topics = (0..operator.plan.topics).map(Plan::topic).collect();
         anyhow::Ok(admin.sample(pb::SampleRequest { topics }).await?)
     })

@@ -17,7 +17,6 @@ use anyhow::{Result, ensure};
 use fanfare_tests::load::{print_progress, status};
 use fanfare_tests::process::Processes;
 use fanfare_tests::wait;
-use fanfare_tests::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use tempfile::TempDir;
 
@@ -216,7 +215,7 @@ async fn start(nodes: usize, dir: &std::path::Path, shards: u32) -> Result<Proce
         }),
     };
     wait::until("the retention rule", TIMEOUT, || async {
-        let mut admin = TopicAdminClient::new(grpc::channel(&cluster.nodes[0].node.grpc).await?);
+        let mut admin = grpc::topic_admin(&cluster.nodes[0].node.grpc).await?;
         anyhow::Ok(admin.put_rule(request.clone()).await?)
     })
     .await?;

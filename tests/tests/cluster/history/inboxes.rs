@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
-use fanfare_tests::wire::grpc::pb;
+use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Node;
 use serde_json::{Value, json};
@@ -64,12 +64,8 @@ pub fn summary(items: &[Value]) -> Vec<String> {
 
 /// Returns the topics that a node's own replica of the first shard has.
 pub async fn dump(cluster: &Cluster, at: usize) -> Result<Vec<pb::TopicDump>> {
-    let mut admin = cluster.admin(at).await?;
-    let response = admin.dump_shard(pb::DumpShardRequest { shard: 0 }).await?;
-    let (mut stream, mut topics) = (response.into_inner(), Vec::new());
-    while let Some(topic) = stream.message().await? {
-        topics.push(pb::TopicDump { node: 0, ..topic });
-    }
+    let mut topics = grpc::dump_shard(&cluster.node(at).grpc, 0).await?;
+    topics.iter_mut().for_each(|topic| topic.node = 0);
     Ok(topics)
 }
 

@@ -8,8 +8,6 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_checker::Position;
 use fanfare_tests::process::Processes;
 use fanfare_tests::wait;
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use fanfare_tests::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http::{query, send};
 use fanfare_tests::wire::session::Node;
@@ -79,7 +77,7 @@ impl Backend {
                 pattern: pattern.to_owned(),
                 rules: Some(rules),
             };
-            let mut admin = TopicAdminClient::new(grpc::channel(&node.grpc).await?);
+            let mut admin = grpc::topic_admin(&node.grpc).await?;
             admin.put_rule(self.authorized(request)?).await?;
             Ok(())
         })
@@ -93,7 +91,7 @@ impl Backend {
                 subject: user.to_owned(),
                 ..pb::RevokeSubjectRequest::default()
             };
-            let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
+            let mut admin = grpc::cluster_admin(&node.grpc).await?;
             admin.revoke_subject(self.authorized(request)?).await?;
             Ok(())
         })

@@ -6,7 +6,6 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_checker::{Event, Line, Trouble};
 use fanfare_tests::load::{Plan, Traffic, status};
 use fanfare_tests::process::{Process, Processes};
-use fanfare_tests::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::{files, operator, wait};
 
@@ -71,7 +70,7 @@ pub async fn move_shard(plan: &MovePlan) -> Result<String> {
 
     let (before, began) = (cluster.resident()?, Instant::now());
     let mut peaks = before.clone();
-    let mut admin = ClusterAdminClient::new(grpc::channel(&staying[0].grpc).await?);
+    let mut admin = grpc::cluster_admin(&staying[0].grpc).await?;
 
     let request = pb::RemoveNodeRequest {
         node: cluster.nodes[leaving].name.clone(),
@@ -207,7 +206,7 @@ fn history_bytes(node: &Process, extensions: &[&str]) -> Result<u64> {
 /// Scrubs the running nodes, after which their logs have no messages.
 async fn purge_logs(cluster: &Processes) -> Result<()> {
     let scrub = async |address: &String| {
-        let admin = ClusterAdminClient::new(grpc::channel(address).await?);
+        let admin = grpc::cluster_admin(address).await?;
         let started = admin.clone().start_scrub(pb::StartScrubRequest {}).await?;
         let requested = started.into_inner().requested;
         let problems = wait::until_every("a scrub", COPY_TIMEOUT, SAMPLE_INTERVAL, || async {

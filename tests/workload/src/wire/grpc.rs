@@ -13,12 +13,34 @@ use super::session::Begin;
 
 pub use crate::grpc::{METHODS, pb};
 
+use pb::cluster_admin_client::ClusterAdminClient;
 use pb::subscriber_client::SubscriberClient;
 use pb::topic_admin_client::TopicAdminClient;
 
 /// A channel to a node's gRPC endpoint.
 pub async fn channel(address: &str) -> Result<Channel> {
     crate::grpc::channel(&machine::current().connector, address).await
+}
+
+/// Connects to a node's `ClusterAdmin` service.
+pub async fn cluster_admin(address: &str) -> Result<ClusterAdminClient<Channel>> {
+    Ok(ClusterAdminClient::new(channel(address).await?))
+}
+
+/// Connects to a node's `TopicAdmin` service.
+pub async fn topic_admin(address: &str) -> Result<TopicAdminClient<Channel>> {
+    Ok(TopicAdminClient::new(channel(address).await?))
+}
+
+/// Returns the topics in a node's replica of a shard. A large topic comes in several parts.
+pub async fn dump_shard(address: &str, shard: u32) -> Result<Vec<pb::TopicDump>> {
+    let mut admin = cluster_admin(address).await?;
+    let response = admin.dump_shard(pb::DumpShardRequest { shard }).await?;
+    let (mut stream, mut parts) = (response.into_inner(), Vec::new());
+    while let Some(part) = stream.message().await? {
+        parts.push(part);
+    }
+    Ok(parts)
 }
 
 /// Returns the cluster as a node sees it.
@@ -43,7 +65,7 @@ pub async fn retain(
             ..pb::Rules::default()
         }),
     };
-    let mut admin = TopicAdminClient::new(channel(address).await?);
+    let mut admin = topic_admin(address).await?;
     let set = admin.put_rule(request).await;
     set.map(drop)
         .with_context(|| format!("the rule for {pattern}"))
