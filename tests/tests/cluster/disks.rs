@@ -16,7 +16,7 @@ use fanfare_tests::wire::grpc::pb;
 
 use crate::support::{
     TIMEOUT, contains, expect_status, load_plan, post_text, publish_keyed, unready_because,
-    wait_for_ack,
+    verify_contract, wait_for_ack,
 };
 
 /// The number of shards in `with_faults`.
@@ -57,9 +57,7 @@ fn a_leader_with_a_full_disk_hands_over_its_shards_and_regains_them_with_free_sp
         faults[leader].set_space(None);
         cluster.ready(leader).await?;
         traffic.acks(100, TIMEOUT).await?;
-        let (outcome, _) = traffic.finish().await?;
-        ensure!(outcome.is_clean(), "{outcome}");
-        Ok(())
+        verify_contract(traffic).await
     })
 }
 
@@ -142,7 +140,8 @@ fn corrupt_log(data: &Path, text: &str) -> Result<()> {
     anyhow::bail!("no segment holds {text}")
 }
 
-fn replica_of(view: &pb::ClusterView, shard: u32, node: u64) -> Result<u64> {
+/// Returns the ID of a node's replica of a shard.
+pub fn replica_of(view: &pb::ClusterView, shard: u32, node: u64) -> Result<u64> {
     let row = view
         .shards
         .get(usize::try_from(shard)?)

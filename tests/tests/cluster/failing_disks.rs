@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use fanfare_tests::load::Traffic;
 use fanfare_tests::process::Processes;
 
-use crate::support::{TIMEOUT, contains, in_temp_dir, load_plan};
+use crate::support::{TIMEOUT, contains, in_temp_dir, load_plan, verify_contract};
 
 /// Builds the preload library in `dir`. Rust needs a C compiler anyway, to link.
 fn shim(dir: &Path) -> Result<PathBuf> {
@@ -54,8 +54,6 @@ fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()>
         std::fs::remove_file(&fails)?;
         node.start_ready().await?;
         traffic.acks(100, TIMEOUT).await?;
-        let (outcome, _) = traffic.finish().await?;
-        ensure!(outcome.is_clean(), "{outcome}");
-        Ok(())
+        verify_contract(traffic).await
     })
 }

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_core::id::ShardId;
-use fanfare_core::name::TopicName;
 use fanfare_host::FailPoints;
 use fanfare_server::dev::Act;
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Transport;
+use fanfare_workload::shard_of;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -72,11 +71,7 @@ impl FailureInjector {
 fn topics() -> Vec<String> {
     let of = |shard| {
         let mut names = (0..).map(|number| format!("topic.{number}"));
-        let is_its = |name: &String| {
-            let name: Result<TopicName, _> = name.parse();
-            name.is_ok_and(|name| name.shard(SHARDS) == ShardId(shard))
-        };
-        names.find(is_its)
+        names.find(|name| shard_of(name, SHARDS) == shard)
     };
     (0..SHARDS).filter_map(of).collect()
 }

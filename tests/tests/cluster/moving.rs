@@ -89,15 +89,10 @@ pub fn node_at(view: &View, at: usize) -> Result<NodeId> {
     Ok(row.with_context(|| format!("no {name}"))?.id)
 }
 
-/// The view that a node has.
-pub fn view(cluster: &Cluster, at: usize) -> Result<Arc<View>> {
-    cluster.local_view(at)
-}
-
 /// Returns the metadata leader once all of these nodes agree on it.
 pub async fn planner(cluster: &Cluster, of: &[usize]) -> Result<usize> {
     wait::until("a metadata leader that all nodes know", TIMEOUT, || async {
-        let view = view(cluster, of[0])?;
+        let view = cluster.local_view(of[0])?;
         let leader = cluster.metadata(of[0])?.leader().context("no leader")?;
         for at in of {
             let reported = cluster.metadata(*at)?.leader().context("no leader")?;
@@ -114,7 +109,7 @@ impl Ring<'_> {
     /// Picks a random move that keeps the balance, between two nodes that do not lead the metadata.
     pub async fn draw(&self, rng: &mut StdRng) -> Result<Move> {
         let planner = planner(self.cluster, &[0, 1, 2, 3]).await?;
-        let view = view(self.cluster, planner)?;
+        let view = self.cluster.local_view(planner)?;
         let mut held = [0; NODES];
         for replica in view.shards.iter().flat_map(|row| &row.replicas) {
             held[place_of(&view, replica.node)?] += 1;
@@ -146,7 +141,7 @@ impl Ring<'_> {
 
     /// Records the move in the metadata. The shard's leader executes it.
     pub async fn begin(&mut self, of: Move) -> Result<()> {
-        let before = view(self.cluster, of.planner)?;
+        let before = self.cluster.local_view(of.planner)?;
         self.note(&before)?;
         self.newest = ReplicaId(before.next_replica - 1);
         move_replica(self.cluster, of.planner, of.shard, of.source, of.target).await
@@ -174,7 +169,7 @@ impl Ring<'_> {
     pub async fn done(&mut self, of: Move, seen_by: usize) -> Result<()> {
         let newest = self.newest;
         let found = wait::until("the move to be done", TIMEOUT, || async {
-            let view = view(self.cluster, seen_by)?;
+            let view = self.cluster.local_view(seen_by)?;
             let row = view.shard(of.shard).context("no such shard")?;
             let new = row.replica_on(node_at(&view, of.target)?);
             let new = new.with_context(|| format!("not placed: {row:?}"))?;
@@ -197,7 +192,7 @@ impl Ring<'_> {
             if let Some(stop) = self.stage.now() {
                 return Ok(Some(stop));
             }
-            let view = view(self.cluster, of.planner)?;
+            let view = self.cluster.local_view(of.planner)?;
             let row = view.shard(of.shard).context("no such shard")?;
             let gone = row
                 .present()
@@ -219,9 +214,9 @@ impl Ring<'_> {
     /// in the view.
     pub async fn stable(&mut self) -> Result<()> {
         let found = wait::until("stable", TIMEOUT, || async {
-            let found = view(self.cluster, 0)?;
+            let found = self.cluster.local_view(0)?;
             for at in 1..NODES {
-                let reported = view(self.cluster, at)?.version;
+                let reported = self.cluster.local_view(at)?.version;
                 ensure!(
                     reported == found.version,
                     "views {reported}, {}",
@@ -271,7 +266,7 @@ pub async fn move_replica(
     target: usize,
 ) -> Result<()> {
     wait::until("the placement", TIMEOUT, || async {
-        let view = view(cluster, by)?;
+        let view = cluster.local_view(by)?;
         let (from, to) = (node_at(&view, source)?, node_at(&view, target)?);
         ensure!(view.nodes[&to].history_disk > 0, "no disk budget yet");
         let row = view.shard(shard).context("no such shard")?;

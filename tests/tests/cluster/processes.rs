@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::load::{Plan, Traffic, run};
 
-use crate::support::{TIMEOUT, in_temp_dir, load_plan, with_node, with_processes};
+use crate::support::{TIMEOUT, in_temp_dir, load_plan, verify_contract, with_node, with_processes};
 
 #[test]
 fn a_process_killed_and_started_again_loses_nothing() -> Result<()> {
@@ -34,9 +34,7 @@ fn a_suspended_leader_process_sends_no_false_ack_when_it_resumes() -> Result<()>
         traffic.acks(300, TIMEOUT).await?;
         sleeper.signal("CONT")?;
         traffic.acks(100, TIMEOUT).await?;
-        let (outcome, _) = traffic.finish().await?;
-        ensure!(outcome.is_clean(), "{outcome}");
-        Ok(())
+        verify_contract(traffic).await
     })
 }
 

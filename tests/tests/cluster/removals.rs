@@ -15,7 +15,7 @@ use fanfare_tests::wire::grpc::pb;
 
 use super::disks::refused_start;
 use super::membership::{self, removal};
-use super::moving::{NODES, Ring, node_at, place_of, planner, story_of, view};
+use super::moving::{NODES, Ring, node_at, place_of, planner, story_of};
 use super::stage::{Armed, Stop};
 use crate::support::{TIMEOUT, contains};
 
@@ -78,7 +78,7 @@ async fn kill(ring: &Ring<'_>, stop: Stop, victim: Victim, next: Option<Barrier>
         (Leaver, _) => LEAVER,
         // Four nodes have three votes: the fourth gets the leaver's.
         (Successor, None) => NODES - 1,
-        (Successor, Some(shard)) => successor_of(&*view(ring.cluster, stop.node)?, shard)?,
+        (Successor, Some(shard)) => successor_of(&*ring.cluster.local_view(stop.node)?, shard)?,
         // The metadata leader is the node that reaches these barriers.
         (Planner, _) => stop.node,
     };
@@ -104,7 +104,7 @@ async fn each(ring: &Ring<'_>, barrier: Barrier, victims: &[Victim]) -> Result<(
 async fn gone(ring: &Ring<'_>) -> Result<()> {
     wait::until("the removal", TIMEOUT, || async {
         for at in 1..NODES {
-            let view = view(ring.cluster, at)?;
+            let view = ring.cluster.local_view(at)?;
             let named = view.nodes.values().find(|node| node.name == "n1");
             let row = named.context("forgotten")?;
             ensure!(row.state == NodeState::Gone, "n1 is {:?}", row.state);
@@ -138,7 +138,7 @@ async fn voters(ring: &Ring<'_>, wanted: [usize; 3]) -> Result<()> {
     wait::until("the voters of the metadata", TIMEOUT, || async {
         let all: Vec<usize> = (0..NODES).collect();
         let at = planner(ring.cluster, &all).await?;
-        let view = view(ring.cluster, at)?;
+        let view = ring.cluster.local_view(at)?;
         let mut planned = Vec::new();
         for replica in placement::meta_voters(&view) {
             planned.push(place_of(&view, replica.node)?);

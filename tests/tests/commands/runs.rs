@@ -10,17 +10,11 @@ use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::port::free_port;
 use fanfare_tests::wait;
 use fanfare_tests::wire::session::TRANSPORTS;
+use fanfare_workload::endpoints;
 use tokio::sync::watch;
 
 /// A timeout that is never expected to expire.
 const SETTLE: Duration = Duration::from_secs(60);
-
-fn endpoints(cluster: &Cluster, nodes: usize) -> Endpoints {
-    let url = |address: &str| format!("http://{address}");
-    let edges: Vec<String> = (0..nodes).map(|at| url(&cluster.node(at).edge)).collect();
-    let grpc: Vec<String> = (0..nodes).map(|at| url(&cluster.node(at).grpc)).collect();
-    Endpoints::read(&edges, &grpc).unwrap()
-}
 
 /// A run of three seconds.
 fn small(cluster: &Cluster, nodes: usize) -> Plan {
@@ -32,7 +26,7 @@ fn small(cluster: &Cluster, nodes: usize) -> Plan {
         warmup: Duration::from_millis(500),
         time: Duration::from_millis(2_500),
         settle: SETTLE,
-        ..Plan::new(endpoints(cluster, nodes))
+        ..Plan::new(endpoints(&cluster.nodes()[..nodes]))
     }
 }
 
@@ -175,7 +169,7 @@ fn a_closed_loop_keeps_a_fixed_number_in_flight_and_deletes_its_topics() -> Resu
 
 /// Returns the number of benchmark topics that exist.
 async fn topics(cluster: &Cluster) -> Result<usize> {
-    let admin = fanfare_client::Admin::new(Machine::real(), &endpoints(cluster, 1));
+    let admin = fanfare_client::Admin::new(Machine::real(), &cluster.node(0).endpoints("http"));
     let pattern = "tidy.>".parse()?;
     Ok(admin.topics(Some(&pattern), "").await?.0.len())
 }

@@ -1,7 +1,7 @@
 //! Presence through the Rust client: over every transport, and while a node dies.
 
 use anyhow::{Result, ensure};
-use fanfare_client::{Client, Endpoints, Member, Members, Transport};
+use fanfare_client::{Client, Member, Members, Transport};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
 use fanfare_tests::wire::machine;
@@ -11,17 +11,12 @@ use crate::support::TIMEOUT;
 
 /// A client of these nodes, which begins with the first.
 fn client(cluster: &Cluster, nodes: &[usize], transport: Transport) -> Result<Client> {
-    let nodes = || nodes.iter().map(|at| cluster.node(*at));
-    let edges: Vec<_> = nodes()
-        .map(|node| format!("http://{}", node.edge))
-        .collect();
-    let grpc: Vec<_> = nodes()
-        .map(|node| format!("http://{}", node.grpc))
-        .collect();
-    let endpoints = match transport {
-        Transport::Grpc => Endpoints::read(&[], &grpc)?,
-        _ => Endpoints::read(&edges, &[])?,
-    };
+    let mut endpoints = fanfare_workload::endpoints(nodes.iter().map(|at| cluster.node(*at)));
+    if transport == Transport::Grpc {
+        endpoints.edges.clear();
+    } else {
+        endpoints.grpc.clear();
+    }
     Ok(Client::with(machine::current(), endpoints).transports([transport]))
 }
 

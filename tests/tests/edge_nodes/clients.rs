@@ -16,7 +16,7 @@ use super::with_edges;
 use crate::support::{
     SECRET, TIMEOUT, expect_status, hello, in_temp_dir, issued_at, load_plan, metric,
     next_attached, next_message, now, piped_with, read_numbers, requiring_tokens, round_trip,
-    send_as, subscribe, succeeds, token,
+    send_as, subscribe, succeeds, token, verify_contract,
 };
 
 #[test]
@@ -173,9 +173,7 @@ fn under_load(story: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Resu
         let traffic = Traffic::start(&plan, &cluster.nodes()[3..]).await?;
         traffic.acks(30, TIMEOUT).await?;
         story(cluster, &traffic).await?;
-        let (outcome, _) = traffic.finish().await?;
-        ensure!(outcome.is_clean(), "{outcome}");
-        Ok(())
+        verify_contract(traffic).await
     })
 }
 

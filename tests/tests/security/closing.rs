@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::load::Traffic;
 use fanfare_tests::process::{Process, Processes};
@@ -12,7 +12,7 @@ use fanfare_tests::tunnel::Tunnel;
 use fanfare_tests::wait::until;
 use serde_json::json;
 
-use crate::support::{SECRET, command, in_temp_dir, load_plan, run_to_end, token};
+use crate::support::{SECRET, command, in_temp_dir, load_plan, run_to_end, token, verify_contract};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -122,7 +122,5 @@ async fn story(dir: &Path) -> Result<()> {
         ways.iter().for_each(|way| way.speak_tls(tls));
         traffic.acks(100, TIMEOUT).await?;
     }
-    let (outcome, _) = traffic.finish().await?;
-    ensure!(outcome.is_clean(), "{outcome}");
-    Ok(())
+    verify_contract(traffic).await
 }

@@ -8,7 +8,6 @@ use fanfare_tests::wait::{until, within};
 use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http::{self, HttpResponse};
 use fanfare_tests::wire::ws::{self, Ws, WsEvent};
-use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -49,13 +48,7 @@ async fn stream(
     if response.status().is_success() {
         return Ok(Ok(response));
     }
-    let (head, body) = response.into_parts();
-    let body = body.collect().await?.to_bytes();
-    let refusal = HttpResponse {
-        status: head.status,
-        headers: head.headers,
-        body,
-    };
+    let refusal = HttpResponse::read(response).await?;
     Ok(Err(code(&refusal)?))
 }
 

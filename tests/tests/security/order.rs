@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_client::{
-    Draft, Endpoints, FixedToken, Machine, PublishOptions, PublishTimeouts, Publisher, Secret, Via,
+    Draft, FixedToken, Machine, PublishOptions, PublishTimeouts, Publisher, Secret, Via,
 };
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wire::machine;
@@ -58,7 +58,6 @@ fn lines_from_stdin_are_placed_in_their_order_whatever_is_refused_between() -> R
 fn a_throttled_publisher_keeps_its_order_on_every_transport() -> Result<()> {
     Cluster::run_with(limited(), async |cluster| {
         let node = cluster.node(0);
-        let url = |address: &str| [format!("http://{address}")];
         let publish = async |(subject, via): (&str, Via)| {
             let shown = token(subject, Value::Null);
             let machine = Machine {
@@ -73,8 +72,7 @@ fn a_throttled_publisher_keeps_its_order_on_every_transport() -> Result<()> {
                 },
                 ..PublishOptions::default()
             };
-            let endpoints = Endpoints::read(&url(&node.edge), &url(&node.grpc))?;
-            let publisher = Publisher::start(machine, endpoints, options);
+            let publisher = Publisher::start(machine, node.endpoints("http"), options);
             let topic = format!("user.{subject}.out");
             let mut pending = Vec::new();
             for n in 1..=MANY {

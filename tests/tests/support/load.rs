@@ -15,7 +15,14 @@ pub fn load_plan(rate: u64, topics: usize, subscribers: usize, streams: usize) -
     }
 }
 
-/// Stops the load and verifies the contract. Returns the observations.
+/// Stops the load and verifies the contract, which allows gaps.
+pub async fn verify_contract(traffic: Traffic) -> Result<()> {
+    let (outcome, _) = traffic.finish().await?;
+    ensure!(outcome.is_clean(), "{outcome}");
+    Ok(())
+}
+
+/// Like `verify_contract`, but also fails for a gap. Returns the observations.
 pub async fn verify_load(traffic: Traffic) -> Result<Vec<Line>> {
     let (outcome, lines) = traffic.finish().await?;
     ensure!(outcome.is_clean(), "{outcome}");

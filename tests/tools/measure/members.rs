@@ -4,11 +4,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_core::name::TopicName;
 use fanfare_tests::process::Processes;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::plain::Plain;
+use fanfare_workload::shard_of;
 use futures_util::future::try_join_all;
 
 const TOPIC: &str = "stadium";
@@ -30,10 +30,8 @@ pub struct MembersPlan {
 pub async fn members(plan: &MembersPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut cluster = Processes::start(3, dir.path(), SHARDS).await?;
-    let shard = format!("$members.{TOPIC}")
-        .parse::<TopicName>()?
-        .shard(SHARDS);
-    let leader = cluster.leader_of(shard.0).await?;
+    let shard = shard_of(&format!("$members.{TOPIC}"), SHARDS);
+    let leader = cluster.leader_of(shard).await?;
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     let edges = others.map(|at| cluster.nodes[at].node.edge.clone());
     until_count(&edges[0], 0).await?;

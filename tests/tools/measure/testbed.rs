@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fanfare_bench::{self as bench, Outcome, Pace, Progress};
-use fanfare_client::{Endpoints, Machine, Via};
+use fanfare_client::{Machine, Via};
 use fanfare_host::descriptor_limit;
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::process::Process;
@@ -49,12 +49,7 @@ pub(super) fn configure_tls(
 
 /// Returns a plan for `fanfare bench` that publishes to these nodes at a fixed rate.
 pub(super) fn bench_plan(nodes: &[Process], rate: f64, seconds: u64) -> bench::Plan {
-    let mut endpoints = Endpoints::default();
-    for process in nodes {
-        let Endpoints { edges, grpc } = process.node.endpoints("http");
-        endpoints.edges.extend(edges);
-        endpoints.grpc.extend(grpc);
-    }
+    let endpoints = fanfare_workload::endpoints(nodes.iter().map(|process| &process.node));
     bench::Plan {
         pace: Pace::Rate(rate),
         time: Duration::from_secs(seconds),

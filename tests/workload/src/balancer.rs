@@ -23,6 +23,17 @@ impl Node {
     }
 }
 
+/// Returns the cleartext addresses of these nodes for the client library.
+pub fn endpoints<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Endpoints {
+    let mut all = Endpoints::default();
+    for node in nodes {
+        let Endpoints { edges, grpc } = node.endpoints("http");
+        all.edges.extend(edges);
+        all.grpc.extend(grpc);
+    }
+    all
+}
+
 /// The nodes of the cluster. Clones share the list.
 #[derive(Clone, Debug)]
 pub struct Balancer {

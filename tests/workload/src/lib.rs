@@ -23,7 +23,7 @@ use std::sync::Arc;
 use fanfare_client::Machine;
 use tokio_util::sync::CancellationToken;
 
-pub use balancer::{Balancer, Lease, Node};
+pub use balancer::{Balancer, Lease, Node, endpoints};
 pub use event_log::{EventLog, checker_position, nanos, save, verify};
 pub use pattern_reader::PatternReader;
 pub use publisher::{Publisher, PublisherOptions};

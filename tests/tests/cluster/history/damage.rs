@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use fanfare_host::Operation;
 use fanfare_server::dev::Act;
 use fanfare_tests::cluster::Cluster;
@@ -11,6 +11,7 @@ use fanfare_tests::wait::until;
 
 use super::inboxes::{Inboxes, mark};
 use super::{files, scrub, setup, with_file_faults};
+use crate::cluster::disks::replica_of;
 use crate::support::{TIMEOUT, wait_for_count, wait_for_metric};
 
 const ALL: &[usize] = &[0, 1, 2];
@@ -26,9 +27,7 @@ pub(super) async fn filed(cluster: &Cluster) -> Result<Inboxes> {
 /// Returns the ID of a node's replica of the first shard.
 pub(super) async fn replica_on(cluster: &Cluster, at: usize) -> Result<u64> {
     let (node, view) = (cluster.id_of(at).await?, cluster.view().await?);
-    let mut replicas = view.shards[0].replicas.iter();
-    let own = replicas.find(|replica| replica.node == node);
-    Ok(own.context("no replica")?.id)
+    replica_of(&view, 0, node)
 }
 
 /// Damages the file of one message on a node, which then leads or follows. Its readers must get

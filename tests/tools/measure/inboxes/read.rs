@@ -4,13 +4,13 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fanfare_core::name::TopicName;
 use fanfare_tests::load::print_progress;
 use fanfare_tests::wait;
 use fanfare_tests::wire::grpc::pb::history_client::HistoryClient;
 use fanfare_tests::wire::grpc::pb::subscribe_response::Event;
 use fanfare_tests::wire::grpc::pb::subscriber_client::SubscriberClient;
 use fanfare_tests::wire::grpc::{self, pb};
+use fanfare_workload::shard_of;
 use futures_util::future::try_join_all;
 use tonic::transport::Channel;
 
@@ -139,10 +139,7 @@ async fn all_items(channel: &Channel, inbox: u64) -> Result<Vec<pb::Item>> {
 pub(super) async fn until_all_shards_serve(address: &str, shards: u32) -> Result<()> {
     let channel = grpc::channel(address).await?;
     let reads = (0..shards).map(|shard| {
-        let is_in_shard = |name: &String| {
-            let name = name.parse::<TopicName>();
-            name.is_ok_and(|name| name.shard(shards).0 == shard)
-        };
+        let is_in_shard = |name: &String| shard_of(name, shards) == shard;
         let mut names = (0..u64::MAX).map(|n| format!("probe.{n}"));
         let request = pb::PageRequest {
             topic: names.find(is_in_shard).unwrap_or_default(),
