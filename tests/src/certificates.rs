@@ -46,10 +46,9 @@ impl Certificates {
 
     /// Enables TLS on every port of a node except `ops`.
     pub fn secure(&self, node: &mut Process) {
-        let name = node.name.clone();
-        node.envs(self.port("EDGE", &name));
-        node.envs(self.port("GRPC", &name));
-        node.envs(self.peer(&name));
+        node.envs(self.port("EDGE", &node.name));
+        node.envs(self.port("GRPC", &node.name));
+        node.envs(self.peer(&node.name));
     }
 
     /// Returns the settings that enable mutual TLS between nodes.

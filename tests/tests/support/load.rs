@@ -15,14 +15,14 @@ pub fn load_plan(rate: u64, topics: usize, subscribers: usize, streams: usize) -
     }
 }
 
-/// Stops the load and verifies the contract, which allows gaps.
+/// Stops the load and verifies the contract.
 pub async fn verify_contract(traffic: Traffic) -> Result<()> {
     let (outcome, _) = traffic.finish().await?;
     ensure!(outcome.is_clean(), "{outcome}");
     Ok(())
 }
 
-/// Like `verify_contract`, but also fails for a gap. Returns the observations.
+/// Like `verify_contract`, but fails for any gap. Returns the observations.
 pub async fn verify_load(traffic: Traffic) -> Result<Vec<Line>> {
     let (outcome, lines) = traffic.finish().await?;
     ensure!(outcome.is_clean(), "{outcome}");

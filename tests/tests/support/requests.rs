@@ -108,9 +108,8 @@ pub async fn metric_total(cluster: &Cluster, name: &str) -> Result<f64> {
 /// Waits until a metric has this value.
 pub async fn wait_for_metric(ops: &str, name: &str, expected: f64) -> Result<()> {
     let reached = for_metric(ops, name, TIMEOUT, |found| found == expected).await;
-    reached
-        .map(drop)
-        .with_context(|| format!("expected {expected}"))
+    reached.with_context(|| format!("expected {expected}"))?;
+    Ok(())
 }
 
 /// Waits until a metric is above zero, and returns it.

@@ -38,8 +38,7 @@ pub(super) fn configure_tls(
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     let certificates = Certificates::make(&dir.join("certs"), &names)?;
     for node in nodes {
-        let files = certificates.port("EDGE", &node.name);
-        node.envs(files);
+        node.envs(certificates.port("EDGE", &node.name));
         // The publishers use cleartext.
         node.env("FANFARE_EDGE__CLEARTEXT", "true");
     }
