@@ -27,25 +27,26 @@ pub(super) fn follow<M: StateMachine>(
     tasks: &Tasks,
 ) -> watch::Receiver<Role> {
     let (mut metrics, mut of_server) = (raft.metrics(), raft.server_metrics());
+    let mut vote = raft.watch_vote_progress();
     let (tell, role) = watch::channel(role_of::<M>(&metrics.borrow_watched(), *stalled.borrow()));
     tasks.spawn(async move {
-        // This is true while the role may change without a change in the server metrics.
+        // This is true while the role may change without a new vote or new server metrics.
         let mut unsettled = true;
         loop {
             let now = role_of::<M>(&metrics.borrow_and_update(), *stalled.borrow_and_update());
             let becomes_serving = now.leads && !now.serves;
-            tell.send_if_modified(|known| {
-                let changed = *known != now;
-                *known = now;
-                changed
-            });
-            // A leader's full metrics change on every response, so normally wait for the server
-            // metrics. openraft publishes those first, so the full metrics may still be stale then.
-            // Wait for their next update too.
+            let follows = now.leader.is_some() && !now.leads;
+            tell.send_if_modified(|known| std::mem::replace(known, now) != *known);
+            // The full metrics change on every append, and so do a follower's server metrics. A
+            // follower's role only changes with its vote. openraft publishes the full metrics last,
+            // so they may still be stale after either of the others. Wait for their next update too.
             let changed = async {
-                match unsettled || becomes_serving {
-                    true => metrics.changed().await.is_ok(),
-                    false => of_server.changed().await.is_ok(),
+                if unsettled || becomes_serving {
+                    metrics.changed().await.is_ok()
+                } else if follows {
+                    vote.changed().await.is_ok()
+                } else {
+                    of_server.changed().await.is_ok()
                 }
             };
             let went_on = tokio::select! { biased;
