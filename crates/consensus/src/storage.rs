@@ -252,6 +252,9 @@ impl<M: StateMachine> RaftLogReader<Types<M>> for LogStore<M> {
         let pages = stream::try_unfold(from, move |next| {
             let store = store.clone();
             async move {
+                if next >= to {
+                    return Ok(None);
+                }
                 let entries = store.read(next, to, PAGE, ReadPurpose::Apply).await?;
                 let next = entries.last().map(|entry| entry.log_id.index + 1);
                 let page =
