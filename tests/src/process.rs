@@ -43,8 +43,8 @@ fn build() -> Result<PathBuf> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo
         .current_dir(manifest)
-        // Selecting the workspace and a test resolves the same features as the test build, so that
-        // dependencies are not rebuilt.
+        // Selecting the workspace and a test resolves the same features as `cargo test
+        // --workspace`, which has built the binary for crates/cli/tests, so nothing is rebuilt.
         .args(["build", "--quiet", "--workspace", "--bin", "fanfare"])
         .args(["--test", "house"]);
     if profile != "debug" {

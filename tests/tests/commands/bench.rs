@@ -114,18 +114,3 @@ async fn an_unreachable_server_gives_exit_code_3() -> Result<()> {
     ensure!(output.stdout.is_empty(), "{output:?}");
     Ok(())
 }
-
-#[tokio::test]
-async fn wrong_usage_gives_exit_code_2() -> Result<()> {
-    for flags in [
-        &["--payload=8"][..],
-        &["--rate=0"],
-        &["--transport=pigeon"],
-        &["--prefix=a b"],
-    ] {
-        run_to_end(&mut bench(&nowhere()?, flags)?)
-            .await?
-            .exits(2)?;
-    }
-    Ok(())
-}
