@@ -3,7 +3,11 @@
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::load::{Plan, Traffic, run};
+use fanfare_tests::wait::until;
+use fanfare_tests::wire::grpc;
+use fanfare_workload::shard_of;
 
+use super::membership::id;
 use crate::support::{TIMEOUT, in_temp_dir, load_plan, verify_contract, with_node, with_processes};
 
 #[test]
@@ -28,9 +32,18 @@ fn a_suspended_leader_process_sends_no_false_ack_when_it_resumes() -> Result<()>
     with_processes(async |cluster| {
         let traffic = Traffic::start(&load_plan(150, 12, 12, 3), &cluster.endpoints()).await?;
         traffic.acks(100, TIMEOUT).await?;
-        let sleeper = cluster.nodes.first().context("no node")?;
+        let shard = shard_of(&Plan::topic(0), 4);
+        let leader = cluster.leader_of(shard).await?;
+        let (sleeper, other) = (&cluster.nodes[leader], &cluster.nodes[(leader + 1) % 3]);
         traffic.fault("stop", &sleeper.name);
         sleeper.signal("STOP")?;
+        until("another leader", TIMEOUT, || async {
+            let view = grpc::view(&other.node.grpc).await?;
+            let leader = view.shards[shard as usize].leader.context("no leader")?;
+            ensure!(leader != id(&view, &sleeper.name)?, "it still leads");
+            Ok(())
+        })
+        .await?;
         traffic.acks(300, TIMEOUT).await?;
         sleeper.signal("CONT")?;
         traffic.acks(100, TIMEOUT).await?;
