@@ -127,7 +127,14 @@ impl Cluster {
             self.start_node(at).await?;
             self.ready(at).await?;
         }
-        wait::within("the story", TEST_TIMEOUT, Box::pin(story(self))).await?
+        let result = wait::within("the story", TEST_TIMEOUT, Box::pin(story(self))).await;
+        if let Nodes::Simulated(nodes) = &self.inner {
+            for at in 0..self.nodes.len() {
+                let checked = nodes.ensure_no_unexpected_end(at);
+                checked.with_context(|| format!("the story gave {result:?}"))?;
+            }
+        }
+        result?
     }
 
     /// Waits until the running nodes agree on a view that has their disk budgets, and every shard
@@ -374,7 +381,8 @@ impl Cluster {
         Ok(Arc::clone(&self.metadata(at)?.view().borrow()))
     }
 
-    /// Returns the reason if a node has stopped by itself.
+    /// Returns the reason if a node has stopped by itself. On simulated time, an end fails the test
+    /// unless this or a failed start has returned it.
     pub fn ended(&self) -> Option<String> {
         self.inner.ended()
     }

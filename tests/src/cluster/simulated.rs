@@ -5,7 +5,7 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_host::simulated::{InlineDisk, Machine, Network};
 use fanfare_host::{Clock, Connector, Disk, RealDisk, SystemRng, VolatileDisk};
 use fanfare_server::config::Config;
@@ -61,6 +61,17 @@ pub(super) struct Nodes {
 struct Running {
     node: Node,
     power: Power,
+    /// Whether the test has been given the reason why the node ended.
+    is_end_reported: bool,
+}
+
+impl Running {
+    /// Returns the reason if the node has stopped by itself, other than for its removal.
+    fn failure(&self, at: usize) -> Option<String> {
+        let fatal = self.node.ended().now_or_never()?;
+        let is_failure = !fatal.0.is::<Removed>();
+        is_failure.then(|| format!("n{} ended: {:#}", at + 1, fatal.0))
+    }
 }
 
 /// Connects a node to the world. Its tasks share the test's runtime and cannot be aborted, so after
@@ -99,7 +110,10 @@ impl Nodes {
     }
 
     pub(super) async fn act(&self, at: usize, act: Act) -> Result<()> {
-        let take = || self.running[at].lock().take().context("it is not running");
+        let take = || {
+            self.ensure_no_unexpected_end(at)?;
+            self.running[at].lock().take().context("it is not running")
+        };
         match act {
             Act::Start => {
                 ensure!(self.running[at].lock().is_none(), "it is already running");
@@ -108,13 +122,13 @@ impl Nodes {
                 self.ready(at).await?;
             }
             Act::Kill => {
-                let Running { node, power } = take()?;
+                let Running { node, power, .. } = take()?;
                 drop(power);
                 // This only ends the tasks that are left.
                 drop(tokio::spawn(node.shutdown(Duration::ZERO)));
             }
             Act::Stop => {
-                let Running { node, power } = take()?;
+                let Running { node, power, .. } = take()?;
                 node.shutdown(self.plan.grace).await;
                 drop(power);
             }
@@ -147,7 +161,11 @@ impl Nodes {
             },
         };
         let node = Node::start(plan.config, deps, plan.mode).await?;
-        Ok(Running { node, power })
+        Ok(Running {
+            node,
+            power,
+            is_end_reported: false,
+        })
     }
 
     fn connector(&self, own: usize, machine: Machine) -> Arc<dyn Connector> {
@@ -169,7 +187,11 @@ impl Nodes {
                 .context("it starts")
         };
         let outcome = wait::until("the node to be ready", LIMIT, outcome).await?;
-        outcome.map_err(|fatal| anyhow!("n{} ended: {:#}", at + 1, fatal.0))
+        if let Err(fatal) = outcome {
+            self.report_end(at);
+            bail!("n{} ended: {:#}", at + 1, fatal.0);
+        }
+        Ok(())
     }
 
     /// Calls `look` with a node. Fails if it is not running.
@@ -188,10 +210,26 @@ impl Nodes {
     }
 
     pub(super) fn ended(&self) -> Option<String> {
-        (0..self.running.len()).find_map(|at| {
-            let fatal = self.with(at, |node| node.ended().now_or_never()).ok()??;
-            let is_failure = !fatal.0.is::<Removed>();
-            is_failure.then(|| format!("n{} ended: {:#}", at + 1, fatal.0))
-        })
+        (0..self.running.len()).find_map(|at| self.report_end(at))
+    }
+
+    fn report_end(&self, at: usize) -> Option<String> {
+        let mut running = self.running[at].lock();
+        let running = running.as_mut()?;
+        let why = running.failure(at)?;
+        running.is_end_reported = true;
+        Some(why)
+    }
+
+    /// Fails if a node has ended and the test has not seen it. Such a node keeps serving here,
+    /// whereas its process would exit.
+    pub(super) fn ensure_no_unexpected_end(&self, at: usize) -> Result<()> {
+        if let Some(running) = &*self.running[at].lock()
+            && !running.is_end_reported
+            && let Some(why) = running.failure(at)
+        {
+            bail!("unexpectedly, {why}");
+        }
+        Ok(())
     }
 }

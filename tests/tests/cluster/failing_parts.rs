@@ -153,6 +153,10 @@ fn every_shard_survives_the_failure_of_any_node_component() -> Result<()> {
                 ensure!(why.contains("a component of the node failed"), "{why}");
             }
         }
+        // The last failure may end its node after the last check of the shards.
+        for why in restart_exited_nodes(cluster).await? {
+            ensure!(why.contains("a component of the node failed"), "{why}");
+        }
         ensure!(hits > 15, "{hits} of {} parts failed", tried.len());
         Ok(())
     })
