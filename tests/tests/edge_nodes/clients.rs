@@ -3,7 +3,7 @@
 use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_server::dev::Act;
-use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::cluster::{Cluster, Partition, Setup};
 use fanfare_tests::load::{Plan, Traffic};
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wait::{until, within};
@@ -118,8 +118,10 @@ async fn publish_gets(node: &Node, credential: &str, status: u16) -> Result<()> 
 
 #[test]
 fn keys_and_revocations_made_at_one_edge_node_apply_at_all_nodes() -> Result<()> {
+    let network = Partition::default();
     let setup = Setup {
         edges: 2,
+        partition: Some(network.clone()),
         ..requiring_tokens(1)
     };
     Cluster::run_with(setup, async |cluster| {
@@ -146,12 +148,22 @@ fn keys_and_revocations_made_at_one_edge_node_apply_at_all_nodes() -> Result<()>
 
         // A restarted node knows the revocation before it serves anybody.
         cluster.kill(2).await?;
-        let first_response = until("a response", TIMEOUT, || async {
-            let path = "/v1/poll?topic=orders.1";
-            let response = send_as(&second.edge, Method::GET, path, Some(&anna), &[], "").await?;
-            ensure!(response.status != 503);
-            Ok(response)
-        });
+        network.isolate(2);
+        let path = "/v1/poll?topic=orders.1";
+        let poll = || send_as(&second.edge, Method::GET, path, Some(&anna), &[], "");
+        let first_response = async {
+            let isolated = until("a response", TIMEOUT, poll).await?;
+            expect_status(&isolated, 503)?;
+            // Unlike a poll, a hello could succeed without a storage node.
+            ensure!(hello(&second.edge, Some(&anna)).await.is_err());
+            network.heal();
+            until("the node to serve", TIMEOUT, || async {
+                let response = poll().await?;
+                ensure!(response.status != 503);
+                Ok(response)
+            })
+            .await
+        };
         let (response, ()) = tokio::try_join!(first_response, cluster.start_node(2))?;
         expect_status(&response, 401)
     })
