@@ -1,5 +1,5 @@
 //! A real process whose disk fails a sync: the node exits, its shards get new leaders, and after a
-//! restart it has everything that it acknowledged.
+//! restart it has everything that it acknowledged. With a wiped disk it exits again.
 
 #![cfg(target_os = "linux")]
 
@@ -54,6 +54,16 @@ fn a_node_whose_disk_fails_to_sync_exits_and_the_others_continue() -> Result<()>
         std::fs::remove_file(&fails)?;
         node.start_ready().await?;
         traffic.acks(100, TIMEOUT).await?;
-        verify_contract(traffic).await
+        verify_contract(traffic).await?;
+
+        node.kill()?;
+        std::fs::remove_dir_all(node.data())?;
+        node.start()?;
+        let wiped = node.exited(TIMEOUT).await?;
+        ensure!(wiped.is_some_and(|code| code != 0), "exit code {wiped:?}");
+        contains(
+            &node.tail(),
+            &["lost its data", "fanfare cluster replace n1"],
+        )
     })
 }
