@@ -1,4 +1,4 @@
-// Marks the tests that only repeat another one with a different fault. They run before a release, with FULL=1.
+// Marks the fault tests that run only before a release, with FULL=1, to keep the checks of a merge short.
 
 import { test } from "node:test";
 

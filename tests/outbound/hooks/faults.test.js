@@ -50,7 +50,7 @@ releaseTest("H2: a message waits for the 2xx of the one before it when the deliv
   });
 });
 
-releaseTest("H3: a failing topic and a dead endpoint hold up nobody, before and after the delivering leader is killed", async (t) => {
+test("H3: a failing topic and a dead endpoint hold up nobody, before and after the delivering leader is killed", async (t) => {
   const dead = await createHook(t, cluster, "h3-dead", ["--topic=h3.>"], never);
   const hook = await createHook(t, cluster, "h3", ["--topic=h3.>", "--parallel=1"], ({ body }) => (body.items[0].topic === "h3.good" ? 204 : 500));
   // At one request per second, a topic that had to queue behind these would wait longer than the test does.

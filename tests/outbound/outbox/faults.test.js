@@ -23,7 +23,7 @@ async function expectOnce(topic, count) {
   assert.equal(await database.sql("SELECT count(*) FROM fanfare_outbox"), "0");
 }
 
-releaseTest("O1: rows are published once when DELETE is blocked beyond dedup_age, and the leader and PostgreSQL are killed", async () => {
+test("O1: rows are published once when DELETE is blocked beyond dedup_age, and the leader and PostgreSQL are killed", async () => {
   await blockDeletes(database);
   await database.sql(`${insert("once", 1, 50)} BEGIN; ${insert("once", -1)} ROLLBACK`);
   await database.waitFor(BLOCKED);
