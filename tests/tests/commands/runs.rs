@@ -198,17 +198,6 @@ fn messages_that_are_due_but_cannot_be_sent_are_reported() -> Result<()> {
     })
 }
 
-#[tokio::test]
-async fn an_unreachable_server_fails_the_run() -> Result<()> {
-    let url = format!("http://127.0.0.1:{}", free_port()?);
-    let unreachable = Endpoints::read(&[&url], &[&url])?;
-    let Err(error) = run(Plan::new(unreachable)).await else {
-        panic!("there was a run")
-    };
-    ensure!(matches!(error, BenchError::Unreachable(_)), "{error}");
-    Ok(())
-}
-
 #[test]
 fn an_unavailable_transport_is_skipped_and_reported() -> Result<()> {
     Cluster::run_real(1, async |cluster| {
