@@ -125,10 +125,9 @@ async fn a_node_dies(cluster: &Cluster, leads: bool) -> Result<()> {
 
 #[test]
 fn a_member_whose_node_is_killed_is_never_reported_as_left() -> Result<()> {
-    Cluster::run(3, async |cluster| a_node_dies(cluster, false).await)
-}
-
-#[test]
-fn a_member_whose_node_is_killed_while_it_leads_is_never_reported_as_left() -> Result<()> {
-    Cluster::run(3, async |cluster| a_node_dies(cluster, true).await)
+    for leads in [false, true] {
+        Cluster::run(3, async |cluster| a_node_dies(cluster, leads).await)
+            .map_err(|why| why.context(format!("the node leads: {leads}")))?;
+    }
+    Ok(())
 }

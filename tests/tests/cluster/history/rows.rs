@@ -1,6 +1,6 @@
 //! Damaged rows on a cluster of three: one sound copy heals the others, and no reader is told of a loss.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use fanfare_host::Operation;
 use fanfare_server::dev::Act;
 use fanfare_tests::cluster::Cluster;
@@ -43,13 +43,9 @@ fn is_healed(victims: &[usize]) -> Result<()> {
 }
 
 #[test]
-fn bad_rows_on_both_followers_do_not_stop_the_shard() -> Result<()> {
-    is_healed(&[1, 2])
-}
-
-#[test]
-fn bad_rows_on_the_leader_and_a_follower_are_healed_from_the_third_replica() -> Result<()> {
-    is_healed(&[0, 1])
+fn bad_rows_on_two_replicas_are_healed_from_the_third() -> Result<()> {
+    is_healed(&[1, 2]).context("both followers")?;
+    is_healed(&[0, 1]).context("the leader and a follower")
 }
 
 #[test]
