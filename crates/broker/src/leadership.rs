@@ -15,6 +15,7 @@ use fanfare_core::id::{ReplicaId, ShardId, Term};
 use fanfare_core::leader::{Standing, refusals};
 use fanfare_core::link::Redirect;
 use fanfare_core::message::Draft;
+use fanfare_core::millis;
 use fanfare_core::receipt::Receipt;
 use fanfare_core::view::View;
 use fanfare_host::{Clock, LogThrottle};
@@ -236,7 +237,7 @@ impl RunningTime {
         if has_quorum_contact {
             self.passed += step;
         }
-        u64::try_from(self.passed.as_millis()).unwrap_or(u64::MAX)
+        millis(self.passed)
     }
 }
 

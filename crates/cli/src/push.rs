@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fanfare_client::{Admin, DeviceQuery, DeviceRow, TopicName, parse_start};
+use fanfare_core::millis;
 use fanfare_core::push::device::DeviceId;
 use fanfare_core::seek::StartAt;
 use fanfare_host::{Clock as _, RealClock};
@@ -13,7 +14,7 @@ use crate::args::{DeviceSelection, PushCommand, duration};
 use crate::ask::{self, count};
 use crate::connection::run_admin;
 use crate::failure::{Failure, or_usage_error};
-use crate::table::{age, millis, optional, or_dash, sanitize};
+use crate::table::{age, optional, or_dash, sanitize};
 use crate::{output, token};
 
 pub fn run(command: &PushCommand) -> Result<(), Failure> {

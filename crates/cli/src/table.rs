@@ -45,11 +45,6 @@ pub fn age(time: Duration) -> String {
     }
 }
 
-/// Returns a duration in whole milliseconds, for JSON output.
-pub fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
 /// Formats a value, or `-` if there is none.
 pub fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())

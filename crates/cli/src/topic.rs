@@ -11,6 +11,7 @@ mod retention;
 use std::time::Duration;
 
 use fanfare_client::{Admin, Code, PatternRules, Spelled as _, TopicInfo, TopicRow};
+use fanfare_core::millis;
 use fanfare_core::name::{BadTopicName, TopicName, TopicPattern};
 use fanfare_core::rule::{self, CreatePolicy, Definition, RuleLayer};
 use serde_json::{Value, json};
@@ -18,7 +19,6 @@ use serde_json::{Value, json};
 use crate::args::{RuleFlags, TopicCommand};
 use crate::ask::count;
 use crate::failure::{Failure, is_refusal, or_usage_error};
-use crate::table::millis;
 use crate::{connection, output, scan};
 pub use change::{await_rules, describe_dropped, optional};
 

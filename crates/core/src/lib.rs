@@ -23,6 +23,6 @@ pub use metadata::*;
 pub use shards::*;
 
 /// Returns a duration in whole milliseconds, saturating at the largest value.
-pub(crate) fn millis(time: std::time::Duration) -> u64 {
+pub fn millis(time: std::time::Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -13,6 +13,7 @@ use fanfare_core::code::Code;
 use fanfare_core::credential::{Credentials, KeyDigest};
 use fanfare_core::grant::{Act, Grants, Rights};
 use fanfare_core::level::AUTHORS;
+use fanfare_core::millis;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::View;
@@ -157,8 +158,7 @@ impl Access {
             if let BadToken::UnknownKey { key, .. } = &why
                 && let Some(wait) = time_until_known(tokens, &keys, key)
             {
-                let wait = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-                return Refusal::from(BadToken::Awaited).retry_after(wait);
+                return Refusal::from(BadToken::Awaited).retry_after(millis(wait));
             }
             if self.refusals.is_due(self.clock.now()) {
                 tracing::info!(%why, "a token was refused");

@@ -18,6 +18,7 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::{Answer, GapReason, Item, Resumed, Since};
 use fanfare_core::grant::{Act, Rights};
+use fanfare_core::millis;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::presence::Join;
 use fanfare_core::receipt::Refusal;
@@ -319,7 +320,7 @@ fn wait_time(state: &EdgeState, request: &FetchRequest<'_>) -> Duration {
     if request.exact {
         return request.wait;
     }
-    let wait = u64::try_from(request.wait.as_millis()).unwrap_or(u64::MAX);
+    let wait = millis(request.wait);
     Duration::from_millis(wait - state.deps.rng.below(wait / 10 + 1))
 }
 

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fanfare_core::code::Code;
+use fanfare_core::millis;
 use fanfare_core::network::host;
 pub use fanfare_core::network::{BadNetwork, Network};
 use fanfare_core::receipt::Refusal;
@@ -79,7 +80,7 @@ impl Limiter {
                      `edge.per_ip.requests`"
                 );
             }
-            let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);
+            let ms = millis(wait).max(1);
             Refusal::new(Code::RateLimited, "too many requests from this address").retry_after(ms)
         })
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use fanfare_core::code::Code;
 use fanfare_core::level::PRESENCE;
+use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::Local;
 use fanfare_core::receipt::Refusal;
@@ -64,7 +65,7 @@ impl Presence {
 }
 
 fn now_ms(deps: &EdgeDeps) -> u64 {
-    u64::try_from(deps.clock.now().as_millis()).unwrap_or(u64::MAX)
+    millis(deps.clock.now())
 }
 
 /// Returns the refusal for a member that does not fit into this node's memory.

@@ -21,6 +21,7 @@ use fanfare_core::holds::{Holds, Turn};
 use fanfare_core::id::ShardId;
 use fanfare_core::lasting::Request;
 use fanfare_core::message::{Ack, Draft};
+use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::pace::Pace;
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
@@ -266,8 +267,7 @@ impl PublishStream {
         let paused = self.shared.deps.backlog.age(now);
         let late = draft.key.is_some() && !paused.is_zero();
         if late {
-            let paused = u64::try_from(paused.as_millis()).unwrap_or(u64::MAX);
-            draft.key_age_ms = draft.key_age_ms.saturating_add(paused);
+            draft.key_age_ms = draft.key_age_ms.saturating_add(millis(paused));
         }
         if let Some(sent) = &self.sent {
             sent.lock().note(now, draft.cost());

@@ -2,10 +2,11 @@
 
 use fanfare_client::{NodeStorage, Survey};
 use fanfare_core::level::ON_DISK;
+use fanfare_core::millis;
 use serde_json::{Value, json};
 
 use crate::node::name_of;
-use crate::table::{age, bytes, millis, or_dash, table};
+use crate::table::{age, bytes, or_dash, table};
 
 /// Returns the cluster's feature level, or `None` if only older releases responded.
 pub(super) fn level(survey: &Survey) -> Option<u32> {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use fanfare_core::millis;
 use serde_json::{Value, json};
 
 use super::advice::Fault;
 use crate::paint::{Painter, Style, wrap};
-use crate::table::millis;
 
 const WIDTH: usize = 96;
 /// The name of the section about the node itself. If it is unreachable, no other check runs.

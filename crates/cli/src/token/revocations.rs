@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use fanfare_client::{NewRevocation, RevocationQuery, RevocationRow};
 use fanfare_core::credential::CLOCK_TOLERANCE_MS;
+use fanfare_core::millis;
 use fanfare_host::{Clock as _, RealClock};
 use fanfare_server::admin_json;
 use serde_json::json;
@@ -13,7 +14,7 @@ use crate::args::{CommonArgs, RevocationCommand};
 use crate::connection::run_admin;
 use crate::failure::Failure;
 use crate::output;
-use crate::table::{age, millis, sanitize};
+use crate::table::{age, sanitize};
 
 /// Runs `fanfare token revoke`.
 pub fn revoke(request: &NewRevocation, common: &CommonArgs) -> Result<(), Failure> {

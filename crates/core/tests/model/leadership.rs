@@ -12,6 +12,7 @@ use fanfare_core::leader::{
 };
 use fanfare_core::level::ON_DISK;
 use fanfare_core::link::{Ended, Redirect, Verdict};
+use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
@@ -106,10 +107,6 @@ impl Leadership {
             || (self.retry && (self.topics.is_waiting() || self.topics.wants_epochs()))
             || self.topics.iter().any(|(_, active)| active.news)
     }
-}
-
-pub(crate) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl World {

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use fanfare_core::level::{ON_DISK, PROTECTS_EXISTING};
 use fanfare_core::message::Message;
+use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::rule::{Class, RuleLayer, RuleTable, Rules};
 use fanfare_core::shard::{Command, Effects, Outcome, Shard};
 
 use crate::files::RECORD_BYTES;
-use crate::leadership::millis;
 
 /// The feature level from which a shard knows the entry of each message.
 const KNOWS_ENTRIES: u32 = 7;

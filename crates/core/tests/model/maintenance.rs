@@ -3,9 +3,10 @@
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::leader::{Due, Maintenance, Streams, Wanted};
 use fanfare_core::level::ON_DISK;
+use fanfare_core::millis;
 use fanfare_core::shard::{Command, Secret};
 
-use crate::leadership::{EPOCHS, Leadership, millis};
+use crate::leadership::{EPOCHS, Leadership};
 use crate::world::World;
 
 /// In the model, ephemeral streams do not count against the shard's share.

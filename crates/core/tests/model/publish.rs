@@ -8,12 +8,13 @@ use fanfare_core::code::{Code, Outcome};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{PublishReply, PublishRequest, Redirect, Verdict};
 use fanfare_core::message::{ContentType, Draft, Key};
+use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::publishing::Effect;
 use fanfare_core::receipt::{Receipt, Refusal};
 
-use crate::leadership::{Origin, Work, millis};
+use crate::leadership::{Origin, Work};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 

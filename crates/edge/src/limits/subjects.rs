@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::credential::is_api_key;
+use fanfare_core::millis;
 use fanfare_core::receipt::Refusal;
 use parking_lot::Mutex;
 
@@ -15,7 +16,7 @@ use super::buckets::{Buckets, Rate};
 use crate::config::PublishLimits;
 
 fn wait_ms(wait: Duration) -> u64 {
-    u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1)
+    millis(wait).max(1)
 }
 
 /// The publish rates of all subjects.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::grant::{Act, Rights};
+use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{
     End, Full, GRACE_MS, Join, MAX_JOINS, MemberData, Visit, Who, members_of,
@@ -99,8 +100,7 @@ impl Memberships {
     pub(crate) fn admit(&mut self, now: Duration) -> Result<(), Refusal> {
         COMMAND_RATE.take(&mut self.spent, now, 1).map_err(|wait| {
             let why = "a session can join and leave twice a second; for what changes faster, publish messages";
-            let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-            Refusal::new(Code::RateLimited, why).retry_after(ms.max(1))
+            Refusal::new(Code::RateLimited, why).retry_after(millis(wait).max(1))
         })
     }
 

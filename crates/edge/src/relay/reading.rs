@@ -14,6 +14,7 @@ use fanfare_core::code::Code;
 use fanfare_core::gap::{Resumed, Since};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{ReadError, ResumeRequest};
+use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
@@ -201,7 +202,7 @@ impl Reading {
     fn backoff(&self, attempt: usize) -> Duration {
         let times = 1 << attempt.saturating_sub(1).min(8);
         let backoff = (MIN_BACKOFF * times).min(MAX_BACKOFF);
-        let ms = u64::try_from(backoff.as_millis()).unwrap_or(u64::MAX);
+        let ms = millis(backoff);
         backoff - Duration::from_millis(self.state.deps.rng.below(ms / 2))
     }
 

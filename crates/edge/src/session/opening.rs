@@ -34,7 +34,3 @@ pub(crate) struct Opening {
     /// The topics that are already joined.
     pub(crate) memberships: Option<Box<Memberships>>,
 }
-
-pub(super) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}

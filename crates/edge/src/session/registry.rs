@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
+use fanfare_core::millis;
 use fanfare_core::receipt::Refusal;
 use parking_lot::Mutex;
 use ractor::{ActorRef, SpawnErr};
@@ -19,7 +20,7 @@ use super::actor::{self, Args, SessionRef};
 use super::common::Common;
 use super::delivery::{Delivery, SessionOutput};
 use super::messages::{Lost, Msg};
-use super::opening::{Opening, millis};
+use super::opening::Opening;
 use super::pager::Pager;
 use super::stats::SessionStats;
 use super::wire::Wire;

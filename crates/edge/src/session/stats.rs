@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use fanfare_core::grant::{Grants, Rights};
+use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::session::{IoTimes, Session};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::opening::{Opening, millis};
+use super::opening::Opening;
 use crate::auth::client::{Client, agent_of};
 use crate::config::EdgeDeps;
 use crate::limits::admission::SubjectSlot;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use fanfare_core::gap::GapReason;
 use fanfare_core::level;
 use fanfare_core::link::Run;
+use fanfare_core::millis;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::pattern_link;
 use fanfare_core::rule::Html;
@@ -108,7 +109,7 @@ pub(super) fn put_event(out: &mut Vec<u8>, event: Event, carrier: Carrier) {
                 id: welcome.id,
                 session: welcome.session,
                 node: welcome.node,
-                heartbeat_ms: u64::try_from(welcome.heartbeat.as_millis()).unwrap_or(u64::MAX),
+                heartbeat_ms: millis(welcome.heartbeat),
                 expires_in_ms: welcome.expires_in_ms,
                 limits: WelcomeLimits {
                     max_topics: welcome.max_topics as u64,

@@ -6,6 +6,7 @@ use fanfare_core::code::Code;
 use fanfare_core::credential::ApiKey;
 use fanfare_core::grant::Grants;
 use fanfare_core::level::ACCESS_RECORDS;
+use fanfare_core::millis;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::Command;
@@ -17,7 +18,6 @@ use fanfare_rpc::public::{Caller, Reply};
 use futures_util::future::FutureExt as _;
 
 use super::changes::{record, record_revocation};
-use super::millis;
 use super::revoke::{check_argument, check_is_no_key};
 use super::{Admin, checked_wall_ms};
 

@@ -407,7 +407,3 @@ impl ClusterAdmin for Admin {
         async move { Ok(rx) }.boxed()
     }
 }
-
-fn millis(time: std::time::Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}

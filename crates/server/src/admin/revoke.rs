@@ -8,6 +8,7 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::credential::{CLOCK_TOLERANCE_MS, Revoked, check_subject};
 use fanfare_core::level::ACCESS_RECORDS;
+use fanfare_core::millis;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{Command, View};
@@ -22,7 +23,6 @@ use tokio::sync::watch;
 
 use super::changes::record_revocation;
 use super::metadata::MetadataAccess;
-use super::millis;
 use super::{MAX_CLOCK_OFFSET_MS, checked_wall_ms, require_cluster};
 use crate::config::Auth;
 use crate::remarks::Remarks;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use fanfare_core::credential::check_subject;
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::limit::MAX_DATA_DEPTH;
+use fanfare_core::millis;
 use fanfare_core::name::{TopicPattern, escape_segment};
 use fanfare_core::presence::MemberData;
 use fanfare_host::escape_controls;
@@ -107,7 +108,6 @@ pub(super) fn read(
     if expires_ms <= wall_ms {
         return Err(BadToken::Expired);
     }
-    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let (max_lifetime, skew) = (millis(rules.max_lifetime), millis(rules.clock_skew));
     // The skew is added because an issuer that uses the maximum lifetime has its own clock.
     if expires_ms - wall_ms > max_lifetime.saturating_add(skew) {

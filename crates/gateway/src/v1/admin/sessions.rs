@@ -1,8 +1,7 @@
 //! `/v1/sessions`, `/v1/disconnect` and `/v1/trace`, which cover all nodes.
 
-use std::time::Duration;
-
 use fanfare_core::code::Code;
+use fanfare_core::millis;
 use fanfare_core::name::{BadTopicName, TopicName};
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::inspect::SessionQuery;
@@ -124,7 +123,6 @@ fn unresponsive(nodes: &[Unresponsive]) -> Value {
 
 /// Describes a session on the node with this name.
 pub fn session(node: &str, info: &SessionInfo) -> Value {
-    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let topics = info.topics.iter().map(|topic| {
         json!({
             "topic": topic.topic.as_str(),
