@@ -1,4 +1,4 @@
-//! Renders refusals as `application/problem+json` responses.
+//! Creates common refusals, and renders refusals as `application/problem+json` responses.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Rng;
 use fanfare_protocol::json::problem;
@@ -32,6 +33,14 @@ impl RequestId {
             base: base_path.to_owned(),
         }
     }
+}
+
+pub(crate) fn invalid(why: impl Into<String>) -> Refusal {
+    Refusal::new(Code::InvalidArgument, why)
+}
+
+pub(crate) fn unauthenticated(why: impl Into<String>) -> Refusal {
+    Refusal::new(Code::Unauthenticated, why)
 }
 
 /// Returns a response with room for the common headers, so that adding them does not allocate.

@@ -24,10 +24,10 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::codec::to_json;
 use super::config::Settings;
-use super::errors::{TOO_MANY_REQUESTS, transport_status, unauthenticated};
+use super::errors::{TOO_MANY_REQUESTS, transport_status};
 use super::reply;
 use crate::call::Call;
-use crate::problem::{refusal_response, status_of};
+use crate::problem::{refusal_response, status_of, unauthenticated};
 use crate::route::{FailedRequest, Route};
 use crate::router::Routes;
 

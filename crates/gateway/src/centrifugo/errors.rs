@@ -9,6 +9,7 @@ use fanfare_core::receipt::Refusal;
 use http::StatusCode;
 
 use super::reply;
+use crate::problem::invalid;
 
 const INTERNAL: u16 = 100;
 const UNKNOWN_CHANNEL: u16 = 102;
@@ -194,14 +195,6 @@ impl Ending {
             },
         }
     }
-}
-
-pub(super) fn invalid(why: impl Into<String>) -> Refusal {
-    Refusal::new(Code::InvalidArgument, why)
-}
-
-pub(super) fn unauthenticated(why: impl Into<String>) -> Refusal {
-    Refusal::new(Code::Unauthenticated, why)
 }
 
 pub(super) fn protocol_error(why: impl Into<String>) -> Refusal {

@@ -10,10 +10,11 @@ use fanfare_protocol::json::is_json;
 use fanfare_protocol::presence::member_data;
 
 use super::codec::Format;
-use super::errors::{invalid, malformed};
+use super::errors::malformed;
 use super::info;
 use super::reply::{ClientInfo, MemberChange, Presence, PresenceStats, PushEvent, Reply};
 use crate::cluster::{Changes, MAX_MEMBERS, Members};
+use crate::problem::invalid;
 
 /// Begins the id of a member that is a connection. No user's id can, so a native client cannot
 /// pose as another user through its member data.

@@ -20,11 +20,11 @@ use serde_json::value::RawValue;
 
 use super::channel::Naming;
 use super::codec::{Format, MAX_CONTENT, to_json};
-use super::errors::invalid;
 use super::info;
 use super::payload::Base64;
 use super::reply::{ClientInfo, Notice, Publication, PushEvent, Reply};
 use crate::encoded::{Encoded, gap_record};
+use crate::problem::invalid;
 
 /// Holds the details of the client that has published a message.
 const INFO_TAG: &str = "centrifugo.info";

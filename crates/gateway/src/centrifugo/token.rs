@@ -17,9 +17,10 @@ use serde_json::{Map, Value};
 use super::TRANSPORT;
 use super::client_id::ClientId;
 use super::config::Settings;
-use super::errors::{Failure, malformed, unauthenticated};
+use super::errors::{Failure, malformed};
 use super::payload::{Base64, either};
 use super::reply::Expiry;
+use crate::problem::unauthenticated;
 
 /// Clients request a new token only once the old one has expired, so it counts this much longer.
 pub(super) const GRACE: Duration = Duration::from_secs(25);

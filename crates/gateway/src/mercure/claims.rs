@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 
 use super::Version;
 use super::config::Config;
-use super::errors::invalid;
 use super::selector::{Budget, Kind, Registry, Selection, Selector, Topic};
+use crate::problem::invalid;
 
 pub(super) const DETAIL_TYPE: &str = "https://mercure.rocks/authorization-detail";
 /// The second name is for identity providers that require custom claims to be URLs.

@@ -32,10 +32,6 @@ impl From<Refusal> for Failure {
     }
 }
 
-pub(super) fn invalid(why: impl Into<String>) -> Refusal {
-    Refusal::new(Code::InvalidArgument, why)
-}
-
 /// Completes the response of a handler.
 pub(super) fn respond(config: &Config, call: &Call, result: Result<Response, Failure>) -> Response {
     let mut response = result.unwrap_or_else(|failure| challenge(config, call, failure));

@@ -8,7 +8,7 @@ use icu_properties::props::GeneralCategory;
 use percent_encoding::percent_decode;
 
 use super::Version;
-use super::errors::invalid;
+use crate::problem::invalid;
 
 pub(super) struct Field<'a> {
     pub(super) name: Cow<'a, str>,

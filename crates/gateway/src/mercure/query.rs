@@ -6,9 +6,9 @@ use fanfare_core::gap::Since;
 use fanfare_core::receipt::Refusal;
 
 use super::EARLIEST;
-use super::errors::invalid;
 use super::form::fields;
 use super::selector::{Kind, Selector};
+use crate::problem::invalid;
 
 const MAX_SELECTORS: usize = 100;
 /// In order of precedence. A polyfill appends the first to the URL that the page gave it.

@@ -16,8 +16,8 @@ use url::Url;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Version;
-use super::errors::invalid;
 use super::form::check_identifier;
+use crate::problem::invalid;
 pub(super) use automaton::Budget;
 use registry::Pattern;
 pub(super) use registry::{Matches, Registry};

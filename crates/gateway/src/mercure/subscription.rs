@@ -14,12 +14,12 @@ use uuid::{Builder, Uuid};
 
 use super::SUBSCRIPTIONS_PATH;
 use super::claims::Scope;
-use super::errors::invalid;
 use super::log::Log;
 use super::selector::Selector;
 use super::update::{HUB_EVENT, Update};
 use crate::Gateway;
 use crate::cluster::{Announcement, Announcer};
+use crate::problem::invalid;
 
 pub(super) const JSON_LD_CONTEXT: &str = "https://mercure.rocks/";
 /// What RFC 6570 encodes in the value of a variable.

@@ -10,10 +10,10 @@ use fanfare_core::code::Code;
 use fanfare_core::message::{Content, Meta};
 use fanfare_core::receipt::Refusal;
 
-use super::errors::invalid;
 use super::form::{check_identifier, fields};
 use super::log::TOPIC;
 use super::{EARLIEST, Version};
+use crate::problem::invalid;
 
 /// The type of subscription events in version 1.0.
 pub(super) const HUB_EVENT: &str = "mercure";

@@ -10,11 +10,11 @@ use fanfare_edge::config::EdgeDeps;
 
 use super::channel::topic_prefix;
 use super::config::AppConfig;
-use super::errors::unauthenticated;
 use super::origins::Origins;
 use super::webhook_event::{Name, WebhookEvent};
 use super::webhook_queue::WebhookQueue;
 use crate::dialect::Secret;
+use crate::problem::unauthenticated;
 
 pub(super) struct App {
     pub(super) config: AppConfig,

@@ -8,9 +8,9 @@ use fanfare_protocol::presence::member_data;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::errors::invalid;
 use super::json::{Text, object};
 use super::socket_id::SocketId;
+use crate::problem::invalid;
 
 const MAX_PREVIOUS_SOCKETS: usize = 8;
 

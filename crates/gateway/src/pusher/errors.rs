@@ -42,13 +42,5 @@ pub(super) fn status(refusal: &Refusal) -> StatusCode {
     }
 }
 
-pub(super) fn invalid(why: impl Into<String>) -> Refusal {
-    Refusal::new(Code::InvalidArgument, why)
-}
-
-pub(super) fn unauthenticated(why: impl Into<String>) -> Refusal {
-    Refusal::new(Code::Unauthenticated, why)
-}
-
 #[cfg(test)]
 mod tests;

@@ -10,8 +10,8 @@ use fanfare_core::message::{BadField, Content, ContentType, EventName, Meta, Tag
 use fanfare_core::receipt::Refusal;
 use fanfare_protocol::json::is_json;
 
-use super::errors::invalid;
 use super::socket_id::SocketId;
+use crate::problem::invalid;
 
 pub(super) const CLIENT_PREFIX: &str = "client-";
 const MAX_NAME: usize = 200;

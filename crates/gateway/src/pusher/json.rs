@@ -5,7 +5,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::errors::invalid;
+use crate::problem::invalid;
 
 /// The content of a string, or any other value as it was written.
 pub(super) struct Text(pub(super) String);

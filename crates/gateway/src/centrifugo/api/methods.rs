@@ -11,12 +11,13 @@ use serde_json::{Value, json};
 use super::params::{Method, Params};
 use super::{Backend, Outcome, json, member};
 use crate::centrifugo::codec::Format;
-use crate::centrifugo::errors::{Failure, invalid};
+use crate::centrifugo::errors::Failure;
 use crate::centrifugo::orders::Orders;
 use crate::centrifugo::presence::Room;
 use crate::centrifugo::reply::{self, Empty};
 use crate::centrifugo::{TRANSPORT, channel, history};
 use crate::cluster::{Cluster, Topics};
+use crate::problem::invalid;
 
 impl Backend {
     /// Runs a method. The inner error is one that a connection has reported.

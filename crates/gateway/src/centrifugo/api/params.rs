@@ -14,11 +14,12 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::centrifugo::channel::Naming;
-use crate::centrifugo::errors::{Failure, close_code, invalid, malformed};
+use crate::centrifugo::errors::{Failure, close_code, malformed};
 use crate::centrifugo::orders::{self, Action};
 use crate::centrifugo::payload::Base64;
 use crate::centrifugo::wire::Order;
 use crate::centrifugo::{publication, token};
+use crate::problem::invalid;
 
 pub(crate) const BATCH: &str = "batch";
 

@@ -13,8 +13,9 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use super::params::{Command, Method, Params};
 use super::{Backend, Outcome, envelope, json, member};
 use crate::centrifugo::command::StreamPosition;
-use crate::centrifugo::errors::{Failure, UNKNOWN_METHOD, invalid};
+use crate::centrifugo::errors::{Failure, UNKNOWN_METHOD};
 use crate::centrifugo::publication;
+use crate::problem::invalid;
 
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Nothing starts after this time, or each command of a batch could wait for its own timeout.

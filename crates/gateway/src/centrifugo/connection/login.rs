@@ -11,9 +11,10 @@ use futures_util::future::try_join_all;
 use super::prepare::{Plan, Ready};
 use super::{Connection, Link, Phase, respond, then};
 use crate::centrifugo::command::{Connect, Subscribe};
-use crate::centrifugo::errors::{Failure, unauthenticated};
+use crate::centrifugo::errors::Failure;
 use crate::centrifugo::reply::{Body, Connected, Expiry, Refreshed, Reply};
 use crate::centrifugo::token::Login;
+use crate::problem::unauthenticated;
 
 const PING_SECONDS: u32 = 15;
 

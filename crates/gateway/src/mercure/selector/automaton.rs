@@ -16,7 +16,7 @@ use regex_automata::util::syntax;
 use regex_automata::{Anchored, Input};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::mercure::errors::invalid;
+use crate::problem::invalid;
 
 /// The limit on each stage of compiling one expression.
 const MAX_STAGE_BYTES: usize = 128 << 10;

@@ -12,7 +12,7 @@ use urlpattern::{RegexSyntax, UrlPattern, UrlPatternInit, UrlPatternOptions};
 
 use super::automaton::{Automata, Budget, nfa, unsupported};
 use super::text::TextMatcher;
-use crate::mercure::errors::invalid;
+use crate::problem::invalid;
 
 /// A character that no selector contains.
 const MASK: &str = "\x01";

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::Request;
 use crate::cluster::Topics;
+use crate::problem::invalid;
 use crate::pusher::channel::{Channel, Kind, topic_prefix};
-use crate::pusher::errors::invalid;
 use crate::pusher::event::Event;
 use crate::pusher::{TRANSPORT, cache};
 

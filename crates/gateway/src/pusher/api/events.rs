@@ -6,8 +6,8 @@ use fanfare_protocol::json::strip_bom;
 use serde::Deserialize;
 
 use super::channels::Attributes;
+use crate::problem::invalid;
 use crate::pusher::channel::Channel;
-use crate::pusher::errors::invalid;
 use crate::pusher::event::Event;
 use crate::pusher::json::{Text, object};
 use crate::pusher::socket_id::SocketId;

@@ -6,8 +6,8 @@ use md5::{Digest as _, Md5};
 use percent_encoding::percent_decode_str;
 
 use crate::call::Call;
+use crate::problem::unauthenticated;
 use crate::pusher::app::App;
-use crate::pusher::errors::unauthenticated;
 
 const MAX_CLOCK_SKEW_SECS: u64 = 600;
 const SIGNATURE: &str = "auth_signature";

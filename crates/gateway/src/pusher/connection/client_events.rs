@@ -8,9 +8,9 @@ use fanfare_core::receipt::Refusal;
 use fanfare_edge::limits::Rate;
 
 use super::{Connection, Link};
+use crate::problem::invalid;
 use crate::pusher::channel::{Channel, Kind};
 use crate::pusher::decode::ClientFrame;
-use crate::pusher::errors::invalid;
 use crate::pusher::event::CLIENT_PREFIX;
 use crate::pusher::services::{ClientEvent, ClientEvents};
 

@@ -14,10 +14,11 @@ use super::retry::Retry;
 use super::{Connection, Done, Link, Work, fail, refuse, send, watchers};
 use crate::Gateway;
 use crate::cluster::Watch;
+use crate::problem::unauthenticated;
 use crate::pusher::channel::Channel;
 use crate::pusher::decode::{self, SignIn, UserData};
 use crate::pusher::encode;
-use crate::pusher::errors::{WATCHLIST_TOO_LONG, unauthenticated};
+use crate::pusher::errors::WATCHLIST_TOO_LONG;
 use crate::socket::pace::{PaceVerdict, too_many};
 
 const MAX_WATCHLIST: usize = 100;
