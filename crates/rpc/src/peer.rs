@@ -28,6 +28,11 @@ pub type Read<T> = BoxFuture<'static, Result<T, ReadError>>;
 /// The future results of calls to several shards, in the order of the calls.
 pub type Replies = BoxFuture<'static, Vec<Result<Reply, ReadError>>>;
 
+/// Returns a redirect that names no leader, for a node that did not respond or cannot serve a call.
+pub fn no_known_leader() -> ReadError {
+    ReadError::Reroute(Redirect::default())
+}
+
 /// A node's broker, either local or remote, as edges use it.
 pub trait Peer: Send + Sync + 'static {
     /// Opens a publish link, which takes drafts and returns verdicts over bounded channels.
@@ -55,9 +60,7 @@ pub trait Peer: Send + Sync + 'static {
     /// Returns the members of a topic from the leader of its `$members` topic, after a majority has
     /// confirmed that leader.
     fn members(&self, _shard: ShardId, _query: MemberQuery) -> Read<MemberList> {
-        Box::pin(std::future::ready(Err(ReadError::Reroute(
-            Redirect::default(),
-        ))))
+        Box::pin(std::future::ready(Err(no_known_leader())))
     }
 
     /// Resolves where subscribers resume in topics of one shard, confirmed by a majority (C21–C23).
@@ -97,9 +100,7 @@ pub trait Peer: Send + Sync + 'static {
 
     /// Returns the next items that match a pattern, from any replica that is not behind the request.
     fn matching(&self, _request: MatchRequest) -> Read<Matches> {
-        Box::pin(std::future::ready(Err(ReadError::Reroute(
-            Redirect::default(),
-        ))))
+        Box::pin(std::future::ready(Err(no_known_leader())))
     }
 
     /// Returns the head of each shard, in order, after a majority has confirmed that this node leads it.
@@ -107,13 +108,13 @@ pub trait Peer: Send + Sync + 'static {
         &self,
         shards: Vec<ShardId>,
     ) -> BoxFuture<'static, Vec<Result<ShardPlace, ReadError>>> {
-        let reroute = Err(ReadError::Reroute(Redirect::default()));
+        let reroute = Err(no_known_leader());
         Box::pin(std::future::ready(vec![reroute; shards.len()]))
     }
 
     /// Runs calls about hooks and devices, in shards that this node leads.
     fn outbound_calls(&self, calls: Vec<(ShardId, Call)>) -> Replies {
-        let reroute = Err(ReadError::Reroute(Redirect::default()));
+        let reroute = Err(no_known_leader());
         Box::pin(std::future::ready(vec![reroute; calls.len()]))
     }
 
@@ -126,9 +127,7 @@ pub trait Peer: Send + Sync + 'static {
     /// Deletes messages of a topic, on its leader, and returns how many were newly deleted.
     /// Repeating the request is safe.
     fn delete_messages(&self, _shard: ShardId, _deletion: Deletion) -> Read<u64> {
-        Box::pin(std::future::ready(Err(ReadError::Reroute(
-            Redirect::default(),
-        ))))
+        Box::pin(std::future::ready(Err(no_known_leader())))
     }
 
     /// Returns the impact of a rule change on the topics of one shard, from its leader.

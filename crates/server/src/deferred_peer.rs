@@ -17,7 +17,7 @@ use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
 use fanfare_core::shard::RuleImpact;
-use fanfare_rpc::peer::{Peer, Read, Replies};
+use fanfare_rpc::peer::{Peer, Read, Replies, no_known_leader};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use tokio::sync::mpsc;
@@ -44,13 +44,9 @@ impl DeferredPeer {
     fn read<T: Send + 'static>(&self, read: impl FnOnce(&dyn Peer) -> Read<T>) -> Read<T> {
         match self.0.get() {
             Some(peer) => read(&**peer),
-            None => ready(Err(redirect())).boxed(),
+            None => ready(Err(no_known_leader())).boxed(),
         }
     }
-}
-
-fn redirect() -> ReadError {
-    ReadError::Reroute(Redirect::default())
 }
 
 impl Peer for DeferredPeer {
@@ -86,7 +82,7 @@ impl Peer for DeferredPeer {
     ) -> BoxFuture<'static, Vec<Result<Resumed, ReadError>>> {
         match self.0.get() {
             Some(peer) => peer.resume_from(shard, requests, wait_ms),
-            None => ready(requests.iter().map(|_| Err(redirect())).collect()).boxed(),
+            None => ready(requests.iter().map(|_| Err(no_known_leader())).collect()).boxed(),
         }
     }
 
@@ -120,14 +116,14 @@ impl Peer for DeferredPeer {
     ) -> BoxFuture<'static, Vec<Result<ShardPlace, ReadError>>> {
         match self.0.get() {
             Some(peer) => peer.heads(shards),
-            None => ready(vec![Err(redirect()); shards.len()]).boxed(),
+            None => ready(vec![Err(no_known_leader()); shards.len()]).boxed(),
         }
     }
 
     fn outbound_calls(&self, calls: Vec<(ShardId, Call)>) -> Replies {
         match self.0.get() {
             Some(peer) => peer.outbound_calls(calls),
-            None => ready(vec![Err(redirect()); calls.len()]).boxed(),
+            None => ready(vec![Err(no_known_leader()); calls.len()]).boxed(),
         }
     }
 

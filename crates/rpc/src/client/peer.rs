@@ -26,7 +26,7 @@ use crate::convert::Malformed;
 use crate::convert::shard_topics::weigh_to_pb;
 use crate::convert::wire::Wire as _;
 use crate::pb::peer as pb;
-use crate::peer::{Peer, Read, Replies};
+use crate::peer::{Peer, Read, Replies, no_known_leader};
 use crate::topics::{Deletion, Preview, TopicCommand, TopicRow};
 
 use super::failure::{Failure, or_if_unknown};
@@ -288,9 +288,4 @@ fn outcome_unknown() -> ReadError {
         outcome: Outcome::Unknown,
         ..Refusal::new(Code::OutcomeUnknown, "the shard's leader did not respond")
     })
-}
-
-/// Returns a redirect that names no leader, for a node that did not respond.
-fn no_known_leader() -> ReadError {
-    ReadError::Reroute(Redirect::default())
 }
