@@ -62,7 +62,7 @@ def use_generated_client(url: str, token: str) -> None:
     from generated.models import RuleInput
 
     with AuthenticatedClient(url, token) as client:
-        rule = set_rule.sync(client=client, pattern="orders.>", body=RuleInput(retain_age="30d"))
+        rule = set_rule.sync(client=client, pattern="orders.>", may_drop=False, body=RuleInput(retain_age="30d"))
         assert (rule.retain_age, list_rules.sync(client=client).rules) == ("30d", [rule])
         ack = publish.sync(client=client, topic="news", body={"home": 2}, timeout=30)
         first = poll.sync(client=client, topic=["news"], pattern=["orders.>"])

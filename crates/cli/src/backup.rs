@@ -128,8 +128,10 @@ impl Export {
     fn topic(&mut self, row: &TopicRow) -> Result<(), Failure> {
         let name = &row.info.name;
         self.topics += 1;
-        if let Some(pattern) = self.table.pattern_of(name).cloned() {
-            self.rules(&pattern)?;
+        let patterns = Vec::from_iter(self.table.patterns_of(name).cloned());
+        // A pattern that inherits is incomplete until the less specific ones are restored.
+        for pattern in patterns.iter().rev() {
+            self.rules(pattern)?;
         }
         // Under the explicit policy, clients cannot use even an empty topic unless it is restored.
         if row.own != RuleLayer::default() || self.table.create == CreatePolicy::Explicit {

@@ -268,6 +268,8 @@ pub fn rules_json(pattern: &PatternRules) -> Value {
         Some(match value {
             rule::Value::Word(word) => (rule.name.to_owned(), json!(word)),
             rule::Value::Number(number) => (rule.name.to_owned(), json!(number)),
+            rule::Value::Switch(is_on) => (rule.name.to_owned(), json!(is_on)),
+            rule::Value::Delay(rule::PushAfter::Off) => (rule.name.to_owned(), json!("off")),
             rule::Value::Age(_) | rule::Value::Delay(_) => {
                 (format!("{}_ms", rule.name), json!(millis(value.time()?)))
             }

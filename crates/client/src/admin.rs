@@ -1,6 +1,7 @@
 //! The admin client, which manages topics, rules, nodes and credentials over gRPC.
 
 mod hooks;
+mod patterns;
 mod revocations;
 
 use std::collections::BTreeSet;
@@ -12,7 +13,6 @@ use fanfare_rpc::public::{HistoryRequest, SHARED_CERTIFICATE_NAME};
 use fanfare_rpc::received::{CallError, NodeOverview, Overview};
 use fanfare_types::code::Code;
 use fanfare_types::id::{NodeId, ShardId};
-use fanfare_types::level::ON_DISK;
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::position::{Epoch, Position};
 use fanfare_types::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
@@ -223,35 +223,6 @@ impl Admin {
         self.call_with_retries(async |client| client.weigh_rules(change.clone()).await)
             .await
             .map_err(explain_older_node)
-    }
-
-    /// Sets the rules for all topics that match a pattern.
-    pub async fn put_rule(&self, of: &TopicPattern, rules: &RuleLayer) -> Result<(), AdminError> {
-        self.put_pattern(of, &rules.clone().into()).await
-    }
-
-    /// Like [`put_rule`](Self::put_rule), with the settings that only patterns have.
-    pub async fn put_pattern(
-        &self,
-        of: &TopicPattern,
-        rules: &PatternRules,
-    ) -> Result<(), AdminError> {
-        self.call_with_retries(async |client| {
-            // An older node would ignore the rules that it does not know, and report success. It
-            // also lacks the call for the defaults.
-            if rules.level() >= ON_DISK {
-                client.defaults().await?;
-            }
-            client.put_rule(of, rules.clone()).await
-        })
-        .await
-        .map_err(explain_older_node)
-    }
-
-    /// Deletes the rules of a pattern.
-    pub async fn delete_rule(&self, of: &TopicPattern) -> Result<(), AdminError> {
-        self.call_with_retries(async |client| client.delete_rule(of).await)
-            .await
     }
 
     /// Returns the rules of all patterns, from the least to the most specific.

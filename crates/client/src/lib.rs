@@ -172,7 +172,7 @@ pub use fanfare_types::replica::{Copy, Verdict};
 pub use fanfare_types::rule::{
     Class, CreatePolicy, Html, PatternRules, PushAfter, RuleLayer, Rules, Slow,
 };
-pub use fanfare_types::rule_change::{RuleChange, RuleImpact};
+pub use fanfare_types::rule_change::{Dropped, RuleChange, RuleImpact, RuleOptions};
 pub use history::{History, ReadHistory};
 pub use item::{Delivery, Item, PatternItem, distance};
 pub use line::Via;

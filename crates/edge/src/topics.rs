@@ -6,6 +6,7 @@
 mod defaults;
 mod limits;
 mod listing;
+mod pattern_change;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, Rules};
+use fanfare_core::rule_change::{Dropped, RuleOptions};
 use fanfare_core::shard::{RuleChange, RuleImpact};
 use fanfare_host::within;
 use fanfare_rpc::peer::Peer;
@@ -33,7 +35,7 @@ use crate::leader_call::{at_leader, no_leader, outcome_unknown};
 use crate::state::EdgeState;
 pub use defaults::DefaultRules;
 
-/// How long a change waits to learn its impact for the audit log.
+/// How long a change waits to learn its impact for the audit log and the response.
 const IMPACT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Proposes changes to the cluster's rules.
@@ -134,6 +136,11 @@ impl Topics {
 
     /// Returns the impact that a change of rules would have on existing topics.
     async fn preview(&self, change: &Preview) -> Result<RuleImpact, Refusal> {
+        Ok(total(&self.preview_shards(change).await?))
+    }
+
+    /// Like [`preview`](Self::preview), for each shard that the change concerns.
+    async fn preview_shards(&self, change: &Preview) -> Result<Vec<RuleImpact>, Refusal> {
         let directory = &self.state.directory;
         let topic = match change {
             Preview::Rules(change) => change.topic(),
@@ -150,11 +157,7 @@ impl Topics {
             let ask = move |peer: Arc<dyn Peer>| peer.preview(shard, change.clone());
             at_leader(&self.state, shard, ask, no_leader)
         });
-        let mut all = RuleImpact::default();
-        for impact in try_join_all(calls).await? {
-            all += impact;
-        }
-        Ok(all)
+        try_join_all(calls).await
     }
 
     /// Describes the impact of a change for the audit log, if it can be determined quickly.
@@ -165,21 +168,34 @@ impl Topics {
             self.preview(change),
         )
         .await;
-        match impact.and_then(Result::ok) {
-            Some(RuleImpact {
-                topics,
-                losing,
-                messages,
-                ..
-            }) => format!("{topics} topics; {messages} messages of {losing} dropped"),
-            None => "not known".to_owned(),
-        }
+        describe(impact.and_then(Result::ok))
     }
 
     async fn one(self, name: TopicName, command: TopicCommand) -> Result<TopicRow, Refusal> {
         let mut rows = self.of_topic(name, command).await?;
         rows.pop()
             .ok_or_else(|| Refusal::new(Code::TopicNotFound, "no such topic"))
+    }
+}
+
+fn total(shards: &[RuleImpact]) -> RuleImpact {
+    let mut all = RuleImpact::default();
+    for impact in shards {
+        all += *impact;
+    }
+    all
+}
+
+/// Describes the impact of a change for the audit log.
+fn describe(impact: Option<RuleImpact>) -> String {
+    match impact {
+        Some(RuleImpact {
+            topics,
+            losing,
+            messages,
+            ..
+        }) => format!("{topics} topics; {messages} messages of {losing} dropped"),
+        None => "not known".to_owned(),
     }
 }
 
@@ -308,25 +324,15 @@ impl TopicAdmin for Topics {
         })
     }
 
-    fn put_rule(&self, caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
+    fn change_rule(
+        &self,
+        caller: Caller,
+        pattern: TopicPattern,
+        rules: Option<PatternRules>,
+        options: RuleOptions,
+    ) -> Reply<Dropped> {
         self.run(caller, move |topics, operator| async move {
-            topics.check(None, rules.rules.class.unwrap_or_default(), &rules)?;
-            let what = format!("{pattern}: {rules}");
-            let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
-            let touched = topics.touches(&Preview::Rules(change)).await;
-            let put = topics.rules.put(pattern, rules).await;
-            operator.log_action("rules set", &what, &touched, &put);
-            put
-        })
-    }
-
-    fn delete_rule(&self, caller: Caller, pattern: TopicPattern) -> Reply<()> {
-        self.run(caller, move |topics, operator| async move {
-            let change = RuleChange::Pattern(pattern.clone(), None);
-            let touched = topics.touches(&Preview::Rules(change)).await;
-            let deleted = topics.rules.delete(pattern.clone()).await;
-            operator.log_action("rules forgotten", &pattern, &touched, &deleted);
-            deleted
+            pattern_change::run(&topics, &operator, pattern, rules, options).await
         })
     }
 

@@ -179,6 +179,7 @@ impl Parser<'_> {
                 self.mistake(line, why);
             }
         }
+        let rules = rules.normalized();
         let section = Section { rules, line, keys };
         if let Err(bad) = section.rules.check(PAYLOAD as u64) {
             self.mistake(section.line_of(bad.rule), bad.to_string());
@@ -187,14 +188,15 @@ impl Parser<'_> {
     }
 }
 
-/// Converts text or a whole number. Anything else becomes a value that no rule accepts.
+/// Converts text, a whole number or a boolean. Anything else becomes a value that no rule accepts.
 fn scalar(value: &DeValue<'_>) -> Value {
     let number = value.as_integer();
     let number =
         number.and_then(|number| u64::from_str_radix(number.as_str(), number.radix()).ok());
     let text = value.as_str().map(Value::from);
     text.or(number.map(Value::from))
-        .unwrap_or(Value::Bool(false))
+        .or(value.as_bool().map(Value::from))
+        .unwrap_or(Value::Array(Vec::new()))
 }
 
 #[cfg(test)]

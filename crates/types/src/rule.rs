@@ -1,7 +1,7 @@
 //! Topic rules (protocol section 10): class, retention, slow-consumer policy and dedup window.
 //!
-//! A topic's rules are the defaults, overridden by the most specific matching pattern, and then by
-//! the topic's own rules.
+//! A topic's rules are the defaults, overridden by the most specific matching pattern with what it
+//! inherits, and then by the topic's own rules.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use crate::name::{TopicName, TopicPattern};
 
 mod definitions;
 mod former_names;
+mod inheritance;
 mod ranges;
 mod text;
 
@@ -189,7 +190,8 @@ const DAY: u64 = 86_400;
 /// The value of the rule `push_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PushAfter {
-    /// Unsets the rule in a partial update. It is stored and sent as an absent rule.
+    /// Unsets the rule in a partial update. It is stored and sent as an absent rule, unless the
+    /// pattern inherits: there it overrides the delay of a less specific pattern.
     Off,
     Delay(Duration),
 }
@@ -207,8 +209,9 @@ impl PatternRules {
     /// Returns the rules of `pattern` after applying this partial update.
     ///
     /// Unset fields keep the pattern's values in `configured`. If the pattern has no rules yet,
-    /// they come from the wider pattern that covers its topics, which is returned too. `configured`
-    /// must be sorted from the least to the most specific pattern.
+    /// they come from the wider pattern that covers its topics, which is returned too, unless
+    /// the update sets `inherit`. `configured` must be sorted from the least to the most specific
+    /// pattern.
     #[must_use]
     pub fn merged<'a>(
         &self,
@@ -217,7 +220,7 @@ impl PatternRules {
     ) -> (Self, Option<&'a TopicPattern>) {
         let own = configured.iter().find(|(have, _)| have == pattern);
         let wider = || configured.iter().rfind(|(have, _)| have.covers(pattern));
-        let Some((from, before)) = own.or_else(wider) else {
+        let Some((from, before)) = own.or_else(|| wider().filter(|_| !self.inherits())) else {
             return (self.clone().normalized(), None);
         };
         let mut whole = before.clone();
@@ -243,8 +246,13 @@ impl PatternRules {
         Definition::set_in(self).find_map(|(rule, _)| rule.is_pattern_only().then_some(rule.name))
     }
 
-    fn normalized(mut self) -> Self {
-        self.push_after = self.push_delay().map(PushAfter::Delay);
+    /// Returns these rules as they are stored: without the values that only unset a rule.
+    #[must_use]
+    pub fn normalized(mut self) -> Self {
+        if !self.inherits() {
+            self.inherit = None;
+            self.push_after = self.push_delay().map(PushAfter::Delay);
+        }
         self
     }
 
@@ -325,7 +333,7 @@ impl RuleTable {
     }
 
     fn note_push(&mut self) {
-        self.has_push = self.rows.iter().any(|row| row.1.push_after.is_some());
+        self.has_push = self.rows.iter().any(|row| row.1.push_delay().is_some());
     }
 
     /// Returns the patterns and their rules, from the least to the most specific.
@@ -359,7 +367,7 @@ impl RuleTable {
 
     /// Returns the delay of the topic's notifications, or `None` if they are not pushed.
     pub fn push_after(&self, topic: &TopicName) -> Option<Duration> {
-        let (_, configured) = self.has_push.then(|| self.row(topic))??;
+        let configured = self.has_push.then(|| self.rules_of(topic))??;
         let is_durable = configured.rules.class != Some(Class::Ephemeral);
         configured.push_delay().filter(|_| is_durable)
     }
@@ -376,29 +384,13 @@ impl RuleTable {
             .max()
     }
 
-    /// Returns the most specific pattern that matches the topic.
-    pub fn pattern_of(&self, topic: &TopicName) -> Option<&TopicPattern> {
-        self.row(topic).map(|(pattern, _)| pattern)
-    }
-
-    /// Returns the rules of the most specific pattern that matches the topic.
-    pub fn rules_of(&self, topic: &TopicName) -> Option<&PatternRules> {
-        self.row(topic).map(|(_, rules)| rules)
-    }
-
-    /// Returns the row of the most specific matching pattern.
-    fn row(&self, topic: &TopicName) -> Option<&(TopicPattern, PatternRules)> {
-        let mut rows = self.rows.iter().rev();
-        rows.find(|(pattern, _)| pattern.matches(topic))
-    }
-
     /// Returns the effective rules of a topic whose own rules are `own`.
     pub fn resolve(&self, topic: &TopicName, own: &RuleLayer) -> Rules {
         if topic.is_events() {
             return Rules::of_events();
         }
-        match self.row(topic) {
-            Some((_, configured)) => self.over_defaults(&own.with(&configured.rules)),
+        match self.rules_of(topic) {
+            Some(configured) => self.over_defaults(&own.with(&configured.rules)),
             None => self.over_defaults(own),
         }
     }

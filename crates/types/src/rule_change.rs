@@ -3,6 +3,10 @@
 use crate::name::{TopicName, TopicPattern};
 use crate::rule::{PatternRules, RuleLayer};
 
+/// The number of a shard's topics for which a preview reads files, once it has found a loss. The
+/// loss of the others is estimated from them.
+pub const SAMPLED_TOPICS: u64 = 2_000;
+
 /// A proposed change of rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleChange {
@@ -64,5 +68,61 @@ impl std::ops::AddAssign for RuleImpact {
         self.others += more.others;
         self.losing += more.losing;
         self.messages += more.messages;
+    }
+}
+
+/// The conditions under which the rules of a pattern are set or deleted. By default there are none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RuleOptions {
+    /// If true, the result is the same, but nothing changes.
+    pub dry_run: bool,
+    /// If false, the change fails with `expectation_failed` unless it is known to drop nothing.
+    pub may_drop: bool,
+}
+
+impl Default for RuleOptions {
+    fn default() -> Self {
+        Self {
+            dry_run: false,
+            may_drop: true,
+        }
+    }
+}
+
+impl RuleOptions {
+    /// Only reports what the change would do.
+    #[must_use]
+    pub fn dry_run(mut self) -> Self {
+        self.dry_run = true;
+        self
+    }
+
+    /// Sets whether the change may drop stored messages.
+    #[must_use]
+    pub fn may_drop(mut self, may_drop: bool) -> Self {
+        self.may_drop = may_drop;
+        self
+    }
+}
+
+/// The stored messages that a change of rules drops.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Dropped {
+    #[default]
+    Nothing,
+    Messages(u64),
+    /// A shard did not report its loss in time.
+    Uncountable,
+}
+
+impl From<Option<u64>> for Dropped {
+    /// Converts a number of messages, which is `None` if they could not be counted.
+    fn from(messages: Option<u64>) -> Self {
+        match messages {
+            Some(0) => Self::Nothing,
+            Some(messages) => Self::Messages(messages),
+            None => Self::Uncountable,
+        }
     }
 }

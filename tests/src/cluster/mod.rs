@@ -259,6 +259,7 @@ impl Cluster {
         let request = pb::PutRuleRequest {
             pattern: pattern.to_owned(),
             rules: Some(rules),
+            ..Default::default()
         };
         // A slow metadata leader leaves the outcome unknown, and the request is idempotent.
         wait::until("the rule to be set", LIMIT, || async {

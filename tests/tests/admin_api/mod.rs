@@ -2,6 +2,7 @@
 
 mod access;
 mod all_nodes;
+mod rule_changes;
 mod rules;
 
 use anyhow::{Context as _, Result};

@@ -115,6 +115,7 @@ fn a_rule_too_large_for_any_shard_is_refused_with_the_limit() -> Result<()> {
         let request = pb::PutRuleRequest {
             pattern: "big.>".to_owned(),
             rules: Some(rules(SHARE + 1)),
+            ..Default::default()
         };
         let status = cluster.topic_admin(1).await?.put_rule(request).await;
         let status = status.err().context("the rule was accepted")?;

@@ -112,6 +112,7 @@ fn only_clients_that_may_publish_to_such_a_pattern_may_send_large_frames() -> Re
         let rule = pb::PutRuleRequest {
             pattern: "files.*".to_owned(),
             rules: Some(large(pb::Rules::default())),
+            ..Default::default()
         };
         let rule = authorized(rule, cluster.operator())?;
         cluster.topic_admin(0).await?.put_rule(rule).await?;

@@ -123,9 +123,14 @@ fn request(path: &str) -> Vec<u8> {
         "PutRule" => pb::PutRuleRequest {
             pattern: topic(),
             rules: Some(pb::Rules::default()),
+            ..Default::default()
         }
         .encode_to_vec(),
-        "DeleteRule" => pb::DeleteRuleRequest { pattern: topic() }.encode_to_vec(),
+        "DeleteRule" => pb::DeleteRuleRequest {
+            pattern: topic(),
+            ..Default::default()
+        }
+        .encode_to_vec(),
         "DrainNode" => pb::DrainNodeRequest { node: node() }.encode_to_vec(),
         "RemoveNode" => pb::RemoveNodeRequest {
             node: node(),
@@ -137,9 +142,21 @@ fn request(path: &str) -> Vec<u8> {
             new: "n2".to_owned(),
         }
         .encode_to_vec(),
+        "ChangeRule" => pb::ChangeRuleRequest {
+            change: Some(pb::change_rule_request::Change::Delete(
+                pb::DeleteRuleRequest {
+                    pattern: topic(),
+                    ..Default::default()
+                },
+            )),
+        }
+        .encode_to_vec(),
         "WeighRules" => pb::WeighRulesRequest {
             change: Some(pb::weigh_rules_request::Change::Delete(
-                pb::DeleteRuleRequest { pattern: topic() },
+                pb::DeleteRuleRequest {
+                    pattern: topic(),
+                    ..Default::default()
+                },
             )),
         }
         .encode_to_vec(),

@@ -213,6 +213,7 @@ async fn start(nodes: usize, dir: &std::path::Path, shards: u32) -> Result<Proce
             }),
             ..pb::Rules::default()
         }),
+        ..Default::default()
     };
     wait::until("the retention rule", TIMEOUT, || async {
         let mut admin = grpc::topic_admin(&cluster.nodes[0].node.grpc).await?;

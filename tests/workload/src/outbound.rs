@@ -88,6 +88,7 @@ impl OutboundReaders {
                 push_after: Some(Duration::from_secs(1).try_into()?),
                 ..pb::Rules::default()
             }),
+            ..Default::default()
         };
         let mut rules = TopicAdminClient::new(channel.clone());
         rules.put_rule(rule).await.context("the push rule")?;

@@ -10,6 +10,7 @@ use fanfare_core::link::ReadError;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Epoch;
 use fanfare_core::rule::{Class, RuleLayer};
+use fanfare_core::rule_change::SAMPLED_TOPICS;
 use fanfare_core::shard::{NoFiles, Reading, RuleChange, RuleImpact, Shard, TopicInfo};
 use fanfare_rpc::topics::Preview;
 
@@ -20,8 +21,6 @@ use crate::ledger::Ledger;
 
 /// The number of ephemeral streams read per lock of the ledger, which blocks their updates.
 const LEDGER_BATCH: usize = 1_000;
-/// The number of a shard's topics for which a preview reads files. The rest is estimated from them.
-const MAX_COUNTED: u64 = 2_000;
 
 /// Returns the current state of a topic, if it exists.
 pub(super) async fn get(
@@ -266,9 +265,13 @@ impl Counting {
             Some(reading) => {
                 let (limits, last) = (Limits::from(&rules), self.table.retain_last(&info.name));
                 reading.excess(&NoFiles, limits, last).unwrap_or_else(|_| {
-                    match self.counted.0 + (self.on_disk.len() as u64) < MAX_COUNTED {
-                        true => self.on_disk.push((reading, limits, last)),
-                        false => self.uncounted += 1,
+                    // A change is made without confirmation if it drops nothing, so that result
+                    // must not be an estimate.
+                    let has_loss = self.impact.messages > 0 || self.counted.1.messages > 0;
+                    if has_loss && self.counted.0 + self.on_disk.len() as u64 >= SAMPLED_TOPICS {
+                        self.uncounted += 1;
+                    } else {
+                        self.on_disk.push((reading, limits, last));
                     }
                     0
                 })

@@ -102,7 +102,7 @@ pub(super) fn add_pattern_rules(rows: &mut [TopicRow], view: &View) {
         row.max_payload = view.rules.max_payload(&row.info.name);
         row.push_after = view.rules.push_after(&row.info.name).filter(|_| is_durable);
         let pattern = view.rules.rules_of(&row.info.name);
-        row.newer_rules = pattern.map(TopicRow::newer_rules_in).unwrap_or_default();
+        row.newer_rules = TopicRow::newer_rules_in(&pattern.unwrap_or_default());
     }
 }
 

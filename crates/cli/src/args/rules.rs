@@ -1,6 +1,6 @@
 //! The flags of topic rules, one for each of their definitions.
 
-use clap::builder::{PossibleValuesParser, TypedValueParser as _, ValueParser};
+use clap::builder::{BoolValueParser, PossibleValuesParser, TypedValueParser as _, ValueParser};
 use clap::{Arg, ArgGroup, ArgMatches, Args, Command, Error, FromArgMatches, value_parser};
 use fanfare_core::level::ON_DISK;
 use fanfare_core::rule::{DEFINITIONS, Definition, Kind, PatternRules, Value, parse_age};
@@ -50,12 +50,17 @@ fn flag(rule: &Definition) -> Arg {
         Kind::Size(_) => ("SIZE", size.map(Value::Number).into()),
         Kind::Age(_) => ("TIME", parse_age.map(Value::Age).into()),
         Kind::Delay(_) => ("TIME", delay.into()),
+        Kind::Switch(_) => ("BOOL", BoolValueParser::new().map(Value::Switch).into()),
     };
     // Clap needs static names, and a process defines its flags only a few times.
     let (long, upper): (&str, &str) = (rule.flag().leak(), rule.name.to_uppercase().leak());
     let flag = Arg::new(rule.name).long(long).help(rule.help);
     let flag = flag.value_name(if rule.level < ON_DISK { upper } else { unit });
-    flag.value_parser(parser)
+    let flag = flag.value_parser(parser);
+    if matches!(rule.kind, Kind::Switch(_)) {
+        return flag.num_args(0..=1).default_missing_value("true");
+    }
+    flag
 }
 
 /// Parses a size in the syntax of a node's configuration file.

@@ -68,12 +68,14 @@ Examples:
   fanfare topic set 'profile.*' --retain-last 1
   fanfare topic set 'user.*.inbox' --push-after 10s
   fanfare topic set 'documents.>' --max-payload 1MiB --retain-bytes 64MiB
+  fanfare topic set 'tenant.big.>' --retain-age 365d --inherit
 
 Rules that you omit are unchanged. If the change would drop messages, the command prints how \
 many and, in a terminal, asks for confirmation.
 
 If several patterns match a topic, the most specific one applies. A new pattern starts with the rules that \
-applied to its topics before.")]
+applied to its topics before. If those come from several patterns, it gets --inherit, which needs feature \
+level 11. `--inherit false` prevents that.")]
     Set {
         /// Name of a topic, or a pattern such as `chat.>`.
         pattern: String,

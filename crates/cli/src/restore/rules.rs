@@ -131,7 +131,7 @@ fn rules_of(line: &Value, member: &str) -> Result<PatternRules, Failure> {
             _ => set_rule(&mut rules, name, value).map_err(Failure::Usage)?,
         }
     }
-    Ok(rules)
+    Ok(rules.normalized())
 }
 
 /// Like [`rules_of`], for the defaults or for the rules of one topic.
@@ -182,7 +182,9 @@ mod tests {
         let mut all = PatternRules::new(layer, Some(Duration::from_secs(90)));
         (all.retain_last, all.max_payload) = (Some(3), Some(1 << 20));
         all.push_after = Some(PushAfter::Delay(Duration::ZERO));
-        for rules in [all, PatternRules::default()] {
+        let mut inheriting = PatternRules::default();
+        (inheriting.inherit, inheriting.push_after) = (Some(true), Some(PushAfter::Off));
+        for rules in [all, inheriting, PatternRules::default()] {
             assert_eq!(read(&rules_json(&rules)).unwrap(), rules);
         }
     }

@@ -195,9 +195,8 @@ async fn check(
 fn note_surprises(plan: &Plan<'_>, table: &RuleTable) {
     for change in &plan.changes {
         if let Change::Put { pattern, new, .. } = change {
-            for warning in
-                retention::file_warnings(&new.rules, &table.over_defaults(&new.rules.rules))
-            {
+            let effective = table.over_defaults(&table.rules_covering(pattern).rules);
+            for warning in retention::file_warnings(&new.rules, &effective) {
                 output::note(&format!("{pattern}: {warning}"));
             }
         }
@@ -214,10 +213,15 @@ async fn execute(admin: &Admin, plan: &Plan<'_>) -> Result<(), AdminError> {
     if let Some(defaults) = &plan.interim_defaults {
         admin.set_defaults(defaults).await?;
     }
+    for (pattern, rules) in plan.pattern_steps() {
+        match rules {
+            Some(rules) => admin.put_pattern(pattern, &rules).await?,
+            None => admin.delete_rule(pattern).await?,
+        }
+    }
     for change in &plan.changes {
         match *change {
-            Change::Put { pattern, new, .. } => admin.put_pattern(pattern, &new.rules).await?,
-            Change::Delete { pattern, .. } => admin.delete_rule(pattern).await?,
+            Change::Put { .. } | Change::Delete { .. } => {}
             Change::Defaults { new, .. } => admin.set_defaults(&new.rules).await.map(drop)?,
             Change::Policy { new, .. } => admin.set_create_policy(new).await?,
         }

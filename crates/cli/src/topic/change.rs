@@ -2,8 +2,8 @@
 //! reported, and must be confirmed on a terminal.
 
 use fanfare_client::{
-    Admin, AdminError, Code, PatternRules, RuleChange, RuleImpact, RuleLayer, TopicName,
-    TopicPattern, TopicRow,
+    Admin, AdminError, Code, PatternRules, RuleChange, RuleImpact, RuleLayer, RuleOptions,
+    TopicName, TopicPattern, TopicRow,
 };
 use fanfare_core::rule::RuleTable;
 use serde_json::{Value, json};
@@ -56,6 +56,11 @@ async fn set_pattern(
     let mut table = RuleTable::default();
     table.defaults = default_layer::current(admin).await?;
     let existing = admin.patterns().await?;
+    for (other, rules) in &existing {
+        // The cluster's table has the same capacity, so every pattern fits.
+        let _fits = table.put(other.clone(), rules.clone());
+    }
+    let typed = &with_inheritance(admin, pattern, typed, &table).await?;
     let (rules, from) = typed.merged(pattern, &existing);
     let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
     let impact = estimate_impact(admin, &change).await?;
@@ -65,10 +70,51 @@ async fn set_pattern(
     if let Some(from) = from {
         output::note(&format!("the other rules are those of `{from}`"));
     }
-    let effective = table.over_defaults(&own.with(&rules.rules));
+    let _fits = table.put(pattern.clone(), rules.clone());
+    let combined = table.rules_covering(pattern);
+    let effective = table.over_defaults(&own.with(&combined.rules));
     retention::warn(&typed.rules, &effective);
-    retention::warn_about_pattern(typed, &rules, &effective);
+    retention::warn_about_pattern(typed, &combined, &effective);
     print_result(impact, &rule(pattern, &rules, json), json)
+}
+
+/// Adds `inherit` to the rules of a new pattern that would otherwise hide the rules of another one.
+async fn with_inheritance(
+    admin: &Admin,
+    pattern: &TopicPattern,
+    typed: &PatternRules,
+    table: &RuleTable,
+) -> Result<PatternRules, AdminError> {
+    let is_new = table.rows().iter().all(|(have, _)| have != pattern);
+    let is_open = is_new && typed.inherit.is_none();
+    let Some(hidden) = table.hidden_by(pattern).filter(|_| is_open) else {
+        return Ok(typed.clone());
+    };
+    let mut inheriting = typed.clone();
+    inheriting.inherit = Some(true);
+    let dry_run = RuleOptions::default().dry_run();
+    match admin
+        .change_pattern(pattern, Some(&inheriting), dry_run)
+        .await
+    {
+        Ok(_) => {
+            output::note(&format!(
+                "each topic inherits the other rules from less specific patterns, such as `{hidden}`"
+            ));
+            Ok(inheriting)
+        }
+        Err(AdminError::Refused(why))
+            if why.problem.code.as_str() == "unsupported"
+                || why.problem.field.as_deref() == Some("inherit") =>
+        {
+            output::note(&format!(
+                "warning: the rules of `{hidden}` will no longer apply to the topics of `{pattern}`. Inheriting \
+                 them needs feature level 11: see `fanfare cluster upgrade`"
+            ));
+            Ok(typed.clone())
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// Deletes the rules of a pattern or, if there is no such pattern, a topic's own rules.

@@ -2,8 +2,9 @@
 
 use std::fmt::Display;
 
+use fanfare_types::rule_change::Dropped;
 use http::Method;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 
 use super::{Management, Paged, Request};
@@ -26,7 +27,8 @@ impl Management {
         self.request(Method::GET, "rules")
     }
 
-    /// Replaces the rules of a pattern. Rules that are `None` are unset.
+    /// Replaces the rules of a pattern. Rules that are `None` are unset, and stored messages beyond
+    /// the new limits are dropped, unless [`may_drop`](Request::may_drop) forbids that.
     pub fn set_rule(&self, pattern: impl Display, rules: &RuleSet) -> Request<Rule> {
         self.request(Method::PUT, "rules")
             .with("pattern", pattern)
@@ -38,6 +40,32 @@ impl Management {
         self.request(Method::DELETE, "rules")
             .with("pattern", pattern)
     }
+}
+
+/// The response to a change of a pattern's rules.
+pub trait RulesChanged {}
+
+impl RulesChanged for Rule {}
+impl RulesChanged for Deleted {}
+
+// An older node refuses these parameters with `invalid_argument`, and changes nothing.
+impl<T: RulesChanged> Request<T> {
+    /// Returns the same response, but changes nothing.
+    pub fn dry_run(self) -> Self {
+        self.with("dry_run", true)
+    }
+
+    /// With `false`, the change fails with `expectation_failed` unless it is known to drop nothing.
+    pub fn may_drop(self, may_drop: bool) -> Self {
+        if may_drop {
+            return self;
+        }
+        self.with("may_drop", false)
+    }
+}
+
+fn read_dropped<'de, D: Deserializer<'de>>(member: D) -> Result<Dropped, D::Error> {
+    Option::<u64>::deserialize(member).map(Dropped::from)
 }
 
 impl Paged for Topics {}
@@ -65,9 +93,12 @@ pub struct RuleSet {
     pub dedup_age: Option<String>,
     pub html: Option<String>,
     pub forget_after: Option<String>,
-    // Nodes of earlier releases refuse the name, even with `null`.
+    // Nodes of earlier releases refuse these names, even with `null`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push_after: Option<String>,
+    /// Whether the unset rules of a pattern come from less specific patterns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inherit: Option<bool>,
 }
 
 /// A pattern and its rules.
@@ -77,6 +108,9 @@ pub struct Rule {
     pub pattern: String,
     #[serde(flatten)]
     pub rules: RuleSet,
+    /// What setting the rules has dropped. It is `Nothing` in a list, and from an older node.
+    #[serde(default, deserialize_with = "read_dropped")]
+    pub dropped: Dropped,
 }
 
 /// All rules of a cluster.
@@ -95,6 +129,9 @@ pub struct RuleList {
 #[non_exhaustive]
 pub struct Deleted {
     pub pattern: String,
+    /// What deleting the rules has dropped. It is `Nothing` from an older node.
+    #[serde(default, deserialize_with = "read_dropped")]
+    pub dropped: Dropped,
 }
 
 /// A page of topics.

@@ -96,12 +96,7 @@ async fn ensure(state: &EdgeState, name: TopicName, rules: RuleLayer) -> Result<
 
 /// Removes the limits that the topic's pattern sets, and a size that the shard has no room for.
 fn applicable(view: &View, name: &TopicName, mut rules: RuleLayer) -> RuleLayer {
-    let row = view
-        .rules
-        .rows()
-        .iter()
-        .rfind(|(pattern, _)| pattern.matches(name));
-    if let Some((_, configured)) = row {
+    if let Some(configured) = view.rules.rules_of(name) {
         let set = &configured.rules;
         rules.retain_count = rules.retain_count.filter(|_| set.retain_count.is_none());
         rules.retain_bytes = rules.retain_bytes.filter(|_| set.retain_bytes.is_none());

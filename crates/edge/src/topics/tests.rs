@@ -128,7 +128,9 @@ async fn rules_are_checked_against_the_budget_of_each_shard_and_then_kept() {
     // Two shards on each node.
     let fits = 1 << 19;
     let pattern: TopicPattern = "chat.>".parse().unwrap();
-    let put = |rules: RuleLayer| admin.put_rule(caller(), pattern.clone(), rules.into());
+    let change =
+        |rules| admin.change_rule(caller(), pattern.clone(), rules, RuleOptions::default());
+    let put = |rules: RuleLayer| change(Some(rules.into()));
     for (rules, field, detail) in [
         (retain(0), "retain_count", ""),
         (bytes(fits + 1), "retain_bytes", "at most 512 KiB"),
@@ -143,7 +145,7 @@ async fn rules_are_checked_against_the_budget_of_each_shard_and_then_kept() {
     assert!(keeper.0.lock().is_empty());
     put(bytes(fits)).await.unwrap();
     assert_eq!(*keeper.0.lock(), std::slice::from_ref(&pattern));
-    admin.delete_rule(caller(), pattern).await.unwrap();
+    change(None).await.unwrap();
     assert!(keeper.0.lock().is_empty());
     let unknown = Caller {
         authorization: Some("Bearer x".to_owned()),
@@ -176,4 +178,24 @@ async fn a_topic_is_deleted_with_its_presence_events_even_if_it_has_no_messages(
         let found = admin.get(caller(), topic(name)).await;
         assert_eq!(found.is_ok(), remains, "{name}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_that_cannot_be_counted_is_reported_and_stops_only_a_change_that_may_not_drop() {
+    let (fixture, admin, keeper) = start().await;
+    let put = |options| {
+        let pattern = "chat.>".parse().unwrap();
+        admin.change_rule(caller(), pattern, Some(retain(5).into()), options)
+    };
+    let plain = RuleOptions::default();
+    assert_eq!(put(plain.dry_run()).await.unwrap(), Dropped::Nothing);
+    fixture.cluster.elect(None);
+    assert_eq!(put(plain.dry_run()).await.unwrap(), Dropped::Uncountable);
+    assert_eq!(
+        code(put(plain.may_drop(false))).await,
+        Code::ExpectationFailed
+    );
+    assert!(keeper.0.lock().is_empty());
+    assert_eq!(put(plain).await.unwrap(), Dropped::Uncountable);
+    assert_eq!(keeper.0.lock().len(), 1);
 }

@@ -1,28 +1,31 @@
 //! Rules as named values, such as `retain_age` and `"30d"`.
 
 use bytesize::ByteSize;
-use fanfare_core::rule::{self, DEFINITIONS, Definition, Kind, PatternRules, PushAfter, parse_age};
+use fanfare_core::rule::{self, DEFINITIONS, Definition, Kind, PatternRules, parse_age};
 use serde_json::Value;
 
 /// Describes the rules that are set. [`set_rule`] accepts each member.
 pub fn rules(rules: &PatternRules) -> Value {
     let members = Definition::set_in(rules).map(|(rule, value)| {
-        if let rule::Value::Number(number) = value {
-            return (rule.name, Value::from(number));
-        }
-        (rule.name, value.to_string().into())
+        let json = match value {
+            rule::Value::Number(number) => Value::from(number),
+            rule::Value::Switch(is_on) => Value::from(is_on),
+            rule::Value::Word(_) | rule::Value::Age(_) | rule::Value::Delay(_) => {
+                Value::from(value.to_string())
+            }
+        };
+        (rule.name, json)
     });
     members.collect()
 }
 
-/// Sets one rule, unless the value is `null` or `off`. Its range is not checked.
+/// Sets one rule, unless the value is `null`. Its range is not checked. What `off` means depends on
+/// `inherit`, so call [`PatternRules::normalized`] after the last rule.
 pub fn set_rule(pattern: &mut PatternRules, name: &str, value: &Value) -> Result<(), String> {
     let rule = Definition::named(name).ok_or_else(|| unknown(name))?;
     if !value.is_null() {
         let value = read(rule.kind, value).map_err(|why| format!("`{name}`: {why}"))?;
-        if value != rule::Value::Delay(PushAfter::Off) {
-            rule.set(pattern, value);
-        }
+        rule.set(pattern, value);
     }
     Ok(())
 }
@@ -62,6 +65,10 @@ fn read(kind: Kind, value: &Value) -> Result<rule::Value, String> {
         Kind::Delay(_) => {
             let why = r#"expected "off", or a time with its unit in quotes, such as "10s""#;
             rule::Value::Delay(text.ok_or(why)?.parse()?)
+        }
+        Kind::Switch(_) => {
+            let why = "expected true or false, without quotes";
+            rule::Value::Switch(value.as_bool().ok_or(why)?)
         }
     })
 }

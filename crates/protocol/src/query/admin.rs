@@ -3,6 +3,7 @@
 use fanfare_types::code::Code;
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::receipt::Refusal;
+use fanfare_types::rule_change::RuleOptions;
 
 use super::SingleParameters;
 use super::delete::{parameters, required};
@@ -23,6 +24,10 @@ impl<'a> AdminQuery<'a> {
         // A script whose variable is empty must not get the sessions of all users.
         if given.get("subject") == Some("") {
             return Err(refused("subject", "must not be empty"));
+        }
+        // Nor may it make a real change, or one that drops messages.
+        for guard in ["dry_run", "may_drop"] {
+            given.flag(guard)?;
         }
         given.0.retain(|(_, value)| !value.is_empty());
         Ok(Self(given))
@@ -48,6 +53,14 @@ impl<'a> AdminQuery<'a> {
     pub fn pattern(&self) -> Result<TopicPattern, Refusal> {
         let pattern = self.required("pattern")?.parse::<TopicPattern>();
         pattern.map_err(|why| Refusal::new(Code::InvalidTopic, why.to_string()).field("pattern"))
+    }
+
+    /// Returns the parameters `dry_run` and `may_drop`.
+    pub fn rule_options(&self) -> RuleOptions {
+        let mut options = RuleOptions::default();
+        options.dry_run = self.get("dry_run") == Some("true");
+        options.may_drop = self.get("may_drop") != Some("false");
+        options
     }
 
     /// Returns the parameter `limit`.

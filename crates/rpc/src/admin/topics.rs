@@ -11,7 +11,7 @@ use fanfare_types::receipt::Refusal;
 use fanfare_types::rule::{
     Class, CreatePolicy, Definition, PatternRules, PushAfter, RuleLayer, Rules,
 };
-use fanfare_types::rule_change::{RuleChange, RuleImpact};
+use fanfare_types::rule_change::{Dropped, RuleChange, RuleImpact, RuleOptions};
 
 use crate::caller::{Caller, Reply};
 use crate::convert::wire::{wire, wire_inner};
@@ -53,11 +53,15 @@ pub trait TopicAdmin: Send + Sync + 'static {
     /// Returns the impact that a rule change would have on existing topics.
     fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<RuleImpact>;
 
-    /// Sets the rules for all topics that match `pattern`.
-    fn put_rule(&self, caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()>;
-
-    /// Deletes the rules of a pattern. It is not an error if there are none.
-    fn delete_rule(&self, caller: Caller, pattern: TopicPattern) -> Reply<()>;
+    /// Sets the rules for all topics that match `pattern`, or deletes them if `rules` is `None`.
+    /// Deleting fails with `invalid_argument` if the pattern has none.
+    fn change_rule(
+        &self,
+        caller: Caller,
+        pattern: TopicPattern,
+        rules: Option<PatternRules>,
+        options: RuleOptions,
+    ) -> Reply<Dropped>;
 
     /// Returns all patterns and their rules, from the least to the most specific.
     fn list_rules(&self, caller: Caller) -> Reply<Vec<(TopicPattern, PatternRules)>>;
@@ -71,7 +75,7 @@ pub trait TopicAdmin: Send + Sync + 'static {
     /// Waits briefly until all shards use the current rules.
     fn await_rules(&self, caller: Caller) -> Reply<()>;
 
-    /// Fails if `put_rule` would refuse these rules as invalid.
+    /// Fails if `change_rule` would refuse these rules as invalid.
     fn check_rule(&self, caller: Caller, rules: PatternRules) -> Reply<()>;
 
     /// Returns whether topics are created by their first message, after setting that to `new`.

@@ -39,6 +39,8 @@ impl From<&PatternRules> for stored::Rule {
             retain_last: rules.retain_last,
             max_payload: rules.max_payload,
             push_after_ns,
+            inherit: rules.inherits(),
+            push_off: turns_push_off(rules),
         }
     }
 }
@@ -52,7 +54,8 @@ impl TryFrom<stored::Rule> for PatternRules {
         let mut rules = Self::new(layer, raw.forget_after_ns.map(Duration::from_nanos));
         (rules.retain_last, rules.max_payload) = (raw.retain_last, raw.max_payload);
         let delay = raw.push_after_ns.map(Duration::from_nanos);
-        rules.push_after = delay.map(PushAfter::Delay);
+        rules.push_after = push_after(delay, raw.push_off && raw.inherit)?;
+        rules.inherit = raw.inherit.then_some(true);
         Ok(rules)
     }
 }
@@ -72,6 +75,8 @@ impl From<&PatternRules> for v1::Rules {
             retain_last: all.retain_last,
             max_payload: all.max_payload,
             push_after: all.push_delay().to_wire(),
+            inherit: all.inherits(),
+            push_off: turns_push_off(all),
         }
     }
 }
@@ -94,7 +99,25 @@ impl TryFrom<v1::Rules> for PatternRules {
         let mut rules = Self::new(layer, forget_after);
         (rules.retain_last, rules.max_payload) = (raw.retain_last, raw.max_payload);
         let delay: Option<Duration> = Wire::from_field(raw.push_after, "push_after")?;
-        rules.push_after = delay.map(PushAfter::Delay);
+        rules.push_after = push_after(delay, raw.push_off && raw.inherit)?;
+        rules.inherit = raw.inherit.then_some(true);
         Ok(rules)
     }
+}
+
+/// Returns true if `off` has to be sent, because an absent `push_after` would be inherited.
+fn turns_push_off(rules: &PatternRules) -> bool {
+    rules.inherits() && rules.push_after == Some(PushAfter::Off)
+}
+
+fn push_after(delay: Option<Duration>, is_off: bool) -> Result<Option<PushAfter>, Malformed> {
+    if is_off && delay.is_some() {
+        return Err(Malformed::new(
+            "push_off",
+            "cannot be combined with `push_after`",
+        ));
+    }
+    Ok(delay
+        .map(PushAfter::Delay)
+        .or(is_off.then_some(PushAfter::Off)))
 }

@@ -276,13 +276,18 @@ pub(crate) fn pattern_rules() -> impl Strategy<Value = PatternRules> {
         option::of(number()),
         option::of(number()),
         age(),
+        option::of(select(vec![None, Some(PushAfter::Off)])),
     );
-    fields.prop_map(|(rules, after, retain_last, max_payload, push_after)| {
-        let mut rules = PatternRules::new(rules, after);
-        (rules.retain_last, rules.max_payload) = (retain_last, max_payload);
-        rules.push_after = push_after.map(PushAfter::Delay);
-        rules
-    })
+    fields.prop_map(
+        |(rules, after, retain_last, max_payload, push_after, inherited)| {
+            let mut rules = PatternRules::new(rules, after);
+            (rules.retain_last, rules.max_payload) = (retain_last, max_payload);
+            // Only a pattern that inherits stores `off`.
+            rules.push_after = push_after.map(PushAfter::Delay).or(inherited.flatten());
+            rules.inherit = inherited.map(|_| true);
+            rules
+        },
+    )
 }
 
 fn create() -> impl Strategy<Value = CreatePolicy> {

@@ -16,6 +16,7 @@ use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copy, Findings, Verdict};
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, Rules};
+use fanfare_core::rule_change::{Dropped, RuleOptions};
 use fanfare_core::shard::{At, RuleChange, RuleImpact};
 use fanfare_core::testing::{self, shard_row, topic, trimmed};
 use fanfare_host::Connector as _;
@@ -320,14 +321,21 @@ impl TopicAdmin for Arc<Script> {
         std::future::ready(Ok(impact)).boxed()
     }
 
-    fn put_rule(&self, _caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
-        self.rules.lock().push((pattern, rules));
-        std::future::ready(Ok(())).boxed()
-    }
-
-    fn delete_rule(&self, _caller: Caller, pattern: TopicPattern) -> Reply<()> {
-        self.rules.lock().retain(|row| row.0 != pattern);
-        std::future::ready(Ok(())).boxed()
+    /// Reports a loss unless that is forbidden, and none that can be counted for a deletion.
+    fn change_rule(
+        &self,
+        _caller: Caller,
+        pattern: TopicPattern,
+        rules: Option<PatternRules>,
+        options: RuleOptions,
+    ) -> Reply<Dropped> {
+        let dropped = Dropped::from(rules.as_ref().map(|_| u64::from(options.may_drop)));
+        if !options.dry_run {
+            let mut all = self.rules.lock();
+            all.retain(|row| row.0 != pattern);
+            all.extend(rules.map(|rules| (pattern, rules)));
+        }
+        std::future::ready(Ok(dropped)).boxed()
     }
 
     fn defaults(&self, _caller: Caller) -> Reply<Rules> {

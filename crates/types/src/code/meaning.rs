@@ -80,8 +80,9 @@ impl Code {
             ),
             Self::ExpectationFailed => (
                 "`expect` was not the topic's head: another client published first. `head` is the \
-                 current one.",
-                "Read up to `head`, decide again, and publish with the new expectation.",
+                 current one. Or a change of rules with `may_drop=false` could drop messages.",
+                "Read up to `head`, decide again, and publish with the new expectation. For rules, \
+                 follow the advice in `detail`.",
             ),
             Self::IdempotencyMismatch => (
                 "The idempotency key was already used for different content within the window.",

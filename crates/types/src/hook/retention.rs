@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::HookFilter;
 use crate::name::TopicPattern;
-use crate::rule::{Class, RuleLayer, RuleTable, Rules};
+use crate::rule::{Class, RuleTable, Rules};
 
 /// The limits of each topic of a pattern, unless the topic has rules of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,16 +41,20 @@ impl HookFilter {
 
 /// Returns the rules of the exceptions within `own`, followed by those of its other topics.
 fn rules_within<'a>(own: &'a TopicPattern, table: &'a RuleTable) -> Vec<(&'a TopicPattern, Rules)> {
-    let (mut all, mut rest) = (Vec::new(), &RuleLayer::default());
+    let mut all = Vec::new();
     for (pattern, row) in table.rows().iter().rev() {
         if pattern.covers(own) {
-            rest = &row.rules;
-            break;
-        }
-        if pattern.overlaps(own) {
-            all.push((pattern, table.over_defaults(&row.rules)));
+            if !row.inherits() {
+                break;
+            }
+        } else if pattern.overlaps(own) {
+            let rules = table.combined(|other| other.covers(pattern) || other.covers(own));
+            all.push((
+                pattern,
+                table.over_defaults(&rules.unwrap_or_default().rules),
+            ));
         }
     }
-    all.push((own, table.over_defaults(rest)));
+    all.push((own, table.over_defaults(&table.rules_covering(own).rules)));
     all
 }

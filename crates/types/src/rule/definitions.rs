@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::{Class, DAY, Html, PushAfter, RuleLayer, Slow};
-use crate::level::{FORGETS, ON_DISK, OUTBOUND};
+use crate::level::{FORGETS, INHERITS, ON_DISK, OUTBOUND};
 use crate::limit::MAX_PAYLOAD;
 
 /// The rules of a pattern: a layer for matching topics, plus settings that only a pattern can have.
@@ -24,6 +24,9 @@ pub struct PatternRules {
     pub max_payload: Option<u64>,
     /// How long a notification may stay unseen before it is pushed to devices.
     pub push_after: Option<PushAfter>,
+    /// Whether omitted rules come from the next less specific pattern that matches a topic.
+    /// `Some(false)` unsets the rule in a partial update, and is stored as an absent rule.
+    pub inherit: Option<bool>,
 }
 
 /// All rules, in the order in which they are shown.
@@ -131,6 +134,14 @@ pub static DEFINITIONS: &[Definition] = &[
         help: "Push a message's `notification` to registered devices if it is still unseen after \
                this time, from 0s to 1h, or `off` [default: off]. For durable topics only",
     },
+    Definition {
+        name: "inherit",
+        level: INHERITS,
+        kind: Kind::Switch(|all| &mut all.inherit),
+        range: None,
+        help: "Take the rules that this pattern omits from the next less specific pattern that \
+               matches each topic, instead of from the defaults",
+    },
 ];
 
 /// What is known about one rule, apart from its effect.
@@ -158,6 +169,7 @@ pub enum Kind {
     Size(fn(&mut PatternRules) -> &mut Option<u64>),
     Age(fn(&mut PatternRules) -> &mut Option<Duration>),
     Delay(fn(&mut PatternRules) -> &mut Option<PushAfter>),
+    Switch(fn(&mut PatternRules) -> &mut Option<bool>),
 }
 
 /// The value of a rule.
@@ -167,6 +179,7 @@ pub enum Value {
     Number(u64),
     Age(Duration),
     Delay(PushAfter),
+    Switch(bool),
 }
 
 /// What the ranges depend on.
@@ -204,6 +217,7 @@ impl Definition {
             Kind::Count(field) | Kind::Size(field) => field(rules).map(Value::Number),
             Kind::Age(field) => field(rules).map(Value::Age),
             Kind::Delay(field) => field(rules).map(Value::Delay),
+            Kind::Switch(field) => field(rules).map(Value::Switch),
         }
     }
 
@@ -216,6 +230,7 @@ impl Definition {
             (Kind::Count(field) | Kind::Size(field), Value::Number(n)) => *field(rules) = Some(n),
             (Kind::Age(field), Value::Age(age)) => *field(rules) = Some(age),
             (Kind::Delay(field), Value::Delay(delay)) => *field(rules) = Some(delay),
+            (Kind::Switch(field), Value::Switch(is_on)) => *field(rules) = Some(is_on),
             _ => {}
         }
     }
@@ -226,7 +241,7 @@ impl Value {
     pub fn time(&self) -> Option<Duration> {
         match *self {
             Self::Age(time) | Self::Delay(PushAfter::Delay(time)) => Some(time),
-            Self::Word(_) | Self::Number(_) | Self::Delay(PushAfter::Off) => None,
+            Self::Word(_) | Self::Number(_) | Self::Delay(PushAfter::Off) | Self::Switch(_) => None,
         }
     }
 }

@@ -19,6 +19,7 @@ impl fmt::Display for Value {
             Self::Number(number) => write!(f, "{number}"),
             Self::Age(time) => f.write_str(&age(*time)),
             Self::Delay(delay) => write!(f, "{delay}"),
+            Self::Switch(is_on) => write!(f, "{is_on}"),
         }
     }
 }
@@ -67,7 +68,7 @@ impl fmt::Display for BadRule {
                 let unit = age.trim_start_matches(|c: char| c.is_ascii_digit());
                 format!("{} {unit}", age.trim_end_matches(unit))
             }
-            Some(Kind::Word { .. } | Kind::Count(_)) | None => limit.to_string(),
+            Some(Kind::Word { .. } | Kind::Count(_) | Kind::Switch(_)) | None => limit.to_string(),
         };
         let (low, high) = (shown(low), shown(high));
         write!(f, "`{rule}` must be from {low} to {high}")

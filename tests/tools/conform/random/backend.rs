@@ -76,6 +76,7 @@ impl Backend {
             let request = pb::PutRuleRequest {
                 pattern: pattern.to_owned(),
                 rules: Some(rules),
+                ..Default::default()
             };
             let mut admin = grpc::topic_admin(&node.grpc).await?;
             admin.put_rule(self.authorized(request)?).await?;

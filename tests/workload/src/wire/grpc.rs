@@ -64,6 +64,7 @@ pub async fn retain(
             retain_bytes: bytes.into(),
             ..pb::Rules::default()
         }),
+        ..Default::default()
     };
     let mut admin = topic_admin(address).await?;
     let set = admin.put_rule(request).await;

@@ -3,6 +3,7 @@
 
 use fanfare_client::{PatternRules, RuleChange, RuleImpact, TopicRow};
 use fanfare_core::rule::{Class, RuleTable};
+use fanfare_core::rule_change::SAMPLED_TOPICS;
 use futures_util::future::try_join_all;
 
 use crate::connection::RetryingAdmin;
@@ -11,12 +12,11 @@ use crate::scan::Topics;
 /// With more topics than this, counting would take minutes.
 const MAX_TOPICS: usize = 200_000;
 const CONCURRENT_TOPICS: usize = 32;
-/// A node reads the files of this many topics of a shard, and estimates the others from them.
-const SAMPLED_TOPICS: u64 = 2_000;
 
 /// Returns true if the sum of the impacts of single changes shows whether messages are dropped.
 pub fn is_conclusive(sum: RuleImpact, changes: usize) -> bool {
     match sum.messages {
+        // An older release reports no loss if its sample has none.
         0 => sum.topics + sum.others <= SAMPLED_TOPICS,
         // One change may retain what another would drop by itself.
         _ => changes == 1,

@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 
 use fanfare_core::name::TopicPattern;
-use fanfare_core::rule::{CreatePolicy, Definition, Kind, PatternRules, RuleLayer, RuleTable};
+use fanfare_core::rule::{
+    Class, CreatePolicy, Definition, Kind, PatternRules, RuleLayer, RuleTable,
+};
 use fanfare_server::admin_json;
 use fanfare_server::rules_file::{RulesFile, Section};
 use serde_json::{Value, json};
@@ -90,14 +92,41 @@ impl<'a> Plan<'a> {
         }
     }
 
+    /// Returns the rules to set, or to delete if they are `None`, in the order of the calls.
+    ///
+    /// A pattern that begins to inherit a rule exposes its topics to less specific patterns, as its
+    /// deletion would. So it keeps its old value until those patterns have their new rules.
+    pub fn pattern_steps(&self) -> Vec<(&'a TopicPattern, Option<PatternRules>)> {
+        let (mut steps, mut exposing) = (Vec::new(), Vec::new());
+        for change in &self.changes {
+            match *change {
+                Change::Put { pattern, old, new } => {
+                    let interim = interim_rules(old, &new.rules);
+                    if interim != new.rules {
+                        exposing.push((pattern, Some(new.rules.clone())));
+                    }
+                    if old != Some(&interim) {
+                        steps.push((pattern, Some(interim)));
+                    }
+                }
+                Change::Delete { pattern, .. } => exposing.push((pattern, None)),
+                Change::Defaults { .. } | Change::Policy { .. } => {}
+            }
+        }
+        exposing.sort_by(|a, b| a.0.cmp_specific(b.0));
+        steps.extend(exposing);
+        steps
+    }
+
     /// Returns true if the changes may drop more together than one by one: a topic may fall back on
     /// a rule or on defaults that change too.
     pub fn has_combined_effects(&self) -> bool {
-        let (mut changed, mut deleted, mut lowers_defaults) = (Vec::new(), Vec::new(), false);
+        let (mut changed, mut exposing, mut lowers_defaults) = (Vec::new(), Vec::new(), false);
         for change in &self.changes {
             match *change {
+                Change::Put { pattern, new, .. } if new.rules.inherits() => exposing.push(pattern),
                 Change::Put { pattern, .. } => changed.push(pattern),
-                Change::Delete { pattern, .. } => deleted.push(pattern),
+                Change::Delete { pattern, .. } => exposing.push(pattern),
                 Change::Defaults { old, new } => {
                     let new = new.rules.with(old);
                     lowers_defaults = new.retain_count < old.retain_count
@@ -107,13 +136,13 @@ impl<'a> Plan<'a> {
                 Change::Policy { .. } => {}
             }
         }
-        changed.extend(deleted.iter().copied());
+        changed.extend(exposing.iter().copied());
         let overlaps = |one: &TopicPattern| {
             changed
                 .iter()
                 .any(|other| *other != one && other.overlaps(one))
         };
-        deleted.into_iter().any(overlaps) || (lowers_defaults && !changed.is_empty())
+        exposing.into_iter().any(overlaps) || (lowers_defaults && !changed.is_empty())
     }
 
     /// Returns the rules that a cluster with these patterns and defaults has after the changes.
@@ -147,6 +176,21 @@ impl<'a> Plan<'a> {
         let is_new = |change: &&Change<'_>| matches!(change, Change::Put { old: None, .. });
         self.changes.iter().filter(is_new).count()
     }
+}
+
+/// Returns the new rules of a pattern, with its old values for those that it will inherit.
+fn interim_rules(old: Option<&PatternRules>, new: &PatternRules) -> PatternRules {
+    let Some(old) = old.filter(|_| new.inherits()) else {
+        return new.clone();
+    };
+    let mut interim = new.with(old);
+    // A node refuses ephemeral topics with the push delay or the size of durable ones.
+    if interim.rules.class == Some(Class::Ephemeral) {
+        let valid = if new.rules.class.is_some() { new } else { old };
+        interim.push_after = valid.push_after;
+        interim.rules.retain_bytes = valid.rules.retain_bytes;
+    }
+    interim.normalized()
 }
 
 impl Change<'_> {
@@ -215,6 +259,7 @@ fn show(key: &str, value: &Value) -> String {
     match (Definition::named(key).map(|rule| rule.kind), value.as_u64()) {
         (Some(Kind::Size(_)), Some(bytes)) => fanfare_core::rule::size(bytes),
         (_, Some(number)) => number.to_string(),
+        (_, None) if value.is_boolean() => value.to_string(),
         (_, None) => value.as_str().unwrap_or("default").to_owned(),
     }
 }
@@ -248,5 +293,29 @@ mod tests {
         let interim = plan.interim_defaults.unwrap();
         assert_eq!(interim.retain_count, Some(1_000));
         assert_eq!(interim.retain_age, file.defaults.rules.retain_age);
+    }
+
+    #[test]
+    fn a_pattern_begins_to_inherit_only_after_the_wider_one_has_changed() {
+        let file = RulesFile::parse(
+            "rule = [{ pattern = 'a.>', retain_count = 9 }, { pattern = 'a.b', inherit = true }]",
+        )
+        .unwrap();
+        let patterns = [("a.>", 1), ("a.b", 9)].map(|(pattern, count)| {
+            let mut rules = PatternRules::default();
+            rules.rules.retain_count = Some(count);
+            (pattern.parse().unwrap(), rules)
+        });
+        let defaults = RuleLayer::default();
+        let plan = Plan::new(&file, &patterns, &defaults, None, false);
+        let steps = plan.pattern_steps().into_iter();
+        let steps = steps.map(|(pattern, rules)| format!("{pattern}: {}", rules.unwrap()));
+        assert_eq!(
+            Vec::from_iter(steps),
+            ["a.>: retain-count 9", "a.b: inherit true"]
+        );
+        assert!(plan.has_combined_effects());
+        let text = "~ a.b: inherit default -> true, retain_count 9 -> default";
+        assert_eq!(plan.changes[0].text(), text);
     }
 }

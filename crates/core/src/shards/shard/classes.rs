@@ -23,9 +23,10 @@ pub(super) fn may_end_streams(old: &RuleTable, new: &RuleTable) -> bool {
     streams.any(|(stream, _)| changed.iter().any(|pattern| overlap(stream, pattern)))
 }
 
+/// Returns the patterns that decide the class of their topics. One that inherits it has no effect.
 fn classes(table: &RuleTable) -> BTreeMap<&TopicPattern, Class> {
     let rows = table.rows().iter();
-    rows.map(|(pattern, configured)| (pattern, configured.rules.class.unwrap_or_default()))
+    rows.filter_map(|(pattern, configured)| Some((pattern, configured.decided_class()?)))
         .collect()
 }
 

@@ -148,6 +148,7 @@ impl Digest {
                 match value {
                     Value::Word(word) => self.text(&word),
                     Value::Number(number) => self.number(number),
+                    Value::Switch(is_on) => self.number(u64::from(is_on)),
                     Value::Age(_) | Value::Delay(_) => self.age(value.time()),
                 }
             }

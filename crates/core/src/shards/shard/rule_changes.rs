@@ -115,12 +115,16 @@ impl Shard {
                     class: None,
                     ..configured.rules.clone()
                 };
-                let ruled = table.pattern_of(name) == Some(pattern);
+                let ruled = table.patterns_of(name).any(|other| other == pattern);
                 let holds = ruled && class == info.rules.class && !rules.overlaps(&info.own);
                 (info.own.clone(), holds)
             }
             RuleChange::Pattern(pattern, None) => {
-                let holds = self.row.rules.pattern_of(name) == Some(pattern);
+                let holds = self
+                    .row
+                    .rules
+                    .patterns_of(name)
+                    .any(|other| other == pattern);
                 (info.own.clone(), holds)
             }
             RuleChange::Own { own, whole, .. } => (changed(&info.own, own, *whole), true),
@@ -129,15 +133,23 @@ impl Shard {
         (after, holds)
     }
 
-    /// Returns how many of a topic's messages exceed `rules`. For an ephemeral stream, only the
-    /// count limit can be checked here.
+    /// Returns how many of a topic's messages exceed `rules`. For an ephemeral stream, the ages
+    /// of the messages are not known here, and each is assumed to have the average size.
     fn excess(&self, info: &TopicInfo, rules: &Rules) -> u64 {
         let row = self.topics.get(&info.name);
         match row.filter(|topic| topic.class() == Class::Durable) {
             Some(topic) => topic
                 .history()
                 .excess(Limits::from(rules), self.row.running_ms),
-            None => info.retained().saturating_sub(rules.retain_count),
+            None => {
+                let average = (info.bytes / info.retained().max(1)).max(1);
+                let by_size = info
+                    .bytes
+                    .saturating_sub(rules.retain_bytes)
+                    .div_ceil(average);
+                let by_count = info.retained().saturating_sub(rules.retain_count);
+                by_count.max(by_size).min(info.retained())
+            }
         }
     }
 }

@@ -4,6 +4,7 @@ use fanfare_core::code::Code;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::PatternRules;
+use fanfare_core::rule_change::{Dropped, RuleOptions};
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -39,39 +40,72 @@ async fn list(call: AdminCall) -> Result<Value, Refusal> {
 }
 
 async fn put(call: AdminCall) -> Result<Value, Refusal> {
-    let pattern = call.query(&["pattern"])?.pattern()?;
+    let (pattern, options) = target(&call)?;
     let rules = parse(&call.body, ("pattern", pattern.as_str()))?;
     let response = describe(&pattern, &rules);
     let topics = &call.services.topics;
-    topics.put_rule(call.caller(), pattern, rules).await?;
-    topics.await_rules(call.caller()).await?;
-    Ok(response)
+    let change = topics.change_rule(call.caller(), pattern, Some(rules), options);
+    let dropped = change.await?;
+    finish(&call, options, response, dropped).await
 }
 
 async fn delete(call: AdminCall) -> Result<Value, Refusal> {
-    let pattern = call.query(&["pattern"])?.pattern()?;
+    let (pattern, options) = target(&call)?;
     let topics = &call.services.topics;
-    let deleted = match topics.delete_rule(call.caller(), pattern.clone()).await {
+    let change = topics.change_rule(call.caller(), pattern.clone(), None, options);
+    let (deleted, dropped) = match change.await {
         // The pattern is valid, so it has no rules. A repeated request must succeed too.
-        Err(refusal) if refusal.code == Code::InvalidArgument => false,
-        result => result.map(|()| true)?,
+        Err(refusal) if refusal.code == Code::InvalidArgument => (false, Dropped::Nothing),
+        result => (true, result?),
     };
-    topics.await_rules(call.caller()).await?;
-    Ok(json!({ "pattern": pattern.as_str(), "deleted": deleted }))
+    let response = json!({ "pattern": pattern.as_str(), "deleted": deleted });
+    finish(&call, options, response, dropped).await
 }
 
-/// Parses a body of rules. It may repeat the parameter of the URL, so that a listed row can be
-/// sent back.
+/// Reads the query of a change.
+fn target(call: &AdminCall) -> Result<(TopicPattern, RuleOptions), Refusal> {
+    let query = call.query(&["pattern", "dry_run", "may_drop"])?;
+    Ok((query.pattern()?, query.rule_options()))
+}
+
+/// Waits until a change is in effect, and adds the dropped messages to its response.
+async fn finish(
+    call: &AdminCall,
+    options: RuleOptions,
+    mut response: Value,
+    dropped: Dropped,
+) -> Result<Value, Refusal> {
+    if !options.dry_run {
+        call.services.topics.await_rules(call.caller()).await?;
+    }
+    match dropped {
+        Dropped::Nothing => {}
+        Dropped::Messages(messages) => response["dropped"] = messages.into(),
+        Dropped::Uncountable => response["dropped"] = Value::Null,
+    }
+    Ok(response)
+}
+
+/// Parses a body of rules. It may repeat the parameter of the URL and have `dropped`, so that a
+/// response can be sent back.
 pub(super) fn parse(body: &[u8], (key, target): (&str, &str)) -> Result<PatternRules, Refusal> {
     let mut members: Map<String, Value> = json_body::parse(body, r#"{"retain_age":"30d"}"#)?;
     if members.remove(key).is_some_and(|value| value != target) {
         return Err(invalid(key, "the body and the URL differ in this value"));
     }
+    members.remove("dropped");
+    let mut guards = ["dry_run", "may_drop"].into_iter();
+    if let Some(guard) = guards.find(|name| key == "pattern" && members.contains_key(*name)) {
+        return Err(invalid(
+            guard,
+            "this is not a rule: put it in the URL's query",
+        ));
+    }
     let mut rules = PatternRules::default();
     for (name, value) in &members {
         admin_json::set_rule(&mut rules, name, value).map_err(|why| invalid(name, why))?;
     }
-    Ok(rules)
+    Ok(rules.normalized())
 }
 
 fn describe(pattern: &TopicPattern, rules: &PatternRules) -> Value {

@@ -4,7 +4,7 @@
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::position::{Epoch, Position};
 use fanfare_types::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
-use fanfare_types::rule_change::{RuleChange, RuleImpact};
+use fanfare_types::rule_change::{Dropped, RuleChange, RuleImpact, RuleOptions};
 use tonic::transport::Channel;
 use tonic::{Request, Response};
 
@@ -13,6 +13,7 @@ use crate::client::public::PublicClient;
 use crate::convert::topics::list_to_pb;
 use crate::convert::{Malformed, pattern, required, topic};
 use crate::pb::v1 as pb;
+use crate::pb::v1::change_rule_request::Change as PatternChange;
 use crate::pb::v1::topic_admin_client::TopicAdminClient;
 use crate::pb::v1::topic_admin_server::TopicAdmin as Service;
 use crate::received::CallError;
@@ -50,8 +51,9 @@ fn change(raw: pb::WeighRulesRequest) -> Result<Preview, Malformed> {
         Change::Put(pb::PutRuleRequest {
             pattern: which,
             rules,
+            ..
         }) => RuleChange::Pattern(pattern(&which, "put.pattern")?, Some(pattern_rules(rules)?)),
-        Change::Delete(pb::DeleteRuleRequest { pattern: which }) => {
+        Change::Delete(pb::DeleteRuleRequest { pattern: which, .. }) => {
             RuleChange::Pattern(pattern(&which, "delete.pattern")?, None)
         }
         Change::Set(raw) => {
@@ -61,6 +63,49 @@ fn change(raw: pb::WeighRulesRequest) -> Result<Preview, Malformed> {
         Change::Defaults(raw) => return layer(raw.rules).map(Preview::Defaults),
     };
     Ok(Preview::Rules(change))
+}
+
+/// Implements the conversion to each response that reports the dropped messages.
+macro_rules! dropped_responses {
+    ($($response:ident),*) => {$(
+        impl From<Dropped> for pb::$response {
+            fn from(loss: Dropped) -> Self {
+                let dropped = match loss {
+                    Dropped::Messages(messages) => messages,
+                    Dropped::Nothing | Dropped::Uncountable => 0,
+                };
+                Self { dropped, uncountable: loss == Dropped::Uncountable }
+            }
+        }
+    )*};
+}
+
+dropped_responses!(PutRuleResponse, DeleteRuleResponse, ChangeRuleResponse);
+
+#[cfg(feature = "node")]
+impl Handler<dyn TopicAdmin> {
+    /// Serves `PutRule`, `DeleteRule` and `ChangeRule`.
+    async fn change_pattern<Encoded: From<Dropped>>(
+        &self,
+        request: Request<Option<PatternChange>>,
+    ) -> Rpc<Encoded> {
+        let read = |change: Option<PatternChange>| {
+            let (which, rules, dry_run, may_drop) = match required(change, "change")? {
+                PatternChange::Put(raw) => {
+                    (raw.pattern, Some(raw.rules), raw.dry_run, raw.may_drop)
+                }
+                PatternChange::Delete(raw) => (raw.pattern, None, raw.dry_run, raw.may_drop),
+            };
+            let mut options = RuleOptions::default();
+            (options.dry_run, options.may_drop) = (dry_run, may_drop.unwrap_or(true));
+            let which = pattern(&which, "pattern")?;
+            Ok((which, rules.map(pattern_rules).transpose()?, options))
+        };
+        let change = |caller, (pattern, rules, options)| {
+            self.service.change_rule(caller, pattern, rules, options)
+        };
+        self.calls.respond(request, read, change).await
+    }
 }
 
 #[cfg(feature = "node")]
@@ -120,26 +165,23 @@ impl Service for Handler<dyn TopicAdmin> {
     }
 
     async fn put_rule(&self, request: Request<pb::PutRuleRequest>) -> Rpc<pb::PutRuleResponse> {
-        let read = |raw| {
-            let pb::PutRuleRequest {
-                pattern: which,
-                rules,
-            } = raw;
-            Ok((pattern(&which, "pattern")?, pattern_rules(rules)?))
-        };
-        let put = |caller, (pattern, rules)| self.service.put_rule(caller, pattern, rules);
-        self.calls.decode_and_handle(request, read, put).await?;
-        Ok(Response::new(pb::PutRuleResponse {}))
+        let request = request.map(|raw| Some(PatternChange::Put(raw)));
+        self.change_pattern(request).await
     }
 
     async fn delete_rule(
         &self,
         request: Request<pb::DeleteRuleRequest>,
     ) -> Rpc<pb::DeleteRuleResponse> {
-        let read = |pb::DeleteRuleRequest { pattern: which }| pattern(&which, "pattern");
-        let delete = |caller, pattern| self.service.delete_rule(caller, pattern);
-        self.calls.decode_and_handle(request, read, delete).await?;
-        Ok(Response::new(pb::DeleteRuleResponse {}))
+        let request = request.map(|raw| Some(PatternChange::Delete(raw)));
+        self.change_pattern(request).await
+    }
+
+    async fn change_rule(
+        &self,
+        request: Request<pb::ChangeRuleRequest>,
+    ) -> Rpc<pb::ChangeRuleResponse> {
+        self.change_pattern(request.map(|raw| raw.change)).await
     }
 
     async fn set_rules(&self, request: Request<pb::SetRulesRequest>) -> Rpc<pb::Topic> {
@@ -182,7 +224,7 @@ impl Service for Handler<dyn TopicAdmin> {
         };
         let check = |caller, rules| self.service.check_rule(caller, rules);
         self.calls.decode_and_handle(request, read, check).await?;
-        Ok(Response::new(pb::PutRuleResponse {}))
+        Ok(Response::new(pb::PutRuleResponse::default()))
     }
 
     async fn get_create_policy(
@@ -221,12 +263,15 @@ fn put_to_pb(pattern: &TopicPattern, rules: &PatternRules) -> pb::PutRuleRequest
     pb::PutRuleRequest {
         pattern: pattern.as_str().to_owned(),
         rules: Some(rules.into()),
+        ..Default::default()
     }
 }
 
 fn delete_to_pb(pattern: &TopicPattern) -> pb::DeleteRuleRequest {
-    let pattern = pattern.as_str().to_owned();
-    pb::DeleteRuleRequest { pattern }
+    pb::DeleteRuleRequest {
+        pattern: pattern.as_str().to_owned(),
+        ..Default::default()
+    }
 }
 
 impl PublicClient {
@@ -336,6 +381,33 @@ impl PublicClient {
         self.response(self.topics().delete_rule(call))
             .await
             .map(drop)
+    }
+
+    /// Sets the rules of a pattern, or deletes them if `rules` is `None`. Older nodes lack this call.
+    pub async fn change_rule(
+        &self,
+        pattern: &TopicPattern,
+        rules: Option<&PatternRules>,
+        options: RuleOptions,
+    ) -> Result<Dropped, CallError> {
+        let (dry_run, may_drop) = (options.dry_run, Some(options.may_drop));
+        let change = Some(match rules {
+            Some(rules) => PatternChange::Put(pb::PutRuleRequest {
+                dry_run,
+                may_drop,
+                ..put_to_pb(pattern, rules)
+            }),
+            None => PatternChange::Delete(pb::DeleteRuleRequest {
+                dry_run,
+                may_drop,
+                ..delete_to_pb(pattern)
+            }),
+        });
+        let call = self.admin_request(pb::ChangeRuleRequest { change });
+        let response = self.response(self.topics().change_rule(call)).await?;
+        Ok(Dropped::from(
+            (!response.uncountable).then_some(response.dropped),
+        ))
     }
 
     /// Returns all patterns and their rules, from the least to the most specific.

@@ -79,6 +79,7 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
     let put = |rules| pb::PutRuleRequest {
         pattern: "chat.>".to_owned(),
         rules: Some(rules),
+        ..Default::default()
     };
     let html = pb::Rules {
         html: pb::Html::Verbatim.into(),
@@ -113,6 +114,7 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
     }
     let delete = |pattern: &str| pb::DeleteRuleRequest {
         pattern: pattern.to_owned(),
+        ..Default::default()
     };
     admin.delete_rule(delete("chat.>")).await.unwrap();
     let listed = ok(admin.list_rules(pb::ListRulesRequest {})).await;
@@ -313,6 +315,7 @@ async fn a_rule_change_preview_reaches_the_service_intact() {
     let put = pb::PutRuleRequest {
         pattern: pattern.clone(),
         rules: Some(rules),
+        ..Default::default()
     };
     let set = pb::SetRulesRequest {
         name: "chat.7".to_owned(),
@@ -321,7 +324,10 @@ async fn a_rule_change_preview_reaches_the_service_intact() {
     };
     let changes = [
         Change::Put(put),
-        Change::Delete(pb::DeleteRuleRequest { pattern }),
+        Change::Delete(pb::DeleteRuleRequest {
+            pattern,
+            ..Default::default()
+        }),
         Change::Set(set.clone()),
     ];
     for (topics, change) in (1..).zip(changes) {

@@ -140,6 +140,15 @@ async fn the_admin_client_decodes_the_responses() {
     let pattern: TopicPattern = "chat.>".parse().unwrap();
     let rules = PatternRules::new(rules, Some(Duration::from_secs(604_800)));
     client.put_rule(&pattern, rules.clone()).await.unwrap();
+    let dry_run = RuleOptions::default().dry_run();
+    for (new, options, dropped) in [
+        (Some(&rules), dry_run, Dropped::Messages(1)),
+        (Some(&rules), dry_run.may_drop(false), Dropped::Nothing),
+        (None, dry_run, Dropped::Uncountable),
+    ] {
+        let result = client.change_rule(&pattern, new, options).await;
+        assert_eq!(result.unwrap(), dropped);
+    }
     assert_eq!(client.rules().await.unwrap(), [(pattern, rules)]);
     let overview = client.overview().await.unwrap();
     assert_eq!(overview.nodes[0].name, "n1");

@@ -23,9 +23,9 @@ const MEANINGS = {
   push_after: "How long a notification may stay unseen before it is pushed",
 };
 
-/** @param {string} name @param {string | number} value */
+/** @param {string} name @param {string | number | boolean} value */
 function valueText(name, value) {
-  if (typeof value === "string") return value;
+  if (typeof value !== "number") return String(value);
   return name === "retain_bytes" || name === "max_payload" ? bytes(value) : count(value);
 }
 
@@ -41,14 +41,16 @@ const ruleTable = (rules, columns) => table(Object.keys(MEANINGS).filter((name) 
 export function topicRulesCard(name, signal) {
   return card("Rules", panel(signal, async (signal) => {
     const [topic, { rules, defaults }] = await Promise.all([findTopic(name, signal), request("v1/rules", {}, { signal })]);
-    // Only the most specific pattern applies, and that is the last one.
-    const matching = rules.findLast(({ pattern }) => matches(pattern, name));
+    // The most specific pattern is the last one. Those before it apply for as long as each inherits.
+    const matching = rules.filter(({ pattern }) => matches(pattern, name));
+    const applying = matching.slice(Math.max(0, matching.findLastIndex(({ inherit }) => !inherit)));
     /** @type {Rules} */
-    const effective = { ...defaults, ...matching, ...topic?.rules };
+    const effective = Object.assign({}, defaults, ...applying, topic?.rules);
     /** @param {string} rule */
     function source(rule) {
       if (topic && rule in topic.own) return "this topic";
-      return matching?.[rule] === effective[rule] ? code(matching.pattern) : "default";
+      const setter = applying.findLast((set) => rule in set);
+      return setter && setter[rule] === effective[rule] ? code(setter.pattern) : "default";
     }
     return [ruleTable(effective, { "Set by": source })];
   }).element);
@@ -69,5 +71,5 @@ export function rulesPage(_query, signal) {
       card("Defaults", hint(...prose(policy)), ruleTable(defaults)),
     ];
   });
-  return [heading("Rules", "A topic gets the rules of the most specific pattern that matches it, and otherwise the defaults."), content.element];
+  return [heading("Rules", "A topic gets the rules of the most specific pattern that matches it. Those that it omits come from the defaults or, if it inherits, from the next pattern."), content.element];
 }

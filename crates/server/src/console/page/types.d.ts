@@ -2,7 +2,7 @@
 
 type Tone = "good" | "warn" | "bad" | "plain";
 type Child = Node | string | false | null | undefined;
-type Rules = Record<string, string | number>;
+type Rules = Record<string, string | number | boolean>;
 
 type Admin = import("fanfare-client/admin").Admin;
 type Topic = import("fanfare-client/admin").Topic;

@@ -85,8 +85,10 @@ fn the_admin_api_manages_rules_topics_and_users() -> Result<()> {
         assert_eq!(user.admin().rules().await.unwrap_err().code(), "forbidden");
         let mut rules = RuleSet::default();
         rules.retain_age = Some("30d".to_owned());
-        let rule = admin.set_rule("a+b.>", &rules).await?;
+        let rule = admin.set_rule("a+b.>", &rules).may_drop(false).await?;
         assert_eq!(rule.rules, rules);
+        let tried = admin.delete_rule("a+b.>").dry_run().await?;
+        assert_eq!(tried.dropped, fanfare_client::Dropped::Nothing);
         assert!(admin.rules().await?.rules.contains(&rule));
         admin.delete_rule("a+b.>").await?;
         assert!(!admin.rules().await?.rules.contains(&rule));

@@ -1,5 +1,5 @@
 use super::*;
-use crate::rule::RuleLayer;
+use crate::rule::{PatternRules, RuleLayer};
 
 fn table(rows: &[(&str, Option<Class>)]) -> RuleTable {
     let mut table = RuleTable::default();
@@ -33,4 +33,17 @@ fn only_a_pattern_that_overlaps_an_ephemeral_one_can_end_its_streams() {
         ("live.a.b", None)
     ]));
     assert!(ended(&[("live.>", live), ("news", None), ("*.a", None)]));
+}
+
+#[test]
+fn a_pattern_ends_streams_only_once_it_stops_inheriting_their_class() {
+    let live = ("*.typing", Some(Class::Ephemeral));
+    let (mut inheriting, mut rules) = (table(&[live]), PatternRules::default());
+    rules.inherit = Some(true);
+    assert!(inheriting.put("big.>".parse().unwrap(), rules));
+    assert!(!may_end_streams(&table(&[live]), &inheriting));
+    assert!(may_end_streams(
+        &inheriting,
+        &table(&[live, ("big.>", None)])
+    ));
 }

@@ -1,0 +1,58 @@
+//! Sets and deletes the rules of patterns, without letting an older node ignore a part of the request.
+
+use fanfare_types::level::{INHERITS, ON_DISK};
+use fanfare_types::name::TopicPattern;
+use fanfare_types::rule::{PatternRules, RuleLayer};
+use fanfare_types::rule_change::{Dropped, RuleOptions};
+
+use super::{Admin, explain_older_node};
+use crate::server_error::AdminError;
+
+impl Admin {
+    /// Sets the rules for all topics that match a pattern.
+    pub async fn put_rule(&self, of: &TopicPattern, rules: &RuleLayer) -> Result<(), AdminError> {
+        self.put_pattern(of, &rules.clone().into()).await
+    }
+
+    /// Like [`put_rule`](Self::put_rule), with the settings that only patterns have.
+    pub async fn put_pattern(
+        &self,
+        of: &TopicPattern,
+        rules: &PatternRules,
+    ) -> Result<(), AdminError> {
+        // An older node would ignore `inherit` in `PutRule`, and drop the messages that it keeps.
+        if rules.level() >= INHERITS {
+            let change = self.change_pattern(of, Some(rules), RuleOptions::default());
+            return change.await.map(drop);
+        }
+        self.call_with_retries(async |client| {
+            // An older node would ignore the rules that it does not know, and report success. It
+            // also lacks the call for the defaults.
+            if rules.level() >= ON_DISK {
+                client.defaults().await?;
+            }
+            client.put_rule(of, rules.clone()).await
+        })
+        .await
+        .map_err(explain_older_node)
+    }
+
+    /// Deletes the rules of a pattern.
+    pub async fn delete_rule(&self, of: &TopicPattern) -> Result<(), AdminError> {
+        self.call_with_retries(async |client| client.delete_rule(of).await)
+            .await
+    }
+
+    /// Sets the rules of a pattern, or deletes them if `rules` is `None`, and returns the stored
+    /// messages that this drops. With an older node it fails with `unsupported`, and changes nothing.
+    pub async fn change_pattern(
+        &self,
+        of: &TopicPattern,
+        rules: Option<&PatternRules>,
+        options: RuleOptions,
+    ) -> Result<Dropped, AdminError> {
+        self.call_with_retries(async |client| client.change_rule(of, rules, options).await)
+            .await
+            .map_err(explain_older_node)
+    }
+}
