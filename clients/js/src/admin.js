@@ -11,6 +11,19 @@ function required(value, field) {
   throw failure({ code: "invalid_argument", field, detail: `\`${field}\` must be a string that is not empty` });
 }
 
+/**
+ * Returns the query for a change of rules. A misspelled option is an error, because ignoring it could drop messages.
+ * Defaults are left out: an older node refuses these parameters, and then changes nothing.
+ * @param {unknown} pattern @param {import("../types/admin.js").RuleOptions} [options]
+ */
+function ruleQuery(pattern, options) {
+  for (const [field, value] of Object.entries(options ?? {})) {
+    if (field !== "dryRun" && field !== "mayDrop") throw failure({ code: "invalid_argument", field, detail: `\`${field}\` is not an option: use \`dryRun\` or \`mayDrop\`` });
+    if (value !== undefined && typeof value !== "boolean") throw failure({ code: "invalid_argument", field, detail: `\`${field}\` must be true or false` });
+  }
+  return { pattern: required(pattern, "pattern"), ...(options?.dryRun && { dry_run: true }), ...(options?.mayDrop === false && { may_drop: false }) };
+}
+
 /** @type {typeof import("../types/admin.js").admin} */
 export function admin(client) {
   /** @param {string} route @param {string} field @param {object} [query] */
@@ -20,8 +33,8 @@ export function admin(client) {
     topics: (query) => get("topics", "topics", query),
     createTopic: async (topic, rules = {}) => client._call("topics", undefined, { topic: required(topic, "topic") }, "topic", "PUT", rules),
     rules: () => get("rules", "rules"),
-    setRule: async (pattern, rules) => client._call("rules", undefined, { pattern: required(pattern, "pattern") }, "pattern", "PUT", rules),
-    deleteRule: async (pattern) => void (await client._call("rules", undefined, { pattern: required(pattern, "pattern") }, "deleted", "DELETE")),
+    setRule: async (pattern, rules, options) => client._call("rules", undefined, ruleQuery(pattern, options), "pattern", "PUT", rules),
+    deleteRule: async (pattern, options) => client._call("rules", undefined, ruleQuery(pattern, options), "deleted", "DELETE"),
     sessions: async (query = {}) => get("sessions", "sessions", "subject" in query ? { ...query, subject: required(query.subject, "subject") } : query),
     async disconnect(target) {
       const ids = Object.entries(typeof target === "object" ? target : { subject: target }).map(([field, value]) => [field, required(value, field)]);

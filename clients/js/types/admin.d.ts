@@ -17,8 +17,9 @@ export interface Admin extends Pick<Fanfare, "deleteMessage" | "deleteTopic"> {
   /** Lists the rules of all patterns, the least specific first. */
   rules(): Promise<{ rules: Rule[]; defaults: Rules; create: "on_use" | "explicit" }>;
   /** Replaces the rules of a pattern, so that omitted ones are unset. A size may be text such as `"4MiB"`. */
-  setRule(pattern: string, rules: Rules<number | string>): Promise<Rule>;
+  setRule(pattern: string, rules: Rules<number | string>, options?: RuleOptions): Promise<Rule & RuleLoss>;
   /** Removes the rules of a pattern. It is not an error if it has none. */
+  deleteRule(pattern: string, options: RuleOptions): Promise<{ pattern: string; deleted: boolean } & RuleLoss>;
   deleteRule(pattern: string): Promise<void>;
   /** Lists open sessions. While `more` is true, pass the last session as `after`. */
   sessions(query?: { subject?: Subject; topic?: string; after?: string; limit?: number }): Promise<AllNodes & { sessions: Session[]; more: boolean }>;
@@ -62,6 +63,21 @@ export interface Rules<Size = number> {
   dedup_age?: string;
   html?: "escape" | "verbatim";
   forget_after?: string;
+  /** Whether the rules that a pattern omits come from the next less specific pattern that matches each topic. */
+  inherit?: boolean;
+}
+
+/** An older node refuses a dry run and `mayDrop: false` with `invalid_argument`, and changes nothing. */
+export interface RuleOptions {
+  /** Returns the same result, but changes nothing. */
+  dryRun?: boolean;
+  /** With `false`, the change fails with `expectation_failed` unless `dropped` would be absent. */
+  mayDrop?: boolean;
+}
+
+export interface RuleLoss {
+  /** The number of stored messages that the change drops. It is absent if there are none, and `null` if they could not be counted. */
+  dropped?: number | null;
 }
 
 export interface Rule extends Rules {

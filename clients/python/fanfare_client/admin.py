@@ -62,14 +62,22 @@ class Admin(Generic[_Result]):
         """Lists the `rules` of all patterns, the least specific first, and the `defaults`."""
         return self._send(AdminRequest("GET", "/v1/rules", "rules"))
 
-    def set_rule(self, pattern: str, rules: Rules) -> _Result:
-        """Replaces the rules of a pattern, as in `{"retain_age": "30d"}`. Omitted ones are unset."""
-        body = _encode(rules)
-        return self._send(AdminRequest("PUT", "/v1/rules", "pattern", _query(pattern=pattern), body))
+    def set_rule(
+        self, pattern: str, rules: Rules, *, dry_run: bool = False, may_drop: bool = True
+    ) -> _Result:
+        """Replaces the rules of a pattern, as in `{"retain_age": "30d"}`. Omitted ones are unset.
 
-    def delete_rule(self, pattern: str) -> _Result:
-        """Removes the rules of a pattern. It is not an error if it has none."""
-        return self._send(AdminRequest("DELETE", "/v1/rules", "deleted", _query(pattern=pattern)))
+        `dropped` is the number of stored messages that this drops. It is absent if there are none, and None
+        if they could not be counted. With `may_drop=False`, the call fails with `expectation_failed` unless
+        it would be absent. A `dry_run` has the same result, but changes nothing.
+        """
+        params = _rule_query(pattern, dry_run, may_drop)
+        return self._send(AdminRequest("PUT", "/v1/rules", "pattern", params, _encode(rules)))
+
+    def delete_rule(self, pattern: str, *, dry_run: bool = False, may_drop: bool = True) -> _Result:
+        """Removes the rules of a pattern, if it has any. The options are those of `set_rule`."""
+        params = _rule_query(pattern, dry_run, may_drop)
+        return self._send(AdminRequest("DELETE", "/v1/rules", "deleted", params))
 
     def sessions(
         self,
@@ -131,6 +139,15 @@ class Admin(Generic[_Result]):
 
 def _query(**values: object) -> Params:
     return [(name, str(value)) for name, value in values.items() if value is not None]
+
+
+def _rule_query(pattern: str, dry_run: bool, may_drop: bool) -> Params:
+    """Leaves out the defaults, because an older node refuses these parameters, and then changes nothing."""
+    if not isinstance(dry_run, bool) or not isinstance(may_drop, bool):
+        raise TypeError("dry_run and may_drop must be True or False")
+    return _query(
+        pattern=pattern, dry_run="true" if dry_run else None, may_drop=None if may_drop else "false"
+    )
 
 
 def _encode(rules: Rules) -> Json:

@@ -24,6 +24,22 @@ def test_rules_and_topics_are_set_listed_and_deleted(guarded):
     assert rule not in admin.rules()["rules"]
 
 
+def test_a_change_of_rules_is_tried_out_or_refused_if_it_would_drop_messages(guarded):
+    rights = {"admin": True, "publish": [">"]}
+    publisher = Publisher(guarded.url, token=grant(guarded.secret, "root", rights), timeout=60)
+    admin, topic, short = publisher.admin, fresh("kept"), {"retain_count": 1}
+    for text in ("one", "two", "three"):
+        publisher.publish(topic, text)
+    assert admin.set_rule(topic, short, dry_run=True)["dropped"] == 2
+    with pytest.raises(Failure, match="expectation_failed"):
+        admin.set_rule(topic, short, may_drop=False)
+    with pytest.raises(TypeError):
+        admin.set_rule(topic, short, may_drop="false")
+    assert admin.set_rule(topic, short)["dropped"] == 2
+    for dry_run in (True, False):
+        assert admin.delete_rule(topic, dry_run=dry_run, may_drop=False)["deleted"]
+
+
 def test_a_user_is_listed_traced_disconnected_and_revoked(guarded):
     name, root = fresh("anna"), grant(guarded.secret, "root", {"admin": True})
     token = grant(guarded.secret, name, {"subscribe": ["news"]})

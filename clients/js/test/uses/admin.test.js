@@ -32,6 +32,16 @@ test("rules and topics are set, listed and deleted", async () => {
   assert.deepEqual([await page(), (await api.rules()).rules], [["a+b.2", false], []]);
 });
 
+test("a change of rules is tried out, or refused if it would drop messages", async () => {
+  for (const text of ["one", "two", "three"]) await backend.publish("kept.1", text);
+  const short = { retain_count: 1 }, loss = { pattern: "kept.>", ...short, dropped: 2 };
+  assert.deepEqual(await api.setRule("kept.>", short, { dryRun: true }), loss);
+  await assert.rejects(api.setRule("kept.>", short, { mayDrop: false }), { code: "expectation_failed" });
+  for (const options of [{ dry_run: true }, { mayDrop: "false" }]) await assert.rejects(api.setRule("kept.>", short, options), { code: "invalid_argument" });
+  assert.deepEqual(await api.setRule("kept.>", short), loss);
+  for (const dryRun of [true, false]) assert.deepEqual(await api.deleteRule("kept.>", { dryRun, mayDrop: false }), { pattern: "kept.>", deleted: true });
+});
+
 test("a user is listed, disconnected and traced, and may not do that to others", async (t) => {
   const user = connect(cluster.edges, { token: () => grant(SECRET, 17, { subscribe: ["news.>"] }) }), news = user.subscribe("news.>", () => {});
   t.after(() => user.close());
