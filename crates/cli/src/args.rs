@@ -205,6 +205,9 @@ pub struct NodeFlags {
     /// Name of this node.
     #[arg(long)]
     pub name: Option<String>,
+    /// Zone or rack of this storage node. Each shard's replicas are spread over the zones.
+    #[arg(long)]
+    pub zone: Option<String>,
     /// Role of this node: `storage` (the default), or `edge` to serve clients and store nothing.
     #[arg(long, value_parser = ["storage", "edge"], hide_possible_values = true)]
     pub role: Option<String>,

@@ -9,6 +9,7 @@ pub mod scrub;
 mod show;
 mod storage;
 mod upgrade;
+mod zones;
 
 use std::time::Duration;
 

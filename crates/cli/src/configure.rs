@@ -97,6 +97,7 @@ fn put_flags(layers: &mut Layers, flags: &NodeFlags) {
     let NodeFlags {
         cluster,
         name,
+        zone,
         role,
         data,
         edge,
@@ -109,6 +110,7 @@ fn put_flags(layers: &mut Layers, flags: &NodeFlags) {
     let texts = [
         ("cluster", cluster.clone()),
         ("name", name.clone()),
+        ("zone", zone.clone()),
         ("role", role.clone()),
         ("data", data.as_ref().map(|path| path.display().to_string())),
         ("edge.listen", edge.map(|a| a.to_string())),

@@ -89,6 +89,7 @@ impl Admin {
                     add_edges(&mut survey.overview, &before);
                     views.push((None, before));
                     survey.metadata = response.metadata;
+                    survey.zones = response.zones;
                 }
                 add_edges(&mut survey.overview, &response.overview);
                 views.push((Some(node), response.overview));

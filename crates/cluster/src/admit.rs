@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId};
+use fanfare_core::level::ZONES;
 use fanfare_core::view::{Command, Outcome, Refusal, View};
 use fanfare_rpc::members::{Adopt, AdoptError, CallError, JoinError, NodeInfo, Stage};
 
@@ -81,11 +82,13 @@ impl Shared {
             Stage::Empty => {}
         }
         let disk = self.disk_for(&info);
+        let has_zones = self.views.borrow().level >= ZONES;
         let add = Command::AddNode {
             name: info.name,
             disk,
             level: info.level,
             addresses: info.addresses,
+            zone: info.zone.filter(|_| has_zones),
         };
         let (version, node) = match self.propose(&add, self.config.times.propose).await? {
             Outcome::Added { version, node, .. } => (version, node),

@@ -13,7 +13,7 @@ use crate::registration::Verdict;
 use crate::shared::Shared;
 use crate::{
     ClusterHandle, Config, Deps, StartError, alone, budget, controller, edge_host, foreign_seeds,
-    heartbeats, join, keep_hint, losses, own_address, register, renew, repair,
+    heartbeats, join, keep_hint, losses, own_address, register, renew, repair, zone,
 };
 
 /// A node's cluster membership. Clones share the same state.
@@ -121,6 +121,7 @@ impl Cluster {
 
         shared.run(register::register(Arc::clone(shared), identity, verified));
         shared.run(losses::report(Arc::clone(shared), identity));
+        shared.run(zone::report(Arc::clone(shared), identity));
         if shared.config.history_budget > 0 {
             shared.run(budget::report(Arc::clone(shared), identity));
         }

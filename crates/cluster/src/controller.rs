@@ -164,6 +164,7 @@ impl Shared {
             return;
         }
         let reports = self.reports();
+        let plan = moves::around_crowded_zones(view, plan, &reports, away, &silent);
         let (plan, warning) = moves::fitting(view, plan, &reports, away);
         let before = self.blocked_moves.send_replace(warning.clone());
         if let (None, Some(warning)) = (before, warning) {

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use fanfare_consensus::InitializeError;
 use fanfare_core::id::{ClusterId, DiskId, NodeId, ReplicaId};
-use fanfare_core::placement;
+use fanfare_core::level::ZONES;
+use fanfare_core::placement::{self, Zones};
 use fanfare_core::view::{
     Bootstrap, Command, NewNode, Node, Outcome, Placement, Refusal, Replica, ShardRow, View,
 };
@@ -127,6 +128,8 @@ impl Cluster {
                 }
             }
         }
+        let level = founders.values().map(|founder| founder.info.level).min();
+        let level = level.unwrap_or(shared.config.level);
         // This node comes first, so that it is a voter and can initialise the group.
         let (own, others): (Vec<FoundingNode>, Vec<FoundingNode>) = founders
             .into_values()
@@ -139,20 +142,21 @@ impl Cluster {
                 disk: DiskId(shared.deps.rng.next_u128()),
                 level: info.level,
                 addresses: info.addresses,
+                zone: info.zone.filter(|_| level >= ZONES),
             })
             .collect();
         let ids: BTreeSet<NodeId> = nodes.iter().map(|node| node.id).collect();
-        let level = nodes.iter().map(|node| node.level).min();
+        let zones = Zones::new(nodes.iter().map(|node| (node.id, node.zone.as_deref())));
         let replica = |node: &NodeId| Replica {
             id: ReplicaId(node.0),
             node: *node,
         };
         let bootstrap = Bootstrap {
             cluster: ClusterId(shared.deps.rng.next_u128()),
-            level: level.unwrap_or(shared.config.level),
+            level,
             payload_limit: shared.config.payload_limit,
             meta: ids.iter().map(replica).collect(),
-            shards: placement::first(&ids, shards),
+            shards: placement::first(&ids, zones, shards),
             nodes,
         };
         let mut view = View::empty();
@@ -240,6 +244,7 @@ fn bootstrap_of(view: &View) -> Bootstrap {
         disk: node.disk,
         level: node.level,
         addresses: node.addresses.clone(),
+        zone: node.zone.clone(),
     };
     let row = |row: &ShardRow| Placement {
         shard: row.id,

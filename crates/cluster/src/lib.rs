@@ -47,6 +47,7 @@ mod settings;
 mod shared;
 mod stale_copy;
 mod view_hash;
+mod zone;
 
 pub use admit::AdmitError;
 pub use cluster::Cluster;

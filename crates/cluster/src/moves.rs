@@ -1,6 +1,10 @@
 //! Limits the rate of replica moves to one at a time for each shard and two for each node. The
 //! shard leaders carry out the moves. A shard does not move to a node that has no room for it.
 
+mod crowded;
+
+pub(crate) use crowded::around_crowded_zones;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use fanfare_core::budget::{self, lowering::Budget};

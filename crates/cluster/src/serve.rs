@@ -156,6 +156,7 @@ impl Shared {
         NodeInfo {
             name: self.config.name.clone(),
             cluster_name: self.config.cluster.clone(),
+            zone: self.config.zone.clone(),
             addresses: self.config.addresses.clone(),
             level: self.config.level,
             stage: Stage::Empty,

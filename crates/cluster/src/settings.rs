@@ -34,6 +34,8 @@ pub struct Config {
     pub cluster: String,
     /// The name of the node, which is unique in the cluster.
     pub name: String,
+    /// The zone of the node. It is unused below feature level 11.
+    pub zone: Option<String>,
     pub addresses: Addresses,
     /// The peer addresses of the founding nodes, which may include this one. If this is empty, the
     /// node forms a cluster by itself.
@@ -69,6 +71,7 @@ impl Config {
         Self {
             cluster: String::new(),
             name,
+            zone: None,
             addresses,
             seeds,
             level,

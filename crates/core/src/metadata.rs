@@ -11,3 +11,4 @@ pub mod readiness;
 pub mod repair;
 pub mod slow_disks;
 pub mod view;
+pub mod zone;

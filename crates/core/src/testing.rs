@@ -14,7 +14,7 @@ use crate::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term}
 use crate::level::KNOWN;
 use crate::link::{PublishRequest, ResumeRequest};
 use crate::message::{Draft, Key};
-use crate::placement;
+use crate::placement::{self, Zones};
 use crate::push::device::{Device, PushAddress, WebAddress};
 use crate::secret::Secret;
 use crate::view::{
@@ -66,6 +66,7 @@ pub fn node(id: u64) -> Node {
         store: StoreState::ReadWrite,
         state: NodeState::Active,
         addresses: addresses(&name),
+        zone: None,
         history_budget: 0,
         history_disk: 0,
         name,
@@ -100,6 +101,7 @@ pub fn bootstrap(nodes: u64, shards: u32) -> Bootstrap {
         disk: node.disk,
         level: node.level,
         addresses: node.addresses,
+        zone: node.zone,
     };
     let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
     Bootstrap {
@@ -108,7 +110,7 @@ pub fn bootstrap(nodes: u64, shards: u32) -> Bootstrap {
         payload_limit: 65_536,
         nodes: (1..=nodes).map(node).map(new_node).collect(),
         meta: (1..=nodes).map(|id| replica((id, id))).collect(),
-        shards: placement::first(&ids, shards),
+        shards: placement::first(&ids, Zones::default(), shards),
     }
 }
 
@@ -181,11 +183,33 @@ pub fn started_with(generation: u64, node: Node) -> Command {
 
 /// Returns the command that adds a node whose disk has ID 99.
 pub fn add_node(name: &str) -> Command {
+    add_node_in(name, None)
+}
+
+/// Like [`add_node`], with a zone.
+pub fn add_node_in(name: &str, zone: Option<&str>) -> Command {
     Command::AddNode {
         name: name.to_owned(),
         disk: DiskId(99),
         level: KNOWN,
         addresses: addresses(name),
+        zone: zone.map(str::to_owned),
+    }
+}
+
+/// Returns the command with which the first start of a node reports its zone.
+pub fn set_zone(node: u64, zone: Option<&str>) -> Command {
+    Command::SetZone {
+        node: NodeId(node),
+        generation: Generation(1),
+        zone: zone.map(str::to_owned),
+    }
+}
+
+/// Records these zones for node 1, node 2 and so on.
+pub fn set_zones(view: &mut View, zones: &[&str]) {
+    for (node, zone) in (1..).zip(zones) {
+        done(view, &set_zone(node, Some(zone)));
     }
 }
 

@@ -71,6 +71,8 @@ pub struct NodeInfo {
     pub name: String,
     /// The cluster name from its configuration, or empty if it reports none.
     pub cluster_name: String,
+    /// The zone from its configuration, whatever the feature level is.
+    pub zone: Option<String>,
     pub addresses: Addresses,
     /// The highest feature level that its binary supports.
     pub level: u32,

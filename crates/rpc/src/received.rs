@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use fanfare_types::code::{Advice, Code, Outcome};
 use fanfare_types::gap::GapReason;
-use fanfare_types::id::{Generation, NodeId, ReplicaId, Term};
+use fanfare_types::id::{Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_types::message::Message;
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::node::{Addresses, NodeState, StoreState};
@@ -192,6 +192,29 @@ pub struct Survey {
     pub remarks: BTreeMap<NodeId, Vec<String>>,
     /// The history on each responding storage node. Older versions do not report it.
     pub storage: BTreeMap<NodeId, NodeStorage>,
+    /// The zones that storage nodes have reported, sorted by name.
+    pub zones: Vec<ZoneOverview>,
+}
+
+impl Survey {
+    /// Returns the name of a storage node's zone, if it has one.
+    #[must_use]
+    pub fn zone_of(&self, node: NodeId) -> Option<&str> {
+        let zone = self.zones.iter().find(|zone| zone.nodes.contains(&node))?;
+        Some(&zone.name)
+    }
+}
+
+/// Storage nodes that may fail together, and the groups that would stop with them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ZoneOverview {
+    pub name: String,
+    pub nodes: Vec<NodeId>,
+    /// The shards that have a majority of their replicas in it.
+    pub majority_of_shards: Vec<ShardId>,
+    /// Whether a majority of the metadata's voters is in it.
+    pub majority_of_metadata: bool,
 }
 
 /// One node.

@@ -165,6 +165,7 @@ pub(crate) fn node_info(member: bool) -> NodeInfo {
     };
     NodeInfo {
         cluster_name: String::new(),
+        zone: None,
         name: "n2".to_owned(),
         addresses: addresses(),
         level: 2,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use fanfare_broker::{Broker, ShardStatus};
 use fanfare_core::id::ReplicaId;
 use fanfare_core::view::View;
+use fanfare_core::zone;
 use fanfare_host::Gauge;
 use fanfare_rpc::members::ReplicaStatus;
 
@@ -53,6 +54,8 @@ pub(crate) struct NodeGauges {
     pub(crate) memory_limit: Gauge,
     /// Shards in the cluster, according to this node's newest view.
     pub(crate) shards: Gauge,
+    /// Those that have a majority of their replicas in one configured zone.
+    pub(crate) shards_zone_exposed: Gauge,
     /// Replicas on this node.
     pub(crate) replicas: Gauge,
     /// Replicas on this node that lead and can reach a majority.
@@ -90,6 +93,12 @@ impl NodeGauges {
         self.replicas.set(count(rows.len()));
         self.shards_led.set(count(led().count()));
         self.replica_lag.set(lag.max().unwrap_or(0));
+    }
+
+    /// Updates the gauge that follows from the zones and the placement in the view.
+    pub(crate) fn update_zones(&self, view: &View) {
+        let exposed = zone::exposed_shards(view);
+        self.shards_zone_exposed.set(exposed as u64);
     }
 
     /// Updates the topic and history gauges.

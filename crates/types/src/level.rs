@@ -15,7 +15,7 @@
 //! | 8 | presence, and API keys that allow it |
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
-//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit` |
+//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
@@ -76,6 +76,9 @@ pub const OUTBOUND: u32 = 10;
 /// From this level, revocations can be lifted and limited, and are dated by two clocks. Hooks keep
 /// several replaced secrets and count their changes. Hooks and API keys record who created them.
 pub const ACCESS_RECORDS: u32 = 11;
+
+/// From this level, the view has the zones of nodes, and replicas are spread over them.
+pub const ZONES: u32 = 11;
 
 /// From this level, a topic's history can be trimmed through a position, which keeps its epoch.
 pub const TRIMS_ON_REQUEST: u32 = 11;

@@ -10,6 +10,7 @@ use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
 use super::storage::{usage_json, usage_text};
+use super::zones::{zones_json, zones_text};
 use crate::node::{name_of, reports_draining, role, state};
 use crate::table::{age, or_dash, table};
 
@@ -38,9 +39,17 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
             at.grpc.clone(),
             at.peer.clone(),
             node.version.clone(),
+            match survey.zone_of(node.id) {
+                Some(zone) => zone.to_owned(),
+                None if survey.zones.is_empty() => String::new(),
+                None => "-".to_owned(),
+            },
         ]);
     }
-    let mut text = table("NODE|NAME|GEN|STATE|EDGE|GRPC|PEER|VERSION", &rows).join("\n");
+    // The column is last, and empty without zones, so that scripts find the others in their places.
+    let zone = if survey.zones.is_empty() { "" } else { "ZONE" };
+    let head = format!("NODE|NAME|GEN|STATE|EDGE|GRPC|PEER|VERSION|{zone}");
+    let mut text = table(&head, &rows).join("\n");
     text.push_str(&edges_text(survey));
     text.push_str(&usage_text(survey));
     let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
@@ -70,6 +79,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
             ));
         }
     }
+    text.push_str(&zones_text(survey));
     text.push_str(&format!(
         "view {}, {led} of {} shards have a leader\n",
         overview.version,
@@ -167,6 +177,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
             "id": node.id.0,
             "name": node.name,
             "role": role(node),
+            "zone": survey.zone_of(node.id),
             "generation": node.generation.0,
             "state": state_in(survey, node),
             "alive": node.alive,
@@ -189,6 +200,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
         "version": overview.version,
         "nodes": overview.nodes.iter().map(node).collect::<Vec<_>>(),
         "shards": shards_json(overview, |_| true),
+        "zones": zones_json(survey),
     })
 }
 
@@ -223,7 +235,8 @@ pub(super) fn shards_json(overview: &Overview, wanted: impl Fn(&ShardOverview) -
 
 #[cfg(test)]
 mod tests {
-    use fanfare_core::id::{Generation, ReplicaId, Term};
+    use fanfare_client::ZoneOverview;
+    use fanfare_core::id::{Generation, ReplicaId, ShardId, Term};
 
     use fanfare_core::id::NodeId;
     use fanfare_core::readiness::Reason;
@@ -319,6 +332,29 @@ SHARD  LEADER  TERM  REPLICAS (entries behind)
         }
         assert!(!text.contains("old"), "{text}");
         assert!(status_text(&survey, true).contains("old"));
+    }
+
+    #[test]
+    fn zones_are_shown_with_what_would_stop_with_them() {
+        let mut zone = ZoneOverview::default();
+        (zone.name, zone.nodes) = ("east".to_owned(), vec![NodeId(1)]);
+        (zone.majority_of_shards, zone.majority_of_metadata) = (vec![ShardId(1)], true);
+        let mut survey = survey([]);
+        survey.zones.push(zone);
+        let text = status_text(&survey, false);
+        for line in [
+            "VERSION  ZONE\n",
+            "h1:7070  0.1.0    east\n",
+            "h2:7070  0.1.0    -\n",
+            "\nzone east holds a majority of 1 of 2 shards and of the metadata, which would stop",
+            "\n`zone` is not set on 2.",
+        ] {
+            assert!(text.contains(line), "{line}: {text}");
+        }
+        let json = status_json(&survey);
+        assert_eq!(json["nodes"][0]["zone"], "east");
+        assert_eq!(json["nodes"][1]["zone"], Value::Null);
+        assert_eq!(json["zones"][0]["majority_of_shards"], json!([1]));
     }
 
     #[test]

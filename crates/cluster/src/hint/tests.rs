@@ -5,6 +5,7 @@ use super::*;
 
 fn hint() -> Hint {
     use fanfare_core::id::{ClusterId, DiskId, NodeId, ReplicaId};
+    use fanfare_core::placement::{self, Zones};
     use fanfare_core::view::{Addresses, Bootstrap, Command, NewNode, Replica};
     let node = NodeId(2);
     let mut view = View::empty();
@@ -21,12 +22,13 @@ fn hint() -> Hint {
                 peer: "10.0.0.2:7070".to_owned(),
                 ..Addresses::default()
             },
+            zone: None,
         }],
         meta: vec![Replica {
             id: ReplicaId(3),
             node,
         }],
-        shards: fanfare_core::placement::first(&[node].into(), 2),
+        shards: placement::first(&[node].into(), Zones::default(), 2),
     }));
     Hint { begun: true, view }
 }

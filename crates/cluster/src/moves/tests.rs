@@ -1,5 +1,5 @@
 use fanfare_core::placement;
-use fanfare_core::testing::{done, finish_moves, join, running_cluster as cluster};
+use fanfare_core::testing::{done, finish_moves, join, running_cluster as cluster, set_zones};
 use fanfare_core::view::{Command, Replica};
 
 use super::*;
@@ -238,4 +238,38 @@ fn a_dead_departing_node_is_emptied_although_its_replicas_never_catch_up() {
         finish_moves(&mut view);
     }
     assert!(rounds > 1, "all at once");
+}
+
+#[test]
+fn a_missing_copy_is_rebuilt_in_another_zone_if_its_own_has_no_room() {
+    let mut view = cluster(6, 16);
+    set_zones(&mut view, &["a", "a", "b", "b", "c", "c"]);
+    let (base, rows) = (view.version, placement::plan(&view, &NONE));
+    done(&mut view, &Command::Place { base, rows });
+    finish_moves(&mut view);
+    for node in view.nodes.values_mut() {
+        node.history_disk = 120 << 20;
+    }
+    let away = BTreeSet::from([NodeId(5)]);
+    let rebuilt_in_its_zone = |bytes: u64| {
+        let mut reports = settled(&view);
+        for report in &mut reports {
+            report.bytes = bytes;
+        }
+        let plan = placement::plan(&view, &away);
+        let plan = around_crowded_zones(&view, plan, &reports, &away, &away);
+        let (mut rows, warning) = fitting(&view, plan, &reports, &away);
+        rows.retain(|row| {
+            view.shard(row.shard)
+                .unwrap()
+                .replica_on(NodeId(5))
+                .is_some()
+        });
+        assert_eq!((rows.len(), warning), (8, None));
+        assert!(rows.iter().all(|row| !row.nodes.contains(&NodeId(5))));
+        rows.retain(|row| row.nodes.contains(&NodeId(6)));
+        rows.len()
+    };
+    assert_eq!(rebuilt_in_its_zone(7 << 20), 8);
+    assert_eq!(rebuilt_in_its_zone(10 << 20), 0);
 }

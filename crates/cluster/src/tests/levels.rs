@@ -4,7 +4,7 @@ use super::world::{World, apply, path, refused, refused_at_startup, stop, until,
 use super::{THREE, leader_report, policy};
 use crate::{StartError, hint};
 use fanfare_core::id::{ReplicaId, ShardId};
-use fanfare_core::level::KNOWN;
+use fanfare_core::level::{KNOWN, ZONES};
 use fanfare_core::view::{Command, Outcome, Refusal};
 
 #[tokio::test(start_paused = true)]
@@ -160,4 +160,20 @@ async fn raising_to_level_2_is_refused_while_a_replica_moves() {
     assert_eq!(result, Outcome::Refused(moving));
     node.replicas.send_replace(vec![leads(Vec::new())]);
     apply(&handle, &raise).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_zone_is_unused_until_the_upgrade_and_goes_with_its_setting() {
+    let mut world = World::of(&["n1"], 28);
+    (world.level, world.zone) = (ZONES - 1, Some("a"));
+    let mut nodes = world.bootstrap_cluster(1).await;
+    world.level = KNOWN;
+    let handle = world.restart(&mut nodes, "n1").await;
+    let id = handle.identity().node;
+    assert_eq!(handle.view().borrow().nodes[&id].zone, None);
+    apply(&handle, &Command::SetLevel { level: ZONES }).await;
+    until(&handle, |view| view.nodes[&id].zone.as_deref() == Some("a")).await;
+    world.zone = None;
+    let handle = world.restart(&mut nodes, "n1").await;
+    until(&handle, |view| view.nodes[&id].zone.is_none()).await;
 }

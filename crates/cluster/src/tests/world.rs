@@ -52,6 +52,8 @@ pub(super) struct World {
     /// The feature level of nodes that start from now on.
     pub(super) level: u32,
     pub(super) history_budget: u64,
+    /// The zone of nodes that start from now on.
+    pub(super) zone: Option<&'static str>,
     /// The cluster's name.
     pub(super) cluster: &'static str,
     /// The seeds, which default to all nodes.
@@ -93,6 +95,7 @@ impl World {
             snapshot_after: 64 << 20,
             level: fanfare_core::level::KNOWN,
             history_budget: 0,
+            zone: None,
             cluster: "",
             seeds: None,
             times: Times {
@@ -187,6 +190,7 @@ impl World {
             times: self.times,
             admission: self.admission,
             history_budget: self.history_budget,
+            zone: self.zone.map(str::to_owned),
             ..Config::new(
                 name.to_owned(),
                 Addresses {

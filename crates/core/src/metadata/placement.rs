@@ -1,8 +1,13 @@
 //! Computes from the view where replicas should be and which node should lead each shard.
 //!
 //! The planner is a pure function. It changes nothing in a healthy, balanced cluster and otherwise
-//! moves few replicas. The caller executes the plan.
+//! moves few replicas. Distinct zones come before balance. The caller executes the plan.
 
+mod zones;
+
+pub use zones::Zones;
+
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::id::{NodeId, ShardId};
@@ -11,9 +16,10 @@ use crate::view::{NodeState, Placement, Replica, StoreState, View};
 /// The number of replicas of a shard, and of metadata voters, if there are enough nodes.
 pub const REPLICAS: usize = 3;
 
-/// Returns the placement of a new cluster: `min(3, nodes)` replicas per shard, on distinct nodes.
+/// Returns the placement of a new cluster: `min(3, nodes)` replicas per shard, on distinct nodes
+/// and in as many zones as possible.
 #[must_use]
-pub fn first(nodes: &BTreeSet<NodeId>, shards: u32) -> Vec<Placement> {
+pub fn first(nodes: &BTreeSet<NodeId>, zones: Zones, shards: u32) -> Vec<Placement> {
     let rows = (0..shards).map(|shard| Placement {
         shard: ShardId(shard),
         nodes: Vec::new(),
@@ -25,6 +31,7 @@ pub fn first(nodes: &BTreeSet<NodeId>, shards: u32) -> Vec<Placement> {
         targets: nodes.clone(),
         successors: BTreeMap::new(),
         fixed: BTreeSet::new(),
+        zones,
     };
     plan.solve();
     plan.rows
@@ -75,6 +82,7 @@ pub fn plan_around(
             .filter_map(|(node, successor)| Some((*node, (*successor)?)))
             .collect(),
         fixed: BTreeSet::new(),
+        zones: Zones::of(view),
     };
     let mut old = Vec::new();
     for row in &view.shards {
@@ -102,8 +110,8 @@ pub fn plan_around(
 }
 
 /// Returns the metadata replicas that should vote: three on nodes that are not gone and have a
-/// working disk. Nodes that are not departing are preferred, then lower IDs. The other replicas are
-/// learners.
+/// working disk. Nodes that are not departing are preferred, then zones that have no voter yet, then
+/// lower IDs. The other replicas are learners.
 #[must_use]
 pub fn meta_voters(view: &View) -> Vec<Replica> {
     meta_voters_by(view, |_| Some(()))
@@ -123,8 +131,20 @@ pub fn meta_voters_by<K: Ord>(view: &View, rank: impl Fn(&Replica) -> Option<K>)
     let healthy = view.meta.iter().filter(counts);
     let mut healthy: Vec<(K, bool, Replica)> = healthy.filter_map(ranked).collect();
     healthy.sort_unstable();
-    let best = healthy.into_iter().take(REPLICAS);
-    best.map(|(_, _, replica)| replica).collect()
+    let zones = Zones::of(view);
+    let mut voters: Vec<Replica> = Vec::new();
+    while voters.len() < REPLICAS {
+        let best = healthy.iter().enumerate();
+        let best = best.min_by_key(|(_, (rank, departs, replica))| {
+            let chosen = voters.iter().map(|voter| voter.node);
+            (rank, *departs, zones.is_among(replica.node, chosen))
+        });
+        let Some((at, _)) = best else {
+            break;
+        };
+        voters.push(healthy.remove(at).2);
+    }
+    voters
 }
 
 /// A placement under construction.
@@ -138,6 +158,7 @@ struct Plan {
     successors: BTreeMap<NodeId, NodeId>,
     /// The indexes of rows whose nodes must not change.
     fixed: BTreeSet<usize>,
+    zones: Zones,
 }
 
 impl Plan {
@@ -146,6 +167,9 @@ impl Plan {
             if !self.fixed.contains(&at) {
                 self.fill(at);
             }
+        }
+        for at in 0..self.rows.len() {
+            while !self.fixed.contains(&at) && self.add_zone(at) {}
         }
         while self.move_one() {}
         self.prefer();
@@ -163,66 +187,110 @@ impl Plan {
         replica_counts
     }
 
-    /// Replaces the row's replicas that are not on a host, and adds missing ones.
-    fn fill(&mut self, at: usize) {
-        let replica_counts = self.replica_counts();
-        let row = &mut self.rows[at];
-        let wanted = REPLICAS.min(self.hosts.len()).max(row.nodes.len());
-        let mut free: Vec<NodeId> = self
-            .targets
-            .iter()
-            .copied()
-            .filter(|id| !row.nodes.contains(id))
-            .collect();
-        // Prefer the least loaded node. Ties are broken by a hash of the shard, so that the shards
-        // of one node spread their other replicas over the whole cluster.
+    /// Returns the targets that have no replica of the row, beginning with the least loaded one.
+    fn free_nodes(&self, row: &Placement, replica_counts: &BTreeMap<NodeId, usize>) -> Vec<NodeId> {
+        let targets = self.targets.iter().copied();
+        let mut free: Vec<NodeId> = targets.filter(|id| !row.nodes.contains(id)).collect();
+        // Ties are broken by a hash of the shard, so that the shards of one node spread their other
+        // replicas over the whole cluster.
         free.sort_by_key(|id| {
             let load = replica_counts.get(id).copied().unwrap_or(0);
-            std::cmp::Reverse((std::cmp::Reverse(load), tie_breaker(row.shard, *id)))
+            (load, Reverse(tie_breaker(row.shard, *id)))
         });
-        for host in row.nodes.iter_mut().filter(|id| !self.hosts.contains(id)) {
-            let successor = self.successors.get(host);
-            let successor =
-                successor.and_then(|successor| free.iter().position(|id| id == successor));
-            if !free.is_empty() {
-                *host = free.remove(successor.unwrap_or(0));
-            }
-        }
-        let missing = wanted.saturating_sub(row.nodes.len());
-        row.nodes.extend(free.into_iter().take(missing));
+        free
     }
 
-    /// Moves one replica from the most to the least loaded node, if that improves the balance.
+    /// Replaces the row's replicas that are not on a host, and adds missing ones.
+    fn fill(&mut self, at: usize) {
+        let nodes = &self.rows[at].nodes;
+        let wanted = REPLICAS.min(self.hosts.len()).max(nodes.len());
+        if nodes.len() == wanted && nodes.iter().all(|id| self.hosts.contains(id)) {
+            return;
+        }
+        let mut free = self.free_nodes(&self.rows[at], &self.replica_counts());
+        let nodes = &mut self.rows[at].nodes;
+        // A zone that the row lacks comes first, then the successor, then the order of `free`.
+        let mut take = |nodes: &[NodeId], successor: Option<NodeId>| {
+            let kept = || nodes.iter().copied().filter(|id| self.hosts.contains(id));
+            let rank = |id: NodeId| (self.zones.is_among(id, kept()), Some(id) != successor);
+            let best = (0..free.len()).min_by_key(|at| rank(free[*at]))?;
+            Some(free.remove(best))
+        };
+        for place in 0..nodes.len() {
+            let old = nodes[place];
+            if !self.hosts.contains(&old)
+                && let Some(new) = take(nodes, self.successors.get(&old).copied())
+            {
+                nodes[place] = new;
+            }
+        }
+        while nodes.len() < wanted
+            && let Some(new) = take(nodes, None)
+        {
+            nodes.push(new);
+        }
+    }
+
+    /// Moves one of the row's replicas that share a zone to a zone that has none, if there is one.
+    fn add_zone(&mut self, at: usize) -> bool {
+        let row = &self.rows[at];
+        let can_leave =
+            |id: &NodeId| self.targets.contains(id) && self.zones.is_among(*id, others(row, *id));
+        if !row.nodes.iter().any(can_leave) {
+            return false;
+        }
+        let replica_counts = self.replica_counts();
+        let from = row.nodes.iter().copied().filter(can_leave);
+        let from = from.max_by_key(|id| (replica_counts.get(id), row.preferred != Some(*id)));
+        let mut free = self.free_nodes(row, &replica_counts).into_iter();
+        let to = free.find(|id| !self.zones.is_among(*id, row.nodes.iter().copied()));
+        let (Some(from), Some(to)) = (from, to) else {
+            return false;
+        };
+        self.move_replica(at, from, to);
+        true
+    }
+
+    /// Moves one replica from a more to a less loaded node, if that improves the balance and leaves
+    /// its shard in as many zones. Within a zone, such a move always exists.
     fn move_one(&mut self) -> bool {
         let replica_counts = self.replica_counts();
         let mut by_load: Vec<(usize, NodeId)> =
             replica_counts.iter().map(|(id, n)| (*n, *id)).collect();
         by_load.sort_unstable();
-        for (most, from) in by_load.iter().rev() {
-            for (least, to) in &by_load {
-                if most.saturating_sub(*least) < 2 {
-                    break;
-                }
-                let movable = |(at, row): &(usize, &Placement)| {
-                    !self.fixed.contains(at) && row.nodes.contains(from) && !row.nodes.contains(to)
-                };
-                // Prefer a row that keeps its leader.
-                let found = self
-                    .rows
-                    .iter()
-                    .enumerate()
-                    .filter(movable)
-                    .min_by_key(|(at, row)| (row.preferred == Some(*from), *at))
-                    .map(|(at, _)| at);
-                if let Some(at) = found {
-                    for host in self.rows[at].nodes.iter_mut().filter(|id| *id == from) {
-                        *host = *to;
-                    }
-                    return true;
-                }
+        for &(most, from) in by_load.iter().rev() {
+            let lighter = &by_load[..by_load.partition_point(|(load, _)| load + 2 <= most)];
+            if lighter.is_empty() {
+                break;
+            }
+            let rows = self.rows.iter().enumerate();
+            let mut held: Vec<(usize, &Placement)> = rows
+                .filter(|(at, row)| row.nodes.contains(&from) && !self.fixed.contains(at))
+                .collect();
+            // Prefer a row that keeps its leader.
+            held.sort_by_key(|(_, row)| row.preferred == Some(from));
+            let found = lighter.iter().find_map(|&(_, to)| {
+                let (at, _) = held.iter().find(|(_, row)| self.can_move(row, from, to))?;
+                Some((*at, to))
+            });
+            if let Some((at, to)) = found {
+                self.move_replica(at, from, to);
+                return true;
             }
         }
         false
+    }
+
+    /// Returns true if `to` can take the row's replica from `from`, without the row losing a zone.
+    fn can_move(&self, row: &Placement, from: NodeId, to: NodeId) -> bool {
+        let is_covered = |id: NodeId| self.zones.is_among(id, others(row, from));
+        !row.nodes.contains(&to) && (!is_covered(to) || is_covered(from))
+    }
+
+    fn move_replica(&mut self, at: usize, from: NodeId, to: NodeId) {
+        for host in self.rows[at].nodes.iter_mut().filter(|id| **id == from) {
+            *host = to;
+        }
     }
 
     /// Gives every row a preferred leader, and balances the number of leaderships per node.
@@ -293,6 +361,11 @@ impl Plan {
     }
 }
 
+/// Iterates over the row's nodes except `node`.
+fn others(row: &Placement, node: NodeId) -> impl Iterator<Item = NodeId> {
+    row.nodes.iter().copied().filter(move |id| *id != node)
+}
+
 fn walk_back(
     came: &BTreeMap<NodeId, (usize, NodeId)>,
     source: NodeId,
@@ -321,3 +394,5 @@ fn tie_breaker(shard: ShardId, node: NodeId) -> u64 {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod zone_tests;

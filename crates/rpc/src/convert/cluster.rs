@@ -4,6 +4,7 @@ use fanfare_core::id::NodeId;
 use fanfare_core::placement::meta_voters;
 use fanfare_core::position::Epoch;
 use fanfare_core::view::{Node, Replica, ShardRow};
+use fanfare_core::zone::{self, Zone};
 
 use super::edges::edge_overview;
 use super::id_bytes;
@@ -54,6 +55,7 @@ impl From<ClusterStatus> for pb::ClusterView {
         };
         let nodes = view.nodes.values().map(node).map(Into::into).collect();
         let edges = edges.into_iter().map(edge_overview);
+        let zones = zone::all(&view, &metadata.voters);
         let unknown = ShardStatus::default();
         let statuses = shards.iter().chain(std::iter::repeat(&unknown));
         let shards = view.shards.iter().zip(statuses);
@@ -69,7 +71,17 @@ impl From<ClusterStatus> for pb::ClusterView {
             metadata: Some(metadata.into()),
             storage: storage.map(Into::into),
             remarks,
+            zones: zones.into_iter().map(zone_to_pb).collect(),
         }
+    }
+}
+
+fn zone_to_pb(zone: Zone) -> pb::Zone {
+    pb::Zone {
+        name: zone.name,
+        nodes: zone.nodes.iter().map(|node| node.0).collect(),
+        majority_of_shards: zone.majority_of_shards.iter().map(|id| id.0).collect(),
+        majority_of_metadata: zone.majority_of_metadata,
     }
 }
 

@@ -15,7 +15,7 @@ use fanfare_core::link::{
     PublishRequest, ReadError, Redirect, Run, Verdict,
 };
 use fanfare_core::message::{Ack, Content, Draft, Key, Message, Meta};
-use fanfare_core::placement;
+use fanfare_core::placement::{self, Zones};
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::rule::{Class, Rules};
@@ -70,9 +70,10 @@ fn adopt() -> Adopt {
             disk: DiskId(4 << 90),
             level: 2,
             addresses: addresses(),
+            zone: None,
         }],
         meta: vec![Replica { id: replica, node }],
-        shards: placement::first(&BTreeSet::from([node]), 2),
+        shards: placement::first(&BTreeSet::from([node]), Zones::default(), 2),
     }));
     Adopt {
         cluster: ClusterId(7 << 100),

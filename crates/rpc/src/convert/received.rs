@@ -18,7 +18,7 @@ use crate::public::Metadata;
 use crate::received::{
     CallError, GrpcAnswer, GrpcEvent, GrpcGap, GrpcItem, GrpcPage, GrpcPatternEvent,
     GrpcPatternItem, GrpcReason, GrpcSubscribed, NodeOverview, OtherRefusal, Overview,
-    ReplicaOverview, ShardOverview, Survey,
+    ReplicaOverview, ShardOverview, Survey, ZoneOverview,
 };
 
 impl From<tonic::Status> for CallError {
@@ -263,6 +263,7 @@ wire! {
     }
     ShardOverview = pb::Shard { leader, term, replicas, leaving }
     ReplicaOverview = pb::Replica { id, node, behind, votes }
+    ZoneOverview = pb::Zone { name, nodes, majority_of_shards, majority_of_metadata }
 }
 
 wire_inner! { default: Addresses = pb::Addresses }
@@ -296,6 +297,7 @@ impl TryFrom<pb::ClusterView> for Survey {
             remarks,
             edge_nodes,
             storage,
+            zones,
         } = view;
         let mut nodes: Vec<NodeOverview> = Wire::from_field(nodes, "nodes")?;
         nodes.extend(Vec::<NodeOverview>::from_field(edge_nodes, "edge_nodes")?);
@@ -306,6 +308,7 @@ impl TryFrom<pb::ClusterView> for Survey {
                 shards: Wire::from_field(shards, "shards")?,
             },
             metadata: Wire::from_wire(metadata)?,
+            zones: Wire::from_field(zones, "zones")?,
             ..Self::default()
         };
         // An older node does not report its own ID.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use fanfare_core::id::{ClusterId, DiskId, NodeId, ReplicaId, Term};
-use fanfare_core::placement;
+use fanfare_core::placement::{self, Zones};
 use fanfare_core::shard::{At, Batch, Block, Command, Entry, Secret, Shard};
 use fanfare_core::testing::{done, keyed};
 use fanfare_core::view::{self, Addresses, Bootstrap, NewNode, Replica, View};
@@ -87,6 +87,7 @@ pub(crate) fn bootstrap(level: u32, nodes: u64, shards: u32) -> Bootstrap {
             peer: format!("10.0.0.{id}:7070"),
             ..Addresses::default()
         },
+        zone: None,
     };
     let meta = |id: &NodeId| Replica {
         id: ReplicaId(id.0),
@@ -98,7 +99,7 @@ pub(crate) fn bootstrap(level: u32, nodes: u64, shards: u32) -> Bootstrap {
         payload_limit: 65_536,
         nodes: ids.iter().map(node).collect(),
         meta: ids.iter().map(meta).collect(),
-        shards: placement::first(&ids, shards),
+        shards: placement::first(&ids, Zones::default(), shards),
     }
 }
 

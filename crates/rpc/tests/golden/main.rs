@@ -12,6 +12,7 @@ mod v11_devices;
 mod v11_retain_last;
 mod v11_transfers;
 mod v11_trim;
+mod v11_zones;
 mod v2;
 mod v4;
 mod v5;

@@ -150,6 +150,7 @@ fn commands() -> Vec<(&'static str, view::Command)> {
                 disk: DiskId(4),
                 level: 1,
                 addresses: addresses(4),
+                zone: None,
             },
         ),
         (

@@ -62,6 +62,8 @@ pub struct Config {
     pub cluster: String,
     /// Name of this node, unique in the cluster. Required.
     pub name: String,
+    /// The zone or rack of this storage node, or empty for none. Replicas are spread over zones.
+    pub zone: String,
     /// Whether this node stores data, or only serves clients.
     pub role: Role,
     /// Directory of this node's data. Required, except on an edge node.

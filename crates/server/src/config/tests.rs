@@ -50,6 +50,21 @@ fn the_history_settings_have_units_and_limits() {
 }
 
 #[test]
+fn a_zone_is_a_name_or_empty() {
+    let with = |zone: &str| {
+        let mut all = layers(GOOD);
+        all.environment([("FANFARE_ZONE".to_owned(), zone.to_owned())]);
+        all
+    };
+    for good in ["", "1", "eu-west-1a"] {
+        assert_eq!(with(good).resolve().unwrap().zone, good);
+    }
+    for bad in ["rack 1", "a.b", &"z".repeat(65)] {
+        assert_eq!(problems(with(bad))[0].0, "zone");
+    }
+}
+
+#[test]
 fn later_layers_win() {
     let mut all = layers(GOOD);
     let var = |name: &str, value: &str| (name.to_owned(), value.to_owned());

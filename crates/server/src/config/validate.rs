@@ -52,6 +52,11 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
         let what = "required: 1 to 64 of a-z, A-Z, 0-9, `_`, `-`, and no spaces";
         problems.require(is_name(name), key, what);
     }
+    problems.require(
+        config.zone.is_empty() || is_name(&config.zone),
+        "zone",
+        "must be 1 to 64 of a-z, A-Z, 0-9, `_`, `-`, such as `eu-west-1a`, or empty for no zone",
+    );
     let is_edge = config.role == Role::Edge;
     problems.require(
         is_edge || !config.data.as_os_str().is_empty(),

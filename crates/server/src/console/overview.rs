@@ -8,6 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use fanfare_core::id::NodeId;
 use fanfare_core::view::NodeState;
+use fanfare_core::zone::{self, Zone};
 use fanfare_rpc::inspect::NodeReport;
 use fanfare_rpc::public::ClusterStatus;
 use serde::Serialize;
@@ -42,12 +43,23 @@ pub(super) struct Overview {
     shards: usize,
     problems: Vec<Problem>,
     nodes: Vec<NodeRow>,
+    zones: Vec<ZoneRow>,
+}
+
+/// A zone, and how much would stop with it. That is no problem of the cluster's health, because it
+/// cannot be avoided with fewer than three zones.
+#[derive(Serialize)]
+struct ZoneRow {
+    name: String,
+    majority_of_shards: usize,
+    majority_of_metadata: bool,
 }
 
 #[derive(Default, Serialize)]
 struct NodeRow {
     name: String,
     role: &'static str,
+    zone: Option<String>,
     state: &'static str,
     address: String,
     version: String,
@@ -62,6 +74,7 @@ pub(super) async fn get(State(console): State<Arc<ConsoleState>>) -> Json<Overvi
         let (status, reports) = tokio::join!(admin.status(), admin.survey());
         cluster = status.view.is_bootstrapped().then_some((status, reports));
     }
+    let zones = cluster.as_ref().map(|(status, _)| zone_rows(status));
     let (shards, problems, nodes) = match cluster {
         Some((status, reports)) => (
             status.view.shards.len(),
@@ -83,7 +96,18 @@ pub(super) async fn get(State(console): State<Arc<ConsoleState>>) -> Json<Overvi
         shards,
         problems,
         nodes,
+        zones: zones.unwrap_or_default(),
     })
+}
+
+fn zone_rows(status: &ClusterStatus) -> Vec<ZoneRow> {
+    let row = |zone: Zone| ZoneRow {
+        name: zone.name,
+        majority_of_shards: zone.majority_of_shards.len(),
+        majority_of_metadata: zone.majority_of_metadata,
+    };
+    let zones = zone::all(&status.view, &status.metadata.voters);
+    zones.into_iter().map(row).collect()
 }
 
 fn node_rows(status: &ClusterStatus, reports: &[NodeReport]) -> Vec<NodeRow> {
@@ -108,6 +132,7 @@ fn node_rows(status: &ClusterStatus, reports: &[NodeReport]) -> Vec<NodeRow> {
         NodeRow {
             name: node.name.clone(),
             role: "storage",
+            zone: node.zone.clone(),
             address: node.addresses.edge.clone(),
             version: status.versions.get(&node.id).cloned().unwrap_or_default(),
             ..reported(node.id, alive, node.state == NodeState::Draining)
@@ -131,6 +156,7 @@ fn own_row(console: &ConsoleState) -> NodeRow {
             Role::Storage => "storage",
             Role::Edge => "edge",
         },
+        zone: None,
         state: "not ready",
         address: console.config.edge.listen.to_string(),
         version: crate::VERSION.to_owned(),

@@ -161,6 +161,8 @@ fn node(gauges: &NodeGauges) -> Vec<Row> {
         informed: Gauge "metadata_reached",
             "1 while this node can reach a leader of the metadata that has a majority, or is that leader";
         shards: Gauge "shards", "Shards of the cluster";
+        shards_zone_exposed: Gauge "shards_zone_exposed",
+            "Shards of the cluster that have a majority of their replicas in one configured zone";
         replicas: Gauge "replicas", "Replicas of shards on this node";
         shards_led: Gauge "shards_led", "Of these, those that lead and can reach a majority";
         replica_lag: Gauge "replica_lag_entries", "Largest number of entries that a replica of a shard led here is missing";

@@ -147,6 +147,7 @@ impl EdgeNode {
             let ahead = member.status().clock_ahead_ms.unwrap_or_default();
             base.metrics.gauges.clock_off.set(ahead.unsigned_abs());
             base.metrics.gauges.shards.set(view.shards.len() as u64);
+            base.metrics.gauges.update_zones(&view);
             links.borrow().readiness(&view)
         };
         let drain = async {

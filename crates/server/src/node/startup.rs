@@ -281,6 +281,7 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
             let capacity = &shared.metrics.capacity;
             capacity.update(&view, node, &held, budget, remarks);
             capacity.duplicate_names.set(handle.duplicate_names());
+            shared.metrics.gauges.update_zones(&view);
             let (connected, refused) = handle.edge_node_counts();
             shared.metrics.edge_nodes.connected.set(connected as u64);
             shared.metrics.edge_nodes.refused.set(refused);

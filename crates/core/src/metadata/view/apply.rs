@@ -7,8 +7,8 @@ use crate::level;
 use crate::name::TopicPattern;
 use crate::rule::{PatternRules, RuleLayer, RuleTable};
 use crate::view::{
-    Addresses, Bootstrap, Command, Node, NodeState, Outcome, Placement, Refusal, Replica, ShardRow,
-    StoreState, View,
+    Addresses, Bootstrap, Command, NewNode, Node, NodeState, Outcome, Placement, Refusal, Replica,
+    ShardRow, StoreState, View, zones,
 };
 
 /// Maximum length of a node name in bytes, since it is used as a DNS label.
@@ -32,9 +32,10 @@ impl View {
                 disk,
                 level,
                 addresses,
+                zone,
             } => {
                 return self
-                    .add_node(name, *disk, *level, addresses)
+                    .add_node(name, *disk, *level, addresses, zone.as_deref())
                     .unwrap_or_else(Outcome::Refused);
             }
             Command::NodeStarted {
@@ -44,6 +45,11 @@ impl View {
                 level,
                 addresses,
             } => self.node_started(*node, *generation, *disk, *level, addresses),
+            Command::SetZone {
+                node,
+                generation,
+                zone,
+            } => self.set_zone(*node, *generation, zone.as_deref()),
             Command::Draining { node, generation } => self.draining(*node, *generation),
             Command::RemoveNode { node } => self.remove_node(*node),
             Command::Depart { node, successor } => self.depart(*node, *successor),
@@ -149,6 +155,7 @@ impl View {
                 store: StoreState::ReadWrite,
                 state: NodeState::Active,
                 addresses: node.addresses.clone(),
+                zone: node.zone.clone(),
                 history_budget: 0,
                 history_disk: 0,
             };
@@ -201,8 +208,9 @@ impl View {
         disk: DiskId,
         level: u32,
         addresses: &Addresses,
+        zone: Option<&str>,
     ) -> Result<Outcome, Refusal> {
-        if !names_are_valid(name, addresses) {
+        if !names_are_valid(name, addresses) || !zones::is_valid(zone, self.level) {
             return Err(Refusal::BadNode);
         }
         if level < self.level {
@@ -237,6 +245,7 @@ impl View {
             store: StoreState::ReadWrite,
             state: NodeState::Active,
             addresses: addresses.clone(),
+            zone: zone.map(str::to_owned),
             history_budget: 0,
             history_disk: 0,
         };
@@ -460,6 +469,8 @@ fn is_valid(new: &Bootstrap) -> bool {
             .nodes
             .iter()
             .all(|node| node.level >= new.level && names_are_valid(&node.name, &node.addresses));
+    let has_valid_zone = |node: &NewNode| zones::is_valid(node.zone.as_deref(), new.level);
+    let nodes = nodes && new.nodes.iter().all(has_valid_zone);
     let replicas = meta.len() == new.meta.len() && meta_nodes == ids && new.meta.len() == ids.len();
     let numbered = (0_u32..).zip(&new.shards).all(|(at, row)| {
         row.shard.0 == at && row.is_valid() && row.nodes.iter().all(|node| ids.contains(node))

@@ -22,6 +22,9 @@ pub enum Command {
         disk: DiskId,
         level: u32,
         addresses: Addresses,
+        /// Known from the start, so that no replica moves to the node before its zone counts. It
+        /// requires feature level 11.
+        zone: Option<String>,
     },
     /// Records that a node has started, which ends a drain. Repeating it for the same generation
     /// changes nothing.
@@ -31,6 +34,13 @@ pub enum Command {
         disk: DiskId,
         level: u32,
         addresses: Addresses,
+    },
+    /// Records a node's configured zone, or that it has none. It is refused for an older generation
+    /// than the recorded one, and requires feature level 11.
+    SetZone {
+        node: NodeId,
+        generation: Generation,
+        zone: Option<String>,
     },
     /// Marks a node as draining: it leads nothing and accepts no new sessions until its next start.
     /// It is refused for an older generation than the recorded one.
@@ -195,6 +205,8 @@ pub struct NewNode {
     /// The highest feature level that its binary supports.
     pub level: u32,
     pub addresses: Addresses,
+    /// It must be `None` below feature level 11.
+    pub zone: Option<String>,
 }
 
 /// The target placement of a shard. A node that has a replica, even a leaving one, keeps it. Other
@@ -317,6 +329,7 @@ impl Command {
     #[must_use]
     pub fn level(&self) -> u32 {
         match self {
+            Self::SetZone { .. } | Self::AddNode { zone: Some(_), .. } => crate::level::ZONES,
             Self::Bootstrap(_)
             | Self::AddNode { .. }
             | Self::NodeStarted { .. }

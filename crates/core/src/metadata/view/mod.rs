@@ -16,6 +16,7 @@ mod losses;
 mod repair;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 pub use command::{Bootstrap, Command, NewNode, Outcome, Placement, Refusal};
 pub use fanfare_types::node::{Addresses, NodeState, StoreState};
@@ -80,6 +81,8 @@ pub struct Node {
     pub store: StoreState,
     pub state: NodeState,
     pub addresses: Addresses,
+    /// The zone that it has reported. It is `None` below feature level 11.
+    pub zone: Option<String>,
     /// The bytes of history that it may hold across all its replicas, or 0 until it has reported
     /// that.
     pub history_budget: u64,

@@ -20,7 +20,7 @@ wire! {
     (ShardId, Vec<Replica>) as (shard, replicas) = pb::GivenUp { shard, replicas }
     Addresses = pb::Addresses { peer, edge, grpc, ops }
     Node = pb::Node {
-        id, name, generation, level, disk, store, state, addresses, history_budget, history_disk
+        id, name, generation, level, disk, store, state, addresses, zone, history_budget, history_disk
     }
     Replica = pb::Replica { id, node }
     Repaired = pb::Repaired { from, to }

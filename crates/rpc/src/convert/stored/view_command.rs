@@ -11,7 +11,7 @@ use crate::pb::stored as pb;
 use crate::pb::stored::view_command as pbc;
 
 wire! {
-    NewNode = pb::NewNode { id, name, disk, level, addresses }
+    NewNode = pb::NewNode { id, name, disk, level, addresses, zone }
     Placement = pb::Placement { shard, nodes, preferred }
     Bootstrap = pbc::Bootstrap { cluster, level, payload_limit, nodes, meta, shards }
     (CreatePolicy, u64) as (explicit, max_topics) = pbc::SetCreatePolicy { explicit, max_topics }
@@ -65,8 +65,9 @@ macro_rules! commands {
 
 commands! {
     fields {
-        AddNode { name, disk, level, addresses }
+        AddNode { name, disk, level, addresses, zone }
         NodeStarted { node, generation, disk, level, addresses }
+        SetZone { node, generation, zone }
         Draining { node, generation }
         RemoveNode { node }
         Depart { node, successor }

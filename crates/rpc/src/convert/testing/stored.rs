@@ -227,6 +227,10 @@ fn replicas() -> impl Strategy<Value = Vec<Replica>> {
     vec(replica, 0..3)
 }
 
+fn zone() -> impl Strategy<Value = Option<String>> {
+    option::of("[a-z]{1,8}")
+}
+
 fn node() -> impl Strategy<Value = Node> {
     made!(Node {
         id: id(NodeId),
@@ -245,6 +249,7 @@ fn node() -> impl Strategy<Value = Node> {
             NodeState::Gone
         ]),
         addresses: addresses(),
+        zone: zone(),
         history_budget: number(),
         history_disk: number(),
     })
@@ -353,6 +358,7 @@ fn bootstrap() -> impl Strategy<Value = Bootstrap> {
         disk: id(DiskId),
         level: any::<u32>(),
         addresses: addresses(),
+        zone: zone(),
     });
     made!(Bootstrap {
         cluster: id(ClusterId),
@@ -371,7 +377,13 @@ pub(crate) fn view_command() -> impl Strategy<Value = view::Command> {
             name: "[a-z]{1,8}",
             disk: id(DiskId),
             level: any::<u32>(),
-            addresses: addresses()
+            addresses: addresses(),
+            zone: zone()
+        }),
+        made!(C::SetZone {
+            node: id(NodeId),
+            generation: id(Generation),
+            zone: zone()
         }),
         made!(C::NodeStarted {
             node: id(NodeId),

@@ -47,6 +47,7 @@ const nodeTable = (nodes) => table(nodes, {
   Node: ({ name }) => h("strong", {}, name),
   State: ({ state }) => badge(state === "ready" ? "good" : state === "down" ? "bad" : "warn", state),
   Role: ({ role }) => role,
+  ...(nodes.some(({ zone }) => zone) && { Zone: (/** @type {NodeRow} */ { zone }) => zone }),
   "Client address": ({ address }) => code(address),
   Sessions: ({ at_ms, metrics }) => at_ms !== null && count(metrics.sessions),
   Transports: transports,
@@ -57,6 +58,19 @@ const nodeTable = (nodes) => table(nodes, {
   Version: ({ version }) => version,
 });
 
+/** Names the zones whose loss would stop shards or the metadata. @param {Overview} overview */
+const zoneWarnings = ({ zones, shards }) => zones.flatMap(({ name, majority_of_shards, majority_of_metadata }) => {
+  const groups = [
+    majority_of_shards > 0 && `${count(majority_of_shards)} of ${plural(shards, "shard")}`,
+    majority_of_metadata && "the metadata",
+  ].filter(Boolean);
+  if (groups.length === 0) return [];
+  const advice = zones.length < 3
+    ? "To survive the loss of a zone, run storage nodes in three zones."
+    : "Replicas move to the other zones while those have running nodes with room.";
+  return [notice("warn", `Losing zone ${name} would stop ${groups.join(" and ")}`, h("p", {}, advice))];
+});
+
 /** @type {View} */
 export function overviewPage(_query, signal) {
   const status = h("section", { class: "stack", "aria-label": "Health" });
@@ -65,7 +79,7 @@ export function overviewPage(_query, signal) {
   function draw() {
     if (!monitor.overview) return;
     update(subtitle, describe(monitor.overview));
-    update(status, ...health(monitor.overview));
+    update(status, ...health(monitor.overview), ...zoneWarnings(monitor.overview));
     update(nodes, nodeTable(monitor.overview.nodes));
     for (const each of charts) each.draw(monitor.samples);
   }

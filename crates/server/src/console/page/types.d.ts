@@ -17,6 +17,7 @@ type View = (query: URLSearchParams, signal: AbortSignal) => Child[];
 interface NodeRow {
   name: string;
   role: "storage" | "edge";
+  zone: string | null;
   state: string;
   address: string;
   version: string;
@@ -31,6 +32,7 @@ interface Overview {
   shards: number;
   problems: { outage: boolean; title: string; detail: string }[];
   nodes: NodeRow[];
+  zones: { name: string; majority_of_shards: number; majority_of_metadata: boolean }[];
 }
 
 interface Message {
