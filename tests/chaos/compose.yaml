@@ -86,6 +86,31 @@ services:
     volumes: ["${CHAOS_DIR}/disk/n4:/var/lib/fanfare", "${CHAOS_DIR}/ctl/n4:/chaos/ctl", "${CHAOS_DIR}/lib:/chaos/lib:ro"]
     networks: {peers: {ipv4_address: 172.30.0.14}, clients: {ipv4_address: 172.31.0.14}}
 
+  # These two run only with zones.yaml.
+  n5:
+    <<: *node
+    container_name: n5
+    environment:
+      <<: *environment
+      FANFARE_NAME: n5
+      FANFARE_PEER__ADVERTISE: 172.30.0.15:7070
+      FANFARE_EDGE__ADVERTISE: 172.31.0.15:8080
+      FANFARE_GRPC__ADVERTISE: 172.31.0.15:9090
+    volumes: ["${CHAOS_DIR}/disk/n5:/var/lib/fanfare", "${CHAOS_DIR}/ctl/n5:/chaos/ctl", "${CHAOS_DIR}/lib:/chaos/lib:ro"]
+    networks: {peers: {ipv4_address: 172.30.0.15}, clients: {ipv4_address: 172.31.0.15}}
+
+  n6:
+    <<: *node
+    container_name: n6
+    environment:
+      <<: *environment
+      FANFARE_NAME: n6
+      FANFARE_PEER__ADVERTISE: 172.30.0.16:7070
+      FANFARE_EDGE__ADVERTISE: 172.31.0.16:8080
+      FANFARE_GRPC__ADVERTISE: 172.31.0.16:9090
+    volumes: ["${CHAOS_DIR}/disk/n6:/var/lib/fanfare", "${CHAOS_DIR}/ctl/n6:/chaos/ctl", "${CHAOS_DIR}/lib:/chaos/lib:ro"]
+    networks: {peers: {ipv4_address: 172.30.0.16}, clients: {ipv4_address: 172.31.0.16}}
+
   # Edge nodes, which some runs start. They cannot write a file.
   e1:
     <<: *node

@@ -77,6 +77,7 @@ impl Place {
         let mut config = Config {
             cluster: "sim".to_owned(),
             name: name.clone(),
+            zone: plan.zones.get(at).copied().unwrap_or_default().to_owned(),
             data: PathBuf::from("/data"),
             seeds: (0..plan.nodes - plan.spare)
                 .map(|at| format!("{}:{peer}", self::name(at)))

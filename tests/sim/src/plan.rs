@@ -84,6 +84,8 @@ pub struct Plan {
     /// How many of the nodes, counted from the last, do not found the cluster. A scenario starts
     /// them.
     pub spare: usize,
+    /// The zone of each node. Nodes beyond this list have none.
+    pub zones: Vec<&'static str>,
     /// Whether traffic between nodes passes through proxies, which can drop some of it.
     pub proxies: bool,
     pub shards: u32,
@@ -138,6 +140,7 @@ impl Plan {
             seed,
             nodes,
             spare: 0,
+            zones: Vec::new(),
             proxies: false,
             shards: 2,
             election: Duration::from_millis(500),

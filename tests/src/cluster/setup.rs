@@ -25,6 +25,8 @@ pub struct Setup {
     pub spare: usize,
     /// Edge nodes, named `e1` and so on. Their indexes follow those of the storage nodes.
     pub edges: usize,
+    /// The zone of each node. Nodes beyond this list have none.
+    pub zones: Vec<&'static str>,
     /// Lets the test cut off a node, on simulated time. The test keeps a clone to control it.
     pub partition: Option<Partition>,
     /// Each node's history budget in bytes, or `None` for the default.
@@ -95,6 +97,9 @@ impl Setup {
             config.role = Role::Edge;
             config.name = format!("e{}", edge + 1);
             config.data = PathBuf::new();
+        }
+        if let Some(zone) = self.zones.get(at) {
+            (*zone).clone_into(&mut config.zone);
         }
         config.history.budget = self.history_budget.unwrap_or(config.history.budget);
         config.history.disk = self.history_disk.unwrap_or(config.history.disk);

@@ -25,3 +25,4 @@ mod snapshots;
 mod stage;
 mod stored;
 mod unread;
+mod zones;

@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, ZONE_SIZE};
 use super::disks::Rot;
 use super::edges::FIRST_TARGET;
 use super::fault::Fault;
@@ -95,7 +95,12 @@ impl Injector {
         if leaders && let Ok(status) = cluster.combined_status(&[]).await {
             free.sort_by_key(|at| std::cmp::Reverse(cluster.led(&status, &[*at]).len()));
         }
+        if fault == Fault::KillZone {
+            let zone = free.first()? / ZONE_SIZE;
+            free.retain(|at| at / ZONE_SIZE == zone);
+        }
         let count = match fault {
+            Fault::KillZone => ZONE_SIZE,
             Fault::KillMajority | Fault::OneWay | Fault::Bridge => 2,
             Fault::PauseAll | Fault::PowerAll => free.len().max(1),
             Fault::MetadataCut | Fault::Roll => cluster.nodes.len(),
@@ -130,6 +135,7 @@ impl Injector {
             Fault::KillLeader | Fault::Kill | Fault::KillMajority => {
                 life::kill(cluster, &targets).await
             }
+            Fault::KillZone => life::kill_zone(cluster, &targets).await,
             Fault::Pause | Fault::PauseAll => life::pause(cluster, &targets).await,
             Fault::Freeze => life::freeze(&mut cluster.nodes[first]).await,
             Fault::Cpu => life::throttle(&cluster.nodes[first]).await,
@@ -246,6 +252,7 @@ impl Active {
             Fault::KillLeader
             | Fault::Kill
             | Fault::KillMajority
+            | Fault::KillZone
             | Fault::Restart
             | Fault::PowerOne
             | Fault::PowerAll => life::start(cluster, &self.targets).await,

@@ -15,6 +15,8 @@ use super::edges::{EdgeContainer, FIRST_TARGET};
 
 /// Shards of the cluster.
 pub(super) const SHARDS: u32 = 8;
+/// In a cluster with zones, this many consecutive nodes share one, as `zones.yaml` has it.
+pub(super) const ZONE_SIZE: usize = 2;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One node.
@@ -48,7 +50,8 @@ pub(super) struct State {
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {
     pub(super) nodes: Vec<Container>,
-    /// A node that can join later. It is not a member and is not running.
+    /// A node that can join later. It is not a member and is not running. A cluster with zones has
+    /// none.
     pub(super) spare: Option<Container>,
     /// The edge nodes, if the run has any.
     pub(super) edges: Vec<EdgeContainer>,
@@ -58,15 +61,17 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Creates the disks, starts the containers and initializes the cluster. `old` is a binary to
-    /// run instead of the one in the image.
+    /// run instead of the one in the image. With `zones`, there are six nodes instead of three.
     pub(super) async fn start(
         scratch: &Path,
         clocks: bool,
         old: Option<&Path>,
+        zones: bool,
         edges: Vec<EdgeContainer>,
     ) -> Result<Self> {
         let mut nodes = Vec::new();
-        for n in 1..=4 {
+        let containers = if zones { 3 * ZONE_SIZE } else { 4 };
+        for n in 1..=containers {
             let name = format!("n{n}");
             let ctl = scratch.join("ctl").join(&name);
             std::fs::create_dir_all(&ctl)?;
@@ -89,30 +94,39 @@ impl Cluster {
         if let Some(old) = old {
             nodes.iter().try_for_each(|node| node.runs(old))?;
         }
-        let mut spare = nodes.pop().context("no spare node")?;
-        (spare.up, spare.healthy) = (false, false);
-        let compose =
-            async |args: &[&str]| docker::compose(scratch, clocks, old.is_some(), args).await;
-        compose(&["up", "--no-start", "n1", "n2", "n3", "n4"]).await?;
-        compose(&["up", "--detach", "n1", "n2", "n3"]).await?;
-        // docker-compose 1.29 connects a container that it does not start to its first network
-        // only. An error means that another version has already connected it.
-        let peers = [
-            "network",
-            "connect",
-            "--ip",
-            &spare.peer,
-            "peers",
-            &spare.name,
-        ];
-        drop(run("docker", &peers).await);
+        let mut spare = nodes.pop_if(|_| !zones);
+        let overlay = if zones {
+            Some("zones.yaml")
+        } else {
+            old.map(|_| "old-binary.yaml")
+        };
+        let compose = async |args: &[&str]| docker::compose(scratch, clocks, overlay, args).await;
+        let mut create = vec!["up", "--no-start"];
+        create.extend(nodes.iter().chain(&spare).map(|node| node.name.as_str()));
+        compose(&create).await?;
+        let mut start = vec!["up", "--detach"];
+        start.extend(nodes.iter().map(|node| node.name.as_str()));
+        compose(&start).await?;
+        if let Some(spare) = &mut spare {
+            (spare.up, spare.healthy) = (false, false);
+            // docker-compose 1.29 connects a container that it does not start to its first network
+            // only. An error means that another version has already connected it.
+            let peers: [&str; 6] = [
+                "network",
+                "connect",
+                "--ip",
+                &spare.peer,
+                "peers",
+                &spare.name,
+            ];
+            drop(run("docker", &peers).await);
+        }
         let shards = SHARDS.to_string();
         let make = ["cluster", "init", "--shards", &shards, "--wait", "60s"];
         docker::fanfare("n1", &make).await?;
         for edge in &edges {
             compose(&["up", "--detach", &edge.name]).await?;
         }
-        let spare = Some(spare);
         let old = old.is_some();
         let cluster = Self {
             nodes,

@@ -122,11 +122,16 @@ pub(super) fn faketime() -> Option<PathBuf> {
     Some(PathBuf::from(path)).filter(|path| path.exists())
 }
 
-/// Runs `docker-compose`, or Compose v2 if only that is installed. With `old`, each node runs its
-/// own binary instead of the one in the image.
-pub(super) async fn compose(scratch: &Path, clocks: bool, old: bool, args: &[&str]) -> Result<()> {
+/// Runs `docker-compose`, or Compose v2 if only that is installed. `overlay` names a file that is
+/// laid over `compose.yaml`.
+pub(super) async fn compose(
+    scratch: &Path,
+    clocks: bool,
+    overlay: Option<&str>,
+    args: &[&str],
+) -> Result<()> {
     let mut files = vec!["compose.yaml"];
-    files.extend(old.then_some("old-binary.yaml"));
+    files.extend(overlay);
     let place = workspace()?.join("tests/chaos");
     let files = files.into_iter().map(|file| place.join(file));
     let old = Command::new("docker-compose")

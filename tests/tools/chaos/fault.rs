@@ -107,6 +107,8 @@ faults! {
     PauseEdge "pause-edge" 2..=20;
     /// An edge node is disconnected from the peer network; its clients still reach it.
     PartEdge "part-edge" 5..=30;
+    /// `kill -9` of both nodes of a zone. It is last, because only the others suit three nodes.
+    KillZone "kill-zone" 5..=20;
 }
 
 impl Fault {
@@ -117,6 +119,7 @@ impl Fault {
             self,
             Self::KillLeader
                 | Self::KillMajority
+                | Self::KillZone
                 | Self::PartNode
                 | Self::Unanswered
                 | Self::PowerAll
@@ -130,9 +133,18 @@ impl Fault {
     }
 
     /// Returns true if no other fault may run concurrently: losing a second disk would lose acked
-    /// messages, and a rolling restart and a scrub need a healthy cluster.
+    /// messages, a rolling restart and a scrub need a healthy cluster, and the shards must keep
+    /// their majorities without a zone.
     pub fn is_exclusive(self) -> bool {
-        matches!(self, Self::Wipe | Self::Roll | Self::HistoryRot)
+        matches!(
+            self,
+            Self::Wipe | Self::Roll | Self::HistoryRot | Self::KillZone
+        )
+    }
+
+    /// Returns true if it needs the spare node, or a replica of every shard on every node.
+    pub fn needs_three_nodes(self) -> bool {
+        matches!(self, Self::Join | Self::Wipe | Self::Transfer)
     }
 
     /// Returns true if it affects an edge node.
@@ -173,11 +185,12 @@ pub enum Mix {
     Clock,
     Members,
     Everything,
+    Zones,
 }
 
 impl Mix {
     /// All mixes, in the order of the nightly run.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Nothing,
         Self::Kill,
         Self::Pause,
@@ -187,6 +200,7 @@ impl Mix {
         Self::Clock,
         Self::Members,
         Self::Everything,
+        Self::Zones,
     ];
 
     /// Returns the name of the mix.
@@ -201,6 +215,7 @@ impl Mix {
             Self::Clock => "clock",
             Self::Members => "members",
             Self::Everything => "everything",
+            Self::Zones => "zones",
         }
     }
 
@@ -250,7 +265,8 @@ impl Mix {
             ],
             Self::Clock => &[Fault::Clock, Fault::ClockStrobe, Fault::Cpu],
             Self::Members => &[Fault::Join, Fault::Wipe, Fault::Roll, Fault::Kill],
-            Self::Everything => Fault::ALL,
+            Self::Everything => &Fault::ALL[..Fault::KillZone as usize],
+            Self::Zones => &[Fault::KillZone],
         }
     }
 }

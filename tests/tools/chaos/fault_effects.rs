@@ -78,6 +78,7 @@ fn trouble(fault: Fault) -> Option<Trouble> {
         Fault::KillLeader
         | Fault::Kill
         | Fault::KillMajority
+        | Fault::KillZone
         | Fault::Restart
         | Fault::SyncError
         | Fault::ReadOnly

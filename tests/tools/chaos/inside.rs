@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use fanfare_checker::Event;
 use fanfare_tests::load::Window;
 use fanfare_tests::load::clients::record_replicas;
@@ -85,7 +85,7 @@ pub async fn inside(plan: &Plan, scratch: &Path) -> Result<u8> {
 
 /// Saves the container logs that are available.
 async fn logs(dir: &Path) {
-    for name in ["n1", "n2", "n3", "n4", "e1", "e2"] {
+    for name in ["n1", "n2", "n3", "n4", "n5", "n6", "e1", "e2"] {
         let log = docker::logs(name, "all")
             .await
             .unwrap_or_else(|e| format!("{e:#}"));
@@ -101,6 +101,11 @@ async fn execute(
     dir: &Path,
     screen: &Screen,
 ) -> Result<Report> {
+    let needs_three = plan.faults.iter().any(|fault| fault.needs_three_nodes());
+    ensure!(
+        !plan.has_zones() || (!needs_three && plan.old_binary.is_none()),
+        "kill-zone needs six nodes in zones: run it without join, wipe, transfer and --old-binary"
+    );
     screen.print_line("building the image and disks");
     docker::image(&process::binary()?).await?;
     docker::shims(scratch).await?;
@@ -113,7 +118,7 @@ async fn execute(
         .has_edges()
         .then(EdgeContainer::all)
         .unwrap_or_default();
-    let cluster = Cluster::start(scratch, clocks, old, edges).await?;
+    let cluster = Cluster::start(scratch, clocks, old, plan.has_zones(), edges).await?;
     screen.print_line("the nodes are up");
     let nodes: Vec<_> = cluster.targets().map(|(.., node)| node.clone()).collect();
     let accepted_invalid = Arc::default();

@@ -6,13 +6,15 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::wait;
 
-use super::cluster::{Cluster, Container};
+use super::cluster::{Cluster, Container, SHARDS};
 use super::docker::{self, CGROUP, run};
 use super::members::ClusterError;
 
 /// Cores of a node, as the compose file gives them.
 const CORES: &str = "0.6";
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Far more than elections take, even on a busy machine. The report has the actual pauses.
+const ZONE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Kills these nodes simultaneously and waits for them to exit.
 pub(super) async fn kill(cluster: &mut Cluster, which: &[usize]) -> Result<()> {
@@ -23,6 +25,19 @@ pub(super) async fn kill(cluster: &mut Cluster, which: &[usize]) -> Result<()> {
         node.ended().await?;
     }
     Ok(())
+}
+
+/// Kills the nodes of a zone, and waits until other nodes lead every shard.
+pub(super) async fn kill_zone(cluster: &mut Cluster, which: &[usize]) -> Result<()> {
+    kill(cluster, which).await?;
+    let (cluster, others) = (&*cluster, cluster.which(|node| node.up));
+    let led = wait::until("leaders in the other zones", ZONE_TIMEOUT, || async {
+        let led = cluster.led(&cluster.combined_status(&[]).await?, &others);
+        ensure!(led.len() == SHARDS as usize, "only {led:?} have one");
+        Ok(())
+    });
+    let stopped = |why| ClusterError(format!("shards have stopped with their zone: {why:#}"));
+    Ok(led.await.map_err(stopped)?)
 }
 
 /// Starts nodes that were killed.

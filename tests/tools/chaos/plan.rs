@@ -15,8 +15,8 @@ const MIN_HISTORY_BUDGET: u64 = 64 << 10;
 const EXAMPLES: &str = "Tiers:
   smoke            leader killed twice, a pause, a partition, a power cut of all nodes (4 min)
   standard:MIX     faults of one kind; MIX is nothing, kill, pause, partitions, disk, power, clock,
-                   members or everything
-  standard         all nine mixes, one after the other
+                   members, everything or zones (six nodes in three zones)
+  standard         all ten mixes, one after the other
   power            20 power cuts of all nodes in a row
   soak             everything, with a new cluster and the next seed every --minutes, for --hours
 
@@ -122,7 +122,9 @@ impl Plan {
         };
         match self.tier {
             Tier::Standard(None) => {
-                let mixes = Mix::ALL.into_iter();
+                // An older binary may refuse to start with a zone.
+                let can_run = |mix: &Mix| *mix != Mix::Zones || self.old_binary.is_none();
+                let mixes = Mix::ALL.into_iter().filter(can_run);
                 let runs = mixes.map(|mix| of(Tier::Standard(Some(mix)), self.seed));
                 runs.collect()
             }
@@ -143,6 +145,12 @@ impl Plan {
         self.old_binary.is_none() && (is_long || self.faults.iter().any(|f| f.is_for_edge()))
     }
 
+    /// Returns true if the cluster has six nodes in three zones, instead of three nodes.
+    pub fn has_zones(&self) -> bool {
+        let is_their_mix = self.faults.is_empty() && self.tier == Tier::Standard(Some(Mix::Zones));
+        is_their_mix || self.faults.contains(&Fault::KillZone)
+    }
+
     /// Returns the nodes' memory for history, or `None` if they keep their default because they
     /// start with an older binary.
     pub fn memory_budget(&self) -> Option<u64> {
@@ -151,7 +159,10 @@ impl Plan {
             .map(|step| (step.rest + step.hold).as_secs())
             .sum();
         // The history must reach ten times the budget, although faults cause publishes to be refused.
-        let fitting = (self.rate * seconds * RETAINED_PER_PUBLISH / 20).max(MIN_HISTORY_BUDGET);
+        // Each of six nodes has half of it.
+        let divisor = if self.has_zones() { 40 } else { 20 };
+        let fitting =
+            (self.rate * seconds * RETAINED_PER_PUBLISH / divisor).max(MIN_HISTORY_BUDGET);
         self.old_binary
             .is_none()
             .then(|| self.history_budget.unwrap_or(fitting))
@@ -217,7 +228,11 @@ mod tests {
     #[test]
     fn standard_runs_every_mix_and_soak_uses_one_seed_per_round() {
         let night = Plan::parse_from(["chaos", "standard", "7"]).runs();
-        assert_eq!(night.len(), 9);
+        assert_eq!(night.len(), 10);
+        let zoned = night.iter().filter(|plan| plan.has_zones());
+        let zoned: Vec<String> = zoned.map(Plan::name).collect();
+        assert_eq!(zoned, ["standard-zones-7"]);
+        assert_eq!(Mix::Everything.faults().len() + 1, Fault::ALL.len());
         assert_eq!(night[3].name(), "standard-partitions-7");
         let soak = Plan::parse_from(["chaos", "soak", "7", "--hours", "2"]).runs();
         let seeds: Vec<u64> = soak.iter().map(|plan| plan.seed).collect();

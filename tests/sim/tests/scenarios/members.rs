@@ -46,6 +46,34 @@ fn members_change_while_nodes_die() {
     });
 }
 
+/// Each of three zones loses power in turn. Within 5 s, every shard has a leader in another one.
+#[test]
+fn every_shard_survives_the_loss_of_any_zone() {
+    let plan = Plan {
+        zones: vec!["a", "a", "b", "b", "c", "c"],
+        shards: 4,
+        settle: secs(20),
+        ..Plan::healthy(13, 6)
+    };
+    story(plan, |world| {
+        for zone in [[0, 1], [2, 3], [4, 5]] {
+            for at in zone {
+                world.kill(at);
+            }
+            world.pass(secs(5))?;
+            for shard in 0..world.plan.shards {
+                let leader = world.leader(shard, (zone[1] + 1) % 6)?;
+                ensure!(!zone.contains(&leader), "shard {shard} has a dead leader");
+            }
+            for at in zone {
+                world.revive(at);
+            }
+            world.pass(secs(5))?;
+        }
+        Ok(())
+    });
+}
+
 /// An isolated node reports that it is not ready, instead of returning a stale head as the
 /// latest.
 #[test]
