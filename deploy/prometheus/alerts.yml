@@ -119,6 +119,17 @@ groups:
           do: "`fanfare cluster status` lists the shards and their nodes: start those that are down, before you restart any other node. If the disks of two replicas are permanently lost, run `fanfare cluster repair`."
           section: "A node is dead"
 
+      # The delay leaves time for the moves after zones are set, or after a zone returns.
+      - alert: FanfareZoneHoldsMajority
+        expr: max by (cluster) (fanfare_shards_zone_exposed) > 0
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} shards would stop with the loss of one zone"
+          description: "One zone holds a majority of their replicas: there are fewer than three zones, a zone is down, or its nodes have no room."
+          do: "`fanfare cluster status` names the zone. Start or add storage nodes in the other zones. If you run fewer than three zones on purpose, silence this alert."
+          section: "Setting zones"
+
       - alert: FanfarePublishPaused
         expr: min_over_time(fanfare_edge_drafts[3m]) > 0 and increase(fanfare_edge_acked_total[3m]) == 0
         for: 1m

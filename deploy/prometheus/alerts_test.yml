@@ -1725,3 +1725,26 @@ tests:
     input_series:
       - {series: 'fanfare_outbox_waiting{job="fanfare",instance="n1"}', values: '20000x30 50x30'}
     alert_rule_test: *outbox_behind
+  - name: a zone holds the majority of some shards, scraped every 15s
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_shards_zone_exposed{job="fanfare",instance="n1"}', values: '4x320 0x80'}
+      - {series: 'fanfare_shards_zone_exposed{job="fanfare",instance="n2"}', values: '4x320 0x80'}
+    alert_rule_test: &zone_exposed
+      - {eval_time: 50m, alertname: FanfareZoneHoldsMajority, exp_alerts: []}
+      - eval_time: 70m
+        alertname: FanfareZoneHoldsMajority
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: "4 shards would stop with the loss of one zone"
+              description: "One zone holds a majority of their replicas: there are fewer than three zones, a zone is down, or its nodes have no room."
+              do: "`fanfare cluster status` names the zone. Start or add storage nodes in the other zones. If you run fewer than three zones on purpose, silence this alert."
+              section: "Setting zones"
+      - {eval_time: 90m, alertname: FanfareZoneHoldsMajority, exp_alerts: []}
+  - name: a zone holds the majority of some shards, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_shards_zone_exposed{job="fanfare",instance="n1"}', values: '4x80 0x20'}
+      - {series: 'fanfare_shards_zone_exposed{job="fanfare",instance="n2"}', values: '4x80 0x20'}
+    alert_rule_test: *zone_exposed

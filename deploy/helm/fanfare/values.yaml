@@ -86,9 +86,13 @@ service:
   annotations: {}
 
 # Two nodes on one machine are lost together, so a pod stays pending until the nodes have three machines. Zones are used
-# evenly where possible, but only a cluster of three storage nodes survives the loss of one.
-# Set `ScheduleAnyway` if there are fewer machines, as in kind and minikube.
+# evenly where possible. Set `ScheduleAnyway` if there are fewer machines, as in kind and minikube.
 spread: DoNotSchedule
+
+# Sets each storage node's `zone` to its pod's label `topology.kubernetes.io/zone`, so that a cluster of more than three
+# nodes survives the loss of a zone (docs/deploy.md, "Zones"). A pod that lacks the label has no zone. Upgrade the image
+# first: an older release does not start with this.
+zones: false
 
 # Allow only nodes, including edge nodes, to reach the peer port. This needs a network plugin that enforces policies.
 networkPolicy: true
@@ -108,7 +112,7 @@ extraVolumes: []
 extraVolumeMounts: []
 
 # Edge nodes serve clients and store nothing, so their number can follow the load (docs/edge-nodes.md). All values above
-# apply to them too, except `nodes`, `resources`, `storage`, `service` and `spread`.
+# apply to them too, except `nodes`, `resources`, `storage`, `service`, `spread` and `zones`.
 #
 # They share one certificate. With `tls.nodes`, add its two files to that Secret first. This command needs `ca.key` in
 # the directory:

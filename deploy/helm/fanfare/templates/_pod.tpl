@@ -90,6 +90,10 @@ edge.tls.key: /etc/fanfare/edge/tls.key
   {{- $_ := set $env "FANFARE_GRPC" (dict "value" (printf "https://%s:9090" $host)) }}
   {{- $_ := set $env "FANFARE_CA" (dict "value" (include "fanfare.ca" .)) }}
 {{- end }}
+{{- if and .Values.zones (not .edge) }}
+  {{- $label := dict "fieldRef" (dict "fieldPath" "metadata.labels['topology.kubernetes.io/zone']") }}
+  {{- $_ := set $env "FANFARE_ZONE" (dict "valueFrom" $label) }}
+{{- end }}
 {{- range $layer := list (include "fanfare.defaults" . | fromYaml) (.Values.settings | default dict) }}
   {{- range $key, $value := $layer }}
     {{- if kindIs "float64" $value }}{{ $value = int64 $value }}{{ end }}
