@@ -100,6 +100,7 @@ impl Broker {
         let shared = Arc::new(Shared {
             storage: Arc::new(Storage::new(volume, host, metrics, &deps.options)),
             searches: Default::default(),
+            pattern_feed: Default::default(),
             scrubbing: Default::default(),
             stopped_by_damage: Default::default(),
             push_limits: Default::default(),

@@ -1,5 +1,7 @@
-//! The leader's end of a pattern link, on which an edge follows one pattern in the shards that this
-//! node leads.
+//! The leader's end of a pattern link, on which an edge follows all its patterns in the shards that
+//! this node leads.
+
+mod catch_up;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,28 +9,21 @@ use std::time::Duration;
 
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
-use fanfare_core::name::TopicPattern;
-use fanfare_core::pattern_link::{
-    Backlog, Follow, Followed, MatchRequest, Matched, MatchedItem, ShardPlace, needs_upgrade,
-};
-use fanfare_core::shard::MatchPlan;
-use fanfare_host::within;
+use fanfare_core::pattern_feed::Backlog;
+use fanfare_core::pattern_link::{Follow, FollowUpdate, Followed, needs_upgrade};
+use parking_lot::MutexGuard;
 use tokio::sync::mpsc;
 
 use crate::leadership::Leadership;
-use crate::pattern_feed::Unsent;
+use crate::pattern_feed::LinkHandle;
 use crate::shared::Shared;
 
 const CHANNEL_CAPACITY: usize = 16;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// The limits of a catch-up for the whole edge. Beyond them, each reader searches at its own pace.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-const CATCH_UP_PAGES: usize = 4;
 
 pub(crate) struct PatternLink {
     shared: Arc<Shared>,
-    pattern: TopicPattern,
-    unsent: Arc<Unsent>,
+    handle: LinkHandle,
     shards: BTreeMap<ShardId, Arc<Leadership>>,
 }
 
@@ -36,25 +31,28 @@ impl PatternLink {
     /// Starts a link, which ends when the edge drops either of its channels.
     pub(crate) fn open(
         shared: &Arc<Shared>,
-        pattern: TopicPattern,
-        requests: mpsc::Receiver<Follow>,
+        updates: mpsc::Receiver<FollowUpdate>,
     ) -> mpsc::Receiver<Followed> {
         let (to_edge, events) = mpsc::channel(CHANNEL_CAPACITY);
+        let id = shared.pattern_feed.lock().open();
         let link = Self {
             shared: Arc::clone(shared),
-            pattern,
-            unsent: Arc::default(),
+            handle: LinkHandle {
+                id,
+                feed: Arc::clone(&shared.pattern_feed),
+                news: Arc::default(),
+            },
             shards: BTreeMap::new(),
         };
         let run =
-            (shared.links.child_token()).run_until_cancelled_owned(link.run(requests, to_edge));
+            (shared.links.child_token()).run_until_cancelled_owned(link.run(updates, to_edge));
         shared.deps.tasks().without_panic_handler().spawn(run);
         events
     }
 
     async fn run(
         mut self,
-        mut requests: mpsc::Receiver<Follow>,
+        mut updates: mpsc::Receiver<FollowUpdate>,
         to_edge: mpsc::Sender<Followed>,
     ) -> Option<()> {
         let clock = Arc::clone(&self.shared.deps.groups.clock);
@@ -64,17 +62,13 @@ impl PatternLink {
             let events = tokio::select! { biased;
                 () = &mut tick => {
                     tick = clock.sleep(PROGRESS_INTERVAL);
-                    let mut events = self.end_deposed();
-                    events.push(self.progress());
-                    events
+                    self.report();
+                    self.end_deposed()
                 }
-                request = requests.recv() => {
-                    let Follow { shard, after } = request?;
-                    let refused = self.follow(shard, after).err();
-                    Vec::from_iter(refused.map(|why| Followed::Ended { shard, why }))
-                }
+                update = updates.recv() => self.update(update?)?,
                 Ok(()) = leaders.changed() => self.end_deposed(),
-                () = self.unsent.news.notified() => self.take_unsent(),
+                () = self.handle.news.notified() => self.take_unsent(),
+                () = to_edge.closed() => return None,
             };
             for event in events {
                 to_edge.send(event).await.ok()?;
@@ -82,7 +76,31 @@ impl PatternLink {
         }
     }
 
-    fn follow(&mut self, shard: ShardId, after: Option<ShardPlace>) -> Result<(), ReadError> {
+    /// Applies an update, and returns the events to send. Returns `None` if the link must close.
+    fn update(&mut self, update: FollowUpdate) -> Option<Vec<Followed>> {
+        let (id, has_added) = (self.handle.id, !update.added.is_empty());
+        // The lock is taken for each pattern, because shards need it to apply entries.
+        for number in update.removed {
+            self.handle.feed.lock().remove(id, number);
+        }
+        for (number, pattern) in update.added {
+            let is_added = self.handle.feed.lock().add(id, number, pattern);
+            is_added.then_some(())?;
+        }
+        if has_added {
+            self.report();
+        }
+        let mut events = Vec::new();
+        for follow in update.shards {
+            let (shard, refused) = (follow.shard, self.follow(&follow).err());
+            events.extend(refused.map(|why| Followed::Ended { shard, why }));
+        }
+        events.extend(self.take_unsent());
+        Some(events)
+    }
+
+    fn follow(&mut self, follow: &Follow) -> Result<(), ReadError> {
+        let shard = follow.shard;
         self.unfollow(shard);
         let directory = &self.shared.directory;
         let lead = directory.lead(shard);
@@ -93,88 +111,49 @@ impl PatternLink {
         if !state.is_paged() {
             return Err(ReadError::Refused(needs_upgrade()));
         }
-        let head = state.head_place();
-        let new = Backlog::new(head, after);
-        let behind = after.filter(|_| new.is_held());
-        self.unsent.add(shard, |backlog, _| *backlog = new);
-        lead.replica
-            .patterns
-            .lock()
-            .insert(&self.pattern, &self.unsent);
+        let (link, head) = (&self.handle, state.head_place());
+        let behind = link.feed.lock().follow(link.id, follow, head);
+        lead.replica.patterns.lock().insert(link);
         drop(state);
-        if let Some(after) = behind {
-            self.catch_up(Arc::clone(&lead), after, head);
+        if let Some(behind) = behind {
+            let (shared, lead) = (Arc::clone(&self.shared), Arc::clone(&lead));
+            (self.shared).spawn(catch_up::run(shared, lead, link.clone(), behind));
         }
         self.shards.insert(shard, lead);
         Ok(())
     }
 
-    /// Searches once for what the edge has missed, so that not each of its readers has to.
-    fn catch_up(&self, lead: Arc<Leadership>, after: ShardPlace, head: ShardPlace) {
-        let request = MatchRequest {
-            shard: lead.shard,
-            pattern: self.pattern.clone(),
-            after,
-            until: Some(head.index),
-            min_index: 0,
-            limit: u32::MAX,
-            bytes: u64::MAX,
-        };
-        let (shared, unsent) = (Arc::clone(&self.shared), Arc::clone(&self.unsent));
-        self.shared.spawn(async move {
-            let search = missed_messages(&shared, &lead, request);
-            let items = within(&*lead.clock, CATCH_UP_TIMEOUT, search).await;
-            let found = items.flatten().map(|items| (after, items));
-            unsent.add(lead.shard, |backlog, is_full| {
-                backlog.release(head, found.filter(|_| !is_full));
-            });
-        });
-    }
-
     fn unfollow(&mut self, shard: ShardId) {
         if let Some(lead) = self.shards.remove(&shard) {
-            lead.replica
-                .patterns
-                .lock()
-                .remove(&self.pattern, &self.unsent);
-            self.unsent.with(shard, std::mem::take);
+            lead.replica.patterns.lock().remove(self.handle.id);
+            self.handle.feed.lock().unfollow(self.handle.id, shard);
+        }
+    }
+
+    /// Makes each shard that this node serves send a run up to its head.
+    fn report(&self) {
+        for (&shard, lead) in self.shards.iter().filter(|(_, lead)| is_served(lead)) {
+            // An entry is noted under the shard's lock, so the feed has everything up to this head.
+            let head = lead.replica.read().head_place();
+            self.handle.feed.lock().report(self.handle.id, shard, head);
         }
     }
 
     fn take_unsent(&self) -> Vec<Followed> {
-        let take = |shard| {
-            let _between_entries = self.shards.get(&shard)?.replica.patterns.lock();
-            Some((shard, self.unsent.with(shard, Backlog::take)?))
-        };
-        let taken = self.unsent.take_ready().into_iter().filter_map(take);
-        taken
-            .flat_map(|(shard, backlog)| backlog.into_events(shard))
-            .collect()
+        let taken = self.handle.feed.lock().take(self.handle.id);
+        taken.into_iter().flat_map(Backlog::into_events).collect()
     }
 
     /// Sends what is left of the shards that this node no longer serves, and ends them.
     fn end_deposed(&mut self) -> Vec<Followed> {
         let mut events = self.take_unsent();
-        let leads = self.shards.values();
-        let deposed = leads.filter(|lead| !lead.serves() || lead.over.is_cancelled());
+        let deposed = self.shards.values().filter(|lead| !is_served(lead));
         for shard in Vec::from_iter(deposed.map(|lead| lead.shard)) {
             self.unfollow(shard);
             let why = ReadError::Reroute(self.shared.directory.leader(shard));
             events.push(Followed::Ended { shard, why });
         }
         events
-    }
-
-    fn progress(&self) -> Followed {
-        let places = self.shards.iter().filter_map(|(&shard, lead)| {
-            // The backlog is checked second, so that it has everything up to this head.
-            let head = lead.replica.read().head_place();
-            Some((
-                shard,
-                self.unsent.with(shard, |backlog| backlog.progress(head))?,
-            ))
-        });
-        Followed::Progress(places.collect())
     }
 }
 
@@ -183,34 +162,13 @@ impl Drop for PatternLink {
         while let Some((&shard, _)) = self.shards.first_key_value() {
             self.unfollow(shard);
         }
+        let mut feed = self.handle.feed.lock();
+        while feed.close(self.handle.id) {
+            MutexGuard::bump(&mut feed);
+        }
     }
 }
 
-/// Returns all messages that a request asks for, or `None` if they are many or have a gap.
-async fn missed_messages(
-    shared: &Shared,
-    lead: &Leadership,
-    mut request: MatchRequest,
-) -> Option<Vec<Matched>> {
-    let MatchPlan::Search(goal) = lead.replica.read().plan_match(&request) else {
-        return None;
-    };
-    let mut items = Vec::new();
-    for _ in 0..CATCH_UP_PAGES {
-        let page = shared
-            .searches
-            .page(&lead.replica, &request, goal)
-            .await
-            .ok()?;
-        let is_gap = |one: &Matched| matches!(one.item, MatchedItem::Gap(_));
-        if page.gap.is_some() || request.after.note != 0 || page.items.iter().any(is_gap) {
-            return None;
-        }
-        items.extend(page.items);
-        if !page.more {
-            return Some(items);
-        }
-        request.after = page.through;
-    }
-    None
+fn is_served(lead: &Leadership) -> bool {
+    lead.serves() && !lead.over.is_cancelled()
 }

@@ -144,7 +144,7 @@ impl PatternSearches {
 }
 
 /// Lists the next topics of a search. Returns true if more remain.
-async fn list(
+pub(crate) async fn list(
     replica: &Replica,
     search: &mut PatternSearch,
     request: &MatchRequest,

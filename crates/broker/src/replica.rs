@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::archive::{Archive, Fault, Reader, Storage, Tables};
 use crate::outbound::backlogs::Backlogs;
-use crate::pattern_feed::PatternFeed;
+use crate::pattern_feed::PatternFollowers;
 use crate::watched::WatchedTopics;
 
 /// The number of topics that one step of a scan visits under the shard's lock.
@@ -29,7 +29,7 @@ pub(crate) struct Replica {
     pub(crate) shard: RwLock<Shard>,
     pub(crate) archive: Arc<Archive>,
     pub(crate) watched: RwLock<Option<Arc<WatchedTopics>>>,
-    pub(crate) patterns: Mutex<PatternFeed>,
+    pub(crate) patterns: Mutex<PatternFollowers>,
     pub(crate) backlogs: Backlogs,
     /// The most recent checksums at the indexes where all replicas record one, newest first.
     pub(crate) marks: Mutex<VecDeque<Mark>>,

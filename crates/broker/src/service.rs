@@ -23,9 +23,9 @@ use fanfare_core::link::{
     ResumeRequest,
 };
 use fanfare_core::message::Draft;
-use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::name::TopicName;
 use fanfare_core::outbound::call::Call;
-use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches, ShardPlace};
+use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::position::Position;
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
@@ -198,12 +198,8 @@ impl Peer for Service {
         })
     }
 
-    fn follow(
-        &self,
-        pattern: TopicPattern,
-        shards: mpsc::Receiver<Follow>,
-    ) -> mpsc::Receiver<Followed> {
-        PatternLink::open(&self.shared, pattern, shards)
+    fn follow(&self, updates: mpsc::Receiver<FollowUpdate>) -> mpsc::Receiver<Followed> {
+        PatternLink::open(&self.shared, updates)
     }
 
     fn matching(&self, request: MatchRequest) -> Read<Matches> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
+use fanfare_core::pattern_feed::PatternFeed;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +23,8 @@ pub(crate) struct Shared {
     pub(crate) directory: Arc<Directory>,
     pub(crate) storage: Arc<Storage>,
     pub(crate) searches: PatternSearches,
+    /// Its lock is taken after a shard's.
+    pub(crate) pattern_feed: Arc<Mutex<PatternFeed>>,
     /// Held during a scrub.
     pub(crate) scrubbing: tokio::sync::Mutex<()>,
     /// The replicas whose last start has failed for damaged rows, with a text that names the file.

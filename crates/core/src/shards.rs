@@ -17,6 +17,7 @@ pub mod leader;
 pub mod link;
 pub mod membership;
 pub mod outbox;
+pub mod pattern_feed;
 pub mod pattern_link;
 pub mod remnant;
 pub(crate) mod ring;

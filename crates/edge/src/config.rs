@@ -218,7 +218,7 @@ impl Default for SessionLimits {
             per_subject: 0,
             per_key: 0,
             topics: limit::TOPICS,
-            patterns: 256,
+            patterns: 16_384,
             ws_frame: limit::FRAME,
             ws_in_flight: limit::IN_FLIGHT,
             write_stall: Duration::from_secs(60),

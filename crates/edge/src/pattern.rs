@@ -1,8 +1,9 @@
-//! Pattern relays: each pattern that this edge reads has one, which follows it at the leaders of all
-//! shards and wakes its subscribers.
+//! The pattern relay, which follows all patterns that this edge reads at the leaders of all shards,
+//! and wakes their subscribers.
 
 mod follower;
 mod reading;
+mod subscribers;
 #[cfg(test)]
 mod tests;
 
@@ -17,18 +18,16 @@ use fanfare_core::cursor::Cursor;
 use fanfare_core::cursor::PatternPlace;
 use fanfare_core::gap::Gap;
 use fanfare_core::grant::{Act, Rights};
-use fanfare_core::id::ShardId;
 use fanfare_core::link::Run;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::network::host;
-use fanfare_core::pattern::{self, FollowedPattern, MAX_SHARDS, Reader, Starter};
+use fanfare_core::pattern::{self, FollowedPatterns, Leases, MAX_SHARDS, Reader, Starter};
 use fanfare_core::pattern_link::{self, Matched, MatchedItem, ShardPlace};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::relay::LINGER;
 use fanfare_host::{RequestCoalescer, within};
 use futures_util::future::try_join_all;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio_util::sync::DropGuard;
 
 use crate::auth::{Client, Principal};
@@ -38,11 +37,12 @@ use crate::relay::reading::READY_TIMEOUT;
 use crate::state::EdgeState;
 
 pub(crate) use reading::PendingPage;
+use subscribers::Subscribers;
 
-/// The number of short polls of one pattern that search beyond its tail at once.
-const POLL_TURNS: usize = 2;
-/// How often the other short polls check the tail. A busy relay would wake them far more often.
+/// How often short polls without a turn check the tail. A busy relay would wake them far more often.
 const POLL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The tails of all patterns may use the budget for the tails of topics, divided by this.
+const TAIL_SHARE: u64 = 4;
 
 /// Returns the user that a client's patterns count against. As with sessions, addresses that may be
 /// proxies have no limit of their own.
@@ -56,6 +56,7 @@ pub(crate) fn starter(rights: &Rights, client: &Client) -> Option<Starter> {
 
 /// A match in the form that wires accept. Each message is a run of its own, so that it is followed
 /// by its own cursor.
+#[derive(Clone)]
 pub(crate) enum Match {
     Message(TopicName, Arc<EdgeRun>),
     Gap(TopicName, Gap),
@@ -94,131 +95,132 @@ pub(crate) struct AttachedPattern {
     pub(crate) lease: PatternLease,
 }
 
-/// What the subscribers of one pattern share. Its locks are taken after a session's.
+/// What the subscribers of all patterns share. Its locks are taken after a session's, and none of them
+/// while another is held.
 struct PatternRelay {
     state: Arc<EdgeState>,
-    pattern: TopicPattern,
-    followed: RwLock<FollowedPattern<Match>>,
+    followed: RwLock<FollowedPatterns<Match>>,
     leases: Mutex<Leases>,
-    /// The deletions that the tail does not reflect yet: when each is due, its shard and its entry.
-    deletions: Mutex<Vec<(Duration, ShardId, u64)>>,
-    /// Notified when a leader has responded.
+    /// The subscribers of each pattern, by its number.
+    subscribers: Mutex<BTreeMap<u64, Arc<Subscribers>>>,
+    /// Notified when a pattern was added or removed.
+    changed: Notify,
+    /// Notified when more patterns have become current.
     responded: Notify,
-    /// Why a leader has refused the pattern, until all leaders serve it.
+    /// Why a leader has refused the patterns, until all leaders serve them.
     refusal: Mutex<Option<Refusal>>,
-    poll_turns: Arc<Semaphore>,
-}
-
-#[derive(Default)]
-struct Leases {
-    next: u64,
-    wakers: BTreeMap<u64, Option<Waker>>,
-    last_released: Duration,
-    starter: Option<Starter>,
 }
 
 impl PatternRelay {
-    fn idle_since(&self) -> Option<Duration> {
-        let leases = self.leases.lock();
-        leases.wakers.is_empty().then_some(leases.last_released)
+    /// Creates the relay and starts its task, which stops when the guard is dropped.
+    fn start(state: &Arc<EdgeState>, shards: usize) -> (Arc<Self>, DropGuard) {
+        let limits = &state.config.sessions;
+        let budget = limits.tail_bytes / TAIL_SHARE;
+        let relay = Arc::new(Self {
+            state: Arc::clone(state),
+            followed: RwLock::new(FollowedPatterns::new(shards, budget)),
+            leases: Mutex::new(Leases::new(limits.patterns)),
+            subscribers: Mutex::default(),
+            changed: Notify::new(),
+            responded: Notify::new(),
+            refusal: Mutex::default(),
+        });
+        let stop = state.deps.stop.child_token();
+        let (guard, task) = (stop.clone().drop_guard(), follower::run(Arc::clone(&relay)));
+        (state.deps.tracker).spawn(stop.run_until_cancelled_owned(task));
+        (relay, guard)
     }
 
-    fn wake_subscribers(&self) {
-        let wakers: Vec<_> = self
-            .leases
-            .lock()
-            .wakers
-            .values_mut()
-            .filter_map(Option::take)
-            .collect();
-        wakers.into_iter().for_each(Waker::wake);
-    }
-
-    /// Drops the cached matches that the deletions up to `due` may affect.
-    fn apply_deletions(&self, due: Duration) {
-        let mut followed = self.followed.write();
-        for (_, shard, through) in self.deletions.lock().extract_if(.., |(at, ..)| *at <= due) {
-            followed.on_erased(shard, through);
+    /// Stops following these patterns, and returns how many the node has left.
+    fn remove(&self, numbers: impl IntoIterator<Item = u64>) -> usize {
+        for number in numbers {
+            self.followed.write().remove(number);
+            self.subscribers.lock().remove(&number);
+            self.changed.notify_one();
         }
+        let count = self.leases.lock().count();
+        self.state.deps.metrics.patterns.set(count as u64);
+        count
+    }
+
+    fn wake_subscribers(&self, number: u64) {
+        let subscribers = self.subscribers.lock().get(&number).cloned();
+        if let Some(subscribers) = subscribers {
+            subscribers.wake();
+        }
+    }
+}
+
+/// Keeps a pattern followed for one subscriber.
+pub(crate) struct PatternLease {
+    relay: Arc<PatternRelay>,
+    subscribers: Arc<Subscribers>,
+    id: u64,
+    poll_turn: Option<OwnedSemaphorePermit>,
+}
+
+impl PatternLease {
+    /// Locks the tails of all patterns. A task must not hold two of these guards.
+    pub(crate) fn followed(&self) -> RwLockReadGuard<'_, FollowedPatterns<Match>> {
+        self.relay.followed.read()
+    }
+
+    /// Registers a task to be woken by the next match. Call this before reading the tail.
+    pub(crate) fn register(&self, waker: &Waker) {
+        self.subscribers.register(self.id, waker);
     }
 
     async fn until_current(&self) {
         loop {
-            let responded = self.responded.notified();
-            if self.followed.read().is_current(self.state.deps.clock.now()) {
-                *self.refusal.lock() = None;
-                return;
+            let responded = self.relay.responded.notified();
+            let now = self.relay.state.deps.clock.now();
+            if self.followed().current_through(now) >= self.subscribers.number {
+                break;
             }
             responded.await;
         }
+        *self.relay.refusal.lock() = None;
     }
 
     /// Waits until a short poll may search for matches between the tail and `heads`. Leaders report
     /// every second, so a poll that gets no turn by then no longer needs one.
     async fn poll_turn(&self, heads: &[ShardPlace]) -> Option<OwnedSemaphorePermit> {
         let reached = async {
-            while !self.followed.read().has_reached(heads) {
-                self.state.deps.clock.sleep(POLL_CHECK_INTERVAL).await;
+            while !self.followed().has_reached(heads) {
+                self.relay.state.deps.clock.sleep(POLL_CHECK_INTERVAL).await;
             }
         };
         tokio::select! {
             biased;
             () = reached => None,
-            turn = Arc::clone(&self.poll_turns).acquire_owned() => turn.ok(),
-        }
-    }
-}
-
-/// Keeps a relay running for one subscriber.
-pub(crate) struct PatternLease {
-    relay: Arc<PatternRelay>,
-    id: u64,
-    poll_turn: Option<OwnedSemaphorePermit>,
-}
-
-impl PatternLease {
-    fn new(relay: &Arc<PatternRelay>, starter: Option<&Starter>) -> Self {
-        let mut leases = relay.leases.lock();
-        if leases.wakers.is_empty() {
-            leases.starter = starter.cloned();
-        }
-        let id = leases.next;
-        leases.next += 1;
-        leases.wakers.insert(id, None);
-        Self {
-            relay: Arc::clone(relay),
-            id,
-            poll_turn: None,
+            turn = Arc::clone(&self.subscribers.poll_turns).acquire_owned() => turn.ok(),
         }
     }
 
-    pub(crate) fn followed(&self) -> RwLockReadGuard<'_, FollowedPattern<Match>> {
-        self.relay.followed.read()
-    }
-
-    /// Registers a task to be woken by the next match. Call this before reading the tail.
-    pub(crate) fn register(&self, waker: &Waker) {
-        self.relay
-            .leases
-            .lock()
-            .wakers
-            .insert(self.id, Some(waker.clone()));
+    /// Drops the cached matches that a known deletion may affect.
+    fn apply_deletions(&self) {
+        let number = self.subscribers.number;
+        let has_deletions = self.followed().has_deletions(number);
+        if has_deletions {
+            self.relay.followed.write().apply_deletions(number);
+        }
     }
 }
 
 impl Drop for PatternLease {
     fn drop(&mut self) {
-        let mut leases = self.relay.leases.lock();
-        leases.wakers.remove(&self.id);
-        leases.last_released = self.relay.state.deps.clock.now();
+        self.subscribers.unregister(self.id);
+        let now = self.relay.state.deps.clock.now();
+        (self.relay.leases.lock()).release(&self.subscribers.pattern, now);
     }
 }
 
-/// All pattern relays of this edge.
+/// The wildcard subscriptions of this edge.
 pub(crate) struct PatternRelays {
     state: Arc<EdgeState>,
-    /// Dropping a relay's guard stops its task.
-    relays: Mutex<BTreeMap<TopicPattern, (Arc<PatternRelay>, DropGuard)>>,
+    /// The relay, while there are patterns. This lock is held to add or remove one, so that the relay
+    /// learns of them in the order of their numbers.
+    running: Mutex<Option<(Arc<PatternRelay>, DropGuard)>>,
     heads: Arc<RequestCoalescer<(), Result<Vec<ShardPlace>, Refusal>>>,
 }
 
@@ -226,7 +228,7 @@ impl PatternRelays {
     pub(crate) fn new(state: Arc<EdgeState>) -> Self {
         Self {
             state,
-            relays: Mutex::default(),
+            running: Mutex::default(),
             heads: RequestCoalescer::new(usize::MAX),
         }
     }
@@ -280,13 +282,13 @@ impl PatternRelays {
         let mut lease = self.lease(starter, pattern).map_err(about)?;
         let recovered = place.is_some();
         let heads = async {
-            lease.relay.until_current().await;
+            lease.until_current().await;
             if recovered && !is_short_poll {
                 return Ok(Vec::new());
             }
             let heads = self.heads().await?;
             if recovered {
-                lease.poll_turn = lease.relay.poll_turn(&heads).await;
+                lease.poll_turn = lease.poll_turn(&heads).await;
             }
             Ok(heads)
         };
@@ -295,7 +297,7 @@ impl PatternRelays {
         let heads = heads.unwrap_or_else(timed_out).map_err(about)?;
 
         // A new subscriber must not receive a message that is known to be deleted (C36).
-        lease.relay.apply_deletions(Duration::MAX);
+        lease.apply_deletions();
         let view = deps.view.borrow().clone();
         let shards = view.shards.len();
         let place = place.unwrap_or_else(|| PatternPlace::new(view.cluster, &heads));
@@ -303,6 +305,7 @@ impl PatternRelays {
         let turn = deps.rng.below(shards as u64) as usize;
         let mut reader = Reader::new(
             pattern.clone(),
+            lease.subscribers.number,
             origin,
             is_short_poll.then_some(heads),
             turn,
@@ -340,76 +343,51 @@ impl PatternRelays {
         }
     }
 
-    /// Leases the relay of a pattern, and starts it if necessary.
+    /// Leases a pattern, and starts to follow it if necessary.
     fn lease(
         &self,
         starter: Option<&Starter>,
         pattern: &TopicPattern,
     ) -> Result<PatternLease, Refusal> {
         let shards = self.check_cluster()?;
-        let EdgeState { deps, config, .. } = &*self.state;
-        let mut relays = self.relays.lock();
-        let running = relays.get(pattern).map(|(relay, _)| relay);
-        // Joining a pattern that is in use takes nothing from other users.
-        if running.is_none_or(|relay| relay.idle_since().is_some()) {
-            let in_use = Vec::from_iter(relays.values().filter_map(|(relay, _)| {
-                let leases = relay.leases.lock();
-                (!leases.wakers.is_empty()).then(|| leases.starter.clone())
-            }));
-            let max = config.sessions.patterns;
-            if let Some(starter) = starter {
-                let is_own = in_use.iter().map(|one| one.as_ref() == Some(starter));
-                starter.check_share(max, is_own)?;
+        let mut running = self.running.lock();
+        let (relay, _) = running.get_or_insert_with(|| PatternRelay::start(&self.state, shards));
+        let leased = relay.leases.lock().lease(pattern, starter);
+        let leased = leased.map_err(|refusal| {
+            if refusal.code == Code::Overloaded {
+                return self.state.deps.metrics.recent_refusals.no_room(refusal);
             }
-            let is_of_key = in_use.iter().map(|one| *one == Some(Starter::Key));
-            Starter::check_room(starter, max, is_of_key)
-                .map_err(|refusal| deps.metrics.recent_refusals.no_room(refusal))?;
+            refusal
+        })?;
+        if leased.is_new {
+            relay.remove(leased.evicted);
+            relay.followed.write().add(leased.number, pattern.clone());
+            relay.changed.notify_one();
         }
-        if let Some(relay) = running {
-            return Ok(PatternLease::new(relay, starter));
-        }
-        if relays.len() >= config.sessions.patterns {
-            let idle = relays
-                .values()
-                .filter_map(|(relay, _)| Some((relay.idle_since()?, relay.pattern.clone())));
-            if let Some((_, unused)) = idle.min() {
-                relays.remove(&unused);
-            }
-        }
-        let relay = Arc::new(PatternRelay {
-            state: Arc::clone(&self.state),
-            pattern: pattern.clone(),
-            followed: RwLock::new(FollowedPattern::new(shards)),
-            leases: Mutex::default(),
-            deletions: Mutex::default(),
-            responded: Notify::new(),
-            refusal: Mutex::default(),
-            poll_turns: Arc::new(Semaphore::new(POLL_TURNS)),
-        });
-        let (lease, stop) = (PatternLease::new(&relay, starter), deps.stop.child_token());
-        relays.insert(
-            pattern.clone(),
-            (Arc::clone(&relay), stop.clone().drop_guard()),
-        );
-        deps.metrics.patterns.set(relays.len() as u64);
-        deps.tracker
-            .spawn(stop.run_until_cancelled_owned(follower::run(relay)));
-        Ok(lease)
+        let mut all = relay.subscribers.lock();
+        let new = || Arc::new(Subscribers::new(pattern.clone(), leased.number));
+        let subscribers = all.entry(leased.number).or_insert_with(new);
+        Ok(PatternLease {
+            relay: Arc::clone(relay),
+            subscribers: Arc::clone(subscribers),
+            id: subscribers.next_lease(),
+            poll_turn: None,
+        })
     }
 
     /// Empties all tails.
     pub(crate) fn clear(&self) {
-        let relays = Vec::from_iter(self.relays.lock().values().map(|(one, _)| Arc::clone(one)));
-        for relay in relays {
+        if let Some((relay, _)) = &*self.running.lock() {
             relay.followed.write().clear();
         }
     }
 
-    /// Stops the relays that have been unused for [`LINGER`].
+    /// Stops following the patterns that have been unused for a while, and the relay with the last one.
     pub(crate) fn sweep(&self, now: Duration) {
-        let mut relays = self.relays.lock();
-        relays.retain(|_, (relay, _)| relay.idle_since().is_none_or(|then| now < then + LINGER));
-        self.state.deps.metrics.patterns.set(relays.len() as u64);
+        self.running.lock().take_if(|(relay, _)| {
+            let unused = relay.leases.lock().sweep(now);
+            relay.remove(unused) == 0
+        });
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decodes arbitrary bytes as messages between nodes, for `cargo fuzz`.
 
 use fanfare_core::link::{EdgeMessage, LeaderMessage, PublishReply};
-use fanfare_core::pattern_link::{Followed, MatchRequest};
+use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, SingleEvent};
 use prost::Message as _;
 
 use crate::convert::content::MetaCache;
@@ -23,7 +23,9 @@ pub fn read(bytes: &[u8]) {
     }
     same::<pb::EdgeWord, EdgeMessage>(bytes);
     same::<pb::LeaderWord, LeaderMessage>(bytes);
-    same::<pb::PatternEvent, Followed>(bytes);
+    same::<pb::FollowUpdate, FollowUpdate>(bytes);
+    same::<pb::FollowedEvent, Followed>(bytes);
+    same::<pb::PatternEvent, SingleEvent>(bytes);
     same::<pb::MatchRequest, MatchRequest>(bytes);
     same::<pb::Verdict, PublishReply>(bytes);
     same::<pb::Beat, Heartbeat>(bytes);

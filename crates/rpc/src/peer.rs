@@ -10,9 +10,8 @@ use fanfare_core::link::{
     ResumeRequest,
 };
 use fanfare_core::message::Draft;
-use fanfare_core::name::TopicPattern;
 use fanfare_core::outbound::call::{Call, Reply};
-use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches, ShardPlace};
+use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
@@ -88,13 +87,9 @@ pub trait Peer: Send + Sync + 'static {
     /// Returns a page of history, either from the leader or from what any replica has applied.
     fn page(&self, request: PageRequest) -> Read<Page>;
 
-    /// Opens a pattern link, on which an edge follows one pattern in shards that this node leads.
+    /// Opens a pattern link, on which an edge follows all its patterns in shards that this node leads.
     /// When it closes, all of them end.
-    fn follow(
-        &self,
-        _pattern: TopicPattern,
-        _shards: mpsc::Receiver<Follow>,
-    ) -> mpsc::Receiver<Followed> {
+    fn follow(&self, _updates: mpsc::Receiver<FollowUpdate>) -> mpsc::Receiver<Followed> {
         mpsc::channel(1).1
     }
 

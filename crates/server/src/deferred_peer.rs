@@ -10,9 +10,8 @@ use fanfare_core::link::{
     ResumeRequest,
 };
 use fanfare_core::message::Draft;
-use fanfare_core::name::TopicPattern;
 use fanfare_core::outbound::call::Call;
-use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches, ShardPlace};
+use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
@@ -98,12 +97,8 @@ impl Peer for DeferredPeer {
         self.read(|peer| peer.page(request))
     }
 
-    fn follow(
-        &self,
-        pattern: TopicPattern,
-        shards: mpsc::Receiver<Follow>,
-    ) -> mpsc::Receiver<Followed> {
-        self.link(|peer| peer.follow(pattern, shards))
+    fn follow(&self, updates: mpsc::Receiver<FollowUpdate>) -> mpsc::Receiver<Followed> {
+        self.link(|peer| peer.follow(updates))
     }
 
     fn matching(&self, request: MatchRequest) -> Read<Matches> {

@@ -1,11 +1,14 @@
 //! Tests for pattern links and searches, over real consensus.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fanfare_core::code::Code;
 use fanfare_core::gap::GapReason;
 use fanfare_core::link::ReadError;
-use fanfare_core::pattern_link::{Follow, Followed, LEVEL, MatchRequest, ShardPlace};
+use fanfare_core::pattern_link::{
+    Follow, FollowUpdate, Followed, LEVEL, MatchRequest, PatternRun, ShardPlace,
+};
 use fanfare_core::testing::retain;
 use fanfare_rpc::peer::Peer;
 use fanfare_rpc::topics::TopicCommand;
@@ -14,24 +17,27 @@ use tokio::sync::mpsc;
 use crate::clients::{code, delete};
 use crate::world::{N1, SHARD, World, next_node, with_timeout};
 
-/// The edge's end of a link for `orders.*`.
+/// The edge's end of a link. Its patterns are `orders.*`, and `t.N.>` with the number N from 2 to 100.
 struct Link {
-    _requests: mpsc::Sender<Follow>,
+    updates: mpsc::Sender<FollowUpdate>,
     events: mpsc::Receiver<Followed>,
 }
 
 impl Link {
     fn open(peer: &Arc<dyn Peer>, after: Option<ShardPlace>) -> Self {
-        let (requests, received) = mpsc::channel(1);
-        requests
-            .try_send(Follow {
-                shard: SHARD,
-                after,
-            })
-            .unwrap();
+        let (updates, received) = mpsc::channel(1);
+        let mut update = FollowUpdate::single("orders.*".parse().unwrap());
+        for number in 2..=100 {
+            (update.added).insert(number, format!("t.{number}.>").parse().unwrap());
+        }
+        update.shards.push(Follow {
+            shard: SHARD,
+            after,
+        });
+        updates.try_send(update).unwrap();
         Self {
-            _requests: requests,
-            events: peer.follow("orders.*".parse().unwrap(), received),
+            updates,
+            events: peer.follow(received),
         }
     }
 
@@ -46,9 +52,19 @@ impl Link {
         with_timeout("an event of the pattern link", found).await
     }
 
+    /// Returns the next event that does not just move the head.
     async fn next(&mut self) -> Followed {
-        self.find(|event| !matches!(event, Followed::Progress(_)))
+        let is_empty = |run: &PatternRun| run.items.is_empty() && run.skipped.is_empty();
+        self.find(|event| !matches!(event, Followed::Run(run) if is_empty(run)))
             .await
+    }
+
+    async fn run(&mut self, is_wanted: impl Fn(&PatternRun) -> bool) -> PatternRun {
+        let event = self.find(|event| matches!(event, Followed::Run(run) if is_wanted(run)));
+        let Followed::Run(run) = event.await else {
+            unreachable!()
+        };
+        run
     }
 
     /// Returns the topics and offsets of the next `count` messages.
@@ -56,7 +72,7 @@ impl Link {
         let mut all = Vec::new();
         while all.len() < count {
             let event = self.next().await;
-            let Followed::Run { items, .. } = event else {
+            let Followed::Run(PatternRun { items, .. }) = event else {
                 panic!("{event:?}")
             };
             all.extend(
@@ -107,26 +123,63 @@ async fn a_link_gets_new_topics_and_messages_that_are_trimmed_at_once() {
 
     world.publisher(N1).commit("news", "x").await;
     let now = peer.heads(vec![SHARD]).await.remove(0).unwrap().index;
-    link.find(|event| matches!(event, Followed::Progress(all) if all[0].1.index >= now))
-        .await;
-    let skipped = Link::open(peer, Some(before)).next().await;
-    assert!(
-        matches!(skipped, Followed::Start { at, .. } if at.index >= now),
-        "runs have no gaps"
-    );
+    link.run(|run| run.through.index >= now).await;
+    let first = Link::open(peer, Some(before)).run(|_| true).await;
+    assert_eq!(first.skipped, [1], "runs have no gaps");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_that_is_not_read_skips_and_does_not_delay_publishers() {
+async fn on_a_link_that_is_not_read_only_the_largest_pattern_skips() {
     let (world, mut alice) = World::single().await;
     alice.commit("news", "x").await;
     let mut link = Link::open(world.peer(N1), None);
     assert!(matches!(link.next().await, Followed::Start { .. }));
-    for _ in 0..200 {
+    for n in 0..200 {
         alice.commit("orders.1", &"x".repeat(60_000)).await;
+        if n == 100 {
+            alice.commit("t.7.a", "x").await;
+        }
     }
-    link.find(|event| matches!(event, Followed::Start { .. }))
-        .await;
+    let run = link.run(|run| !run.skipped.is_empty()).await;
+    assert_eq!(run.skipped, [1]);
+    assert_eq!(run.matches, BTreeMap::from([(7, vec![0])]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn patterns_come_and_go_on_an_open_link() {
+    let (world, mut alice) = World::single().await;
+    alice.commit("news", "x").await;
+    let mut link = Link::open(world.peer(N1), None);
+    let update = FollowUpdate {
+        removed: vec![1],
+        added: BTreeMap::from([(101, "news".parse().unwrap())]),
+        shards: Vec::new(),
+    };
+    link.updates.send(update).await.unwrap();
+    link.run(|run| run.newest == 101).await;
+    alice.commit("orders.1", "x").await;
+    alice.commit("news", "x").await;
+    assert_eq!(link.messages(1).await, ["news 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_catch_up_skips_no_pattern_for_the_messages_or_deletions_of_others() {
+    let (world, mut alice) = World::single().await;
+    let peer = world.peer(N1);
+    alice.commit("news", "x").await;
+    let at = peer.heads(vec![SHARD]).await.remove(0).unwrap();
+    // This is more than a catch-up reads of one pattern.
+    for _ in 0..100 {
+        alice.commit("news", &"x".repeat(60_000)).await;
+    }
+    alice.commit("t.7.a", "x").await;
+    alice.commit("t.9.a", "x").await;
+    delete(peer, "t.9.a").await;
+    let mut link = Link::open(peer, Some(at));
+    assert_eq!(link.next().await, Followed::Start { shard: SHARD, at });
+    let run = link.run(|_| true).await;
+    assert_eq!(run.matches, BTreeMap::from([(7, vec![0])]));
+    assert_eq!(run.skipped, [9]);
 }
 
 #[tokio::test(start_paused = true)]

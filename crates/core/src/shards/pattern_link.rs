@@ -2,13 +2,14 @@
 //!
 //! All topics of a shard share one log, so one index says how far a reader has come in all of them.
 
-mod backlog;
 mod index;
+mod single;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use backlog::Backlog;
 pub use index::PatternIndex;
+pub use single::{SingleEvent, WideLink};
 
 pub use crate::cursor::ShardPlace;
 
@@ -160,27 +161,49 @@ pub struct Follow {
     pub after: Option<ShardPlace>,
 }
 
+/// A message from an edge on a pattern link. Its fields apply in this order.
+///
+/// Every pattern of a link is followed in every shard of the link. The edge numbers its patterns in
+/// rising order from 1, and sends all that it has before it follows a shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FollowUpdate {
+    pub removed: Vec<u64>,
+    pub added: BTreeMap<u64, TopicPattern>,
+    pub shards: Vec<Follow>,
+}
+
+/// The messages of whole entries since the shard's previous event, for all patterns of a link. It
+/// has no gaps. A leader sends one at least every second, even if it has no items.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PatternRun {
+    pub shard: ShardId,
+    /// Sorted by [`Matched::order`]. A message appears once, however many patterns it matches.
+    pub items: Vec<Matched>,
+    /// For each pattern that has any, the indexes of its items.
+    pub matches: BTreeMap<u64, Vec<u32>>,
+    /// The patterns whose items were left out. Their readers reach `through` with a [`MatchRequest`].
+    pub skipped: Vec<u64>,
+    pub through: ShardPlace,
+    /// Later runs include the patterns up to this number. A lower one than before changes nothing.
+    pub newest: u64,
+}
+
 /// A message from a leader on a pattern link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Followed {
-    /// Runs continue after `at`. This is the response to a [`Follow`], and is sent again whenever
-    /// the leader skips. Readers at another place get there with a [`MatchRequest`].
+    /// Runs continue after `at`. This is the response to a [`Follow`], and is sent again if the
+    /// shard itself skips entries. Readers at another place get there with a [`MatchRequest`].
     Start {
         shard: ShardId,
         at: ShardPlace,
     },
-    /// The messages of whole entries, since the shard's previous event. It has no gaps.
-    Run {
-        shard: ShardId,
-        items: Vec<Matched>,
-        through: ShardPlace,
-    },
-    /// Nothing else matches up to these places. It is sent every second.
-    Progress(Vec<(ShardId, ShardPlace)>),
-    /// Messages up to this entry may have been deleted, so the edge must drop its copies (C36).
+    Run(PatternRun),
+    /// Messages of these patterns up to this entry may have been deleted, so the edge must drop its
+    /// copies (C36).
     Erased {
         shard: ShardId,
         through: u64,
+        patterns: Vec<u64>,
     },
     Ended {
         shard: ShardId,

@@ -1,5 +1,6 @@
 //! Pattern relays on a fake cluster.
 
+use super::subscribers::POLL_TURNS;
 use super::*;
 use crate::config::EdgeConfig;
 use crate::fetch::FetchRequest;
@@ -48,6 +49,25 @@ async fn a_pattern_continues_after_a_new_leader_and_a_broken_or_silent_link() {
             fixture.deps.metrics.patterns.get() == 0
         })
         .await;
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn more_patterns_than_fit_into_one_update_move_to_a_new_leader_without_searches() {
+    let fixture = Fixture::start().await;
+    let mut subscriber = subscribe(&fixture, "orders.>").await.unwrap();
+    let relays = &fixture.edge.sessions.common().patterns;
+    let lease = |n: usize| relays.lease(None, &format!("t.{n}.>").parse().unwrap());
+    let idle = Vec::from_iter((0..2_100).map(|n| lease(n).unwrap()));
+    let mut last = subscribe(&fixture, "news.>").await.unwrap();
+    fixture.cluster.elect(Some(NODES[1]));
+    let order = fixture.cluster.publish("orders.1", "paid");
+    let news = fixture.cluster.publish("news.1", "rain");
+    fixture.sleep_secs(2).await;
+    assert_eq!(subscriber.next_line().await, format!("{order} paid"));
+    assert_eq!(last.next_line().await, format!("{news} rain"));
+    assert_eq!(fixture.deps.metrics.pages.get(), 0);
+    drop((subscriber, last, idle));
     fixture.close().await;
 }
 
@@ -163,7 +183,7 @@ async fn a_short_poll_without_a_turn_searches_only_where_messages_match() {
     let relays = &fixture.edge.sessions.common().patterns;
     let lease = relays.lease(None, &patterns[0]).unwrap();
     assert_eq!(
-        lease.relay.poll_turns.forget_permits(POLL_TURNS),
+        lease.subscribers.poll_turns.forget_permits(POLL_TURNS),
         POLL_TURNS
     );
     assert_eq!(poll().await, (0, 1));

@@ -37,6 +37,8 @@ pub(super) struct Patterns {
 
 impl Patterns {
     pub(super) fn add(&mut self, reader: Reader<Match>, lease: PatternLease) {
+        // Most sessions have one pattern, and would otherwise pay for four.
+        self.subs.reserve_exact(1);
         self.subs.push(PatternSub {
             reader,
             lease,

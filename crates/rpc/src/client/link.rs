@@ -1,13 +1,11 @@
-//! The edge's end of publish, delivery, pattern and presence links. Queued values are sent in batches,
+//! The edge's end of publish, delivery and presence links. Queued values are sent in batches,
 //! and drafts that were never sent are distinguished from those that the leader may have received.
 
 use std::collections::VecDeque;
 
 use fanfare_core::link::{
-    EdgeMessage, LeaderMessage, PublishReply, PublishRequest, ReadError, Redirect, Verdict,
+    EdgeMessage, LeaderMessage, PublishReply, PublishRequest, Redirect, Verdict,
 };
-use fanfare_core::name::TopicPattern;
-use fanfare_core::pattern_link::{Follow, Followed, needs_upgrade};
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;
@@ -18,7 +16,7 @@ use crate::convert::Malformed;
 use crate::convert::link::request_to_pb;
 use crate::pb::peer as pb;
 
-use super::failure::{Failure, or_if_unknown};
+use super::failure::Failure;
 use super::remote::Remote;
 
 /// The queue capacity on each side of a link, in addition to the connection's buffers.
@@ -57,7 +55,10 @@ pub(super) async fn publish(
 }
 
 /// Drives both directions until the receiving one ends.
-async fn exchange(sending: impl Future<Output = ()>, receiving: impl Future<Output = ()>) {
+pub(super) async fn exchange(
+    sending: impl Future<Output = ()>,
+    receiving: impl Future<Output = ()>,
+) {
     let mut receiving = std::pin::pin!(receiving);
     tokio::select! { biased;
         () = &mut receiving => {}
@@ -91,7 +92,7 @@ async fn forward_drafts(
 }
 
 /// Decodes the values of each incoming batch and passes them on, until either side closes the link.
-async fn forward<Batch, Raw, T: TryFrom<Raw, Error = Malformed>>(
+pub(super) async fn forward<Batch, Raw, T: TryFrom<Raw, Error = Malformed>>(
     link: &'static str,
     mut incoming: tonic::Streaming<Batch>,
     values: fn(Batch) -> Vec<Raw>,
@@ -143,52 +144,6 @@ pub(super) async fn deliver(
     match opened {
         Ok(incoming) => forward("delivery", incoming, |batch| batch.words, &to_edge).await,
         Err(failure) => tracing::debug!(node = %remote.node, %failure, "delivery link refused"),
-    }
-}
-
-/// Runs a pattern link until either side closes it.
-pub(super) async fn follow(
-    remote: Remote,
-    pattern: TopicPattern,
-    mut shards: mpsc::Receiver<Follow>,
-    to_edge: mpsc::Sender<Followed>,
-) {
-    let (uplink, body) = mpsc::channel(1);
-    let opening = pb::FollowRequests {
-        pattern: pattern.to_string(),
-        shards: Vec::new(),
-    };
-    let opened = async {
-        let call = remote.request(stream::iter([opening]).chain(ReceiverStream::new(body)))?;
-        let response = async {
-            let response = remote.links().follow(call).await;
-            or_if_unknown(response.map(|events| events.map(Some)), || None)
-        };
-        remote.open(response).await
-    };
-    match opened.await {
-        Err(failure) => tracing::debug!(node = %remote.node, %failure, "pattern link refused"),
-        Ok(None) => {
-            while let Some(Follow { shard, .. }) = shards.recv().await {
-                let why = ReadError::Refused(needs_upgrade());
-                to_edge.send(Followed::Ended { shard, why }).await.ok();
-            }
-        }
-        Ok(Some(events)) => {
-            let sending = async move {
-                let mut batch = Vec::new();
-                while shards.recv_many(&mut batch, LINK_QUEUE).await > 0
-                    && let Ok(room) = uplink.reserve().await
-                {
-                    room.send(pb::FollowRequests {
-                        pattern: String::new(),
-                        shards: batch.drain(..).map(Into::into).collect(),
-                    });
-                }
-            };
-            let receiving = forward("pattern", events, |batch| batch.events, &to_edge);
-            exchange(sending, receiving).await;
-        }
     }
 }
 

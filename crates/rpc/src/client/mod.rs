@@ -21,6 +21,8 @@ mod link;
 #[cfg(feature = "node")]
 mod members;
 #[cfg(feature = "node")]
+mod pattern_link;
+#[cfg(feature = "node")]
 mod peer;
 #[cfg(feature = "node")]
 mod pool;

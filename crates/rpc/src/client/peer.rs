@@ -9,10 +9,9 @@ use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PageRequest, PublishReply, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
-use fanfare_core::name::TopicPattern;
 use fanfare_core::outbound::call::Call;
 use fanfare_core::pattern_link::{
-    Follow, Followed, MatchRequest, Matches, ShardPlace, needs_upgrade,
+    FollowUpdate, Followed, MatchRequest, Matches, ShardPlace, needs_upgrade,
 };
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
@@ -31,6 +30,7 @@ use crate::topics::{Deletion, Preview, TopicCommand, TopicRow};
 
 use super::failure::{Failure, or_if_unknown};
 use super::link::{self, LINK_QUEUE};
+use super::pattern_link;
 use super::remote::Remote;
 
 impl Remote {
@@ -171,15 +171,11 @@ impl Peer for Remote {
         self.read("page", pb::PageRequest::from(request), send)
     }
 
-    fn follow(
-        &self,
-        pattern: TopicPattern,
-        shards: mpsc::Receiver<Follow>,
-    ) -> mpsc::Receiver<Followed> {
+    fn follow(&self, updates: mpsc::Receiver<FollowUpdate>) -> mpsc::Receiver<Followed> {
         // A run can have a whole log entry, so the queue is short.
         let (to_edge, rx) = mpsc::channel(16);
         let tasks = self.dialer.tasks.without_panic_handler();
-        tasks.spawn(link::follow(self.clone(), pattern, shards, to_edge));
+        tasks.spawn(pattern_link::follow(self.clone(), updates, to_edge));
         rx
     }
 

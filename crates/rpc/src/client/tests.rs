@@ -1,6 +1,6 @@
 //! Tests with two simulated nodes. The second serves a scripted broker, and the first calls it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,8 +13,7 @@ use fanfare_core::link::{
     ReadError, Redirect, ResumeRequest, Run, Verdict,
 };
 use fanfare_core::message::{Draft, Message};
-use fanfare_core::name::TopicPattern;
-use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches};
+use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copies, Copy};
@@ -154,16 +153,16 @@ impl Peer for Script {
         std::future::ready(Ok(page)).boxed()
     }
 
-    fn follow(
-        &self,
-        pattern: TopicPattern,
-        mut shards: mpsc::Receiver<Follow>,
-    ) -> mpsc::Receiver<Followed> {
+    fn follow(&self, mut updates: mpsc::Receiver<FollowUpdate>) -> mpsc::Receiver<Followed> {
         let (events, rx) = mpsc::channel(4);
         self.tasks.spawn(async move {
-            while let Some(follow) = shards.recv().await {
-                for event in patterns::events(&pattern, &follow) {
-                    events.send(event).await.unwrap();
+            let mut added = BTreeMap::<u64, _>::new();
+            while let Some(update) = updates.recv().await {
+                added.extend(update.added);
+                for follow in update.shards {
+                    for event in patterns::events(&added[&1], &follow) {
+                        events.send(event).await.unwrap();
+                    }
                 }
             }
         });

@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
+use fanfare_core::name::TopicPattern;
 use fanfare_core::pattern_link::{
-    Follow, Followed, MatchRequest, Matched, MatchedItem, Matches, ShardPlace,
+    Follow, FollowUpdate, Followed, MatchRequest, Matched, MatchedItem, Matches, PatternRun,
+    ShardPlace, SingleEvent,
 };
 
 use super::content::{MetaCache, message, message_to_pb};
 use super::wire::{Required, Wire, wire, wire_inner, wire_oneof};
 use super::{Malformed, required, topic};
 use crate::pb::peer as pb;
-use crate::pb::peer::{head_result, match_response, matched, pattern_event};
+use crate::pb::peer::{followed_event, head_result, match_response, matched, pattern_event};
 
 wire! {
     ShardPlace = pb::ShardPlace { repaired, index, note }
@@ -22,7 +24,13 @@ wire! {
     Result<ShardPlace, ReadError> as result = pb::HeadResult { result in Required }
 
     Follow = pb::FollowShard { shard, after }
-    Followed as event = pb::PatternEvent { event in Required }
+    (u64, TopicPattern) as (number, pattern) = pb::NumberedPattern { number, pattern }
+    FollowUpdate = pb::FollowUpdate { removed, added, shards }
+    (u64, Vec<u32>) as (number, items) = pb::PatternItems { number, items }
+    PatternRun = pb::PatternRun { shard, items, matches, skipped, through, newest }
+    Followed as event = pb::FollowedEvent { event in Required }
+
+    SingleEvent as event = pb::PatternEvent { event in Required }
     (ShardId, ShardPlace) as (shard, at) = pattern_event::Reached { shard, at }
     Vec<(ShardId, ShardPlace)> as shards = pattern_event::Progress { shards }
 }
@@ -30,7 +38,15 @@ wire! {
 wire_oneof! {
     Result<Matches, ReadError> = match_response::Result { values { Ok = Matches, Err = None } }
     Result<ShardPlace, ReadError> = head_result::Result { values { Ok = Head, Err = None } }
-    Followed = pattern_event::Event {
+    Followed = followed_event::Event {
+        fields {
+            start: Start { shard, at }
+            erased: Erased { shard, through, patterns }
+            ended: Ended { shard, why }
+        }
+        values { Run = Run }
+    }
+    SingleEvent = pattern_event::Event {
         fields {
             start: Start { shard, at }
             run: Run { shard, items, through }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{EdgeMessage, LeaderMessage, PageRequest, PublishRequest, ResumeRequest};
-use fanfare_core::pattern_link::{Follow, Followed, Matched};
+use fanfare_core::pattern_link::{FollowUpdate, Followed, Matched, SingleEvent};
 use fanfare_core::presence::link::Report;
 use futures_util::stream::BoxStream;
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -120,21 +120,47 @@ impl Links for PeerService {
         Ok(self.link(incoming, messages, out))
     }
 
+    type FollowPatternsStream = BoxStream<'static, Result<pb::FollowedEvents, Status>>;
+
+    async fn follow_patterns(
+        &self,
+        call: Request<Streaming<pb::FollowUpdate>>,
+    ) -> Rpc<Self::FollowPatternsStream> {
+        let (_, call) = self.verify_call(call)?;
+        let incoming = call.map(|update| Ok(vec![FollowUpdate::try_from(update?)?]));
+        // Each update is already a batch.
+        let (updates, rx) = mpsc::channel(1);
+        let out = batches(self.peer.follow(rx), event_cost).map(|batch| pb::FollowedEvents {
+            events: batch.to_wire(),
+        });
+        Ok(self.link(incoming, updates, out))
+    }
+
     type FollowStream = BoxStream<'static, Result<pb::PatternEvents, Status>>;
 
+    /// Serves the edge of an older release, which opens a link for each pattern.
     async fn follow(
         &self,
         call: Request<Streaming<pb::FollowRequests>>,
     ) -> Rpc<Self::FollowStream> {
         let (_, mut call) = self.verify_call(call)?;
         let opening = required(call.message().await?, "pattern")?;
-        let incoming = call.map(|batch| Ok(Vec::<Follow>::from_wire(batch?.shards)?));
-        let (shards, rx) = mpsc::channel(LINK_QUEUE);
-        let events = self.peer.follow(pattern(&opening.pattern, "pattern")?, rx);
-        let out = batches(events, event_cost).map(|batch| pb::PatternEvents {
-            events: batch.to_wire(),
+        let opening = FollowUpdate::single(pattern(&opening.pattern, "pattern")?);
+        let later = call.map(|batch| -> Result<Vec<FollowUpdate>, Status> {
+            Ok(vec![FollowUpdate {
+                shards: Vec::from_wire(batch?.shards)?,
+                ..FollowUpdate::default()
+            }])
         });
-        Ok(self.link(incoming, shards, out))
+        let incoming = stream::iter([Ok(vec![opening])]).chain(later);
+        let (updates, rx) = mpsc::channel(1);
+        let out = batches(self.peer.follow(rx), event_cost).map(|batch| {
+            let events = batch.into_iter().map(SingleEvent::from);
+            pb::PatternEvents {
+                events: events.map(Into::into).collect(),
+            }
+        });
+        Ok(self.link(incoming, updates, out))
     }
 
     async fn heads(&self, call: Request<pb::HeadsRequest>) -> Rpc<pb::HeadsResponse> {
@@ -228,10 +254,16 @@ fn cost(word: &LeaderMessage) -> u64 {
 }
 
 fn event_cost(event: &Followed) -> u64 {
-    let Followed::Run { items, .. } = event else {
-        return MESSAGE_OVERHEAD;
+    let (items, numbers) = match event {
+        Followed::Run(run) => {
+            let matches: usize = run.matches.values().map(Vec::len).sum();
+            let items: u64 = run.items.iter().map(Matched::cost).sum();
+            (items, matches + run.skipped.len())
+        }
+        Followed::Erased { patterns, .. } => (0, patterns.len()),
+        Followed::Start { .. } | Followed::Ended { .. } => (0, 0),
     };
-    items.iter().map(Matched::cost).sum()
+    MESSAGE_OVERHEAD + items + (numbers * size_of::<u64>()) as u64
 }
 
 #[tonic::async_trait]

@@ -156,11 +156,11 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
             problems.require(false, "edge.allowed_origins", &what);
         }
     }
-    // Each pattern takes one of the 4,096 streams of a connection between nodes.
+    // A leader accepts twice this on a link, which leaves room for the reserves.
     problems.require(
-        config.edge.max_patterns <= 2_048,
+        config.edge.max_patterns <= 65_536,
         "edge.max_patterns",
-        "must be at most 2048",
+        "must be at most 65536",
     );
     problems.require(
         (1..=SessionLimits::MAX_TOPICS).contains(&config.edge.max_topics),

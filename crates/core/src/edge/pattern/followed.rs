@@ -1,251 +1,294 @@
-//! A pattern that an edge follows: the leader of each shard, and the tail of recent matches.
+//! The patterns that an edge follows: one head for each shard, and a tail for each pattern.
+//!
+//! A run moves the head of all patterns at once, so it costs nothing for those that it does not name.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::cursor::{ItemKey, Mark};
-use crate::id::{NodeId, ShardId};
-use crate::link::Redirect;
-use crate::pattern_link::{Follow, Matched, ShardPlace};
+use super::links::Links;
+use super::tail::{Cached, ShardTail, Tail};
+use crate::id::{NodeId, ShardId, Term};
+use crate::link::{ReadError, Redirect};
+use crate::name::TopicPattern;
+use crate::pattern_link::{Follow, FollowUpdate, Followed, Matched, PatternRun, ShardPlace};
 
-/// A leader reports on each shard every second, and is considered lost after this much silence.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a match stays in the tail.
-const MAX_AGE: Duration = Duration::from_secs(30);
 /// The memory of a cached match, apart from its message and one encoding of it.
 const ITEM_OVERHEAD: u64 = 512;
+/// The maximum size of one pattern's tail.
+const MAX_TAIL_BYTES: u64 = 8 << 20;
+/// The time that connected subscribers have to take a message whose topic is deleted right after it.
+const DELETION_DELAY: Duration = Duration::from_millis(200);
 
-/// A match in the tail.
-pub(super) struct Cached<T> {
-    /// Orders the matches of all shards by their arrival.
-    pub(super) serial: u64,
-    pub(super) key: ItemKey,
-    pub(super) item: T,
-    cost: u64,
-    arrived: Duration,
+/// How far a shard's leaders have reported.
+#[derive(Clone, Copy, Default)]
+struct Head {
+    place: Option<ShardPlace>,
+    /// The patterns up to this number have a floor in the shard, and are included in its runs.
+    newest: u64,
 }
 
-struct Route {
-    to: Redirect,
-    /// False until the leader has responded. Anything before that belongs to an earlier request.
-    started: bool,
-    heard: Duration,
-}
-
-/// The part of the tail that belongs to one shard. It has every match after `floor`, up to `head`.
-pub(super) struct ShardTail<T> {
-    route: Option<Route>,
-    has_head: bool,
-    pub(super) floor: ShardPlace,
-    pub(super) head: ShardPlace,
-    pub(super) items: VecDeque<Cached<T>>,
-}
-
-impl<T> ShardTail<T> {
-    /// Returns true if a reader at `mark` can continue from the tail.
-    pub(super) fn covers(&self, mark: &Mark) -> bool {
-        let range = self.floor.order()..=self.head.order();
-        !mark.place.owes_gap() && range.contains(&mark.place.order())
-    }
-
-    /// Drops the oldest matches while `is_old` holds, and returns their cost.
-    fn drop_while(&mut self, is_old: impl Fn(&Cached<T>) -> bool) -> u64 {
-        let mut cost = 0;
-        while let Some(first) = self.items.front().filter(|first| is_old(first)) {
-            self.floor.index = first.key.0;
-            cost += first.cost;
-            self.items.pop_front();
-        }
-        if self.items.is_empty() {
-            self.items = VecDeque::new();
-        }
-        cost
-    }
-}
-
-/// The state that all subscribers of a pattern on one edge share. `T` is a match in the form in
-/// which it is delivered. Methods that take a node ignore what a former leader still sends.
-pub struct FollowedPattern<T> {
-    pub(super) shards: Vec<ShardTail<T>>,
-    serial: u64,
+/// The state that all subscribers of patterns on one edge share. `T` is a match in the form in which
+/// it is delivered. Methods that take a node ignore what a former leader still sends.
+pub struct FollowedPatterns<T> {
+    links: Links,
+    heads: Vec<Head>,
+    tails: BTreeMap<u64, Tail<T>>,
+    /// The patterns whose tails have matches, and the size of those.
+    cached: BTreeSet<u64>,
     bytes: u64,
+    budget: u64,
+    /// The patterns whose readers have something new to do.
+    woken: BTreeSet<u64>,
+    serial: u64,
+    /// Stands in for the matches of a tail that has none.
+    no_items: VecDeque<Cached<T>>,
 }
 
-impl<T: From<Matched>> FollowedPattern<T> {
-    pub fn new(shards: usize) -> Self {
-        let empty = |_| ShardTail {
-            route: None,
-            has_head: false,
-            floor: ShardPlace::default(),
-            head: ShardPlace::default(),
-            items: VecDeque::new(),
-        };
+impl<T> FollowedPatterns<T> {
+    /// Creates the state for a cluster of `shards` shards, with `budget` bytes for all tails.
+    pub fn new(shards: usize, budget: u64) -> Self {
         Self {
-            shards: (0..shards).map(empty).collect(),
-            serial: 0,
+            links: Links::new(shards),
+            heads: vec![Head::default(); shards],
+            tails: BTreeMap::new(),
+            cached: BTreeSet::new(),
             bytes: 0,
+            budget,
+            woken: BTreeSet::new(),
+            serial: 0,
+            no_items: VecDeque::new(),
         }
     }
 
-    /// Returns true if the leader of every shard has reported recently.
-    pub fn is_current(&self, now: Duration) -> bool {
-        let is_live = |route: &Route| route.started && now < route.heard + SILENCE_TIMEOUT;
-        self.shards
-            .iter()
-            .all(|tail| tail.route.as_ref().is_some_and(is_live))
+    /// Starts to follow a pattern, whose number must be higher than any before. It may be read once
+    /// [`Self::current_through`] has reached that.
+    pub fn add(&mut self, number: u64, pattern: TopicPattern) {
+        self.links.add(number, pattern);
+        self.tails.insert(number, Tail::new(self.heads.len()));
+    }
+
+    pub fn remove(&mut self, number: u64) {
+        self.links.remove(number);
+        self.cached.remove(&number);
+        self.bytes -= self.tails.remove(&number).map_or(0, |tail| tail.bytes);
+    }
+
+    pub(super) fn head(&self, shard: usize) -> ShardPlace {
+        self.heads[shard].place.unwrap_or_default()
+    }
+
+    /// Iterates over the parts of a pattern's tail, in the order of the shards.
+    pub(super) fn tails(&self, number: u64) -> impl Iterator<Item = ShardTail<'_, T>> {
+        let tail = self.tails.get(&number);
+        let floors = tail.map_or(&[][..], |tail| &tail.floors);
+        floors.iter().enumerate().map(move |(shard, floor)| {
+            let items = tail.and_then(|tail| tail.items.get(shard));
+            let (index, head) = (*floor, self.head(shard));
+            ShardTail {
+                floor: ShardPlace { index, ..head },
+                head,
+                items: items.unwrap_or(&self.no_items),
+            }
+        })
+    }
+
+    pub(super) fn has_items(&self, number: u64) -> bool {
+        self.cached.contains(&number)
+    }
+
+    /// Returns the number up to which the leader of every shard follows the patterns, or 0 unless all
+    /// have reported recently.
+    pub fn current_through(&self, now: Duration) -> u64 {
+        let newest = self.heads.iter().map(|head| head.newest).min();
+        newest.filter(|_| self.links.are_live(now)).unwrap_or(0)
     }
 
     /// Returns true if the leader of every shard has reported up to its place in `heads`.
     pub fn has_reached(&self, heads: &[ShardPlace]) -> bool {
-        let mut shards = self.shards.iter().zip(heads);
-        shards.all(|(tail, head)| tail.head.order() >= head.order())
+        let mut shards = (0..self.heads.len()).zip(heads);
+        shards.all(|(shard, head)| self.head(shard).order() >= head.order())
     }
 
-    /// Assigns a shard to its presumed leader, and returns the request to send there.
-    pub fn follow(&mut self, shard: ShardId, to: Redirect, now: Duration) -> Follow {
-        let tail = &mut self.shards[shard.0 as usize];
-        tail.route = Some(Route {
-            to,
-            started: false,
-            heard: now,
-        });
-        Follow {
-            shard,
-            after: tail.has_head.then_some(tail.head),
+    /// Assigns a shard that has no leader to a node, which is presumed to lead it in `term`.
+    pub fn follow(&mut self, shard: ShardId, node: NodeId, term: Term, now: Duration) {
+        let after = self.heads[shard.0 as usize].place;
+        self.links.follow(Follow { shard, after }, node, term, now);
+    }
+
+    /// Returns true if the link to a node has something to send.
+    pub fn has_update(&self, node: NodeId) -> bool {
+        self.links.has_update(node)
+    }
+
+    pub fn take_update(&mut self, node: NodeId) -> FollowUpdate {
+        self.links.take_update(node)
+    }
+
+    /// Records that the link to a node has closed, and returns the shards that need another leader.
+    pub fn close(&mut self, node: NodeId) -> Vec<ShardId> {
+        self.links.close(node);
+        let shards = (0..self.heads.len() as u32).map(ShardId);
+        shards.filter(|shard| self.end(node, *shard)).collect()
+    }
+
+    fn end(&mut self, node: NodeId, shard: ShardId) -> bool {
+        let had_started = self.links.end(node, shard);
+        if had_started == Some(true) {
+            // Without a leader, nothing would report that a cached message was deleted (C36).
+            self.edit_cached(|tail| tail.drop_through(shard.0 as usize, u64::MAX));
         }
+        had_started.is_some()
     }
 
-    fn routes(&self) -> impl Iterator<Item = (ShardId, NodeId, &Route)> {
-        (0..).zip(&self.shards).filter_map(|(shard, tail)| {
-            let route = tail.route.as_ref()?;
-            Some((ShardId(shard), route.to.leader?, route))
-        })
-    }
-
-    /// Returns the shards that are assigned to a node.
-    pub fn shards_at(&self, node: NodeId) -> Vec<ShardId> {
-        let routes = self.routes().filter(|(_, leader, _)| *leader == node);
-        routes.map(|(shard, ..)| shard).collect()
-    }
-
-    /// Returns the nodes that are silent about a shard, or have not noticed that another node leads
-    /// it in a newer term.
-    pub fn stale_leaders(
-        &self,
+    /// Drops the matches that are old or deleted, and returns the nodes whose links must be closed.
+    /// Call this every second.
+    pub fn tick(
+        &mut self,
         now: Duration,
         known_leader: impl Fn(ShardId) -> Redirect,
     ) -> BTreeSet<NodeId> {
-        let stale = self.routes().filter(|(shard, _, route)| {
-            let known = known_leader(*shard);
-            let is_deposed = known.term > route.to.term && known.leader != route.to.leader;
-            is_deposed || now >= route.heard + SILENCE_TIMEOUT
-        });
-        stale.map(|(_, node, _)| node).collect()
+        for number in self.cached.clone() {
+            self.edit(number, |tail| tail.apply_deletions(now));
+            self.trim(number, now);
+        }
+        self.links.stale(now, known_leader)
     }
 
-    /// Ends a shard's assignment to `node`. Returns true if the shard now needs another leader.
-    pub fn on_ended(&mut self, node: NodeId, shard: ShardId) -> bool {
-        let Some(tail) = self.shards.get_mut(shard.0 as usize) else {
-            return false;
-        };
-        let ended = tail.route.take_if(|route| route.to.leader == Some(node));
-        if ended.is_some() {
-            // Without a leader, nothing would report that a cached message was deleted (C36).
-            self.bytes -= tail.drop_while(|_| true);
-        }
-        ended.is_some()
+    /// Returns true if a pattern's tail may have a message that is known to be deleted.
+    pub fn has_deletions(&self, number: u64) -> bool {
+        self.tails.get(&number).is_some_and(Tail::has_deletions)
     }
 
-    /// Records a report from `node`, and returns the shard's tail if the report applies to it.
-    fn on_report(
-        &mut self,
-        node: NodeId,
-        shard: ShardId,
-        starts: bool,
-        now: Duration,
-    ) -> Option<&mut ShardTail<T>> {
-        let tail = self.shards.get_mut(shard.0 as usize)?;
-        let route = tail
-            .route
-            .as_mut()
-            .filter(|route| route.to.leader == Some(node))?;
-        route.started |= starts;
-        if !route.started {
-            return None;
-        }
-        route.heard = now;
-        Some(tail)
-    }
-
-    /// Records that the shard's runs continue after `at`. Readers below it must read pages.
-    pub fn on_start(&mut self, node: NodeId, shard: ShardId, at: ShardPlace, now: Duration) {
-        if let Some(tail) = self.on_report(node, shard, true, now)
-            && (!tail.has_head || tail.head != at)
-        {
-            let freed = tail.drop_while(|_| true);
-            (tail.floor, tail.head, tail.has_head) = (at, at, true);
-            self.bytes -= freed;
-        }
-    }
-
-    /// Appends all matches up to `through`. There may be none.
-    pub fn on_run(
-        &mut self,
-        node: NodeId,
-        shard: ShardId,
-        items: Vec<Matched>,
-        through: ShardPlace,
-        now: Duration,
-    ) {
-        let (mut serial, mut bytes) = (self.serial, self.bytes);
-        let Some(tail) = self.on_report(node, shard, false, now) else {
-            return;
-        };
-        for matched in items {
-            let (key, cost) = (matched.order(), 2 * matched.cost() + ITEM_OVERHEAD);
-            serial += 1;
-            bytes += cost;
-            tail.items.push_back(Cached {
-                serial,
-                key,
-                item: matched.into(),
-                cost,
-                arrived: now,
-            });
-        }
-        tail.head = through;
-        (self.serial, self.bytes) = (serial, bytes);
-    }
-
-    /// Drops the matches up to an entry, because one of them may have been deleted (C36).
-    pub fn on_erased(&mut self, shard: ShardId, through: u64) {
-        if let Some(tail) = self.shards.get_mut(shard.0 as usize) {
-            self.bytes -= tail.drop_while(|cached| cached.key.0 <= through);
-        }
+    /// Drops those messages at once.
+    pub fn apply_deletions(&mut self, number: u64) {
+        self.edit(number, |tail| tail.apply_deletions(Duration::MAX));
     }
 
     /// Drops all matches. Readers that have not received them read pages.
     pub fn clear(&mut self) {
-        for tail in &mut self.shards {
-            self.bytes -= tail.drop_while(|_| true);
+        for shard in 0..self.heads.len() {
+            self.edit_cached(|tail| tail.drop_through(shard, u64::MAX));
         }
     }
 
-    /// Drops the oldest matches until the rest are recent and fit into `budget` bytes.
-    pub fn trim(&mut self, budget: u64, now: Duration) {
-        loop {
-            let firsts = self.shards.iter_mut().filter_map(|tail| {
-                let first = tail.items.front()?;
-                Some((first.serial, first.arrived, first.key.0, tail))
-            });
-            match firsts.min_by_key(|(serial, ..)| *serial) {
-                Some((_, arrived, entry, tail))
-                    if self.bytes > budget || now >= arrived + MAX_AGE =>
-                {
-                    self.bytes -= tail.drop_while(|cached| cached.key.0 == entry);
+    /// Returns the patterns whose readers must be woken.
+    pub fn take_woken(&mut self) -> BTreeSet<u64> {
+        std::mem::take(&mut self.woken)
+    }
+
+    fn edit(&mut self, number: u64, edit: impl FnOnce(&mut Tail<T>)) {
+        let Some(tail) = self.tails.get_mut(&number) else {
+            return;
+        };
+        self.bytes -= tail.bytes;
+        edit(tail);
+        self.bytes += tail.bytes;
+        if tail.bytes == 0 {
+            self.cached.remove(&number);
+        } else {
+            self.cached.insert(number);
+        }
+    }
+
+    fn edit_cached(&mut self, edit: impl Fn(&mut Tail<T>)) {
+        for number in self.cached.clone() {
+            self.edit(number, &edit);
+        }
+    }
+
+    /// Trims a tail by what all of them exceed their budget, but not below an equal share. A busy
+    /// pattern can thus use the room that idle ones do not need.
+    fn trim(&mut self, number: u64, now: Duration) {
+        let share = self.budget / self.cached.len().max(1) as u64;
+        let excess = self.bytes.saturating_sub(self.budget);
+        self.edit(number, |tail| {
+            let budget = tail.bytes.saturating_sub(excess).max(share);
+            tail.trim(budget.min(MAX_TAIL_BYTES), now);
+        });
+    }
+
+    /// Makes a pattern continue after `at` in a shard. Readers below that must read pages.
+    fn restart(&mut self, number: u64, shard: usize, at: ShardPlace) {
+        self.edit(number, |tail| tail.restart(shard, at));
+        self.woken.insert(number);
+    }
+}
+
+impl<T: From<Matched> + Clone> FollowedPatterns<T> {
+    /// Takes an event of the link to `node`. Returns a shard that needs another leader, and why.
+    pub fn receive(
+        &mut self,
+        node: NodeId,
+        event: Followed,
+        now: Duration,
+    ) -> Option<(ShardId, ReadError)> {
+        match event {
+            Followed::Start { shard, at } if self.links.on_report(node, shard, true, now) => {
+                self.on_start(shard.0 as usize, at);
+            }
+            Followed::Run(run) if self.links.on_report(node, run.shard, false, now) => {
+                self.on_run(run, now);
+            }
+            Followed::Start { .. } | Followed::Run(_) => {}
+            Followed::Erased {
+                shard,
+                through,
+                patterns,
+            } => {
+                for number in patterns {
+                    if let Some(tail) = self.tails.get_mut(&number) {
+                        tail.erase(shard.0 as usize, through, now + DELETION_DELAY);
+                    }
                 }
-                _ => return,
+            }
+            Followed::Ended { shard, why } => return self.end(node, shard).then_some((shard, why)),
+        }
+        None
+    }
+
+    fn on_start(&mut self, shard: usize, at: ShardPlace) {
+        if self.heads[shard].place.replace(at) != Some(at) {
+            for number in Vec::from_iter(self.tails.keys().copied()) {
+                self.restart(number, shard, at);
             }
         }
+    }
+
+    fn on_run(&mut self, run: PatternRun, now: Duration) {
+        let shard = run.shard.0 as usize;
+        let included = self.heads[shard].newest;
+        let cache = |matched: Matched| {
+            self.serial += 1;
+            Cached {
+                serial: self.serial,
+                key: matched.order(),
+                cost: 2 * matched.cost() + ITEM_OVERHEAD,
+                item: T::from(matched),
+                arrived: now,
+            }
+        };
+        let items = Vec::from_iter(run.items.into_iter().map(cache));
+        for (&number, indexes) in run.matches.range(..=included) {
+            // Trimming comes first, so that readers can take even a batch that exceeds the budget.
+            if self.woken.insert(number) {
+                self.trim(number, now);
+            }
+            let matches = indexes.iter().filter_map(|at| items.get(*at as usize));
+            self.edit(number, |tail| {
+                matches.for_each(|cached| tail.push(shard, cached.clone()));
+            });
+        }
+        for number in run.skipped {
+            self.restart(number, shard, run.through);
+        }
+        if run.newest > included {
+            for (_, tail) in self.tails.range_mut(included + 1..=run.newest) {
+                tail.floors[shard] = run.through.index;
+            }
+        }
+        self.heads[shard] = Head {
+            place: Some(run.through),
+            newest: included.max(run.newest),
+        };
     }
 }

@@ -3,7 +3,8 @@
 
 use std::collections::VecDeque;
 
-use super::followed::{FollowedPattern, ShardTail};
+use super::followed::FollowedPatterns;
+use super::tail::ShardTail;
 use crate::cursor::{Cursor, ItemKey, Mark, PatternPlace};
 use crate::gap::GapReason;
 use crate::id::ShardId;
@@ -46,6 +47,8 @@ struct ShardState {
 /// The state of one subscription, apart from its place, which is in the session's cursor.
 pub struct Reader<T> {
     pattern: TopicPattern,
+    /// The pattern's number in [`FollowedPatterns`].
+    number: u64,
     shards: Vec<ShardState>,
     /// For a short poll, the heads that it must reach.
     goal: Option<Vec<ShardPlace>>,
@@ -53,7 +56,7 @@ pub struct Reader<T> {
     origin: Option<PatternPlace>,
     /// The shard whose page is being read.
     reading: Option<usize>,
-    page: Option<Page<T>>,
+    page: Option<Box<Page<T>>>,
     /// The shard that is first in line for a page.
     turn: usize,
     /// The number of pages requested.
@@ -65,12 +68,14 @@ impl<T: From<Matched>> Reader<T> {
     /// that successive polls do not all favour one shard.
     pub fn new(
         pattern: TopicPattern,
+        number: u64,
         origin: PatternPlace,
         goal: Option<Vec<ShardPlace>>,
         turn: usize,
     ) -> Self {
         Self {
             pattern,
+            number,
             shards: vec![ShardState::default(); origin.marks.len()],
             goal,
             origin: Some(origin),
@@ -102,7 +107,7 @@ impl<T: From<Matched>> Reader<T> {
     pub fn drain(
         &mut self,
         cursor: &mut Cursor,
-        followed: &FollowedPattern<T>,
+        followed: &FollowedPatterns<T>,
         mut sink: impl FnMut(&mut Cursor, Output<&T>) -> bool,
     ) -> bool {
         self.check_origin(cursor, &mut sink)
@@ -135,7 +140,7 @@ impl<T: From<Matched>> Reader<T> {
     fn drain_page(
         &mut self,
         cursor: &mut Cursor,
-        followed: &FollowedPattern<T>,
+        followed: &FollowedPatterns<T>,
         sink: &mut impl FnMut(&mut Cursor, Output<&T>) -> bool,
     ) -> bool {
         let Some(mut page) = self.page.take() else {
@@ -152,8 +157,8 @@ impl<T: From<Matched>> Reader<T> {
             }
             if let Output::Gap(reason @ (GapReason::Trimmed(_) | GapReason::EpochChanged)) = output
             {
-                for (state, tail) in self.shards.iter_mut().zip(&followed.shards) {
-                    state.reported = Some((*reason, tail.head.index));
+                for (shard, state) in self.shards.iter_mut().enumerate() {
+                    state.reported = Some((*reason, followed.head(shard).index));
                 }
             }
             page.outputs.pop_front();
@@ -165,13 +170,13 @@ impl<T: From<Matched>> Reader<T> {
     fn drain_tail(
         &mut self,
         cursor: &mut Cursor,
-        followed: &FollowedPattern<T>,
+        followed: &FollowedPatterns<T>,
         sink: &mut impl FnMut(&mut Cursor, Output<&T>) -> bool,
     ) -> bool {
         // The shards that have matches, each with the index of its next one.
         let mut pending = Vec::new();
         let marks = cursor.marks_mut(&self.pattern).iter_mut();
-        for (shard, (mark, tail)) in marks.zip(&followed.shards).enumerate() {
+        for (shard, (mark, tail)) in marks.zip(followed.tails(self.number)).enumerate() {
             if self.reading == Some(shard) || !tail.covers(mark) {
                 continue;
             }
@@ -228,7 +233,7 @@ impl<T: From<Matched>> Reader<T> {
         sent
     }
 
-    fn needs_page(&self, shard: usize, mark: &Mark, tail: &ShardTail<T>) -> bool {
+    fn needs_page(&self, shard: usize, mark: &Mark, tail: &ShardTail<'_, T>) -> bool {
         let at = mark.place.order();
         let (lowest, highest) = match &self.goal {
             Some(goal) => (goal[shard], goal[shard]),
@@ -242,7 +247,7 @@ impl<T: From<Matched>> Reader<T> {
     fn behind<'a>(
         &'a self,
         cursor: &'a Cursor,
-        followed: &'a FollowedPattern<T>,
+        followed: &'a FollowedPatterns<T>,
     ) -> impl Iterator<Item = (usize, Mark)> {
         let place = cursor
             .pattern(&self.pattern)
@@ -250,30 +255,35 @@ impl<T: From<Matched>> Reader<T> {
         let marks = place
             .into_iter()
             .flat_map(|place| place.marks.iter().copied());
-        marks
-            .enumerate()
-            .filter(|(shard, mark)| self.needs_page(*shard, mark, &followed.shards[*shard]))
+        let shards = marks.zip(followed.tails(self.number)).enumerate();
+        shards
+            .filter(|(shard, (mark, tail))| self.needs_page(*shard, mark, tail))
+            .map(|(shard, (mark, _))| (shard, mark))
     }
 
     /// Returns true if the reader needs no page.
-    pub fn has_caught_up(&self, cursor: &Cursor, followed: &FollowedPattern<T>) -> bool {
+    pub fn has_caught_up(&self, cursor: &Cursor, followed: &FollowedPatterns<T>) -> bool {
         let is_busy = self.origin.is_some() || self.reading.is_some() || self.page.is_some();
         !is_busy && self.behind(cursor, followed).next().is_none()
     }
 
     /// Returns true if the reader needs pages, and has failed to read each of them.
-    pub fn is_stalled(&self, cursor: &Cursor, followed: &FollowedPattern<T>) -> bool {
+    pub fn is_stalled(&self, cursor: &Cursor, followed: &FollowedPatterns<T>) -> bool {
         let mut behind = self.behind(cursor, followed).peekable();
         behind.peek().is_some() && behind.all(|(shard, _)| self.shards[shard].failed)
     }
 
     /// Returns the number of matches in the tail that the reader has not received.
-    pub fn lag(&self, cursor: &Cursor, followed: &FollowedPattern<T>) -> u64 {
+    pub fn lag(&self, cursor: &Cursor, followed: &FollowedPatterns<T>) -> u64 {
+        // Every session is asked each second, and most patterns are idle.
+        if !followed.has_items(self.number) {
+            return 0;
+        }
         let marks = cursor
             .pattern(&self.pattern)
             .into_iter()
             .flat_map(|place| &place.marks);
-        let lags = marks.zip(&followed.shards).map(|(mark, tail)| {
+        let lags = marks.zip(followed.tails(self.number)).map(|(mark, tail)| {
             tail.items.len() - tail.items.partition_point(|one| mark.has_passed(one.key))
         });
         lags.sum::<usize>() as u64
@@ -284,7 +294,7 @@ impl<T: From<Matched>> Reader<T> {
     pub fn next_request(
         &mut self,
         cursor: &Cursor,
-        followed: &FollowedPattern<T>,
+        followed: &FollowedPatterns<T>,
     ) -> Option<(MatchRequest, bool)> {
         if self.reading.is_some() || self.page.is_some() {
             return None;
@@ -306,7 +316,7 @@ impl<T: From<Matched>> Reader<T> {
         let head = self
             .goal
             .as_ref()
-            .map_or(followed.shards[shard].head, |goal| goal[shard]);
+            .map_or(followed.head(shard), |goal| goal[shard]);
         let request = MatchRequest {
             shard: ShardId(shard as u32),
             pattern: self.pattern.clone(),
@@ -368,11 +378,11 @@ impl<T: From<Matched>> Reader<T> {
                 outputs.push_back((Output::Match(matched.into()), mark_after(key, next)));
             }
         }
-        self.page = Some(Page {
+        self.page = Some(Box::new(Page {
             shard,
             outputs,
             end,
-        });
+        }));
     }
 }
 

@@ -1,5 +1,8 @@
 //! Readers of two shards, whose logs are plain lists.
 
+mod model;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
@@ -8,14 +11,16 @@ use super::*;
 use crate::cursor::{Cursor, PatternPlace};
 use crate::gap::GapReason;
 use crate::id::{ClusterId, NodeId, ShardId, Term};
-use crate::link::Redirect;
 use crate::name::TopicPattern;
-use crate::pattern_link::{MatchRequest, Matched, MatchedItem, Matches, ShardPlace};
+use crate::pattern_link::{
+    Followed, MatchRequest, Matched, MatchedItem, Matches, PatternRun, ShardPlace,
+};
 use crate::position::Position;
 use crate::testing::{message, topic};
 
 const NOW: Duration = Duration::ZERO;
 const LEADER: NodeId = NodeId(1);
+const TAIL_BYTES: u64 = 3_000;
 
 fn place(index: u64) -> ShardPlace {
     ShardPlace {
@@ -28,9 +33,21 @@ fn origin() -> PatternPlace {
     PatternPlace::new(ClusterId(1), &[place(0); 2])
 }
 
+/// Returns a run whose items all belong to the first pattern.
+fn run(shard: ShardId, items: Vec<Matched>, through: u64) -> PatternRun {
+    PatternRun {
+        shard,
+        matches: BTreeMap::from([(1, (0..items.len() as u32).collect())]),
+        items,
+        skipped: Vec::new(),
+        through: place(through),
+        newest: 1,
+    }
+}
+
 struct World {
     logs: [Vec<Matched>; 2],
-    followed: FollowedPattern<Matched>,
+    followed: FollowedPatterns<Matched>,
     reader: Reader<Matched>,
     cursor: Cursor,
     /// The last cursor that the client has received.
@@ -41,24 +58,20 @@ struct World {
 
 impl World {
     fn new(start: PatternPlace) -> Self {
-        let mut followed = FollowedPattern::new(2);
+        let mut followed = FollowedPatterns::new(2, TAIL_BYTES);
+        followed.add(1, TopicPattern::all());
         for shard in [ShardId(0), ShardId(1)] {
-            followed.follow(
-                shard,
-                Redirect {
-                    leader: Some(LEADER),
-                    term: Term(1),
-                },
-                NOW,
-            );
-            followed.on_start(LEADER, shard, place(0), NOW);
+            followed.follow(shard, LEADER, Term(1), NOW);
+            let at = place(0);
+            followed.receive(LEADER, Followed::Start { shard, at }, NOW);
+            followed.receive(LEADER, Followed::Run(run(shard, Vec::new(), 0)), NOW);
         }
         let mut cursor = Cursor::default();
         cursor.set_pattern(&TopicPattern::all(), start);
         Self {
             logs: Default::default(),
             followed,
-            reader: Reader::new(TopicPattern::all(), origin(), None, 0),
+            reader: Reader::new(TopicPattern::all(), 1, origin(), None, 0),
             saved: cursor.to_string(),
             cursor,
             received: Vec::new(),
@@ -78,14 +91,15 @@ impl World {
         let mut items: Vec<_> = (0..count).map(matched).collect();
         items.sort_by_key(Matched::order);
         log.extend(items.clone());
-        match skipped {
-            true => self
-                .followed
-                .on_start(LEADER, ShardId(shard), place(entry), NOW),
-            false => self
-                .followed
-                .on_run(LEADER, ShardId(shard), items, place(entry), NOW),
-        }
+        let run = if skipped {
+            PatternRun {
+                skipped: vec![1],
+                ..run(ShardId(shard), Vec::new(), entry)
+            }
+        } else {
+            run(ShardId(shard), items, entry)
+        };
+        self.followed.receive(LEADER, Followed::Run(run), NOW);
     }
 
     fn page(&self, request: &MatchRequest) -> Matches {
@@ -132,7 +146,7 @@ impl World {
 
     fn reconnect(&mut self) {
         self.cursor = self.saved.parse().unwrap();
-        self.reader = Reader::new(TopicPattern::all(), origin(), None, self.pages);
+        self.reader = Reader::new(TopicPattern::all(), 1, origin(), None, self.pages);
     }
 
     fn assert_received_each_once(&self) {
@@ -167,7 +181,13 @@ fn the_tail_serves_a_reader_unless_a_message_was_deleted() {
     world.publish(0, 2, false);
     world.read(1);
     assert_eq!(world.pages, 0);
-    world.followed.on_erased(ShardId(0), 2);
+    let erased = Followed::Erased {
+        shard: ShardId(0),
+        through: 2,
+        patterns: vec![1],
+    };
+    world.followed.receive(LEADER, erased, NOW);
+    world.followed.apply_deletions(1);
     world.read(1);
     assert_eq!(world.pages, 1);
     world.assert_received_each_once();
@@ -193,11 +213,39 @@ fn a_cursor_that_this_cluster_has_not_issued_gets_a_gap() {
 #[test]
 fn a_former_leader_cannot_move_the_tail() {
     let mut world = World::new(origin());
-    assert!(world.followed.on_ended(LEADER, ShardId(0)));
+    assert_eq!(world.followed.current_through(NOW), 1);
+    assert_eq!(world.followed.close(LEADER), [ShardId(0), ShardId(1)]);
     world.publish(0, 1, false);
-    let request = world.followed.follow(ShardId(0), Redirect::default(), NOW);
-    assert_eq!(request.after, Some(place(0)));
-    assert!(!world.followed.is_current(NOW));
+    world.followed.follow(ShardId(0), NodeId(2), Term(2), NOW);
+    let update = world.followed.take_update(NodeId(2));
+    assert_eq!(update.shards[0].after, Some(place(0)));
+    assert_eq!(world.followed.current_through(NOW), 0);
+}
+
+#[test]
+fn a_new_leader_gets_all_patterns_before_its_shard() {
+    let mut followed = FollowedPatterns::<Matched>::new(1, TAIL_BYTES);
+    (1..=2_500).for_each(|number| followed.add(number, TopicPattern::all()));
+    followed.follow(ShardId(0), LEADER, Term(1), NOW);
+    let mut sizes = Vec::new();
+    while followed.has_update(LEADER) {
+        let update = followed.take_update(LEADER);
+        sizes.push((update.added.len(), update.shards.len()));
+    }
+    assert_eq!(sizes, [(1_024, 0), (1_024, 0), (452, 1)]);
+}
+
+#[test]
+fn idle_patterns_take_no_room_from_the_tail_of_a_busy_one() {
+    let mut world = World::new(origin());
+    (2..1_000).for_each(|number| world.followed.add(number, TopicPattern::all()));
+    for _ in 0..3 {
+        world.publish(0, 1, false);
+        assert_eq!(Vec::from_iter(world.followed.take_woken()), [1]);
+    }
+    world.read(9);
+    assert_eq!(world.pages, 0);
+    world.assert_received_each_once();
 }
 
 #[test]
@@ -258,7 +306,7 @@ proptest! {
         for (step, shard, count) in steps {
             match step {
                 0..=2 => world.publish(shard, count, step == 0),
-                3 => world.followed.trim(count * 1_000, NOW),
+                3 => drop(world.followed.tick(NOW, |_| Default::default())),
                 4 => world.reconnect(),
                 _ => world.read(count as usize),
             }

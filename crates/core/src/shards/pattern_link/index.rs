@@ -1,34 +1,36 @@
 //! Finds the patterns that match a name, in a time that hardly depends on how many others there are.
 
+use std::collections::BTreeMap;
+
 use crate::name::{TopicName, TopicPattern};
+
+/// The number of subtrees from which a node puts further literals into a map.
+const FEW: usize = 4;
 
 /// Values by pattern, in a tree with a level for each segment.
 #[derive(Debug)]
 pub struct PatternIndex<T> {
     /// The values of the pattern that ends here.
     values: Vec<T>,
-    /// The subtrees, sorted by segment. Most nodes have one, for which a map would be wasteful.
-    literals: Vec<(Box<str>, Self)>,
-    wildcards: Vec<(Box<str>, Self)>,
+    /// The subtrees of the wildcards and of the first literals. Most nodes have one subtree, for
+    /// which a map would be wasteful.
+    few: Vec<(Box<str>, Self)>,
+    many: BTreeMap<Box<str>, Self>,
 }
 
 impl<T> Default for PatternIndex<T> {
     fn default() -> Self {
         Self {
             values: Vec::new(),
-            literals: Vec::new(),
-            wildcards: Vec::new(),
+            few: Vec::new(),
+            many: BTreeMap::new(),
         }
     }
 }
 
-fn find<T>(children: &[(Box<str>, T)], segment: &str) -> Result<usize, usize> {
-    children.binary_search_by(|(have, _)| (**have).cmp(segment))
-}
-
 impl<T> PatternIndex<T> {
     pub fn is_empty(&self) -> bool {
-        self.values.is_empty() && self.literals.is_empty() && self.wildcards.is_empty()
+        self.values.is_empty() && self.few.is_empty() && self.many.is_empty()
     }
 
     /// Changes the values of a pattern.
@@ -37,19 +39,22 @@ impl<T> PatternIndex<T> {
     }
 
     fn edit_below(&mut self, mut rest: std::str::Split<'_, char>, edit: impl FnOnce(&mut Vec<T>)) {
-        let (segment, children) = match rest.next() {
-            None => return edit(&mut self.values),
-            Some(segment @ ("*" | ">")) => (segment, &mut self.wildcards),
-            Some(segment) => (segment, &mut self.literals),
+        let Some(segment) = rest.next() else {
+            return edit(&mut self.values);
         };
-        let at = find(children, segment).unwrap_or_else(|at| {
-            children.reserve_exact(1);
-            children.insert(at, (segment.into(), Self::default()));
-            at
-        });
-        children[at].1.edit_below(rest, edit);
-        if children[at].1.is_empty() {
-            children.remove(at);
+        let at = self.few.iter().position(|(have, _)| **have == *segment);
+        let removed = at.map(|at| self.few.swap_remove(at));
+        let removed = removed.or_else(|| self.many.remove_entry(segment));
+        let (key, mut child) = removed.unwrap_or_else(|| (segment.into(), Self::default()));
+        child.edit_below(rest, edit);
+        if child.is_empty() {
+            return;
+        }
+        if self.few.len() < FEW || matches!(segment, "*" | ">") {
+            self.few.reserve_exact(1);
+            self.few.push((key, child));
+        } else {
+            self.many.insert(key, child);
         }
     }
 
@@ -63,20 +68,16 @@ impl<T> PatternIndex<T> {
             return self.values.iter().for_each(visit);
         }
         let (segment, rest) = name.split_once('.').unwrap_or((name, ""));
-        if let Ok(at) = find(&self.literals, segment) {
-            self.literals[at].1.visit_below(rest, false, visit);
+        for (have, child) in &self.few {
+            match &**have {
+                ">" if !is_hidden => child.visit_below("", false, visit),
+                "*" if !is_hidden => child.visit_below(rest, false, visit),
+                literal if literal == segment => child.visit_below(rest, false, visit),
+                _ => {}
+            }
         }
-        for (wildcard, child) in self.wildcards.iter().filter(|_| !is_hidden) {
-            let rest = if &**wildcard == ">" { "" } else { rest };
+        if let Some(child) = self.many.get(segment) {
             child.visit_below(rest, false, visit);
-        }
-    }
-
-    /// Visits all values.
-    pub fn visit_all(&self, visit: &mut impl FnMut(&T)) {
-        self.values.iter().for_each(&mut *visit);
-        for (_, child) in self.literals.iter().chain(&self.wildcards) {
-            child.visit_all(visit);
         }
     }
 }

@@ -107,6 +107,13 @@ impl Shard {
         }
     }
 
+    /// Returns the deleted topics that had messages after an entry, or `None` if the shard no longer
+    /// has the names of all topics that it has removed.
+    pub fn deleted_after(&self, entry: u64) -> Option<Vec<TopicName>> {
+        let stones = (self.row.forgotten_index <= entry).then(|| self.tombstones.after(entry))?;
+        Some(stones.map(|stone| stone.topic.clone()).collect())
+    }
+
     /// Serves a request as the leader of a paged shard that has no files.
     #[cfg(any(test, feature = "testing"))]
     pub fn matching(&self, request: &MatchRequest) -> Matches {
@@ -165,6 +172,13 @@ impl PatternSearch {
     /// Returns true until all topics have been found.
     pub fn is_listing(&self) -> bool {
         !matches!(self.listing, Listing::Done)
+    }
+
+    /// Takes the topics that were listed so far, for a caller that wants only their names. The search
+    /// cannot serve a page after that.
+    pub fn take_topics(&mut self) -> Vec<TopicName> {
+        let agenda = std::mem::take(&mut self.agenda);
+        agenda.into_iter().map(|(_, name)| name).collect()
     }
 
     /// Keeps only the first `topics` topics, by ending at an earlier entry. A new search continues

@@ -1,7 +1,6 @@
 //! One node of the fake cluster, as an edge calls it.
 
-use fanfare_core::name::TopicPattern;
-use fanfare_core::pattern_link::{Follow, Followed, MatchRequest, Matches, ShardPlace};
+use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches, ShardPlace};
 
 use super::*;
 
@@ -54,12 +53,8 @@ fn respond_unless<T: Send + 'static>(is_silent: bool, response: T) -> BoxFuture<
 }
 
 impl Peer for FakeNode {
-    fn follow(
-        &self,
-        pattern: TopicPattern,
-        shards: mpsc::Receiver<Follow>,
-    ) -> mpsc::Receiver<Followed> {
-        self.cluster.follow(self.node, pattern, shards)
+    fn follow(&self, updates: mpsc::Receiver<FollowUpdate>) -> mpsc::Receiver<Followed> {
+        self.cluster.follow(self.node, updates)
     }
 
     fn matching(&self, request: MatchRequest) -> BoxFuture<'static, Result<Matches, ReadError>> {

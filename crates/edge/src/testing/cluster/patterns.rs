@@ -7,7 +7,7 @@ use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::ReadError;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::pattern_link::{
-    Follow, Followed, MatchRequest, MatchedItem, Matches, ShardPlace,
+    Follow, FollowUpdate, Followed, MatchRequest, MatchedItem, Matches, PatternRun, ShardPlace,
 };
 use fanfare_core::shard::Shard;
 use fanfare_rpc::peer::Read;
@@ -16,8 +16,12 @@ use tokio::sync::mpsc;
 
 use super::{FakeCluster, Inner};
 
-/// The shards of a link, each with the place that was sent last.
-type Places = BTreeMap<ShardId, ShardPlace>;
+#[derive(Default)]
+struct Link {
+    patterns: BTreeMap<u64, TopicPattern>,
+    /// The place up to which each shard was searched.
+    places: BTreeMap<ShardId, ShardPlace>,
+}
 
 impl FakeCluster {
     pub(super) fn matching(&self, request: MatchRequest) -> Read<Matches> {
@@ -42,30 +46,25 @@ impl FakeCluster {
     pub(super) fn follow(
         &self,
         node: NodeId,
-        pattern: TopicPattern,
-        mut requests: mpsc::Receiver<Follow>,
+        mut updates: mpsc::Receiver<FollowUpdate>,
     ) -> mpsc::Receiver<Followed> {
         let (to_edge, receiver) = mpsc::channel(8);
         let (cluster, inner) = (self.clone(), self.0.lock());
         let (hush, mut applied) = (inner.hush.clone(), inner.applied.subscribe());
         let link = async move {
             let mut second = tokio::time::interval(Duration::from_secs(1));
-            let mut places = Places::new();
+            let mut link = Link::default();
             loop {
-                let (mut events, mut is_tick) = (Vec::new(), false);
+                let (mut events, mut must_report) = (Vec::new(), true);
                 tokio::select! { biased;
-                    request = requests.recv() => {
-                        let Some(Follow { shard, after }) = request else { return };
-                        let head = cluster.with(|inner| inner.reads(node, shard).map(Shard::head_place));
-                        let at = head.map(|head| after.unwrap_or(head)).ok();
-                        events.extend(at.map(|at| Followed::Start { shard, at }));
-                        places.insert(shard, at.unwrap_or_default());
+                    update = updates.recv() => {
+                        let Some(update) = update else { return };
+                        events = cluster.with(|inner| inner.update_patterns(node, &mut link, update));
                     }
-                    _ = applied.changed() => {}
-                    _ = second.tick() => is_tick = true,
+                    _ = applied.changed() => must_report = false,
+                    _ = second.tick() => {}
                 }
-                events.extend(cluster.with(|inner| inner.news(node, &pattern, &mut places)));
-                events.extend(is_tick.then(|| Followed::Progress(Vec::from_iter(places.clone()))));
+                events.extend(cluster.with(|inner| inner.news(node, &mut link, must_report)));
                 for event in events.into_iter().filter(|_| !hush.is_cancelled()) {
                     to_edge.send(event).await.ok();
                 }
@@ -79,10 +78,28 @@ impl FakeCluster {
 }
 
 impl Inner {
-    /// Returns the events that take a link to the head of each of its shards.
-    fn news(&self, node: NodeId, pattern: &TopicPattern, places: &mut Places) -> Vec<Followed> {
+    fn update_patterns(
+        &self,
+        node: NodeId,
+        link: &mut Link,
+        update: FollowUpdate,
+    ) -> Vec<Followed> {
         let mut events = Vec::new();
-        for (shard, after) in std::mem::take(places) {
+        (link.patterns).retain(|number, _| !update.removed.contains(number));
+        link.patterns.extend(update.added);
+        for Follow { shard, after } in update.shards {
+            let head = self.reads(node, shard).map(Shard::head_place);
+            let at = head.map(|head| after.unwrap_or(head)).ok();
+            events.extend(at.map(|at| Followed::Start { shard, at }));
+            link.places.insert(shard, at.unwrap_or_default());
+        }
+        events
+    }
+
+    /// Returns the events that take a link to the head of each of its shards.
+    fn news(&self, node: NodeId, link: &mut Link, must_report: bool) -> Vec<Followed> {
+        let mut events = Vec::new();
+        for (shard, after) in std::mem::take(&mut link.places) {
             let state = match self.reads(node, shard) {
                 Ok(state) => state,
                 Err(why) => {
@@ -90,35 +107,34 @@ impl Inner {
                     continue;
                 }
             };
-            let Matches {
-                items,
-                through,
-                more,
-                ..
-            } = state.matching(&MatchRequest {
+            let mut run = PatternRun {
                 shard,
-                pattern: pattern.clone(),
-                after,
-                until: None,
-                min_index: 0,
-                limit: u32::MAX,
-                bytes: u64::MAX,
-            });
-            let at = state.head_place();
-            if more
-                || items
-                    .iter()
-                    .any(|one| matches!(one.item, MatchedItem::Gap(_)))
-            {
-                events.push(Followed::Start { shard, at });
-            } else if !items.is_empty() {
-                events.push(Followed::Run {
+                through: state.head_place(),
+                newest: link.patterns.keys().max().copied().unwrap_or(0),
+                ..PatternRun::default()
+            };
+            for (&number, pattern) in &link.patterns {
+                let Matches { items, more, .. } = state.matching(&MatchRequest {
                     shard,
-                    items,
-                    through,
+                    pattern: pattern.clone(),
+                    after,
+                    until: None,
+                    min_index: 0,
+                    limit: u32::MAX,
+                    bytes: u64::MAX,
                 });
+                if more || (items.iter()).any(|one| matches!(one.item, MatchedItem::Gap(_))) {
+                    run.skipped.push(number);
+                } else if !items.is_empty() {
+                    let indexes = (run.items.len() as u32..).take(items.len());
+                    run.matches.insert(number, indexes.collect());
+                    run.items.extend(items);
+                }
             }
-            places.insert(shard, at);
+            link.places.insert(shard, run.through);
+            if must_report || !run.items.is_empty() || !run.skipped.is_empty() {
+                events.push(Followed::Run(run));
+            }
         }
         events
     }

@@ -1,7 +1,10 @@
 //! Tests for pattern links and searches between nodes.
 
 use fanfare_core::gap::{GapReason, TrimmedBy};
-use fanfare_core::pattern_link::{Matched, MatchedItem, ShardPlace, needs_upgrade};
+use fanfare_core::name::TopicPattern;
+use fanfare_core::pattern_link::{
+    Follow, Matched, MatchedItem, PatternRun, ShardPlace, needs_upgrade,
+};
 
 use super::*;
 use crate::server::Routes;
@@ -38,18 +41,35 @@ pub(super) fn matches(request: &MatchRequest) -> Matches {
     }
 }
 
-/// Returns the scripted response on a link, which has every kind of event.
+fn empty_run(newest: u64) -> PatternRun {
+    PatternRun {
+        shard: FOLLOW.shard,
+        through: PLACE,
+        newest,
+        ..PatternRun::default()
+    }
+}
+
+/// Returns the scripted response on a link whose first pattern is this. It has every kind of event.
 pub(super) fn events(pattern: &TopicPattern, &Follow { shard, after }: &Follow) -> Vec<Followed> {
     let (at, why) = (after.unwrap(), ReadError::Reroute(redirect(3)));
     vec![
         Followed::Start { shard, at },
-        Followed::Run {
-            shard,
+        Followed::Run(PatternRun {
             items: items(pattern),
-            through: at,
+            matches: BTreeMap::from([(1, vec![0, 1])]),
+            ..empty_run(1)
+        }),
+        Followed::Run(empty_run(1)),
+        Followed::Run(PatternRun {
+            skipped: vec![1],
+            ..empty_run(1)
+        }),
+        Followed::Erased {
+            shard,
+            through: 8,
+            patterns: vec![1],
         },
-        Followed::Progress(vec![(shard, at)]),
-        Followed::Erased { shard, through: 8 },
         Followed::Ended { shard, why },
     ]
 }
@@ -66,13 +86,20 @@ fn search() -> MatchRequest {
     }
 }
 
-/// Follows one shard, closes the link, and returns all events.
+/// Follows two patterns in one shard, and returns the events until that has ended.
 async fn follow_once(peer: &dyn Peer) -> Vec<Followed> {
-    let (shards, rx) = mpsc::channel(1);
-    shards.send(FOLLOW).await.unwrap();
-    drop(shards);
-    let (mut link, mut all) = (peer.follow(search().pattern, rx), Vec::new());
-    while link.recv_many(&mut all, 10).await > 0 {}
+    let (updates, rx) = mpsc::channel(1);
+    let patterns = [search().pattern, "orders.8".parse().unwrap()];
+    let update = FollowUpdate {
+        removed: vec![9],
+        added: (1..).zip(patterns).collect(),
+        shards: vec![FOLLOW],
+    };
+    updates.send(update).await.unwrap();
+    let (mut link, mut all) = (peer.follow(rx), Vec::new());
+    while !matches!(all.last(), Some(Followed::Ended { .. })) {
+        all.push(link.recv().await.unwrap());
+    }
     all
 }
 
@@ -85,6 +112,43 @@ async fn events_and_matches_arrive_unchanged() {
         events(&search().pattern, &FOLLOW)
     );
     assert_eq!(peer.matching(search()).await, Ok(matches(&search())));
+}
+
+/// The server's side of this call is also what an edge of such a release gets.
+#[tokio::test(start_paused = true)]
+async fn a_node_with_a_link_for_each_pattern_serves_all_patterns_on_one() {
+    let callee = local_state(2, view(&[(1, nowhere()), (2, nowhere())]));
+    let router = peer_routes(services(&Arc::default(), &callee)).into_axum_router();
+    let router = router.route_service("/fanfare.peer.v1.Peer/FollowPatterns", Routes::default());
+    let old = serve(Routes::from(router));
+    let caller = local_state(1, view(&[(1, nowhere()), (2, old.address.clone())]));
+    let clients = clients(&caller, Arc::new(machine()));
+    let received = follow_once(&*clients.peer(NodeId(2)).unwrap()).await;
+
+    let (shard, why) = (FOLLOW.shard, ReadError::Reroute(redirect(3)));
+    let (start, empty) = (
+        Followed::Start { shard, at: PLACE },
+        Followed::Run(empty_run(2)),
+    );
+    let expected = [
+        start.clone(),
+        empty.clone(),
+        Followed::Run(PatternRun {
+            items: items(&search().pattern),
+            matches: BTreeMap::from([(1, vec![0, 1])]),
+            ..empty_run(2)
+        }),
+        empty.clone(),
+        start,
+        empty,
+        Followed::Erased {
+            shard,
+            through: 8,
+            patterns: vec![1, 2],
+        },
+        Followed::Ended { shard, why },
+    ];
+    assert_eq!(received, expected);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,174 @@
+//! Decides which patterns a node follows. It divides them among its users, so that none of them can
+//! lock out the others, and keeps an unused one for a while.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::code::Code;
+use crate::name::TopicPattern;
+use crate::receipt::Refusal;
+use crate::relay::LINGER;
+
+/// The number of patterns that one user may start, however many others are in use.
+const SHARE: usize = 8;
+
+/// The user whose subscription put a pattern into use. The pattern counts against that user until
+/// its last subscriber leaves, because otherwise two identities could pass any number to each other.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Starter {
+    Subject(Arc<str>),
+    /// An anonymous client, identified by [`crate::network::host`].
+    Address(u128),
+    /// Any API key. Keys have no share, and may use a reserve.
+    Key,
+}
+
+/// A lease that was granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leased {
+    /// The pattern's number. Numbers rise from 1, and are not used again.
+    pub number: u64,
+    /// True if the node must start to follow the pattern.
+    pub is_new: bool,
+    /// An unused pattern that the node must stop following, to make room.
+    pub evicted: Option<u64>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    number: u64,
+    leases: usize,
+    starter: Option<Starter>,
+    /// When the last lease ended.
+    released: Duration,
+}
+
+/// The patterns of a node, and who uses them. No call takes longer with more of them.
+#[derive(Debug, Default)]
+pub struct Leases {
+    max: usize,
+    patterns: BTreeMap<TopicPattern, Entry>,
+    /// The patterns without a lease, by the time of their last one.
+    unused: BTreeSet<(Duration, TopicPattern)>,
+    /// The number of patterns in use that each user has started.
+    started: BTreeMap<Starter, usize>,
+    newest: u64,
+}
+
+impl Leases {
+    /// Creates the leases of a node whose `edge.max_patterns` is `max`.
+    pub fn new(max: usize) -> Self {
+        Self {
+            max,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the number of patterns that the node follows, including unused ones.
+    pub fn count(&self) -> usize {
+        self.patterns.len()
+    }
+
+    /// Leases a pattern for one subscriber. Joining one that is in use takes nothing from other users,
+    /// and so is always allowed.
+    pub fn lease(
+        &mut self,
+        pattern: &TopicPattern,
+        starter: Option<&Starter>,
+    ) -> Result<Leased, Refusal> {
+        let known = self.patterns.get(pattern);
+        let (is_new, mut evicted) = (known.is_none(), None);
+        if known.is_none_or(|entry| entry.leases == 0) {
+            self.admit(starter)?;
+        }
+        if is_new {
+            self.newest += 1;
+            if self.patterns.len() >= self.max {
+                evicted = self.pop_unused(Duration::MAX);
+            }
+        }
+        let entry = self.patterns.entry(pattern.clone()).or_insert(Entry {
+            number: self.newest,
+            leases: 0,
+            starter: None,
+            released: Duration::ZERO,
+        });
+        if entry.leases == 0 {
+            self.unused.remove(&(entry.released, pattern.clone()));
+            entry.starter = starter.cloned();
+            if let Some(starter) = starter {
+                *self.started.entry(starter.clone()).or_default() += 1;
+            }
+        }
+        entry.leases += 1;
+        Ok(Leased {
+            number: entry.number,
+            is_new,
+            evicted,
+        })
+    }
+
+    /// Checks that a user may put another pattern into use. All limits on patterns are here.
+    fn admit(&self, starter: Option<&Starter>) -> Result<(), Refusal> {
+        let (max, in_use) = (self.max, self.patterns.len() - self.unused.len());
+        let started = |starter: &Starter| self.started.get(starter).copied().unwrap_or(0);
+        let own = starter.map_or(0, started);
+        let user = match starter {
+            Some(Starter::Subject(_)) => Some("subject"),
+            Some(Starter::Address(_)) => Some("address"),
+            Some(Starter::Key) | None => None,
+        };
+        // One subject or address may stand for many people, so it may use what is plentiful.
+        if let Some(user) = user.filter(|_| own >= SHARE && in_use >= max / 2) {
+            let why = format!(
+                "this {user} has started {own} different patterns on this node, and the rest of \
+                 `edge.max_patterns` is reserved for other clients: use fewer, wider patterns"
+            );
+            return Err(Refusal::new(Code::RateLimited, why).retry_after(10_000));
+        }
+        // API keys have a quarter more, which users cannot take.
+        let is_allowed = starter == Some(&Starter::Key) || in_use - started(&Starter::Key) < max;
+        if is_allowed && in_use < max.saturating_add(max.div_ceil(4)) {
+            return Ok(());
+        }
+        let why = "this node has reached its limit of different patterns (`edge.max_patterns`)";
+        Err(Refusal::new(Code::Overloaded, why).retry_after(2_000))
+    }
+
+    /// Ends one lease of a pattern.
+    pub fn release(&mut self, pattern: &TopicPattern, now: Duration) {
+        let Some(entry) = self.patterns.get_mut(pattern) else {
+            return;
+        };
+        entry.leases -= 1;
+        if entry.leases > 0 {
+            return;
+        }
+        entry.released = now;
+        self.unused.insert((now, pattern.clone()));
+        if let Some(starter) = entry.starter.take()
+            && let Some(count) = self.started.get_mut(&starter)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.started.remove(&starter);
+            }
+        }
+    }
+
+    /// Removes the patterns that have been unused for [`LINGER`], and returns their numbers.
+    pub fn sweep(&mut self, now: Duration) -> Vec<u64> {
+        std::iter::from_fn(|| self.pop_unused(now.checked_sub(LINGER)?)).collect()
+    }
+
+    /// Removes the pattern that has been unused for longest, if it was released no later than `by`.
+    fn pop_unused(&mut self, by: Duration) -> Option<u64> {
+        self.unused.first().filter(|(then, _)| *then <= by)?;
+        let (_, pattern) = self.unused.pop_first()?;
+        self.patterns.remove(&pattern).map(|entry| entry.number)
+    }
+}

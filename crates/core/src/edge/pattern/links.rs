@@ -1,0 +1,160 @@
+//! An edge's pattern links: which node is asked for each shard, and what each has yet to be told.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::id::{NodeId, ShardId, Term};
+use crate::link::Redirect;
+use crate::name::TopicPattern;
+use crate::pattern_link::{Follow, FollowUpdate};
+
+/// A leader reports on each shard every second, and is considered lost after this much silence.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a link without shards stays open. A new one would have to be sent all patterns again.
+const LINK_LINGER: Duration = Duration::from_secs(10);
+/// The maximum number of patterns that one update adds.
+const MAX_ADDED: usize = 1_024;
+
+#[derive(Clone)]
+struct Route {
+    node: NodeId,
+    term: Term,
+    /// False until the leader has responded. Anything before that belongs to an earlier request.
+    started: bool,
+    heard: Duration,
+}
+
+#[derive(Default)]
+struct Link {
+    /// The patterns up to this number have been sent.
+    sent: u64,
+    removed: Vec<u64>,
+    shards: Vec<Follow>,
+    /// When it was last known to have a shard.
+    used: Duration,
+}
+
+/// The patterns that an edge follows, and its links to the nodes that lead shards.
+pub(super) struct Links {
+    patterns: BTreeMap<u64, TopicPattern>,
+    routes: Vec<Option<Route>>,
+    links: BTreeMap<NodeId, Link>,
+}
+
+impl Links {
+    pub(super) fn new(shards: usize) -> Self {
+        Self {
+            patterns: BTreeMap::new(),
+            routes: vec![None; shards],
+            links: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, number: u64, pattern: TopicPattern) {
+        self.patterns.insert(number, pattern);
+    }
+
+    pub(super) fn remove(&mut self, number: u64) {
+        self.patterns.remove(&number);
+        for link in self.links.values_mut().filter(|link| link.sent >= number) {
+            link.removed.push(number);
+        }
+    }
+
+    pub(super) fn follow(&mut self, follow: Follow, node: NodeId, term: Term, now: Duration) {
+        self.routes[follow.shard.0 as usize] = Some(Route {
+            node,
+            term,
+            started: false,
+            heard: now,
+        });
+        let link = self.links.entry(node).or_default();
+        link.shards.push(follow);
+        link.used = now;
+    }
+
+    pub(super) fn has_update(&self, node: NodeId) -> bool {
+        self.links.get(&node).is_some_and(|link| {
+            let lacks_patterns = self.patterns.range(link.sent + 1..).next().is_some();
+            lacks_patterns || !link.removed.is_empty() || !link.shards.is_empty()
+        })
+    }
+
+    pub(super) fn take_update(&mut self, node: NodeId) -> FollowUpdate {
+        let mut update = FollowUpdate::default();
+        let Some(link) = self.links.get_mut(&node) else {
+            return update;
+        };
+        update.removed = std::mem::take(&mut link.removed);
+        let mut unsent = self.patterns.range(link.sent + 1..);
+        for (number, pattern) in unsent.by_ref().take(MAX_ADDED) {
+            update.added.insert(*number, pattern.clone());
+            link.sent = *number;
+        }
+        // A leader catches up only the patterns that it has when it is asked for the shard.
+        if unsent.next().is_none() {
+            update.shards = std::mem::take(&mut link.shards);
+        }
+        update
+    }
+
+    /// Records a report from `node`. Returns false if it does not apply to the shard's route.
+    pub(super) fn on_report(
+        &mut self,
+        node: NodeId,
+        shard: ShardId,
+        starts: bool,
+        now: Duration,
+    ) -> bool {
+        let route = self.routes.get_mut(shard.0 as usize);
+        let Some(route) = route.and_then(Option::as_mut) else {
+            return false;
+        };
+        let applies = route.node == node && (route.started || starts);
+        if applies {
+            (route.started, route.heard) = (true, now);
+        }
+        applies
+    }
+
+    /// Ends a shard's route if it leads to `node`, and returns whether that had responded.
+    pub(super) fn end(&mut self, node: NodeId, shard: ShardId) -> Option<bool> {
+        let route = self.routes.get_mut(shard.0 as usize)?;
+        Some(route.take_if(|route| route.node == node)?.started)
+    }
+
+    pub(super) fn close(&mut self, node: NodeId) {
+        self.links.remove(&node);
+    }
+
+    /// Returns true if the leader of every shard has reported recently.
+    pub(super) fn are_live(&self, now: Duration) -> bool {
+        let is_live = |route: &Route| route.started && now < route.heard + SILENCE_TIMEOUT;
+        (self.routes.iter()).all(|route| route.as_ref().is_some_and(is_live))
+    }
+
+    /// Returns the links to close: those without a use, and those to nodes that are silent about a
+    /// shard or have not noticed that another node leads it in a newer term.
+    pub(super) fn stale(
+        &mut self,
+        now: Duration,
+        known_leader: impl Fn(ShardId) -> Redirect,
+    ) -> BTreeSet<NodeId> {
+        let mut stale = BTreeSet::new();
+        for (shard, route) in (0..).zip(&self.routes) {
+            let Some(route) = route else { continue };
+            let known = known_leader(ShardId(shard));
+            let is_deposed = known.term > route.term && known.leader != Some(route.node);
+            if is_deposed || now >= route.heard + SILENCE_TIMEOUT {
+                stale.insert(route.node);
+            }
+            if let Some(link) = self.links.get_mut(&route.node) {
+                link.used = now;
+            }
+        }
+        let unused = self.links.iter();
+        let unused = unused.filter(|(_, link)| now >= link.used + LINK_LINGER);
+        stale.extend(unused.map(|(node, _)| *node));
+        stale
+    }
+}
