@@ -8,6 +8,7 @@ mod failing_disks;
 mod failing_parts;
 mod full_disks;
 mod history;
+mod many_patterns;
 mod membership;
 mod moving;
 mod pager;

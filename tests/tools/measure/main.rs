@@ -10,6 +10,7 @@ mod edges;
 mod headers;
 mod idle;
 mod idle_cluster;
+mod idle_patterns;
 mod inboxes;
 mod members;
 mod patterns;
@@ -28,6 +29,7 @@ use edges::{EdgesPlan, edges};
 use headers::{HeadersPlan, headers};
 use idle::{IdlePlan, idle};
 use idle_cluster::{IdleClusterPlan, idle_cluster};
+use idle_patterns::{IdlePatternsPlan, idle_patterns};
 use inboxes::{
     CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, capacity, catch_up, inboxes, move_shard,
 };
@@ -54,6 +56,7 @@ enum Command {
     Returns(ReturnsPlan),
     Acks(AckPlan),
     Patterns(PatternsPlan),
+    IdlePatterns(IdlePatternsPlan),
     Dialects(DialectsPlan),
     IdleCluster(IdleClusterPlan),
     Members(MembersPlan),
@@ -74,6 +77,7 @@ fn main() -> anyhow::Result<()> {
         Command::Returns(plan) => runtime.block_on(returns(&plan))?,
         Command::Acks(plan) => runtime.block_on(acks(&plan))?,
         Command::Patterns(plan) => runtime.block_on(patterns(&plan))?,
+        Command::IdlePatterns(plan) => runtime.block_on(idle_patterns(&plan))?,
         Command::Dialects(plan) => runtime.block_on(dialects(&plan))?,
         Command::IdleCluster(plan) => runtime.block_on(idle_cluster(&plan))?,
         Command::Members(plan) => runtime.block_on(members(&plan))?,
