@@ -39,7 +39,7 @@ pub fn leaves_out(rules: &RuleTable, pattern: &TopicPattern) -> Vec<TopicPattern
     let mut ephemeral = Vec::new();
     for (ruled, configured) in rules.rows() {
         // The rows are sorted by rising precedence, so no earlier one applies to any such topic.
-        if ruled.covers(pattern) {
+        if ruled.covers(pattern) && configured.decided_class().is_some() {
             ephemeral.clear();
         }
         if configured.rules.class == Some(Class::Ephemeral) && ruled.overlaps(pattern) {

@@ -61,6 +61,11 @@ fn a_pattern_leaves_out_the_ephemeral_rules_that_apply_to_it() {
     assert_eq!(of("live.a.*"), [pattern("live.>")]);
     assert_eq!(of(">").len(), 2);
     assert!(of("chat.*").is_empty() && of("live.kept.*").is_empty());
+    let mut inheriting = crate::rule::PatternRules::default();
+    inheriting.inherit = Some(true);
+    assert!(rules.put(pattern("live.a.>"), inheriting));
+    let left_out = leaves_out(&rules, &pattern("live.a.*"));
+    assert_eq!(left_out, [pattern("live.>")]);
 }
 
 proptest! {
