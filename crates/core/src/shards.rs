@@ -10,6 +10,7 @@ pub mod dedup;
 pub mod deferral;
 pub mod ephemeral;
 pub mod extent;
+pub mod fair;
 pub mod healing;
 pub mod history;
 pub mod lasting;

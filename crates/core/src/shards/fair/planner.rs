@@ -1,0 +1,229 @@
+//! Builds a [`Plan`] from one pass over the topics in name order.
+//!
+//! When a branch ends, what makes it large becomes its steps, and the rest goes to its parent. So the
+//! memory depends on the number of large branches, and not on the number of topics or messages.
+
+use super::ages::{Ages, Run};
+use super::plan::{Branch, Owner, Plan, Step};
+use super::tenants::Tenants;
+use crate::name::TopicName;
+
+/// A branch is large if it holds more than 1/N of the share.
+const LARGE_DIVISOR: u64 = 256;
+/// In a pool of more than this many shares, "large" grows with the pool. That limits the memory of a
+/// plan, as does the next number.
+const MAX_SHARES: u64 = 16;
+/// A large branch is trimmed in steps of about 1/N of the pool.
+const STEP_DIVISOR: u64 = 4_096;
+
+/// A part of a topic that can be trimmed, such as a message.
+#[derive(Clone, Copy, Debug)]
+pub struct Piece<M> {
+    /// Its place in the order of arrival in the pool. A higher one is newer.
+    pub age: u64,
+    pub bytes: u64,
+    /// The messages that readers lose with it.
+    pub messages: u64,
+    /// Tells a cut of this topic alone to end after this piece. Only a cut by age takes a piece
+    /// without one.
+    pub mark: Option<M>,
+}
+
+/// What a branch holds, apart from its steps and those of the branches below it.
+#[derive(Debug, Default)]
+struct Rest {
+    topics: u64,
+    protected: u64,
+    /// The part of `protected` that no branch of the plan has yet.
+    unlisted: u64,
+    ages: Ages,
+}
+
+/// The topic whose pieces are being added.
+#[derive(Debug)]
+struct Current<M> {
+    name: TopicName,
+    protected: u64,
+    steps: Vec<Step<M>>,
+}
+
+/// Counts what a pool holds. `M` is the type of [`Piece::mark`].
+#[derive(Debug)]
+pub struct Planner<M> {
+    share: u64,
+    tenants: Tenants,
+    counted: u64,
+    current: Option<Current<M>>,
+    /// The prefixes of the current topic, the shortest first.
+    open: Vec<(String, Rest)>,
+    root: Rest,
+    branches: Vec<Branch<M>>,
+}
+
+impl<M: Copy> Planner<M> {
+    pub fn new(share: u64, tenants: Tenants) -> Self {
+        Self {
+            share,
+            tenants,
+            counted: 0,
+            current: None,
+            open: Vec::new(),
+            root: Rest::default(),
+            branches: Vec::new(),
+        }
+    }
+
+    /// Returns the size below which pieces gain nothing from being smaller.
+    pub fn step_bytes(&self) -> u64 {
+        self.share.max(self.counted) / STEP_DIVISOR
+    }
+
+    fn large_bytes(&self) -> u64 {
+        self.share.max(self.counted / MAX_SHARES) / LARGE_DIVISOR
+    }
+
+    /// Starts the next topic, whose name must not sort before that of the previous one.
+    pub fn begin_topic(&mut self, name: &TopicName) {
+        self.end_branches(name.as_str());
+        let prefixes = name.as_str().match_indices('.').skip(self.open.len());
+        let opened = |(at, _): (usize, _)| (name.as_str()[..=at].to_owned(), Rest::default());
+        self.open.extend(prefixes.map(opened));
+        self.current = Some(Current {
+            name: name.clone(),
+            protected: 0,
+            steps: Vec::new(),
+        });
+    }
+
+    /// Adds bytes of the current topic that no trim can free. They count towards its size, or a
+    /// flood that is mostly protected would look smaller than its neighbours.
+    pub fn add_protected(&mut self, bytes: u64) {
+        if let Some(topic) = &mut self.current {
+            topic.protected += bytes;
+            self.counted += bytes;
+        }
+    }
+
+    /// Adds the next piece of the current topic, the oldest first.
+    pub fn add(&mut self, piece: Piece<M>) {
+        let step_bytes = self.step_bytes();
+        let Some(topic) = &mut self.current else {
+            return;
+        };
+        self.counted += piece.bytes;
+        let run = Run {
+            first: piece.age,
+            last: piece.age,
+            bytes: piece.bytes,
+            pieces: 1,
+            messages: piece.messages,
+        };
+        let (mark, oldest) = (piece.mark, topic.steps.first().map(|step| step.run.first));
+        let last = topic.steps.last().zip(oldest);
+        let is_near = last.is_some_and(|(last, oldest)| last.run.is_near(&run, oldest));
+        let max_bytes = if is_near && mark.is_some() {
+            step_bytes
+        } else {
+            0
+        };
+        push_step(&mut topic.steps, Step { run, mark }, max_bytes);
+    }
+
+    pub fn finish(mut self) -> Plan<M> {
+        self.end_branches("");
+        let mut root = std::mem::take(&mut self.root);
+        let steps = self.steps_by_age(&mut root.ages, 0);
+        self.list(Owner::Prefix(String::new()), steps, &mut root);
+        Plan {
+            branches: self.branches,
+            topics: root.topics,
+            share: self.share,
+            tenants: self.tenants,
+        }
+    }
+
+    /// Ends the current topic, and those of its prefixes that `next` does not have.
+    fn end_branches(&mut self, next: &str) {
+        if let Some(topic) = self.current.take() {
+            self.end_topic(topic);
+        }
+        while let Some((prefix, mut rest)) = self.open.pop_if(|(own, _)| !next.starts_with(&**own))
+        {
+            let large = self.large_bytes();
+            if rest.protected + rest.ages.bytes() > large {
+                let left = large.saturating_sub(rest.protected);
+                let steps = self.steps_by_age(&mut rest.ages, left);
+                self.list(Owner::Prefix(prefix.clone()), steps, &mut rest);
+            }
+            self.give_to_parent(&prefix, rest);
+        }
+    }
+
+    fn end_topic(&mut self, topic: Current<M>) {
+        let (large, step_bytes) = (self.large_bytes(), self.step_bytes());
+        let mut rest = Rest {
+            topics: 1,
+            protected: topic.protected,
+            unlisted: topic.protected,
+            ages: Ages::default(),
+        };
+        let mut size = topic.protected + topic.steps.iter().map(|it| it.run.bytes).sum::<u64>();
+        let (is_large, mut steps) = (size > large, Vec::new());
+        for step in topic.steps {
+            if size > large && step.mark.is_some() {
+                size -= step.run.bytes;
+                push_step(&mut steps, step, step_bytes);
+            } else {
+                rest.ages.add(step.run);
+            }
+        }
+        if is_large {
+            self.list(Owner::Topic(topic.name.clone()), steps, &mut rest);
+        }
+        self.give_to_parent(topic.name.as_str(), rest);
+    }
+
+    /// Turns all but the newest `left` bytes into steps.
+    fn steps_by_age(&self, ages: &mut Ages, left: u64) -> Vec<Step<M>> {
+        let mut steps = Vec::new();
+        for run in ages.take_oldest(left) {
+            push_step(&mut steps, Step { run, mark: None }, self.step_bytes());
+        }
+        steps
+    }
+
+    fn list(&mut self, owner: Owner, steps: Vec<Step<M>>, rest: &mut Rest) {
+        let protected = std::mem::take(&mut rest.unlisted);
+        if protected > 0 || !steps.is_empty() {
+            self.branches.push(Branch {
+                owner,
+                topics: rest.topics,
+                protected,
+                steps,
+            });
+        }
+    }
+
+    fn give_to_parent(&mut self, branch: &str, rest: Rest) {
+        let has_parent = self.tenants.path(branch).nth(1).is_some();
+        let parent = match self.open.last_mut() {
+            Some((_, parent)) if has_parent => parent,
+            Some(_) | None => &mut self.root,
+        };
+        parent.topics += rest.topics;
+        parent.protected += rest.protected;
+        parent.unlisted += rest.unlisted;
+        parent.ages.append(rest.ages);
+    }
+}
+
+/// Appends a step, as a part of the last one if they have at most `max_bytes` together.
+fn push_step<M>(steps: &mut Vec<Step<M>>, step: Step<M>, max_bytes: u64) {
+    match steps.last_mut() {
+        Some(last) if last.run.bytes + step.run.bytes <= max_bytes => {
+            last.run.join(step.run);
+            last.mark = step.mark;
+        }
+        Some(_) | None => steps.push(step),
+    }
+}

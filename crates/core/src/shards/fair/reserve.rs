@@ -1,0 +1,104 @@
+//! The rule of a pool that refuses (I2).
+//!
+//! Below its limit, the pool admits everything. Above it lies a reserve of four eighths of the limit,
+//! and a name gets one eighth less for each heavy branch that it is under. Whatever names a flood
+//! invents below its prefix, it therefore stops an eighth before its neighbours do.
+
+use std::fmt;
+
+use super::heavy::Heavy;
+use super::tenants::{Tenants, label};
+use super::usage::{Fill, Pool, Usage};
+
+#[cfg(test)]
+mod tests;
+
+/// The reserve has this many parts, each of which is the limit divided by the next number.
+const PARTS: u64 = 4;
+const PART_DIVISOR: u64 = 8;
+/// The heavy branches are found again once 1/N of the limit has changed.
+const REFRESH_DIVISOR: u64 = 32;
+
+/// Why a pool has refused a name. It is displayed as the end of the error's detail.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Crowded {
+    /// The longest heavy prefix of that name, so it reveals nothing about other names.
+    pub prefix: Option<String>,
+}
+
+impl fmt::Display for Crowded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.prefix {
+            Some(prefix) => write!(f, " (`{prefix}` holds over a quarter of it)"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Decides who may use a pool beyond its limit. Call [`Self::refresh`] and then [`Self::admit`] for
+/// each request. Both cost next to nothing below the limit.
+#[derive(Clone, Debug, Default)]
+pub struct Reserve {
+    heavy: Heavy,
+    /// The state of the pool when they were found.
+    found_at: Option<Fill>,
+    /// What has been admitted since. It may have replaced as much of other names.
+    admitted: u64,
+}
+
+impl Reserve {
+    /// Returns the use from which a pool with this limit admits nothing.
+    pub fn ceiling(limit: u64) -> u64 {
+        limit.saturating_add(limit / PART_DIVISOR * PARTS)
+    }
+
+    /// Returns true if [`Self::refresh`] would ask for the holders.
+    pub fn is_outdated(&self, fill: Fill) -> bool {
+        let has_changed = |then: Fill| {
+            let change = self.admitted.max(then.used.abs_diff(fill.used));
+            then.limit != fill.limit || change > fill.limit / REFRESH_DIVISOR
+        };
+        fill.is_at_limit() && self.found_at.is_none_or(has_changed)
+    }
+
+    /// Makes the next [`Self::refresh`] ask for the holders, because they or the tenants have changed.
+    pub fn invalidate(&mut self) {
+        self.found_at = None;
+    }
+
+    /// Finds the heavy branches, if that is due. `holders` returns topics, prefixes or patterns with
+    /// what each holds, in any order. A sample with scaled amounts will do.
+    pub fn refresh<'a, I>(&mut self, fill: Fill, tenants: &Tenants, holders: impl FnOnce() -> I)
+    where
+        I: IntoIterator<Item = (&'a str, u64)>,
+    {
+        if self.is_outdated(fill) {
+            self.heavy = Heavy::find(holders(), fill.limit, tenants);
+            (self.found_at, self.admitted) = (Some(fill), 0);
+        }
+    }
+
+    /// Decides whether `name` may add `amount` to the pool. `fill` does not include it yet.
+    pub fn admit(&mut self, name: &str, amount: u64, fill: Fill) -> Result<(), Crowded> {
+        if fill.is_at_limit() {
+            let parts = PARTS.saturating_sub(self.heavy.above(name).count() as u64);
+            if fill.used - fill.limit >= fill.limit / PART_DIVISOR * parts {
+                let prefix = self.heavy.above(name).last().map(label);
+                return Err(Crowded { prefix });
+            }
+        }
+        self.admitted = self.admitted.saturating_add(amount);
+        Ok(())
+    }
+
+    /// Describes the pool for the operator.
+    pub fn usage(&self, pool: Pool, fill: Fill) -> Usage {
+        let heavy = fill.is_at_limit().then_some(&self.heavy);
+        Usage {
+            pool,
+            fill,
+            prefix: heavy.and_then(Heavy::heaviest),
+            trimmed_ago: None,
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The tree of names, in which declared tenants are children of the root.
+//!
+//! A *branch* of the tree is a topic, or a prefix with its final dot. So the topic `t.acme` is beside
+//! the prefix `t.acme.`, and not under it. The root is the empty prefix.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::name::TopicPattern;
+
+#[cfg(test)]
+mod tests;
+
+/// The prefixes of the topics that belong to a room, and pay with it.
+const DERIVED: [&str; 2] = ["$events.", "$members."];
+
+/// The prefixes that compete directly with each other, however long they are. By default there are
+/// none. It is cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Tenants {
+    patterns: Arc<Segments>,
+    is_flat: bool,
+}
+
+/// Patterns by their segments, each with its dot.
+#[derive(Debug, Default)]
+struct Segments {
+    next: BTreeMap<String, Self>,
+    ends_pattern: bool,
+}
+
+impl Segments {
+    /// Returns the length of the prefix of `name` that a pattern matches.
+    fn matched_len(&self, name: &str) -> Option<usize> {
+        if self.ends_pattern {
+            return Some(0);
+        }
+        let (segment, rest) = name.split_at(name.find('.')? + 1);
+        let mut candidates = [segment, "*."].into_iter();
+        let len = candidates.find_map(|key| self.next.get(key)?.matched_len(rest))?;
+        Some(segment.len() + len)
+    }
+}
+
+impl Tenants {
+    /// Declares every prefix that a pattern such as `t.*.>` matches. Patterns that do not end in `.>`
+    /// declare nothing.
+    pub fn new<'a>(patterns: impl IntoIterator<Item = &'a TopicPattern>) -> Self {
+        let mut root = Segments::default();
+        for pattern in patterns {
+            let prefix = pattern.as_str().strip_suffix('>').unwrap_or_default();
+            let mut node = &mut root;
+            for segment in prefix.split_inclusive('.') {
+                node = node.next.entry(segment.to_owned()).or_default();
+            }
+            node.ends_pattern |= !prefix.is_empty();
+        }
+        Self {
+            patterns: Arc::new(root),
+            is_flat: false,
+        }
+    }
+
+    /// Makes every topic a child of the root, for a shard that cannot trim by prefix.
+    pub fn each_topic() -> Self {
+        Self {
+            is_flat: true,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the branches that pay for a topic, a prefix or a pattern, from the child of the root
+    /// down to the name itself.
+    pub fn path<'a>(&self, name: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let name = payer(name);
+        let first_len = if self.is_flat {
+            name.len()
+        } else {
+            self.patterns.matched_len(name).unwrap_or(0)
+        };
+        let ends = name.split_inclusive('.').scan(0, |end, segment| {
+            *end += segment.len();
+            Some(*end)
+        });
+        ends.filter(move |end| *end >= first_len)
+            .map(move |end| &name[..end])
+    }
+
+    /// Returns true if a cut of `prefix` reaches the topic, which it does not inside a tenant below it.
+    pub fn is_under(&self, topic: &str, prefix: &str) -> bool {
+        topic.starts_with(prefix) && self.path(topic).any(|branch| branch == payer(prefix))
+    }
+}
+
+fn payer(name: &str) -> &str {
+    let room = DERIVED.iter().find_map(|prefix| name.strip_prefix(prefix));
+    room.unwrap_or(name)
+}
+
+/// Returns a branch as users write it, without a final dot.
+pub(super) fn label(branch: &str) -> String {
+    branch.trim_end_matches('.').to_owned()
+}
