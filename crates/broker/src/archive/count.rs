@@ -130,6 +130,7 @@ impl Archive {
                 | Command::SetRules(_)
                 | Command::Shrink { .. }
                 | Command::ShrinkThrough { .. }
+                | Command::Cut { .. }
                 | Command::Floor(_)
         ) {
             self.freed_at.store(index, Ordering::Relaxed);

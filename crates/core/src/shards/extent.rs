@@ -233,6 +233,15 @@ impl Extent {
         }
     }
 
+    /// Returns false if a stream whose newest message is at `head` is known to retain no unprotected
+    /// message of an entry below `entry`.
+    pub fn may_lose_below(&self, head: Offset, entry: u64) -> bool {
+        let first = self.oldest_offset.max(self.cuts.offset.next());
+        first < self.cuts.kept_from
+            && self.oldest.entry.max(self.cuts.budget_entry) < entry
+            && self.retains(head, &self.newest)
+    }
+
     /// Returns an upper bound of the retained bytes of a stream whose newest message is at `head`.
     pub(crate) fn max_bytes(&self, head: Offset) -> u64 {
         if !self.retains(head, &self.newest) {

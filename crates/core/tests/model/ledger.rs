@@ -297,6 +297,13 @@ impl Ledger {
                     stored.is_overdue |= stored.entry < index.min(*floor);
                 }
             }
+        } else if let Command::Cut { topics, entry } = command {
+            for name in topics {
+                let open = self.topic(name).open();
+                for stored in open.map(Stream::retained).unwrap_or_default() {
+                    stored.is_overdue |= stored.entry < index.min(*entry);
+                }
+            }
         } else if let Command::Shrink { topics, bytes } = command {
             for name in topics {
                 let retained = self.topic(name).open().map(Stream::retained);

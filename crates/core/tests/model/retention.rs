@@ -29,7 +29,10 @@ impl World {
         let (index, is_paged) = (rows.applied().index, rows.is_paged());
         let is_trim = matches!(
             command,
-            Command::Shrink { .. } | Command::ShrinkThrough { .. } | Command::Floor(_)
+            Command::Shrink { .. }
+                | Command::ShrinkThrough { .. }
+                | Command::Cut { .. }
+                | Command::Floor(_)
         );
         let trim = group.trims.get(&index).copied().filter(|_| is_trim);
         let before = trim.map(|trim| group.ledger.need(trim.since));

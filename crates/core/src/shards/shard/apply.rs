@@ -191,6 +191,7 @@ impl Shard {
                 stream,
                 through,
             } => self.shrink_through(topic, *stream, *through, step),
+            Command::Cut { topics, entry } => self.cut(topics, *entry, step),
             Command::Floor(entry) => self.raise_floor(*entry, step),
             Command::DeleteMessages {
                 topic,

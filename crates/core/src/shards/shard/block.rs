@@ -89,6 +89,8 @@ pub struct Paging {
     pub aging: [u64; Self::TICK_CLASSES],
     /// The value of `Header::repaired` before the last repair.
     pub repaired_before: Epoch,
+    /// True once a `Cut` has been applied. Like a floor, it shows that the shard is short of space.
+    pub has_cut: bool,
 }
 
 /// Rules that have been replaced, and the state of the shard at that moment.

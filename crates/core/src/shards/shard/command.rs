@@ -118,6 +118,9 @@ pub enum Command {
         stream: Epoch,
         through: Offset,
     },
+    /// Trims these topics' messages of all entries below this one, for the disk budget. Requires
+    /// feature level 11.
+    Cut { topics: Vec<TopicName>, entry: u64 },
 }
 
 /// The owner of a cursor that a message creates.
@@ -192,7 +195,9 @@ impl Command {
             | Self::TrimThrough { topic, .. }
             | Self::ShrinkThrough { topic, .. }
             | Self::DeleteMessages { topic, .. } => (std::slice::from_ref(topic), &[]),
-            Self::Sweep { topics, .. } | Self::Shrink { topics, .. } => (topics, &[]),
+            Self::Sweep { topics, .. } | Self::Shrink { topics, .. } | Self::Cut { topics, .. } => {
+                (topics, &[])
+            }
             Self::Announce { rooms, .. } => {
                 announced = rooms;
                 (&[], &[])

@@ -211,6 +211,7 @@ impl Digest {
             self.number(paging.topics);
             self.number(paging.floor);
             self.number(paging.repaired_before.0);
+            self.number_if_set(paging.has_cut.into());
             paging.aging.iter().for_each(|until| self.number(*until));
             for earlier in &paging.earlier_rules {
                 self.table(&earlier.table);

@@ -170,7 +170,9 @@ impl Shard {
     pub fn may_forget(&self) -> bool {
         self.remnants.len() < (USUAL_REMNANTS / self.shards.max(1)) as usize
             || self.topic_count() > self.max_topics() / 2
-            || self.paging().is_some_and(|paging| paging.floor > 0)
+            || self
+                .paging()
+                .is_some_and(|paging| paging.floor > 0 || paging.has_cut)
     }
 
     /// Applies [`Command::Shrink`](super::Command::Shrink).
@@ -199,6 +201,28 @@ impl Shard {
                 paged.extent.shrink_through(through);
             }
         });
+    }
+
+    /// Applies [`Command::Cut`](super::Command::Cut).
+    pub(super) fn cut(&mut self, names: &[TopicName], entry: u64, step: &mut Step) {
+        let entry = entry.min(step.index);
+        if let Some(paging) = &mut self.row.paging {
+            paging.has_cut = true;
+        }
+        for name in names {
+            self.edit(name, step, |topic, _| {
+                if let Some(paged) = &mut topic.paged {
+                    let cuts = &mut paged.extent.cuts;
+                    cuts.budget_entry = cuts.budget_entry.max(entry);
+                }
+            });
+        }
+    }
+
+    /// Returns false if a `Cut` below `entry` would take nothing from a topic that a scan has visited.
+    pub fn may_lose_below(&self, name: &TopicName, topic: &Topic, entry: u64) -> bool {
+        let extent = self.row.current_extent(name, topic);
+        extent.is_some_and(|extent| extent.may_lose_below(topic.history().head().offset, entry))
     }
 
     /// Applies [`Command::Floor`](super::Command::Floor).

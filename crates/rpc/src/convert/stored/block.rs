@@ -36,7 +36,7 @@ wire! {
         name, class, own in Required, epoch, next, start_chain, head_chain, trimmed_by, trimmed_index, continues, due_ms, used_ms,
         window_ms, narrower, retained, records
     }
-    Paging = pbb::Paging { topics, floor, earlier_rules, aging, repaired_before }
+    Paging = pbb::Paging { topics, floor, earlier_rules, aging, repaired_before, has_cut }
     EarlierRules = pbb::EarlierRules { table in Required, entry, running_ms, floor, protects_existing }
     Narrower = pb::topic_row::Narrower { ms, until_ms }
     Tombstone = pb::Tombstone { topic, counter, time_ms, newest_index }

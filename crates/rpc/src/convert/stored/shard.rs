@@ -22,6 +22,7 @@ wire_oneof! {
             sweep: Sweep { topics, settled }
             shrink: Shrink { topics, bytes }
             shrink_through: ShrinkThrough { topic, stream, through }
+            cut: Cut { topics, entry }
             delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms }
             announce: Announce { wall_ms, rooms }
         }

@@ -83,6 +83,10 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
             stream: id(Epoch),
             through: id(Offset)
         }),
+        made!(Command::Cut {
+            topics: vec(topic(), 0..3),
+            entry: number()
+        }),
         id(Command::Floor),
         made!(Command::DeleteMessages {
             topic: topic(),
@@ -144,6 +148,7 @@ fn paging() -> impl Strategy<Value = Paging> {
         earlier_rules: vec(earlier, 0..3),
         aging: any::<[u64; Paging::TICK_CLASSES]>(),
         repaired_before: id(Epoch),
+        has_cut: any::<bool>(),
     })
 }
 

@@ -215,7 +215,9 @@ fn an_accepted_loss_discards_the_positions_of_forgotten_topics() {
 
 #[test]
 fn many_unused_topics_keep_their_rows_on_disk_until_the_shard_needs_room() {
-    for pressure in [Command::Floor(1), Command::SetRules(at_most(1))] {
+    let (topics, entry) = (Vec::new(), 1);
+    let cut = Command::Cut { topics, entry };
+    for pressure in [Command::Floor(1), cut, Command::SetRules(at_most(1))] {
         let mut world = World::new();
         for n in 0..6_300 {
             world.publish(&format!("user.{n}"));

@@ -80,3 +80,30 @@ fn the_budget_spares_a_topic_that_was_created_again_after_the_count() {
     shrink(&mut world, "a", counted);
     assert_eq!(world.page("a", first.before()).messages.len(), 2);
 }
+
+#[test]
+fn a_cut_takes_the_older_unprotected_messages_of_only_the_topics_that_it_names() {
+    let mut world = World::new();
+    let mut rules = crate::rule::PatternRules::default();
+    rules.retain_last = Some(1);
+    world.rules("kept", rules);
+    let names = ["noisy", "kept", "quiet"];
+    let firsts = names.map(|topic| world.publish(topic));
+    let entry = world.shard.applied().index + 1;
+    world.publish("noisy");
+    let may_lose = |world: &World| {
+        let row = |topic| &world.shard.topics[&name(topic)];
+        names.map(|topic| world.shard.may_lose_below(&name(topic), row(topic), entry))
+    };
+    assert_eq!(may_lose(&world), [true, false, true]);
+
+    let topics = vec![name("noisy"), name("kept"), name("missing")];
+    world.apply(Command::Cut { topics, entry });
+    assert_eq!(may_lose(&world), [false, false, true]);
+    let gap = world.gap("noisy", firsts[0].before());
+    assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Budget));
+    for (topic, first) in names.into_iter().zip(firsts) {
+        let left = world.page(topic, first.before()).messages;
+        assert_eq!(left.len(), 1, "{topic}");
+    }
+}
