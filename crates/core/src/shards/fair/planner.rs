@@ -15,6 +15,9 @@ const LARGE_DIVISOR: u64 = 256;
 const MAX_SHARES: u64 = 16;
 /// A large branch is trimmed in steps of about 1/N of the pool.
 const STEP_DIVISOR: u64 = 4_096;
+/// A prefix of one topic is large only above 1/N of the share. So that topic's newest message waits
+/// for its turn by age, as it does without such a prefix, unless it is large enough to endanger I1.
+const LONE_DIVISOR: u64 = 16;
 
 /// A part of a topic that can be trimmed, such as a message.
 #[derive(Clone, Copy, Debug)]
@@ -149,7 +152,10 @@ impl<M: Copy> Planner<M> {
         }
         while let Some((prefix, mut rest)) = self.open.pop_if(|(own, _)| !next.starts_with(&**own))
         {
-            let large = self.large_bytes();
+            let mut large = self.large_bytes();
+            if rest.topics == 1 {
+                large = large.max(self.share / LONE_DIVISOR);
+            }
             if rest.protected + rest.ages.bytes() > large {
                 let left = large.saturating_sub(rest.protected);
                 let steps = self.steps_by_age(&mut rest.ages, left);

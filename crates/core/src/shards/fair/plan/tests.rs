@@ -206,6 +206,20 @@ fn declared_tenants_do_not_pay_for_being_many() {
 }
 
 #[test]
+fn topics_of_one_large_message_go_by_age_unless_it_fills_much_of_the_share() {
+    let mut pool = Stored::default();
+    pool.publish_many(60, 20_000, |n| format!("doc.{}.body", 99 - n));
+    pool.trim();
+    assert_eq!((pool.bytes("doc.99."), pool.bytes("doc.40.")), (0, 20_000));
+
+    let mut pool = Stored::default();
+    pool.publish_many(400, 1_000, |n| format!("t.quiet.{n}"));
+    pool.publish_many(1, 700_000, |_| "t.noisy.file".to_owned());
+    pool.trim();
+    assert_eq!((pool.bytes("quiet"), pool.bytes("noisy")), (400_000, 0));
+}
+
+#[test]
 fn a_prefix_that_has_all_topics_is_cut_without_naming_them() {
     let mut pool = Stored::default();
     pool.publish_many(1_100, 1_000, |n| format!("inbox.{n}"));
