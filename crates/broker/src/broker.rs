@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use fanfare_consensus::Status;
 use fanfare_core::checksums::StateChecksums;
+use fanfare_core::fair::Usage;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::outbound::call::OutboundStatus;
@@ -70,8 +71,8 @@ pub struct ShardStatus {
     /// Whether this replica leads but has stopped serving, because its state does not match a
     /// majority.
     pub halted: bool,
-    /// Whether this replica leads, and refuses messages because of what `retain_last` keeps.
-    pub history_full: bool,
+    /// The pools that the shard's topics share. It is empty unless this replica leads.
+    pub pools: Vec<Usage>,
 }
 
 /// A log below this size, in bytes, replays fast enough that it needs no snapshot at shutdown.
@@ -173,6 +174,8 @@ impl Broker {
             let diverged = lead.map_or_else(Vec::new, |lead| lead.diverged());
             let ledger = local.leader.as_ref().map(|leader| &leader.lead.ledger);
             let ephemeral_bytes = ledger.map_or(0, |ledger| ledger.total());
+            let serving = lead.filter(|_| leads);
+            let pools = serving.map_or_else(Vec::new, |lead| lead.pool_usage());
             // Under the lock, a flush cannot hide messages from both the buffer and the files.
             let state = local.replica.read();
             let tables = local.replica.archive.tables();
@@ -197,7 +200,7 @@ impl Broker {
                     diverged,
                 },
                 halted,
-                history_full: leads && lead.is_some_and(|lead| lead.is_history_full()),
+                pools,
             }
         };
         rows.map(status).collect()

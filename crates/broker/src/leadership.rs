@@ -3,6 +3,7 @@
 
 mod announce;
 mod commit;
+mod pools;
 mod presence;
 mod push_devices;
 
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use fanfare_consensus::{Group, Role};
 use fanfare_core::id::{ReplicaId, ShardId, Term};
-use fanfare_core::leader::{Standing, refusals};
+use fanfare_core::leader::{Pools, Standing, refusals};
 use fanfare_core::link::Redirect;
 use fanfare_core::message::Draft;
 use fanfare_core::millis;
@@ -42,6 +43,8 @@ pub(crate) struct Leadership {
     pub(crate) over: CancellationToken,
     /// The positions and sizes of the ephemeral streams.
     pub(crate) ledger: Arc<Ledger>,
+    /// Never lock the shard while holding this.
+    pub(crate) pools: Mutex<Pools>,
     /// The ephemeral topics that are active.
     pub(crate) fast_path: EphemeralFastPath,
     /// The members of the topics whose `$members` topic belongs to this shard.
@@ -52,7 +55,7 @@ pub(crate) struct Leadership {
     handing_over: AtomicBool,
     /// Set while the shard's replicas differ and no majority agrees. The shard must not serve then.
     halted: AtomicBool,
-    /// Set while the messages that the disk budget cannot trim exceed the shard's share.
+    /// Set while the protected bytes exceed the share of a shard that has no reserve for them.
     is_history_full: AtomicBool,
     /// The replicas whose state differs from that of the majority.
     diverged: Mutex<Vec<ReplicaId>>,
@@ -80,6 +83,7 @@ impl Leadership {
             deps,
             over: CancellationToken::new(),
             ledger: Arc::default(),
+            pools: Mutex::default(),
             fast_path: EphemeralFastPath::default(),
             device_writes: push_devices::DeviceWrites::default(),
             role,
@@ -185,7 +189,7 @@ impl Leadership {
         }
     }
 
-    pub(crate) fn is_history_full(&self) -> bool {
+    fn is_history_full(&self) -> bool {
         self.is_history_full.load(Ordering::Relaxed)
     }
 

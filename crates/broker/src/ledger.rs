@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use fanfare_core::budget::{Order, Rank, stage};
+use fanfare_core::budget::memory::Held;
+use fanfare_core::budget::{Order, Rank};
 use fanfare_core::history::History;
 use fanfare_core::leader::Streams;
 use fanfare_core::name::TopicName;
@@ -40,8 +41,7 @@ pub(crate) struct Ledger {
 struct Rows {
     total: u64,
     entries: BTreeMap<Owner, Entry>,
-    /// The eviction order for the budget. The stream whose oldest message has been kept longest is
-    /// first.
+    /// The sizes of the streams, for [`Streams::weight`].
     order: Order<Owner>,
     accounts: u64,
     turns: u64,
@@ -52,7 +52,13 @@ struct Rows {
 type Owner = (TopicName, u64);
 
 /// A stream's account shares its entry, so that it need not search for it after every message.
-type Entry = Arc<Mutex<Stream>>;
+type Entry = Arc<Mutex<Noted>>;
+
+#[derive(Clone, Copy, Debug)]
+struct Noted {
+    stream: Stream,
+    turn: u64,
+}
 
 impl Ledger {
     /// Returns the total size of all streams in bytes.
@@ -60,31 +66,18 @@ impl Ledger {
         self.rows.lock().total
     }
 
-    /// Chooses up to `limit` streams to trim in order to free `bytes`, and returns how many bytes
-    /// each should drop.
-    pub(crate) fn choose_trims(
-        &self,
-        bytes: u64,
-        share: u64,
-        limit: usize,
-    ) -> Vec<(TopicName, u64)> {
+    /// Returns the streams that retain something, sorted by topic.
+    pub(crate) fn held(&self) -> Vec<Held> {
         let rows = self.rows.lock();
-        let mut wanted = bytes;
-        let mut all = Vec::new();
-        for owner in rows.order.eviction_candidates(share).take(limit) {
-            if wanted == 0 {
-                break;
-            }
-            let held = rows
-                .entries
-                .get(owner)
-                .map_or(0, |entry| entry.lock().bytes);
-            let gives = stage(held, share).map_or(held, |stage| held - stage);
-            let gives = gives.min(wanted);
-            wanted -= gives;
-            all.push((owner.0.clone(), gives));
-        }
-        all
+        let held = rows.entries.iter().filter_map(|((topic, _), entry)| {
+            let Noted { stream, turn } = *entry.lock();
+            (stream.bytes > 0).then(|| Held {
+                topic: topic.clone(),
+                bytes: stream.bytes,
+                turn,
+            })
+        });
+        held.collect()
     }
 
     /// Returns the newest stream of a topic.
@@ -95,7 +88,7 @@ impl Ledger {
             .entries
             .range(keys)
             .next_back()
-            .map(|(_, entry)| *entry.lock())
+            .map(|(_, entry)| entry.lock().stream)
     }
 
     /// Returns, in ascending order, up to `limit` names after `after` whose streams have had a
@@ -107,7 +100,9 @@ impl Ledger {
         let rows = self.rows.lock();
         let streams = rows.entries.range((after, Bound::Unbounded));
         let mut names: Vec<TopicName> = Vec::new();
-        for ((name, _), _) in streams.filter(|(_, entry)| entry.lock().head.offset > Offset(0)) {
+        for ((name, _), _) in
+            streams.filter(|(_, entry)| entry.lock().stream.head.offset > Offset(0))
+        {
             if names.last() == Some(name) {
                 continue;
             }
@@ -138,7 +133,7 @@ pub(crate) struct Account {
     own: Owner,
     noted: Option<Stream>,
     entry: Option<Entry>,
-    /// The stream's rank in the eviction order, renewed whenever its oldest message changes.
+    /// The stream's [`Held::turn`], renewed whenever its oldest message changes.
     turn: u64,
 }
 
@@ -167,24 +162,25 @@ impl Account {
 
     fn change(&mut self, stream: Option<Stream>) {
         let bytes = |stream: Option<Stream>| stream.map_or(0, |stream| stream.bytes);
-        let rank = |stream: Option<Stream>, turn: u64| {
+        let rank = |stream: Option<Stream>| {
             let held = stream.filter(|stream| stream.bytes > 0);
-            held.map(|Stream { bytes, .. }| Rank { bytes, turn })
+            held.map(|Stream { bytes, .. }| Rank { bytes, turn: 0 })
         };
-        let before = rank(self.noted, self.turn);
+        let before = rank(self.noted);
         let mut rows = self.ledger.rows.lock();
         if before.is_none() || self.noted.map(|old| old.start) != stream.map(|new| new.start) {
             rows.turns += 1;
             self.turn = rows.turns;
         }
-        rows.order
-            .change(&self.own, before, rank(stream, self.turn));
+        rows.order.change(&self.own, before, rank(stream));
         let others = rows.total.saturating_sub(bytes(self.noted));
         rows.total = others.saturating_add(bytes(stream));
+        let turn = self.turn;
         match (stream, &self.entry) {
-            (Some(stream), Some(entry)) => *entry.lock() = stream,
+            (Some(stream), Some(entry)) => *entry.lock() = Noted { stream, turn },
             (Some(stream), None) => {
-                let entry = self.entry.insert(Arc::new(Mutex::new(stream)));
+                let noted = Noted { stream, turn };
+                let entry = self.entry.insert(Arc::new(Mutex::new(noted)));
                 rows.entries.insert(self.own.clone(), Arc::clone(entry));
             }
             (None, _) => drop(rows.entries.remove(&self.own)),

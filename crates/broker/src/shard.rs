@@ -83,6 +83,7 @@ impl Actor for ShardActor {
         ));
         tasks.spawn(Arc::clone(&lead).run_presence_timers());
         tasks.spawn(Arc::clone(&lead).run_announcements());
+        tasks.spawn(Arc::clone(&lead).run_pools());
         tasks.spawn(crate::history::sweep::run(Arc::clone(&lead)));
         let mut state = State {
             drafts: Drafts::new(lead.term, lead.group.largest_entry()),
@@ -196,7 +197,10 @@ impl State {
             let (now, standing) =
                 conditions.get_or_insert_with(|| (lead.clock.now(), lead.standing()));
             let decision = match lead.replica.read_urgently(&work.draft.topic).await {
-                Ok(shard) => self.drafts.admit(work, *now, standing, &shard),
+                Ok(shard) => {
+                    let mut pools = lead.pools.lock();
+                    self.drafts.admit(work, *now, standing, &shard, &mut pools)
+                }
                 Err(_) if work.ticket.must_reroute() => Some(Decision::Reroute(work)),
                 Err(_) => {
                     work.ticket.refuse(refusals::row_unreadable());

@@ -26,6 +26,7 @@ mod edge_nodes;
 mod files;
 mod outbound;
 mod outbox;
+mod pools;
 mod refusals;
 mod rows;
 
@@ -35,6 +36,7 @@ use files::FileGauges;
 pub(crate) use files::scrub_age;
 use outbound::OutboundGauges;
 use outbox::OutboxGauges;
+use pools::PoolGauges;
 use refusals::RefusalGauges;
 
 /// All metrics of a node.
@@ -49,6 +51,7 @@ pub(crate) struct Metrics {
     pub(crate) outbound: OutboundGauges,
     pub(crate) edge_nodes: EdgeNodeGauges,
     pub(crate) outbox: OutboxGauges,
+    pub(crate) pools: PoolGauges,
     pub(crate) refusals: RefusalGauges,
     /// The duration of each process pause.
     pub(crate) pauses: Histogram,
@@ -125,6 +128,8 @@ enum Value {
     ByPort(Vec<(&'static str, u64)>),
     /// A gauge with the label `transport`, for the transports that have been used.
     ByTransport(Vec<(&'static str, u64)>),
+    /// A gauge of fractions, with the label `pool`.
+    ByPool(Vec<(&'static str, f64)>),
     Counters(Vec<Series>),
     Gauges(Vec<Series>),
 }
@@ -160,6 +165,11 @@ impl Metrics {
                     let named = |(code, count)| (format!("{name}_{code}"), count);
                     numbers.extend(counts.into_iter().map(named));
                 }
+                Value::ByPool(ratios) => {
+                    for (pool, ratio) in ratios {
+                        numbers.push((format!("{name}_{pool}_percent"), (ratio * 100.0) as u64));
+                    }
+                }
                 Value::Counters(all) | Value::Gauges(all) => {
                     for (labels, number) in all {
                         let values = Vec::from_iter(labels.into_iter().map(|(_, value)| value));
@@ -187,9 +197,11 @@ impl Collector for Metrics {
         for Row { name, help, value } in self.rows() {
             let kind = match value {
                 Value::Counter(_) | Value::Counters(_) | Value::ByCode(_) => MetricType::Counter,
-                Value::Gauge(_) | Value::Gauges(_) | Value::ByPort(_) | Value::ByTransport(_) => {
-                    MetricType::Gauge
-                }
+                Value::Gauge(_)
+                | Value::Gauges(_)
+                | Value::ByPool(_)
+                | Value::ByPort(_)
+                | Value::ByTransport(_) => MetricType::Gauge,
                 Value::Times(_) => MetricType::Histogram,
             };
             let mut metric = encoder.encode_descriptor(name, help, None, kind)?;
@@ -210,6 +222,11 @@ impl Collector for Metrics {
                 Value::ByTransport(values) => {
                     for (name, value) in values {
                         gauge(value).encode(metric.encode_family(&[("transport", name)])?)?;
+                    }
+                }
+                Value::ByPool(ratios) => {
+                    for (pool, ratio) in ratios {
+                        ConstGauge::new(ratio).encode(metric.encode_family(&[("pool", pool)])?)?;
                     }
                 }
                 Value::Counters(all) => {

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
 /// Maximum number of remarks. It is far more than a cluster has nodes.
 const MAX_REMARKS: usize = 1_024;
+/// How long a remark about a trim stays after the last one.
+pub(crate) const TRIM_REMARK_TIME: Duration = Duration::from_secs(3_600);
 
 /// The current remarks of a node. Clones share them.
 #[derive(Clone, Debug, Default)]

@@ -212,10 +212,12 @@ fn s51_topic_creation_is_limited_and_reading_creates_none() -> Result<()> {
 
 #[test]
 fn s52_keys_beyond_the_shard_limit_are_refused_and_known_keys_are_kept() -> Result<()> {
-    const KEYS: usize = 20;
+    const LIMIT: usize = 20;
+    // One topic that has all keys gets three eighths of the limit more.
+    const KEYS: usize = LIMIT + LIMIT / 8 * 3;
     let setup = Setup {
         shards: 1,
-        shard_keys: Some(KEYS),
+        shard_keys: Some(LIMIT),
         ..Setup::of(1)
     };
     Cluster::run_with(setup, async |cluster| {

@@ -5,11 +5,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use fanfare_core::budget::disk::{File, Kept, Plan, Tally};
+use fanfare_core::budget::disk::{Contents, File, Kept, Plan, Tally};
 use fanfare_core::extent::Extent;
+use fanfare_core::fair::Tenants;
+use fanfare_core::name::TopicName;
 use fanfare_core::shard::Command;
 use fanfare_rpc::convert::stored::tables as format;
-use fanfare_store::{Access, Kind, Measure, Merge, Record, Table};
+use fanfare_store::{Kind, Measure, Merge, Record, Table};
 
 use super::job::{Job, STEP_BYTES};
 use super::merge::{Fate, Purpose, fate};
@@ -19,28 +21,42 @@ use super::{Archive, Fault, Tables};
 
 struct Count {
     tables: Arc<Tables>,
-    rows: Merge,
+    rows: Extents,
     live_rows: Measure,
     messages: Merge,
+    /// The next message, while the rows up to its own are being added.
+    waiting: Option<Record>,
     /// One for each table of messages.
     live_messages: Vec<Measure>,
-    extents: Extents,
-    /// The key and the extent of the previous message's topic.
-    topic: (Vec<u8>, Option<Extent>),
+    /// The name and the extent of the last row.
+    topic: Option<(TopicName, Extent)>,
     tally: Tally,
 }
 
 impl Count {
+    /// Adds the next row, unless it follows the topic `through`. Returns the bytes that it has read.
+    fn add_row(&mut self, through: Option<&[u8]>) -> Result<Option<u64>, Fault> {
+        let is_due = |row: &&Record| through.is_none_or(|name| row.key[..] <= *name);
+        let Some(Record { key, value }) = self.rows.peek_record(&[])?.filter(is_due) else {
+            return Ok(None);
+        };
+        let read = (key.len() + value.len()) as u64;
+        let mut bytes = 0;
+        if !value.is_empty() {
+            bytes = self.live_rows.add(key, value.len());
+        }
+        if let Some((name, head, extent)) = self.rows.take()? {
+            self.tally.begin_topic(&name, head, &extent, bytes);
+            self.topic = Some((name, extent));
+        }
+        Ok(Some(read))
+    }
+
     fn add_message(&mut self, Record { key, value }: &Record) -> Result<(), Fault> {
         let (name, stream, offset) = format::split_message_key(key).map_err(undecodable)?;
-        if self.topic.0 != name {
-            let found = self.extents.find(name)?;
-            if let Some((name, head, extent)) = &found {
-                self.tally.begin_topic(name, *head, extent);
-            }
-            self.topic = (name.to_vec(), found.map(|(_, _, extent)| extent));
-        }
-        let extent = self.topic.1.as_ref();
+        let topic = self.topic.as_ref();
+        let own = topic.filter(|(topic, _)| topic.as_str().as_bytes() == name);
+        let extent = own.map(|(_, extent)| extent);
         let value_len = match fate(extent, (stream, offset), value)? {
             Fate::Keep => value.len(),
             Fate::Erase(header) => header.len(),
@@ -65,19 +81,22 @@ impl Job for Count {
     fn step(&mut self) -> Result<bool, Fault> {
         let mut read = 0;
         while read < STEP_BYTES {
-            let (next, is_row) = match self.rows.next() {
-                Some(row) => (Some(row), true),
-                None => (self.messages.next(), false),
-            };
-            let next = next.transpose();
-            let Some(record) = next.map_err(|error| self.tables.fault(&error))? else {
+            let next = self.waiting.take().map(Ok).or_else(|| self.messages.next());
+            let message = next
+                .transpose()
+                .map_err(|error| self.tables.fault(&error))?;
+            let key = message
+                .as_ref()
+                .map(|it| format::split_message_key(&it.key));
+            let key = key.transpose().map_err(undecodable)?;
+            if let Some(bytes) = self.add_row(key.map(|(name, ..)| name))? {
+                read += bytes;
+                self.waiting = message;
+            } else if let Some(message) = message {
+                read += (message.key.len() + message.value.len()) as u64;
+                self.add_message(&message)?;
+            } else {
                 return Ok(false);
-            };
-            read += (record.key.len() + record.value.len()) as u64;
-            if !is_row {
-                self.add_message(&record)?;
-            } else if !record.value.is_empty() {
-                self.live_rows.add(&record.key, record.value.len());
             }
         }
         Ok(true)
@@ -89,23 +108,27 @@ pub(crate) struct Counted {
     tables: Arc<Tables>,
     /// One for each table of messages, and then one for all rows.
     files: Vec<File>,
+    pub(crate) contents: Contents,
 }
 
 impl Archive {
     /// Reads all tables, and decides what brings them within `share`.
-    pub(crate) async fn count(self: &Arc<Self>, share: u64) -> Result<(Plan, Counted), Fault> {
+    pub(crate) async fn count(
+        self: &Arc<Self>,
+        share: u64,
+        tenants: &Tenants,
+    ) -> Result<(Plan, Counted), Fault> {
         let tables = self.tables();
-        let floor = tables.header.paging.as_ref().map_or(0, |all| all.floor);
         let measures = tables.messages.iter().map(|_| Measure::new(Kind::Messages));
         let count = Count {
             tables: Arc::clone(&tables),
-            rows: Merge::new(&tables.rows, &[], Access::Uncached),
+            rows: Extents::new(Arc::clone(&tables)),
             live_rows: Measure::new(Kind::Rows),
             messages: Merge::readable(&tables.messages, &[]),
             live_messages: measures.collect(),
-            extents: Extents::new(Arc::clone(&tables)),
-            topic: (Vec::new(), None),
-            tally: Tally::new(share, floor, tables.header.level),
+            waiting: None,
+            topic: None,
+            tally: Tally::new(share, tables.header.level, tenants),
         };
         let count = self.run(count, false).await?;
         let lengths = tables.messages.iter().map(|table| table.listing().length);
@@ -116,7 +139,15 @@ impl Archive {
             live: live.finish(),
         });
         let files: Vec<File> = files.collect();
-        Ok((count.tally.decide(&files), Counted { tables, files }))
+        let (plan, contents) = count.tally.decide(&files);
+        Ok((
+            plan,
+            Counted {
+                tables,
+                files,
+                contents,
+            },
+        ))
     }
 
     /// Takes note of an entry that is being applied, for [`Self::is_outdated`].

@@ -124,12 +124,17 @@ impl Extents {
 
     /// Returns the key of the next row. The first call skips those below `from`.
     pub(super) fn peek(&mut self, from: &[u8]) -> Result<Option<&[u8]>, Fault> {
+        Ok(self.peek_record(from)?.map(|record| &record.key[..]))
+    }
+
+    /// Like [`Self::peek`], but returns the whole record.
+    pub(super) fn peek_record(&mut self, from: &[u8]) -> Result<Option<&Record>, Fault> {
         if self.next.is_none() {
             let begin = || Merge::new(&self.tables.rows, from, Access::Uncached);
             let next = self.rows.get_or_insert_with(begin).next().transpose();
             self.next = next.map_err(|error| self.tables.fault(&error))?;
         }
-        Ok(self.next.as_ref().map(|record| &record.key[..]))
+        Ok(self.next.as_ref())
     }
 
     /// Takes the row that [`Self::peek`] has found. Returns `None` if it is a removal.

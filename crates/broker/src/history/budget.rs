@@ -6,12 +6,13 @@
 use std::time::Duration;
 
 use fanfare_core::budget;
-use fanfare_core::budget::disk::{Plan, Trim};
+use fanfare_core::budget::disk::{Action, Plan, Trim};
+use fanfare_core::fair::{Pool, Tenants};
 use fanfare_core::id::ShardId;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::shard::{Command, Unreadable};
 
-use super::{checkpoint_if_behind, propose};
+use super::{TOPICS_PER_ENTRY, checkpoint_if_behind, propose};
 use crate::archive::Fault;
 use crate::directory::LocalReplica;
 use crate::leadership::Leadership;
@@ -66,7 +67,12 @@ pub(super) async fn enforce(
     if let Some((_, messages)) = schedule.uncertain.take_if(|(wanted, _)| *wanted <= floor) {
         report(&shared.deps.metrics, shard, messages, true);
     }
-    if bytes() > share {
+    let (tenants, wants_count, admitted) = lead.map_or_else(Default::default, |lead| {
+        let pools = lead.pools.lock();
+        let (tenants, protected) = (pools.tenants().clone(), &pools.protected);
+        (tenants, protected.wants_count(), protected.admitted())
+    });
+    if bytes() > share || wants_count {
         let (until, limit) = schedule.pause;
         if began < until && bytes() <= limit {
             return Ok(());
@@ -78,12 +84,14 @@ pub(super) async fn enforce(
         if let Some(lead) = lead {
             lead.set_history_full(false);
         }
-        return Ok(());
+        if !wants_count {
+            return Ok(());
+        }
     }
     let (lead, slack) = (lead.filter(|lead| lead.serves()), share / SLACK_DIVISOR);
     let mut busy = shared.deps.now().saturating_sub(began);
     if lead.is_some() || bytes() > share.saturating_add(slack) {
-        let (plan, counted) = local.replica.archive.count(share).await?;
+        let (plan, counted) = local.replica.archive.count(share, &tenants).await?;
         // A count can take minutes, in which the operator may have made room.
         if schedule.share(shared, shard) != share {
             return Ok(());
@@ -97,6 +105,8 @@ pub(super) async fn enforce(
         schedule.recounts = 0;
         if let Some(lead) = lead {
             lead.set_history_full(plan == Plan::Full);
+            let mut pools = lead.pools.lock();
+            pools.protected.record_count(&counted.contents, admitted);
         }
         busy = shared.deps.now().saturating_sub(began);
         match (plan, lead) {
@@ -105,13 +115,20 @@ pub(super) async fn enforce(
                 archive.rewrite_counted(counted, files).await?;
             }
             (Plan::Trim(trims), Some(lead)) => {
+                let (capacity, heaviest) =
+                    (counted.contents.capacity, counted.contents.heaviest.clone());
                 // Replaced files stay on the disk for as long as something refers to them.
                 drop(counted);
+                let loses_messages = trims.iter().any(|one| one.messages > 0);
                 for one in trims {
-                    trim(lead, one, schedule).await?;
+                    trim(lead, one, &tenants, schedule).await?;
+                }
+                if loses_messages {
+                    let now = shared.deps.now();
+                    lead.pools.lock().record_trim(Pool::Disk, now, heaviest);
                 }
                 reclaim(local, share).await?;
-                if bytes() > share {
+                if bytes() > capacity {
                     schedule.pause = Default::default();
                     return Ok(());
                 }
@@ -133,23 +150,62 @@ async fn reclaim(local: &LocalReplica, share: u64) -> Result<(), Fault> {
     Ok(())
 }
 
-async fn trim(lead: &Leadership, trim: Trim, schedule: &mut Schedule) -> Result<(), Fault> {
-    let Trim { command, messages } = trim;
-    let messages = if let Command::Floor(floor) = command {
-        schedule.uncertain = Some((floor, messages));
-        propose(lead, command).await?;
-        schedule.uncertain = None;
-        messages
-    } else {
-        // The topic has changed since the count, so it may lose another number of messages.
-        let topics: Vec<TopicName> = command.topics().cloned().collect();
-        let before = trimmed_so_far(lead, &topics).await;
-        propose(lead, command).await?;
-        let measured = trimmed_so_far(lead, &topics).await.zip(before);
-        measured.map_or(messages, |(after, before)| after.saturating_sub(before))
-    };
+async fn trim(
+    lead: &Leadership,
+    trim: Trim,
+    tenants: &Tenants,
+    schedule: &mut Schedule,
+) -> Result<(), Fault> {
+    let mut messages = trim.messages;
+    match trim.action {
+        Action::Propose(Command::Floor(floor)) => {
+            schedule.uncertain = Some((floor, messages));
+            propose(lead, Command::Floor(floor)).await?;
+            schedule.uncertain = None;
+        }
+        Action::Propose(command) => {
+            // The topic has changed since the count, so it may lose another number of messages.
+            let topics: Vec<TopicName> = command.topics().cloned().collect();
+            let before = trimmed_so_far(lead, &topics).await;
+            propose(lead, command).await?;
+            let measured = trimmed_so_far(lead, &topics).await.zip(before);
+            messages = measured.map_or(messages, |(after, before)| after.saturating_sub(before));
+        }
+        Action::CutPrefix { prefix, entry } => cut_prefix(lead, &prefix, entry, tenants).await?,
+    }
     report(&lead.deps.metrics, lead.shard, messages, lead.may_log());
     Ok(())
+}
+
+/// Trims the messages of the entries below `entry` in the topics under a prefix.
+async fn cut_prefix(
+    lead: &Leadership,
+    prefix: &str,
+    entry: u64,
+    tenants: &Tenants,
+) -> Result<(), Fault> {
+    let pattern = format!("{prefix}>").parse::<TopicPattern>();
+    let pattern = pattern.map_err(|error| Fault::Unavailable(error.to_string()))?;
+    let mut after = None;
+    loop {
+        let mut names = Vec::new();
+        let scan = lead
+            .replica
+            .scan(Some(&pattern), after.as_ref(), |shard, name, topic| {
+                if tenants.is_under(name.as_str(), prefix)
+                    && shard.may_lose_below(name, topic, entry)
+                {
+                    names.push(name.clone());
+                }
+            });
+        (after, _) = scan.await?;
+        for topics in names.chunks(TOPICS_PER_ENTRY).map(<[_]>::to_vec) {
+            propose(lead, Command::Cut { topics, entry }).await?;
+        }
+        if after.is_none() {
+            return Ok(());
+        }
+    }
 }
 
 /// Returns the sum of the topics' first retained offsets, or `None` if one cannot be read.

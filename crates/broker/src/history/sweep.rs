@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::shard::Command;
 
-use super::propose;
+use super::{TOPICS_PER_ENTRY, propose};
 use crate::archive::Fault;
 use crate::leadership::Leadership;
 
@@ -14,8 +14,6 @@ use crate::leadership::Leadership;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A walk for unused topics waits this long for each row of the shard, and at least a second.
 const PAUSE_PER_ROW: Duration = Duration::from_millis(20);
-/// The number of topics in one entry, which fits into the smallest log segment.
-const TOPICS_PER_ENTRY: usize = 128;
 
 /// Walks the shard whenever that is due, for as long as the leadership lasts.
 pub(crate) async fn run(lead: Arc<Leadership>) {

@@ -54,25 +54,21 @@ fn an_ended_stream_releases_its_budget() {
 }
 
 #[test]
-fn large_streams_are_trimmed_first_and_small_ones_by_age() {
+fn a_stream_counts_as_new_once_its_oldest_message_is_dropped() {
     let ledger = Arc::new(Ledger::default());
-    let share = 256 * 100;
-    let mut accounts = Vec::new();
-    for (name, bytes) in [("old", 90), ("large", 5_000), ("new", 80), ("empty", 0)] {
-        accounts.push(account(&ledger, name, bytes));
-    }
-    let gives = |bytes, limit| ledger.choose_trims(bytes, share, limit);
-    assert_eq!(gives(500, 9), [(topic("large"), 500)]);
-    assert_eq!(gives(9_000, 9), [(topic("large"), 5_000 - 4_095)]);
-    accounts.remove(1);
-    let small = [(topic("old"), 90), (topic("new"), 80)];
-    assert_eq!(gives(9_000, 9), small);
-    assert_eq!(gives(9_000, 1), small[..1]);
-    // Its oldest message was dropped, and the remaining one is newer than all others.
+    let sizes = [("old", 90), ("new", 80), ("empty", 0)];
+    let mut accounts = sizes.map(|(name, bytes)| account(&ledger, name, bytes));
+    let by_turn = || {
+        let mut held = ledger.held();
+        held.sort_by_key(|one| one.turn);
+        Vec::from_iter(held.into_iter().map(|one| (one.topic, one.bytes)))
+    };
+    accounts[0].note(stream(7, 95));
+    assert_eq!(by_turn(), [(topic("old"), 95), (topic("new"), 80)]);
     accounts[0].note(Stream {
         start: Position::new(7, 2),
         head: Position::new(7, 2),
         bytes: 90,
     });
-    assert_eq!(gives(100, 9), [(topic("new"), 80), (topic("old"), 20)]);
+    assert_eq!(by_turn(), [(topic("new"), 80), (topic("old"), 90)]);
 }

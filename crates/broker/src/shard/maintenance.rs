@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_consensus::ProposeError;
-use fanfare_core::budget;
+use fanfare_core::budget::{self, memory};
+use fanfare_core::fair::Pool;
 use fanfare_core::leader::{self, Due, Wanted};
 use fanfare_core::shard::{Entry, Outcome, Secret};
 use fanfare_core::view::{Command, View};
@@ -107,11 +108,13 @@ impl State {
             None => return,
             Some(Due::GiveBack { bytes, share }) => {
                 // If the streams have not shrunk by the next tick, they are asked again.
-                let gives = self
-                    .lead
-                    .ledger
-                    .choose_trims(bytes, share, MAX_TRIMMED_STREAMS);
-                return self.topics.evict_history(gives);
+                let (lead, tenants) = (&self.lead, self.lead.pools.lock().tenants().clone());
+                let mut trims = memory::choose_trims(&lead.ledger.held(), bytes, share, &tenants);
+                trims.topics.truncate(MAX_TRIMMED_STREAMS);
+                lead.pools
+                    .lock()
+                    .record_trim(Pool::Ephemeral, now, trims.heaviest);
+                return self.topics.evict_history(trims.topics);
             }
             Some(Due::Propose(command)) => command,
         };

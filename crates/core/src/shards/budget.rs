@@ -13,6 +13,7 @@ use crate::view::{Node, View};
 
 pub mod disk;
 pub mod lowering;
+pub mod memory;
 mod order;
 
 #[cfg(test)]

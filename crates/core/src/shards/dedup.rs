@@ -37,6 +37,11 @@ impl KeyHash {
         let hash = hash.digest128();
         Self([(hash >> 64) as u64, hash as u64])
     }
+
+    /// Returns true for one in `interval` keys. Publishers lack the secret, so they cannot tell which.
+    fn is_sampled(self, interval: u64) -> bool {
+        self.0[0].is_multiple_of(interval)
+    }
 }
 
 /// A key and the offset of its message. A row takes 40 bytes.
@@ -132,14 +137,21 @@ struct Queue {
     rows: Ring<KeyRow, 512>,
 }
 
-/// The table of keys. While it is full, keyed drafts are refused.
+/// A table at its limit knows the topics of about this many rows, or of all if it is smaller.
+const SAMPLED_ROWS: usize = 8_192;
+/// With fewer sampled rows, nothing is concluded about the rows that a snapshot has restored.
+const MIN_SAMPLED_ROWS: usize = 64;
+
+/// The table of keys. Its owner refuses keyed drafts while it is full.
 #[derive(Debug)]
 pub struct Dedup {
-    /// The maximum number of rows.
-    max_rows: usize,
+    /// The number of rows from which it counts as full, without the reserve.
+    limit: usize,
     queues: BTreeMap<u32, Queue>,
     /// This map is never iterated, so its order cannot make replicas diverge.
     index: HashMap<KeyHash, RowLocation, FixedState>,
+    /// The topics of a random sample of the rows. It is in no snapshot, and affects no entry.
+    topics: BTreeMap<KeyHash, TopicName>,
 }
 
 impl Default for Dedup {
@@ -152,13 +164,14 @@ impl Default for Dedup {
 pub(crate) type FrozenKeys = VecDeque<(u64, Ring<KeyRow, 512>)>;
 
 impl Dedup {
-    /// Maximum number of rows in a shard, which is about 160 MiB with the index.
+    /// The limit of rows in a shard, which is about 160 MiB with the index. Its reserve adds half.
     pub const MAX_ROWS: usize = 2_000_000;
 
-    /// Creates an empty table that holds at most `max_rows` rows.
-    pub fn of(max_rows: usize) -> Self {
+    /// Creates an empty table with a limit of rows.
+    pub fn of(limit: usize) -> Self {
         Self {
-            max_rows,
+            limit,
+            topics: BTreeMap::new(),
             queues: BTreeMap::new(),
             index: HashMap::default(),
         }
@@ -174,14 +187,8 @@ impl Dedup {
         self.index.is_empty()
     }
 
-    /// Returns true if no further row fits.
-    pub fn is_full(&self) -> bool {
-        self.room() == 0
-    }
-
-    /// Returns how many more rows fit.
-    pub fn room(&self) -> usize {
-        self.max_rows.saturating_sub(self.len())
+    pub(crate) fn limit(&self) -> usize {
+        self.limit
     }
 
     /// Returns the row of a key and the milliseconds of running time that remain of its window.
@@ -210,14 +217,35 @@ impl Dedup {
         self.index.insert(row.hash, RowLocation { window, number });
     }
 
+    /// Records the topic of a row that has just been inserted, if that row is in the sample.
+    pub(crate) fn note_topic(&mut self, hash: KeyHash, topic: &TopicName) {
+        if hash.is_sampled(sample_interval(self.limit)) {
+            self.topics.insert(hash, topic.clone());
+        }
+    }
+
+    /// Returns the topics of the sample, each with the number of rows that it stands for.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = (&str, u64)> {
+        let rows = if self.topics.len() >= MIN_SAMPLED_ROWS {
+            ((self.len() + self.topics.len() / 2) / self.topics.len()) as u64
+        } else {
+            sample_interval(self.limit)
+        };
+        self.topics.values().map(move |name| (name.as_str(), rows))
+    }
+
     /// Removes the rows that have expired at running time `now_ms`.
     pub fn expire(&mut self, now_ms: u64) {
-        let index = &mut self.index;
+        let (index, topics) = (&mut self.index, &mut self.topics);
+        let interval = sample_interval(self.limit);
         self.queues.retain(|window, queue| {
             while let Some(row) = queue.rows.first()
                 && expiry(*window, row) <= now_ms
             {
                 index.remove(&row.hash);
+                if row.hash.is_sampled(interval) {
+                    topics.remove(&row.hash);
+                }
                 queue.rows.pop();
                 queue.base = queue.base.wrapping_add(1);
             }
@@ -238,6 +266,10 @@ impl Dedup {
         let rows = |(window, queue): (&u32, &Queue)| (u64::from(*window), queue.rows.clone());
         self.queues.iter().map(rows).collect()
     }
+}
+
+fn sample_interval(limit: usize) -> u64 {
+    (limit / SAMPLED_ROWS).max(1) as u64
 }
 
 /// Returns when a row is removed. This is a little later than promised, so that neither rounding

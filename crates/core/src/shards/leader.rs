@@ -3,10 +3,11 @@
 //! An actor (`broker::shard`) calls them, proposes the resulting commands and sends the responses.
 //! The model test calls the same code.
 //!
-//! - **A draft** enters through [`Drafts::admit`]. If its topic is durable, it is queued, batched
-//!   by [`Drafts::next_batch`] when the node's [`Scheduler`] starts a round, and acknowledged by
-//!   [`Drafts::next_responses`] once the batch is applied. If its topic is ephemeral, it goes
-//!   through [`ActiveTopics::access`] to [`Feed::publish`] and is acknowledged at once.
+//! - **A draft** enters through [`Drafts::admit`]. If its topic is durable and the shard's [`Pools`]
+//!   have room for it, it is queued, batched by [`Drafts::next_batch`] when the node's [`Scheduler`]
+//!   starts a round, and acknowledged by [`Drafts::next_responses`] once the batch is applied. If
+//!   its topic is ephemeral, it goes through [`ActiveTopics::access`] to [`Feed::publish`] and is
+//!   acknowledged at once.
 //! - **A listener** goes through [`ActiveTopics::access`] to [`Feed::attach`]. After each applied
 //!   entry, [`Feed::offer_new_messages`] offers it the new messages. [`ListenerTimeout`] detaches
 //!   it from a leader that has lost its majority.
@@ -28,6 +29,8 @@ mod handover;
 mod listener_timeout;
 mod maintenance;
 pub mod outbound;
+mod pools;
+mod protected;
 pub mod refusals;
 mod scheduler;
 mod waiting;
@@ -40,6 +43,8 @@ pub use handover::{Finished, Handover, MAX_BEHIND};
 pub use listener_timeout::ListenerTimeout;
 pub use maintenance::{Due, Maintenance, Streams, Wanted};
 pub use outbound::OutboundScheduler;
+pub use pools::{Bytes, Pools};
+pub use protected::Protected;
 pub use scheduler::{Next, RoundId, Scheduler};
 pub use waiting::{Request, Waiting};
 pub use work::{Decision, Response, Standing, Ticket, Work, verdict};

@@ -4,7 +4,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use fanfare_core::budget::disk::{File, Kept, Plan, Tally};
+use fanfare_core::budget::disk::{Action, Contents, File, Kept, Plan, Tally};
+use fanfare_core::fair::Tenants;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::level::SHRINKS_BY_OFFSET;
 use fanfare_core::position::{Epoch, Offset};
@@ -22,6 +23,8 @@ const PAUSE: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct BudgetRound {
     pub(crate) is_full: bool,
+    /// What the files may take according to the last count.
+    capacity: u64,
     /// The trims that the leader has yet to propose, and the index of its last proposal.
     trims: VecDeque<(Command, ProposedTrim)>,
     proposed: usize,
@@ -38,9 +41,8 @@ pub(crate) struct ProposedTrim {
 }
 
 /// Counts what a checkpoint retains and can be read. The last file of the plan stands for all rows.
-fn count(Reader { tables, damage }: Reader<'_>, share: u64) -> Plan {
-    let floor = tables.header.paging.as_ref().map_or(0, |it| it.floor);
-    let mut tally = Tally::new(share, floor, tables.header.level);
+fn count(Reader { tables, damage }: Reader<'_>, share: u64) -> (Plan, Contents) {
+    let mut tally = Tally::new(share, tables.header.level, &Tenants::default());
     let file = |length| File { length, live: 0 };
     let mut files: Vec<File> = tables.messages.iter().map(|it| file(it.length)).collect();
     let mut rows = file(tables.row_bytes());
@@ -48,7 +50,7 @@ fn count(Reader { tables, damage }: Reader<'_>, share: u64) -> Plan {
         rows.live += ROW_BYTES;
         let head = row.head.offset;
         let extent = tables.header.extent_of(&name, row);
-        tally.begin_topic(&name, head, &extent);
+        tally.begin_topic(&name, head, &extent, ROW_BYTES);
         let key = |stream: Epoch, offset| (name.clone(), stream, offset);
         for (table, file) in tables.messages.iter().zip(&mut files) {
             let keys = key(extent.stream, Offset(0))..=key(extent.stream, head);
@@ -75,6 +77,24 @@ fn count(Reader { tables, damage }: Reader<'_>, share: u64) -> Plan {
     }
     files.push(rows);
     tally.decide(&files)
+}
+
+/// Returns the command that carries out a trim of a checkpoint.
+fn command_for(Reader { tables, .. }: Reader<'_>, action: &Action) -> Command {
+    let (prefix, entry) = match action {
+        Action::Propose(command) => return command.clone(),
+        Action::CutPrefix { prefix, entry } => (prefix, *entry),
+    };
+    let mut topics = Vec::new();
+    for (name, row) in tables.rows_after(None) {
+        let head = row.head.offset;
+        let extent = tables.header.extent_of(&name, row);
+        let is_under = Tenants::default().is_under(name.as_str(), prefix);
+        if is_under && extent.may_lose_below(head, entry) {
+            topics.push(name);
+        }
+    }
+    Command::Cut { topics, entry }
 }
 
 impl World {
@@ -117,7 +137,8 @@ impl World {
         if replica.tables.bytes() <= share {
             return;
         }
-        let (plan, since) = (count(replica.reader(), share), replica.applied as u64);
+        let ((plan, contents), since) = (count(replica.reader(), share), replica.applied as u64);
+        replica.budget.capacity = contents.capacity;
         replica.budget.paused_until = now + PAUSE;
         match &plan {
             Plan::Rewrite(files) => {
@@ -140,14 +161,16 @@ impl World {
                     level,
                     share,
                 };
-                let commands = trims.iter().map(|trim| (trim.command.clone(), decided));
-                replica.budget.trims = commands.collect();
+                let command = |action: &Action| command_for(replica.reader(), action);
+                let commands = trims.iter().map(|trim| (command(&trim.action), decided));
+                let commands = commands.collect();
+                replica.budget.trims = commands;
             }
-            Plan::Full if leads => {
-                replica.budget.is_full = true;
-                self.oracle.reach("budget: full");
-            }
+            Plan::Full if leads => replica.budget.is_full = true,
             Plan::Trim(_) | Plan::Full => return,
+        }
+        if leads && contents.protected > share {
+            self.oracle.reach("budget: full");
         }
         self.trace(|| format!("{node} counts {shard} up to {since}: {plan:?}"));
         self.check_plan(shard, &plan, since);
@@ -210,7 +233,7 @@ impl World {
         });
     }
 
-    /// Checks that the files of all replicas get within their share, unless publishes are refused.
+    /// Checks that the files of all replicas get within their capacity, unless publishes are refused.
     /// All faults must have stopped.
     pub(crate) fn check_shares(&mut self) {
         // Followers can free space only after their leader has trimmed.
@@ -223,8 +246,10 @@ impl World {
         }
         for (shard, group) in &self.groups {
             let is_full = group.replicas.values().any(|it| it.budget.is_full);
+            let capacities = group.replicas.values().map(|it| it.budget.capacity);
+            let share = capacities.fold(self.storage.share, u64::max);
             for (node, replica) in group.replicas.iter().filter(|_| !is_full) {
-                let (bytes, share) = (replica.tables.bytes(), self.storage.share);
+                let bytes = replica.tables.bytes();
                 self.oracle.inside(bytes <= share, "OVER_BUDGET", || {
                     format!("{shard}: {node} keeps {bytes} bytes in a share of {share}")
                 });

@@ -189,7 +189,9 @@ impl World {
                 lead.drafts.want_rules(&world.rules);
             }
             let rows = &world.groups[&shard].replicas[&node].rows;
-            if let Some(decision) = lead.drafts.admit(work, world.now, &standing, rows) {
+            // Without a share they admit any protected bytes, which the files must survive too.
+            let pools = &mut leader::Pools::default();
+            if let Some(decision) = lead.drafts.admit(work, world.now, &standing, rows, pools) {
                 world.carry_out(shard, node, lead, decision);
             }
         });

@@ -5,10 +5,7 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use fanfare_core::budget::lowering::Unconfirmed;
 
-use crate::remarks::Remarks;
-
-/// How long the remark stays after the last trim.
-const TRIM_REMARK_TIME: Duration = Duration::from_secs(3_600);
+use crate::remarks::{Remarks, TRIM_REMARK_TIME};
 
 /// Keeps the remarks about this node's budgets current.
 #[derive(Default)]

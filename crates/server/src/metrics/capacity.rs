@@ -7,6 +7,7 @@ use fanfare_core::view::{NodeState, View};
 use fanfare_core::{budget, level};
 use fanfare_host::Gauge;
 
+use super::pools::is_history_full;
 use super::{Row, Value, metric_rows};
 use crate::remarks::Remarks;
 
@@ -47,8 +48,11 @@ impl CapacityGauges {
             },
             disk: row.disk_bytes + row.bytes,
         };
-        // A shard that refuses messages trims nothing, and has a remark of its own.
-        let trimming = led.clone().filter(|row| !row.history_full).map(usage);
+        // A shard that is full of protected bytes has a remark of its own.
+        let trimming = led
+            .clone()
+            .filter(|row| !row.pools.iter().any(is_history_full));
+        let trimming = trimming.map(usage);
         remarks.set("above its share", excess_remark(view, node, trimming));
         let (bytes, share) =
             budget::fullest(view, node, led.map(usage), budget).unwrap_or_default();

@@ -1,12 +1,9 @@
 //! The metrics and remarks of refusals that last.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fanfare_core::id::ShardId;
 use fanfare_core::lasting::{Lasting, LastingRefusals};
 use fanfare_edge::RecentRefusals;
-use fanfare_host::Gauge;
 use parking_lot::Mutex;
 
 use super::{Row, Series, Value, metric_rows};
@@ -16,7 +13,6 @@ use crate::remarks::Remarks;
 pub(crate) struct RefusalGauges {
     watch: Mutex<LastingRefusals>,
     lasting: Mutex<Vec<Lasting>>,
-    full_shards: Gauge,
 }
 
 impl RefusalGauges {
@@ -37,23 +33,6 @@ impl RefusalGauges {
         *self.lasting.lock() = lasting;
     }
 
-    /// Reports the shards led here whose history is full, whether or not anybody publishes to them.
-    pub(crate) fn set_full_shards(&self, shards: &[ShardId], remarks: &Remarks) {
-        self.full_shards.set(shards.len() as u64);
-        let remark = |shard: &ShardId| {
-            let remark = format!(
-                "shard {shard} refuses durable messages with `storage_full`, because what \
-                 `retain_last` keeps exceeds its share of `history.disk`. Raise that on all nodes, \
-                 lower `retain_last`, or delete topics"
-            );
-            (shard.to_string(), remark)
-        };
-        let all: BTreeMap<_, _> = shards.iter().map(remark).collect();
-        for remark in remarks.replace_all("full shard ", all) {
-            tracing::warn!("{remark}");
-        }
-    }
-
     pub(super) fn rows(&self) -> Vec<Row> {
         let series = |one: &Lasting| -> Series {
             let request = ("request", one.request.as_str().to_owned());
@@ -63,8 +42,6 @@ impl RefusalGauges {
         metric_rows! {
             self.lasting.lock().iter().map(series).collect() => Gauges "lasting_refusal_seconds",
                 "Time for which this node has kept refusing requests, by request and code";
-            self.full_shards.get() => Gauge "history_full_shards",
-                "Shards led here that refuse messages, because what `retain_last` keeps exceeds their share";
         }
     }
 }

@@ -215,6 +215,7 @@ impl Metrics {
             self.outbound.rows(&self.broker),
             self.edge_nodes.rows(),
             self.outbox.rows(),
+            self.pools.rows(),
             self.refusals.rows(),
             node(&self.gauges),
             connections(&self.connections),

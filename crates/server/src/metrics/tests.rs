@@ -12,6 +12,7 @@ fn every_metric_is_documented() {
             }
             Value::Gauge(_)
             | Value::Gauges(_)
+            | Value::ByPool(_)
             | Value::ByPort(_)
             | Value::ByTransport(_)
             | Value::Times(_) => {

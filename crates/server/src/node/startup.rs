@@ -272,10 +272,11 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
                 sizes.and_then(|(own, volume)| log.volume_warning(own.history_disk, volume));
             remarks.set("volume", warning);
             let wall_ms = shared.clock.wall_ms();
-            let full = held.iter().filter(|row| row.history_full);
-            let full: Vec<_> = full.map(|row| row.shard).collect();
-            let refusals = &shared.metrics.refusals;
-            refusals.set_full_shards(&full, &shared.metrics.remarks);
+            let pools = held.iter().map(|row| (row.shard, &row.pools[..]));
+            shared
+                .metrics
+                .pools
+                .update(shared.clock.now(), pools, remarks);
             shared.metrics.files.update(view.level, own, &held, wall_ms);
             let node = handle.identity().node;
             let capacity = &shared.metrics.capacity;

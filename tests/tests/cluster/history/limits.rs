@@ -10,9 +10,9 @@ use super::inboxes::{Inboxes, dump, items, summary, topic};
 use super::{files, setup};
 use crate::support::{TIMEOUT, contains, metric_total, post_batch, status_with};
 
-const DISK: u64 = 1 << 20;
+pub(super) const DISK: u64 = 1 << 20;
 
-fn small_disk(nodes: usize) -> Setup {
+pub(super) fn small_disk(nodes: usize) -> Setup {
     Setup {
         history_disk: Some(DISK),
         ..setup(nodes)
@@ -100,12 +100,15 @@ fn messages_that_retain_last_keeps_above_the_share_stay_and_publishes_are_refuse
             cluster.publish(0, "news", 1..=1)
         })
         .await?;
-        let left = items(node, &topic(0), "first").await?;
-        ensure!(
-            left[0]["by"] == "budget" && left.len() > 1,
-            "{:?}",
-            summary(&left)
-        );
-        Ok(())
+        until("a trim", TIMEOUT, || async {
+            let left = items(node, &topic(0), "first").await?;
+            ensure!(
+                left[0]["by"] == "budget" && left.len() > 1,
+                "{:?}",
+                summary(&left)
+            );
+            Ok(())
+        })
+        .await
     })
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fanfare_consensus::OtherReplica;
 use fanfare_core::budget::disk::Plan;
+use fanfare_core::fair::Tenants;
 use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::level::ON_DISK;
 use fanfare_core::pattern_link::MatchedItem;
@@ -430,10 +431,15 @@ async fn a_count_knows_the_size_of_the_files_after_a_rewrite_to_the_byte() {
     scrubbed.scrub().await;
     let (archive, live) = (node.archive(), scrubbed.archive().tables().bytes());
     assert!(matches!(
-        archive.count(live - 1).await.unwrap().0,
+        archive
+            .count(live - 1, &Tenants::default())
+            .await
+            .unwrap()
+            .0,
         Plan::Trim(_)
     ));
-    let (Plan::Rewrite(files), counted) = archive.count(live).await.unwrap() else {
+    let (Plan::Rewrite(files), counted) = archive.count(live, &Tenants::default()).await.unwrap()
+    else {
         panic!("everything fits");
     };
     archive.rewrite_counted(counted, files).await.unwrap();
@@ -447,7 +453,11 @@ async fn nothing_is_trimmed_for_the_dead_bytes_of_a_damaged_file() {
     node.catch_up(&log.entries).await;
     node.checkpoint();
     corrupt(&node, node.archive().tables().messages[0].path(), 50);
-    let (plan, counted) = node.archive().count(70_000).await.unwrap();
+    let (plan, counted) = node
+        .archive()
+        .count(70_000, &Tenants::default())
+        .await
+        .unwrap();
     assert_eq!(plan, Plan::Rewrite(vec![0]));
     let rewritten = node.archive().rewrite_counted(counted, vec![0]).await;
     assert!(rewritten.is_ok() && node.archive().damage().is_some());
@@ -456,7 +466,11 @@ async fn nothing_is_trimmed_for_the_dead_bytes_of_a_damaged_file() {
 #[tokio::test(start_paused = true)]
 async fn a_deletion_outdates_a_count_and_a_new_message_does_not() {
     let (mut node, mut log) = three_tables().await;
-    let (_, counted) = node.archive().count(70_000).await.unwrap();
+    let (_, counted) = node
+        .archive()
+        .count(70_000, &Tenants::default())
+        .await
+        .unwrap();
     log.publish("a", "new");
     node.catch_up(&log.entries).await;
     assert!(!node.archive().is_outdated(&counted));

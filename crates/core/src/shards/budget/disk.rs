@@ -1,15 +1,12 @@
 //! Decides what a shard does when its files exceed its share of the disk budget.
 //!
-//! A trim cannot be undone, so it follows only from a [`Tally`] of every retained message. Large
-//! topics go first, so that one of them cannot push out everyone's history. After that, the oldest
-//! messages of all topics go.
-
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+//! A trim cannot be undone, so it follows only from a [`Tally`] of every retained message.
+//! [`fair`](crate::fair) decides who loses them.
 
 use crate::extent::{Extent, Stamp};
+use crate::fair::{Cut, Piece, Planner, Reach, Tenants};
 use crate::injected::bug;
-use crate::level::SHRINKS_BY_OFFSET;
+use crate::level::{FAIR_POOLS, SHRINKS_BY_OFFSET};
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset};
 use crate::shard::Command;
@@ -17,18 +14,11 @@ use crate::shard::Command;
 #[cfg(test)]
 mod tests;
 
-/// A trim frees up to 1/N of the share more than it must, so that the files are not counted and
+/// A trim frees up to 1/N of the room more than it must, so that the files are not counted and
 /// rewritten for every new message.
 const HEADROOM_DIVISOR: u64 = 8;
-/// A topic is large if it holds more than 1/N of the share.
-const LARGE_DIVISOR: u64 = 256;
-/// In a shard of more than this many shares, "large" grows with the shard. That limits the memory
-/// of a tally, as do the next two.
-const MAX_SHARES: u64 = 16;
-/// The messages of a large topic are trimmed in steps of at most 1/N of the shard.
-const STEP_DIVISOR: u64 = 4_096;
-/// The distance of an entry from the floor is rounded down to this many significant bits.
-const DISTANCE_BITS: u32 = 11;
+/// Unprotected messages have room in 1/N of the share, however much is protected.
+const UNPROTECTED_DIVISOR: u64 = 4;
 
 /// A stored message that its topic retains.
 #[derive(Clone, Copy, Debug)]
@@ -49,321 +39,194 @@ pub struct File {
     pub live: u64,
 }
 
-/// A command that trims, and the number of counted messages that it takes.
+/// How the leader carries out a trim.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    Propose(Command),
+    /// It proposes [`Command::Cut`] for the topics that [are under](Tenants::is_under) the prefix and
+    /// [may lose](Extent::may_lose_below) a message. They can be too many to list in a plan.
+    CutPrefix {
+        prefix: String,
+        entry: u64,
+    },
+}
+
+/// A trim, and the number of counted messages that it takes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trim {
-    pub command: Command,
+    pub action: Action,
     pub messages: u64,
 }
 
-/// What brings a shard's files within its share.
+/// What brings a shard's files within their [capacity](Contents::capacity).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Plan {
     /// All retained messages fit, once the files with these indexes are rewritten.
     Rewrite(Vec<usize>),
-    /// The leader proposes these in order. They may free too little, which the next tally finds.
+    /// The leader makes these in order. They may free too little, which the next tally finds.
     Trim(Vec<Trim>),
-    /// The rows and what `retain_last` protects exceed the share. No trim would cure that, so
-    /// publishes are refused instead.
+    /// The protected bytes exceed the share, below the feature level that has a reserve for them. No
+    /// trim would cure that, so all publishes are refused instead.
     Full,
 }
 
-/// Messages that are trimmed together.
-#[derive(Clone, Copy, Debug, Default)]
-struct Amount {
-    bytes: u64,
-    records: u64,
-    /// The records that are not deleted.
-    messages: u64,
-}
-
-impl Amount {
-    fn add(&mut self, other: Self) {
-        self.bytes += other.bytes;
-        self.records += other.records;
-        self.messages += other.messages;
-    }
+/// What a tally has found.
+#[derive(Clone, Debug, Default)]
+pub struct Contents {
+    /// The bytes of the rows and of what `retain_last` keeps.
+    pub protected: u64,
+    /// The topics and prefixes that hold them.
+    pub holders: Vec<(String, u64)>,
+    /// The bytes that the files may take. It exceeds the share if most of that is protected.
+    pub capacity: u64,
+    /// The prefix that fills the share, if there is one.
+    pub heaviest: Option<String>,
 }
 
 /// The point up to which a large topic is trimmed.
 #[derive(Clone, Copy, Debug)]
-struct Cut {
+struct Mark {
+    stream: Epoch,
     through: Offset,
     /// The size that the topic has afterwards, for [`Command::Shrink`].
     bytes: u64,
 }
 
-/// Consecutive messages of one topic.
-#[derive(Clone, Copy, Debug)]
-struct Run {
-    amount: Amount,
-    /// The rounded distance of their entries from the floor.
-    distance: u64,
-    /// The cut that takes them, or `None` for the newest message, which only the floor takes.
-    cut: Option<Cut>,
-}
-
-/// The oldest messages that are left of a large topic.
-#[derive(Debug)]
-struct Step {
-    topic: usize,
-    /// The topic's bytes before this step.
-    size: u64,
-    amount: Amount,
-    cut: Cut,
-}
-
 /// The topic whose messages are being added.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Current {
-    name: TopicName,
     stream: Epoch,
     head: Offset,
     kept_from: Offset,
     /// The total cost of its messages so far, which is the unit of [`Command::Shrink`].
     cost: u64,
-    bytes: u64,
-    runs: Vec<Run>,
 }
 
-/// An exact count of what one checkpoint retains, in the order in which it would be trimmed.
+/// An exact count of what one checkpoint retains.
 #[derive(Debug)]
 pub struct Tally {
     share: u64,
-    floor: u64,
     level: u32,
-    counted: u64,
-    /// The counted bytes that `retain_last` does not protect.
+    /// The counted bytes that `retain_last` does not protect, and the newest entry among them.
     trimmable: u64,
-    current: Option<Current>,
-    large_topics: Vec<(TopicName, Epoch)>,
-    steps: Vec<Step>,
-    /// The trimmable messages that are in no step, by their rounded distance from the floor.
-    by_age: BTreeMap<u64, Amount>,
-}
-
-/// The bytes that a trim has to free, may free, and frees so far.
-struct Goal {
-    least: u64,
-    most: u64,
-    freed: u64,
-}
-
-impl Goal {
-    /// Takes `bytes` if they stay within the goal. They may exceed it only if the shard would
-    /// otherwise stay above its share, and a later tally could not take a part of them.
-    fn take(&mut self, bytes: u64, is_divisible: bool) -> bool {
-        let is_taken = self.freed + bytes <= self.most || (!self.is_met() && !is_divisible);
-        if is_taken {
-            self.freed += bytes;
-        }
-        is_taken
-    }
-
-    fn is_met(&self) -> bool {
-        self.freed >= self.least
-    }
-}
-
-/// Returns the number of entries whose distances are rounded down to the same as `distance`.
-fn width(distance: u64) -> u64 {
-    1 << (u64::BITS - distance.leading_zeros()).saturating_sub(DISTANCE_BITS)
+    newest_entry: u64,
+    current: Current,
+    planner: Planner<Mark>,
 }
 
 impl Tally {
-    /// Starts the count of a checkpoint whose header has this floor and feature level.
-    pub fn new(share: u64, floor: u64, level: u32) -> Self {
+    /// Starts the count of a checkpoint whose header has this feature level.
+    pub fn new(share: u64, level: u32, tenants: &Tenants) -> Self {
+        let tenants = if level >= FAIR_POOLS {
+            tenants.clone()
+        } else {
+            Tenants::each_topic()
+        };
         Self {
             share,
-            floor,
             level,
-            counted: 0,
             trimmable: 0,
-            current: None,
-            large_topics: Vec::new(),
-            steps: Vec::new(),
-            by_age: BTreeMap::new(),
+            newest_entry: 0,
+            current: Current::default(),
+            planner: Planner::new(share, tenants),
         }
     }
 
-    /// Starts the messages of the next topic. `extent` has the cuts that hold at the checkpoint.
-    pub fn begin_topic(&mut self, name: &TopicName, head: Offset, extent: &Extent) {
-        self.end_topic();
-        self.current = Some(Current {
-            name: name.clone(),
+    /// Starts the next topic in name order, whether or not it has messages. `extent` has the cuts
+    /// that hold at the checkpoint.
+    pub fn begin_topic(&mut self, name: &TopicName, head: Offset, extent: &Extent, row_bytes: u64) {
+        self.planner.begin_topic(name);
+        self.planner.add_protected(row_bytes);
+        self.current = Current {
             stream: extent.stream,
             head,
             kept_from: extent.cuts.kept_from,
             cost: extent.bytes,
-            bytes: 0,
-            runs: Vec::new(),
-        });
+        };
     }
 
     /// Adds the next message of the current topic, in the order of their offsets.
     pub fn add(&mut self, kept: Kept) {
-        let step_bytes = self.step_bytes();
-        let Some(topic) = &mut self.current else {
-            return;
-        };
-        self.counted += kept.bytes;
-        topic.bytes += kept.bytes;
+        let topic = &self.current;
         if kept.offset >= topic.kept_from {
-            return;
+            return self.planner.add_protected(kept.bytes);
         }
         self.trimmable += kept.bytes;
-        let distance = kept.stamp.entry.saturating_sub(self.floor);
-        let cut = Cut {
+        self.newest_entry = self.newest_entry.max(kept.stamp.entry);
+        let mark = Mark {
+            stream: topic.stream,
             through: kept.offset,
             bytes: topic.cost.saturating_sub(kept.stamp.bytes_before + 1),
         };
-        let run = Run {
-            amount: Amount {
-                bytes: kept.bytes,
-                records: 1,
-                messages: u64::from(!kept.is_deleted),
-            },
-            distance: distance - distance % width(distance),
-            cut: (kept.offset < topic.head).then_some(cut),
-        };
-        let continued = topic.runs.last_mut().filter(|last| {
-            last.distance == run.distance
-                && run.cut.is_some()
-                && last.amount.bytes + kept.bytes <= step_bytes
+        self.planner.add(Piece {
+            age: kept.stamp.entry,
+            bytes: kept.bytes,
+            messages: u64::from(!kept.is_deleted),
+            // A topic's newest message goes only once it is among the oldest of a prefix.
+            mark: (kept.offset < topic.head).then_some(mark),
         });
-        if let Some(last) = continued {
-            last.amount.add(run.amount);
-            last.cut = run.cut;
-        } else {
-            topic.runs.push(run);
-        }
-    }
-
-    fn step_bytes(&self) -> u64 {
-        self.share.max(self.counted) / STEP_DIVISOR
-    }
-
-    /// Turns what makes the current topic large into steps, and files the rest by age.
-    fn end_topic(&mut self) {
-        let Some(current) = self.current.take() else {
-            return;
-        };
-        let large = self.share.max(self.counted / MAX_SHARES) / LARGE_DIVISOR;
-        let (topic, step_bytes) = (self.large_topics.len(), self.step_bytes());
-        let mut size = current.bytes;
-        for run in current.runs {
-            let amount = run.amount;
-            let Some(cut) = run.cut.filter(|_| size > large) else {
-                self.by_age.entry(run.distance).or_default().add(amount);
-                continue;
-            };
-            match self.steps.last_mut() {
-                Some(last)
-                    if last.topic == topic && last.amount.bytes + amount.bytes <= step_bytes =>
-                {
-                    last.amount.add(amount);
-                    last.cut = cut;
-                }
-                Some(_) | None => self.steps.push(Step {
-                    topic,
-                    size,
-                    amount,
-                    cut,
-                }),
-            }
-            size -= amount.bytes;
-        }
-        if size < current.bytes {
-            self.large_topics.push((current.name, current.stream));
-        }
     }
 
     /// Ends the count. `files` are all files of the checkpoint.
-    pub fn decide(mut self, files: &[File]) -> Plan {
-        self.end_topic();
+    pub fn decide(self, files: &[File]) -> (Plan, Contents) {
         // Injected bug: dead bytes count as live.
         let live = |file: &File| if bug("B31") { file.length } else { file.live };
         let live: u64 = files.iter().map(live).sum();
-        if live <= self.share {
-            return Plan::Rewrite(to_rewrite(files, self.share));
+        let protected = live.saturating_sub(self.trimmable);
+        let mut capacity = self.share;
+        if self.level >= FAIR_POOLS {
+            capacity = capacity.max(protected + self.share / UNPROTECTED_DIVISOR);
         }
-        let Some(room) = self.share.checked_sub(live.saturating_sub(self.trimmable)) else {
-            return Plan::Full;
-        };
-        let mut goal = Goal {
-            least: live - self.share,
-            most: live - self.share + room / HEADROOM_DIVISOR,
-            freed: 0,
-        };
-        let (mut trims, is_exhausted) = self.shrink_large_topics(&mut goal);
-        if is_exhausted && !goal.is_met() {
-            trims.extend(self.raise_floor(&mut goal));
-        }
-        Plan::Trim(trims)
-    }
-
-    /// Takes from whichever topic is the largest. Also returns true if none is large any longer.
-    fn shrink_large_topics(&mut self, goal: &mut Goal) -> (Vec<Trim>, bool) {
-        self.steps.sort_by_key(|step| Reverse(step.size));
-        let mut taken: BTreeMap<usize, (Cut, u64)> = BTreeMap::new();
-        let is_exhausted = self.steps.iter().all(|step| {
-            // The first step would be the same in the next tally.
-            let is_divisible = step.amount.records > 1 && goal.freed > 0;
-            let is_taken = goal.take(step.amount.bytes, is_divisible);
-            if is_taken {
-                let (cut, messages) = taken.entry(step.topic).or_insert((step.cut, 0));
-                *cut = step.cut;
-                *messages += step.amount.messages;
-            }
-            is_taken
-        });
-        let trims = taken.into_iter().map(|(topic, (cut, messages))| Trim {
-            command: self.shrink_command(topic, cut),
-            messages,
-        });
-        (trims.collect(), is_exhausted)
-    }
-
-    fn shrink_command(&self, topic: usize, Cut { through, bytes }: Cut) -> Command {
-        let (topic, stream) = self.large_topics[topic].clone();
-        if self.level >= SHRINKS_BY_OFFSET {
-            Command::ShrinkThrough {
-                topic,
-                stream,
-                through,
-            }
+        let order = self.planner.finish();
+        let plan = if live <= capacity {
+            Plan::Rewrite(to_rewrite(files, capacity))
+        } else if protected > capacity {
+            Plan::Full
         } else {
-            let topics = vec![topic];
-            Command::Shrink { topics, bytes }
-        }
+            let least = live - capacity;
+            let most = least + (capacity - protected) / HEADROOM_DIVISOR;
+            let trims = order.cuts(least, most).into_iter().map(|mut cut| {
+                // Injected bug: all entries are taken to have the same size.
+                if let Reach::All { below } | Reach::Prefix { below, .. } = &mut cut.reach
+                    && bug("B32")
+                {
+                    *below = ((self.newest_entry + 1) * most).div_ceil(self.trimmable);
+                }
+                to_trim(cut, self.level)
+            });
+            Plan::Trim(trims.collect())
+        };
+        let owned = |(name, bytes): (&str, u64)| (name.to_owned(), bytes);
+        let contents = Contents {
+            protected,
+            holders: order.protected().map(owned).collect(),
+            capacity,
+            heaviest: order.heaviest(),
+        };
+        (plan, contents)
     }
+}
 
-    /// Takes the oldest messages of all topics.
-    fn raise_floor(&self, goal: &mut Goal) -> Option<Trim> {
-        let (mut rise, mut messages, needed) = (0, 0, goal.most - goal.freed);
-        for (&distance, amount) in &self.by_age {
-            if goal.take(amount.bytes, width(distance) > 1) {
-                rise = distance + width(distance);
-                messages += amount.messages;
-                continue;
-            }
-            if !goal.is_met() {
-                // From this floor, the next tally tells these entries apart.
-                rise = distance;
-            }
-            break;
+fn to_trim(Cut { reach, messages }: Cut<Mark>, level: u32) -> Trim {
+    let action = match reach {
+        Reach::Topic { topic, through } if level >= SHRINKS_BY_OFFSET => {
+            Action::Propose(Command::ShrinkThrough {
+                topic,
+                stream: through.stream,
+                through: through.through,
+            })
         }
-        // Injected bug: all entries are taken to have the same size.
-        if bug("B32") {
-            let all: u64 = self.by_age.values().map(|amount| amount.bytes).sum();
-            let entries = self.by_age.keys().next_back().map_or(0, |last| last + 1);
-            rise = (entries * needed.min(all)).div_ceil(all.max(1));
-        }
-        (rise > 0).then(|| Trim {
-            command: Command::Floor(self.floor + rise),
-            messages,
-        })
-    }
+        Reach::Topic { topic, through } => Action::Propose(Command::Shrink {
+            topics: vec![topic],
+            bytes: through.bytes,
+        }),
+        Reach::Prefix { prefix, below } => Action::CutPrefix {
+            prefix,
+            entry: below,
+        },
+        Reach::All { below } => Action::Propose(Command::Floor(below)),
+    };
+    Trim { action, messages }
 }
 
 /// Returns the files whose rewrite brings all within `share`, for the least copying.

@@ -4,7 +4,6 @@
 //! Finding the next entry does not require a scan of all entries.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 /// The sort key of an entry: its size, and its turn among entries of about the same size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,26 +101,9 @@ impl<K: Ord + Clone> Order<K> {
         firsts.map(|(turn, _)| *turn).min()
     }
 
-    /// Iterates by turn over the keys to evict first: the largest size class, or all non-empty
-    /// entries if all are small.
-    pub fn eviction_candidates(&self, budget: u64) -> impl Iterator<Item = &K> {
-        let small_class = size_class(budget / SMALL_DIVISOR);
-        let sizes = match self.large(budget) {
-            0 => 1..small_class + 1,
-            large => large..large + 1,
-        };
-        self.merged(sizes).map(|(_, key)| key)
-    }
-
-    /// Iterates by turn over all entries, including empty ones.
+    /// Iterates over all entries, including empty ones, by turn and then by key.
     pub fn by_turn(&self) -> impl Iterator<Item = (u64, &K)> {
-        self.merged(0..u64::BITS + 1)
-    }
-
-    /// Iterates over the entries of the given size classes, by turn and then by key.
-    fn merged(&self, sizes: Range<u32>) -> impl Iterator<Item = (u64, &K)> {
-        let sizes = self.sizes.range(sizes);
-        let mut rest: Vec<_> = sizes.map(|(_, same_class)| same_class.iter()).collect();
+        let mut rest: Vec<_> = self.sizes.values().map(BTreeSet::iter).collect();
         let heads = rest.iter_mut().enumerate();
         let mut heads: BTreeMap<&(u64, K), usize> = heads
             .filter_map(|(at, rest)| Some((rest.next()?, at)))

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::maintenance::takes_rules;
+use super::pools::{Ahead, Pools};
 use super::refusals;
 use super::waiting::Counts;
 use super::work::{Decision, Response, Standing, Ticket, Work, refuse, verdict};
@@ -142,6 +143,7 @@ impl<T: Ticket> Drafts<T> {
         now: Duration,
         standing: &Standing,
         shard: &Shard,
+        pools: &mut Pools,
     ) -> Option<Decision<T>> {
         // This is normalized here and not on apply, where replicas of older releases must reach the
         // same result.
@@ -186,16 +188,20 @@ impl<T: Ticket> Drafts<T> {
             // An earlier draft, admitted while the topic was durable, would be overtaken (C3).
             Class::Ephemeral if self.pending.has(topic) => refusals::class_changing(),
             Class::Ephemeral => return Some(Decision::Ephemeral(work)),
-            Class::Durable if !shard.has_room_for_key(&work.draft, self.len()) => {
-                refusals::keys_full()
-            }
             Class::Durable if !standing.has_room => refusals::storage_full(),
             Class::Durable => match standing.history_limit {
                 Some(refusal) => refusal(),
                 None => {
-                    self.pending.add(topic);
-                    self.queue.push_back(work);
-                    return None;
+                    let ahead = Ahead {
+                        drafts: self.len() as u64,
+                        of_topic: self.pending.of(topic) as u64,
+                    };
+                    let Err(refusal) = pools.admit(&work.draft, ahead, shard) else {
+                        self.pending.add(topic);
+                        self.queue.push_back(work);
+                        return None;
+                    };
+                    refusal
                 }
             },
         };

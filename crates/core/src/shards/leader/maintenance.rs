@@ -39,7 +39,7 @@ pub trait Streams {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Due {
     Propose(Command),
-    /// The largest ephemeral topics must free `bytes`. `share` is the share of the whole shard.
+    /// The ephemeral topics must free `bytes`. `share` is the share of the whole shard.
     GiveBack {
         bytes: u64,
         share: u64,

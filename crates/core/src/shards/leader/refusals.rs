@@ -4,6 +4,7 @@
 //! never will be, so it is safe to resend.
 
 use crate::code::Code;
+use crate::fair::Crowded;
 use crate::message::Draft;
 use crate::receipt::Refusal;
 use crate::shard::{Refused, Unreadable};
@@ -32,7 +33,22 @@ pub fn storage_full() -> Refusal {
     Refusal::for_publish(Code::StorageFull, detail).retry_after(5_000)
 }
 
-/// What `retain_last` protects exceeds the shard's share of `history.disk`.
+/// The draft would add to what no trim can free, and its topic has used up its part of the reserve.
+pub(super) fn protected_full(crowded: &Crowded) -> Refusal {
+    let detail = format!(
+        "topics and the messages that `retain_last` keeps exceed the shard's share of \
+         `history.disk`{crowded}: raise that, lower `retain_last`, or delete topics"
+    );
+    Refusal::for_publish(Code::StorageFull, detail).retry_after(5_000)
+}
+
+/// The draft would create a topic beyond the shard's limit.
+pub(super) fn topics_full(crowded: &Crowded) -> Refusal {
+    let detail = format!("the topic's shard has reached its limit of topics{crowded}");
+    Refusal::for_publish(Code::LimitExceeded, detail)
+}
+
+/// What `retain_last` protects exceeds the share of `history.disk` of a shard that has no reserve.
 pub fn history_full() -> Refusal {
     let detail = "the messages that `retain_last` keeps exceed the shard's share of `history.disk`: raise \
                   that, lower `retain_last`, or delete topics";
@@ -77,8 +93,8 @@ pub fn class_changing() -> Refusal {
 }
 
 /// The shard's table of idempotency keys would be full.
-pub fn keys_full() -> Refusal {
-    let detail = "the topic's shard has reached its limit of idempotency keys";
+pub(super) fn keys_full(crowded: &Crowded) -> Refusal {
+    let detail = format!("the topic's shard has reached its limit of idempotency keys{crowded}");
     Refusal::for_publish(Code::Overloaded, detail).retry_after(1_000)
 }
 

@@ -40,6 +40,10 @@ impl Counts {
         self.0.contains_key(topic)
     }
 
+    pub(super) fn of(&self, topic: &TopicName) -> usize {
+        self.0.get(topic).copied().unwrap_or(0)
+    }
+
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }

@@ -247,7 +247,7 @@ impl Shard {
         match self.topics.get(name) {
             Some(topic) if topic.own() != *own => return Err(Code::TopicExists.into()),
             Some(_) => {}
-            None if self.topic_count() >= self.max_topics() => {
+            None if !self.may_hold(self.topic_fill()) => {
                 return Err(Code::LimitExceeded.into());
             }
             None => {

@@ -11,6 +11,7 @@ mod classes;
 mod command;
 mod digest;
 mod forget;
+mod limits;
 mod outbound;
 mod paged_apply;
 mod paging;
@@ -95,7 +96,7 @@ impl Shard {
         }
     }
 
-    /// Sets the capacity of the key table. All replicas of a shard must use the same value.
+    /// Sets the limit of the key table. All replicas of a shard must use the same value.
     #[must_use]
     pub fn with_keys(self, max_keys: usize) -> Self {
         Self {
@@ -163,17 +164,5 @@ impl Shard {
     /// Returns the number of forgotten topics that have a remnant.
     pub fn remnant_count(&self) -> usize {
         self.remnants.len()
-    }
-
-    /// Returns this shard's topic limit: its share of `max_topics` plus an eighth, because names do
-    /// not hash evenly.
-    fn max_topics(&self) -> usize {
-        let all = match self.row.rules.max_topics {
-            0 if self.is_paged() => 50_000_000,
-            0 => 1_000_000,
-            set => set,
-        };
-        let share = all.div_ceil(u64::from(self.shards.max(1)));
-        usize::try_from(share.saturating_add(share.div_ceil(8))).unwrap_or(usize::MAX)
     }
 }

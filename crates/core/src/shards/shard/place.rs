@@ -100,10 +100,10 @@ impl Shard {
         if draft.expect.is_some_and(|expect| expect != Position::NONE) {
             return Err(DraftOutcome::Refused(expectation_failed(Position::NONE)));
         }
-        if self.topic_count() >= self.max_topics() {
+        if !self.may_hold(self.topic_fill()) {
             return refused(Code::LimitExceeded);
         }
-        if draft.key.is_some() && self.dedup.is_full() {
+        if draft.key.is_some() && !self.may_hold(self.key_fill()) {
             return refused(Code::Overloaded);
         }
         Ok(())
@@ -140,7 +140,7 @@ impl Shard {
         if !draft.is_expected_at(head) {
             return Err(DraftOutcome::Refused(expectation_failed(head)));
         }
-        if keyed.is_some() && self.dedup.is_full() {
+        if keyed.is_some() && !self.may_hold(self.key_fill()) {
             return refused(Code::Overloaded);
         }
         Ok(keyed)
@@ -171,6 +171,7 @@ impl Shard {
                 time_ms: now,
             };
             self.dedup.insert(window_ms, row);
+            self.dedup.note_topic(hash, &draft.topic);
         }
         DraftOutcome::Placed {
             position,

@@ -9,12 +9,11 @@ use std::time::Duration;
 use super::Shard;
 use super::command::{Command, TopicInfo};
 use super::walk::{NeedsFiles, NoFiles};
-use crate::dedup::{KeyHash, window_ms};
+use crate::dedup::window_ms;
 use crate::gap::{Answer, Gap, GapReason, Page, Policy, Resumed, Since};
 use crate::id::Term;
 use crate::injected::bug;
 use crate::level::TRIMS_TO;
-use crate::message::Draft;
 use crate::name::{TopicName, TopicPattern};
 use crate::position::{Epoch, Offset, Position};
 use crate::rule::{Class, CreatePolicy, RuleLayer, RuleTable, Rules};
@@ -255,22 +254,6 @@ impl Shard {
     /// it.
     pub fn key_has_expired(&self, name: &TopicName, age_ms: u64) -> bool {
         age_ms >= window_ms(&self.rules_of(name))
-    }
-
-    /// Returns false if the key table could be full when the draft is applied after `before`
-    /// others.
-    ///
-    /// The leader then refuses the draft and those behind it instead of proposing them. A refusal
-    /// during apply would come too late to stop the later drafts.
-    pub fn has_room_for_key(&self, draft: &Draft, before: usize) -> bool {
-        let Some(key) = &draft.key else { return true };
-        self.dedup.room() > before
-            || draft.outbox_row().is_some()
-            || self.topics.get(&draft.topic).is_some_and(|topic| {
-                let epoch = topic.history().head().epoch;
-                let hash = KeyHash::new(&self.row.secret, &draft.topic, epoch, key);
-                self.dedup.contains(hash)
-            })
     }
 
     /// Returns true if an entry at this running time would drop something. The leader then proposes

@@ -81,13 +81,3 @@ fn a_client_that_keeps_sending_wrong_requests_raises_no_alert() {
         assert!(!scrape.contains("fanfare_lasting_refusal_seconds{"));
     }
 }
-
-#[test]
-fn a_full_shard_is_reported_until_it_has_room() {
-    let (gauges, remarks) = (RefusalGauges::default(), Remarks::default());
-    gauges.set_full_shards(&[ShardId(3)], &remarks);
-    let remark = remarks.get(|_| true).concat();
-    assert!(remark.starts_with("shard 3 refuses"), "{remark}");
-    gauges.set_full_shards(&[], &remarks);
-    assert_eq!(remarks.get(|_| true), [""; 0]);
-}

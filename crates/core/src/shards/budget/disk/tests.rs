@@ -1,5 +1,7 @@
 //! Tests that count a shard, carry out the plan on its extents, and look at what is left.
 
+use std::collections::BTreeMap;
+
 use super::*;
 use crate::testing::topic;
 
@@ -10,7 +12,6 @@ const SHARE: u64 = 16_000_000;
 struct Stored {
     topics: BTreeMap<TopicName, (Extent, Vec<Kept>)>,
     entry: u64,
-    floor: u64,
     is_below_level_11: bool,
     dead: u64,
     /// The messages that the plans said they would take.
@@ -66,15 +67,15 @@ impl Stored {
 
     fn plan(&self) -> Plan {
         let level = SHRINKS_BY_OFFSET - u32::from(self.is_below_level_11);
-        let mut tally = Tally::new(SHARE, self.floor, level);
+        let mut tally = Tally::new(SHARE, level, &Tenants::default());
         for (name, (extent, messages)) in &self.topics {
-            tally.begin_topic(name, Offset(messages.len() as u64), extent);
+            tally.begin_topic(name, Offset(messages.len() as u64), extent, 0);
             for kept in retained(extent, messages) {
                 tally.add(kept);
             }
         }
         let (live, length) = (self.live(), self.live() + self.dead);
-        tally.decide(&[File { length, live }])
+        tally.decide(&[File { length, live }]).0
     }
 
     /// Trims until the shard fits, and verifies that no more than the headroom was freed.
@@ -91,8 +92,27 @@ impl Stored {
         assert_eq!(self.reported, before - undeleted(self.retained("")));
     }
 
-    fn apply(&mut self, Trim { command, messages }: Trim) {
+    fn apply(&mut self, Trim { action, messages }: Trim) {
         self.reported += messages;
+        match action {
+            Action::Propose(command) => self.perform(command),
+            Action::CutPrefix { prefix, entry } => {
+                assert!(!self.is_below_level_11);
+                self.cut(&prefix, entry);
+            }
+        }
+    }
+
+    fn cut(&mut self, prefix: &str, entry: u64) {
+        for (name, (extent, messages)) in &mut self.topics {
+            let head = Offset(messages.len() as u64);
+            if name.as_str().starts_with(prefix) && extent.may_lose_below(head, entry) {
+                extent.cuts.budget_entry = entry;
+            }
+        }
+    }
+
+    fn perform(&mut self, command: Command) {
         if let Command::Shrink { topics, bytes } = command {
             assert!(self.is_below_level_11);
             self.topics.get_mut(&topics[0]).unwrap().0.shrink(bytes);
@@ -101,10 +121,7 @@ impl Stored {
             let (extent, _) = self.topics.get_mut(&topic).unwrap();
             extent.shrink_through(through);
         } else if let Command::Floor(floor) = command {
-            self.floor = floor;
-            for (extent, _) in self.topics.values_mut() {
-                extent.cuts.budget_entry = floor;
-            }
+            self.cut("", floor);
         }
     }
 }
@@ -129,7 +146,8 @@ fn deleted_messages_are_freed_and_nothing_is_trimmed_for_them() {
 fn the_files_with_the_most_dead_bytes_for_their_size_are_rewritten_until_all_fit() {
     let files = [(1_000, 990), (1_000, 1_000), (100, 10), (1_000, 800)];
     let files = files.map(|(length, live)| File { length, live });
-    let plan = |share| Tally::new(share, 0, SHRINKS_BY_OFFSET).decide(&files);
+    let tally = |share| Tally::new(share, FAIR_POOLS - 1, &Tenants::default());
+    let plan = |share| tally(share).decide(&files).0;
     assert_eq!(plan(3_100), Plan::Rewrite(vec![]));
     assert_eq!(plan(3_000), Plan::Rewrite(vec![2, 3]));
     assert_eq!(plan(2_800), Plan::Rewrite(vec![2, 3, 0]));
@@ -205,26 +223,44 @@ fn deleted_messages_do_not_make_a_topic_large() {
 fn large_topics_and_the_oldest_messages_go_in_one_plan() {
     let mut shard = Stored::default();
     shard.publish_many("small", 340, 50_000);
-    (0..100).for_each(|_| shard.publish("busy", 1_000));
+    (0..100).for_each(|_| shard.publish("small.busy", 1_000));
     assert!(matches!(shard.plan(), Plan::Trim(trims) if trims.len() == 2));
     shard.trim();
 }
 
 #[test]
-fn protected_messages_are_not_counted_as_freed_and_leave_the_others_most_of_the_rest() {
-    let mut shard = Stored::default();
-    (0..150).for_each(|_| shard.publish("kept", 100_000));
-    shard.protect("kept");
-    shard.publish_many("other", 120, 10_000);
-    shard.trim();
-    assert_eq!(shard.retained("other").len(), 88);
+fn many_small_topics_of_one_prefix_do_not_push_out_older_messages_of_another() {
+    for (is_below_level_11, left) in [(false, 100), (true, 0)] {
+        let mut shard = Stored {
+            is_below_level_11,
+            ..Stored::default()
+        };
+        shard.publish_many("t.quiet", 100, 1_000);
+        shard.publish_many("t.noisy", 2_000, 20_000);
+        shard.trim();
+        assert_eq!(shard.retained("t.quiet").len(), left);
+    }
 }
 
 #[test]
-fn nothing_is_trimmed_if_the_protected_messages_alone_exceed_the_share() {
+fn protected_messages_are_not_counted_as_freed_and_leave_the_others_most_of_the_rest() {
     let mut shard = Stored::default();
-    shard.publish_many("other", 10, 1_000);
+    (0..100).for_each(|_| shard.publish("kept", 100_000));
+    shard.protect("kept");
+    shard.publish_many("other", 720, 10_000);
+    shard.trim();
+    assert_eq!(shard.retained("other").len(), 525);
+}
+
+#[test]
+fn the_others_keep_a_quarter_if_the_protected_messages_alone_exceed_the_share() {
+    let mut shard = Stored::default();
+    shard.publish_many("other", 400, 10_000);
     (0..161).for_each(|_| shard.publish("kept", 100_000));
     shard.protect("kept");
+    assert_eq!(shard.plan(), Plan::Rewrite(vec![]));
+    shard.publish("other.0", 10_000);
+    assert!(matches!(shard.plan(), Plan::Trim(trims) if trims[0].messages == 51));
+    shard.is_below_level_11 = true;
     assert_eq!(shard.plan(), Plan::Full);
 }

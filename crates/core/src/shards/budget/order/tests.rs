@@ -37,13 +37,11 @@ proptest! {
             let bytes = plain[key].bytes;
             stage(bytes, budget).map(|_| size_class(bytes))
         };
-        let mut wanted: Vec<u8> = wanted.into_iter().map(|(key, _)| *key).collect();
+        let wanted: Vec<u8> = wanted.into_iter().map(|(key, _)| *key).collect();
         prop_assert_eq!(order.first(budget), wanted.first());
         let first = wanted.first().and_then(group);
-        wanted.retain(|key| group(key) == first);
         let much = first.is_some();
         prop_assert_eq!(order.large(budget) > 0, much);
-        prop_assert_eq!(order.eviction_candidates(budget).copied().collect::<Vec<_>>(), wanted);
         let mut turns: Vec<_> = plain.iter().map(|(key, rank)| (rank.turn, key)).collect();
         turns.sort();
         prop_assert_eq!(order.first_turn(), turns.first().map(|(turn, _)| *turn));

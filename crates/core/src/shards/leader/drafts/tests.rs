@@ -62,7 +62,13 @@ fn drafts(works: impl IntoIterator<Item = (usize, u32)>) -> Drafts<Nth> {
     assert!(drafts.on_shard_ready().is_empty());
     for (nth, (bytes, timeout)) in works.into_iter().enumerate() {
         let work = work(nth as u64, bytes, timeout);
-        let decision = drafts.admit(work, Duration::ZERO, &GOOD, &world.shard);
+        let decision = drafts.admit(
+            work,
+            Duration::ZERO,
+            &GOOD,
+            &world.shard,
+            &mut Pools::default(),
+        );
         assert!(decision.is_none(), "{decision:?}");
     }
     drafts
@@ -196,7 +202,13 @@ fn a_timeout_is_definite_before_the_proposal_and_unknown_after() {
 fn drafts_queued_before_the_shard_is_ready_are_admitted_again() {
     let world = World::new();
     let mut drafts = Drafts::new(TERM, 64 << 20);
-    let early = drafts.admit(work(0, 1, 9_000), Duration::ZERO, &GOOD, &world.shard);
+    let early = drafts.admit(
+        work(0, 1, 9_000),
+        Duration::ZERO,
+        &GOOD,
+        &world.shard,
+        &mut Pools::default(),
+    );
     assert!(early.is_none() && close(&mut drafts, MS).is_none());
     let waited = drafts.on_shard_ready();
     assert_eq!(waited.len(), 1);
@@ -211,7 +223,7 @@ fn a_topic_that_became_ephemeral_waits_for_its_drafts_in_the_log() {
     let take = |drafts: &mut Drafts<Nth>, topic: &str, shard: &Shard| {
         let mut work = work(1, 1, 9_000);
         work.draft.topic = topic.parse().unwrap();
-        drafts.admit(work, Duration::ZERO, &GOOD, shard)
+        drafts.admit(work, Duration::ZERO, &GOOD, shard, &mut Pools::default())
     };
     world.rules("s.*", ephemeral());
     world.create("s.score", durable()).unwrap();
@@ -233,7 +245,13 @@ fn a_topic_that_became_ephemeral_waits_for_its_drafts_in_the_log() {
 fn a_removed_draft_blocks_no_others() {
     let mut world = World::new();
     let take = |drafts: &mut Drafts<Nth>, shard: &Shard| {
-        drafts.admit(work(9, 1, 9_000), Duration::ZERO, &GOOD, shard)
+        drafts.admit(
+            work(9, 1, 9_000),
+            Duration::ZERO,
+            &GOOD,
+            shard,
+            &mut Pools::default(),
+        )
     };
     // Drafts that time out before or after their proposal, or are taken back.
     let mut refused = Vec::new();
@@ -261,7 +279,13 @@ fn a_leader_that_cannot_serve_reports_the_reason() {
         let mut drafts = drafts([]);
         let mut work = work(0, 1, 9_000);
         work.ticket.held = held;
-        let decision = drafts.admit(work, Duration::ZERO, &standing, &world.shard);
+        let decision = drafts.admit(
+            work,
+            Duration::ZERO,
+            &standing,
+            &world.shard,
+            &mut Pools::default(),
+        );
         response_codes(decision)[0].1
     };
     let alone = Standing {
@@ -297,7 +321,7 @@ fn a_row_of_the_outbox_never_expires_but_needs_its_level_and_a_durable_topic() {
         let (mut world, mut work) = (World::at_level(level), work(0, 1, 9_000));
         world.rules("typing", ephemeral());
         work.draft = aged(u64::MAX, outbox_row(topic, 1, (1, 1)));
-        response_codes(drafts([]).admit(work, MS, &GOOD, &world.shard))
+        response_codes(drafts([]).admit(work, MS, &GOOD, &world.shard, &mut Pools::default()))
     };
     assert_eq!(admit(OUTBOUND, "news"), []);
     assert_eq!(admit(OUTBOUND - 1, "news"), [(0, Some(Code::NotReady))]);
@@ -323,7 +347,13 @@ fn a_draft_whose_rules_have_changed_is_proposed_after_the_new_rules() {
         drafts.want_rules(&wanted);
         assert!(
             drafts
-                .admit(work(0, 1, 9_000), MS, &GOOD, &world.shard)
+                .admit(
+                    work(0, 1, 9_000),
+                    MS,
+                    &GOOD,
+                    &world.shard,
+                    &mut Pools::default()
+                )
                 .is_none()
         );
         assert!(drafts.check_rules(&GOOD, &world.shard).is_empty());
@@ -342,7 +372,13 @@ fn a_shard_that_cannot_take_new_rules_refuses_only_the_drafts_that_they_concern(
     drafts.want_rules(&table(100, "news", retain(100_000)));
     assert!(
         drafts
-            .admit(work(0, 1, 9_000), MS, &GOOD, &world.shard)
+            .admit(
+                work(0, 1, 9_000),
+                MS,
+                &GOOD,
+                &world.shard,
+                &mut Pools::default()
+            )
             .is_none()
     );
     // Earlier changes arrive first, and no sweep settles them.
@@ -350,11 +386,15 @@ fn a_shard_that_cannot_take_new_rules_refuses_only_the_drafts_that_they_concern(
         world.apply(Command::SetRules(table(version, "other", retain(version))));
     }
     let waiting = drafts.check_rules(&GOOD, &world.shard).remove(0);
-    let decision = drafts.admit(waiting, MS, &GOOD, &world.shard);
+    let decision = drafts.admit(waiting, MS, &GOOD, &world.shard, &mut Pools::default());
     assert_eq!(response_codes(decision), [(0, Some(Code::NotReady))]);
 
     let mut unconcerned = work(1, 1, 9_000);
     unconcerned.draft.topic = crate::testing::topic("weather");
-    assert!(drafts.admit(unconcerned, MS, &GOOD, &world.shard).is_none());
+    assert!(
+        drafts
+            .admit(unconcerned, MS, &GOOD, &world.shard, &mut Pools::default())
+            .is_none()
+    );
     assert!(close(&mut drafts, MS).is_some());
 }

@@ -179,20 +179,23 @@ fn a_publish_creates_no_topic_if_creation_is_explicit() {
 }
 
 #[test]
-fn the_topic_limit_is_the_share_of_this_shard() {
-    let mut world = World::new();
-    world.apply(Command::SetRules(at_most(u64::from(SHARDS) * 8)));
-    (0..9).for_each(|n| {
-        world.publish(&format!("t{n}"));
-    });
-    assert_eq!(
-        world.place(draft("more", "a")),
-        refused(Code::LimitExceeded)
-    );
-    let created = world.create("more", RuleLayer::default());
-    assert_eq!(created, Err(Code::LimitExceeded.into()));
-    world.delete("t0").unwrap();
-    world.publish("more");
+fn the_topic_limit_is_the_share_of_this_shard_and_from_level_11_its_reserve() {
+    use crate::level::FAIR_POOLS;
+    for (level, topics) in [(FAIR_POOLS - 1, 9), (FAIR_POOLS, 13)] {
+        let mut world = World::at_level(level);
+        world.apply(Command::SetRules(at_most(u64::from(SHARDS) * 8)));
+        (0..topics).for_each(|n| {
+            world.publish(&format!("t{n}"));
+        });
+        assert_eq!(
+            world.place(draft("more", "a")),
+            refused(Code::LimitExceeded)
+        );
+        let created = world.create("more", RuleLayer::default());
+        assert_eq!(created, Err(Code::LimitExceeded.into()));
+        world.delete("t0").unwrap();
+        world.publish("more");
+    }
 }
 
 #[test]

@@ -1,0 +1,91 @@
+//! Keeps the pools of a leadership current: their shares, and who holds the shard's topics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::budget;
+use fanfare_core::fair::Usage;
+use fanfare_core::leader::Bytes;
+use fanfare_core::name::TopicName;
+use fanfare_host::within;
+
+use super::Leadership;
+use crate::archive::Fault;
+
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Leadership {
+    /// Updates the pools for as long as the leadership lasts.
+    pub(crate) async fn run_pools(self: Arc<Self>) {
+        let updates = async {
+            let (mut version, mut views) = (None, self.deps.view.clone());
+            loop {
+                let view = self.deps.view();
+                if version.replace(view.version) != Some(view.version) {
+                    let default = self.deps.options.history_budget;
+                    self.pools.lock().set_shares(Bytes {
+                        disk: budget::disk_share(&view, self.shard),
+                        ephemeral: budget::led_share(&view, self.shard, self.deps.node, default),
+                    });
+                }
+                drop(view);
+                if let Err(fault) = self.update_pools().await {
+                    tracing::debug!(shard = %self.shard, %fault, "the topics could not be sampled");
+                }
+                let has_changed = async {
+                    if views.changed().await.is_err() {
+                        std::future::pending::<()>().await;
+                    }
+                };
+                within(&*self.clock, UPDATE_INTERVAL, has_changed).await;
+            }
+        };
+        self.over.run_until_cancelled(updates).await;
+    }
+
+    async fn update_pools(&self) -> Result<(), Fault> {
+        let wanted = {
+            // Under the lock, a flush cannot hide messages from both the buffer and the files.
+            let shard = self.replica.read();
+            let stored = self.replica.archive.tables().bytes() + shard.buffer_bytes();
+            let mut pools = self.pools.lock();
+            pools.protected.cap(stored);
+            pools.wanted_topic_sample(&shard)
+        };
+        if let Some(interval) = wanted {
+            let sample = self.sample_topics(interval).await?;
+            let shard = self.replica.read();
+            self.pools.lock().record_topics(&shard, &sample, interval);
+        }
+        Ok(())
+    }
+
+    /// Returns one in `interval` of the shard's topics.
+    async fn sample_topics(&self, interval: u64) -> Result<Vec<TopicName>, Fault> {
+        let (mut sample, mut visited, mut after) = (Vec::new(), 0_u64, None);
+        loop {
+            let scan = self.replica.scan(None, after.as_ref(), |_, name, _| {
+                visited += 1;
+                if visited.is_multiple_of(interval) {
+                    sample.push(name.clone());
+                }
+            });
+            (after, _) = scan.await?;
+            if after.is_none() {
+                return Ok(sample);
+            }
+        }
+    }
+
+    /// Describes the pools for the operator. The caller must not have locked the shard.
+    pub(crate) fn pool_usage(&self) -> Vec<Usage> {
+        let (now, ephemeral) = (self.deps.now(), self.ledger.total());
+        let shard = self.replica.read();
+        let mut disk = self.replica.archive.tables().bytes();
+        if shard.is_paged() {
+            disk += shard.bytes();
+        }
+        let mut pools = self.pools.lock();
+        pools.usage(now, &shard, Bytes { disk, ephemeral })
+    }
+}

@@ -1,0 +1,80 @@
+//! Decides which ephemeral streams lose messages when their shard exceeds its share of memory.
+
+use std::collections::BTreeMap;
+
+use crate::fair::{Piece, Planner, Reach, Tenants};
+use crate::name::TopicName;
+
+#[cfg(test)]
+mod tests;
+
+/// What one stream retains.
+#[derive(Clone, Debug)]
+pub struct Held {
+    pub topic: TopicName,
+    pub bytes: u64,
+    /// It is lower for a stream whose oldest message has been its oldest for longer.
+    pub turn: u64,
+}
+
+/// The result of [`choose_trims`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trims {
+    /// The bytes that each topic drops, the lowest turn first.
+    pub topics: Vec<(TopicName, u64)>,
+    /// The prefix that fills the share, if there is one.
+    pub heaviest: Option<String>,
+}
+
+/// The index of a stream, and the bytes that it drops.
+type Mark = (usize, u64);
+
+/// Chooses how to free about `bytes` from streams that are sorted by topic.
+pub fn choose_trims(streams: &[Held], bytes: u64, share: u64, tenants: &Tenants) -> Trims {
+    let mut planner: Planner<Mark> = Planner::new(share, tenants.clone());
+    for (at, stream) in streams.iter().enumerate() {
+        planner.begin_topic(&stream.topic);
+        // The sizes of its messages are not known here, so it is divided evenly.
+        let mut added = 0;
+        while added < stream.bytes {
+            let piece = planner.step_bytes().clamp(1, stream.bytes - added);
+            added += piece;
+            planner.add(Piece {
+                age: stream.turn,
+                bytes: piece,
+                messages: 0,
+                mark: Some((at, added)),
+            });
+        }
+    }
+    let plan = planner.finish();
+    let mut dropped: BTreeMap<(u64, usize), u64> = BTreeMap::new();
+    for cut in plan.cuts(bytes, bytes) {
+        let (prefix, below) = match cut.reach {
+            Reach::Topic {
+                through: (at, size),
+                ..
+            } => {
+                dropped.insert((streams[at].turn, at), size);
+                continue;
+            }
+            Reach::Prefix { prefix, below } => (prefix, below),
+            Reach::All { below } => (String::new(), below),
+        };
+        let first = streams.partition_point(|stream| stream.topic.as_str() < prefix.as_str());
+        for (at, stream) in streams.iter().enumerate().skip(first) {
+            let name = stream.topic.as_str();
+            if !name.starts_with(&prefix) {
+                break;
+            }
+            if stream.turn < below && (prefix.is_empty() || tenants.is_under(name, &prefix)) {
+                dropped.insert((stream.turn, at), stream.bytes);
+            }
+        }
+    }
+    let named = |((_, at), size): ((u64, usize), u64)| (streams[at].topic.clone(), size);
+    Trims {
+        topics: dropped.into_iter().map(named).collect(),
+        heaviest: plan.heaviest(),
+    }
+}

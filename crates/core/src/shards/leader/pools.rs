@@ -1,0 +1,151 @@
+//! The pools that the topics of a shard share, as its leader sees them: which drafts they admit (I2),
+//! and what the operator is told.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::protected::Protected;
+use super::refusals;
+use crate::fair::{Crowded, Fill, Pool, Reserve, Tenants, Usage};
+use crate::level::FAIR_POOLS;
+use crate::message::Draft;
+use crate::name::TopicName;
+use crate::receipt::Refusal;
+use crate::shard::Shard;
+
+#[cfg(test)]
+mod tests;
+
+/// A shard at its limit of topics is judged by about this many of them.
+const SAMPLED_TOPICS: u64 = 4_096;
+
+/// The drafts that are admitted and not yet answered.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ahead {
+    pub(super) drafts: u64,
+    /// Those of the same topic.
+    pub(super) of_topic: u64,
+}
+
+/// An amount for each of the pools that trim.
+#[derive(Clone, Copy, Debug)]
+pub struct Bytes {
+    pub disk: u64,
+    pub ephemeral: u64,
+}
+
+/// The pools of one leadership. Those that depend on a share admit everything until it is set.
+#[derive(Debug, Default)]
+pub struct Pools {
+    pub protected: Protected,
+    tenants: Tenants,
+    topics: Reserve,
+    keys: Reserve,
+    ephemeral_share: Option<u64>,
+    /// The time of each pool's last trim, and the prefix that filled it then.
+    trims: BTreeMap<Pool, (Duration, Option<String>)>,
+}
+
+impl Pools {
+    pub fn tenants(&self) -> &Tenants {
+        &self.tenants
+    }
+
+    pub fn set_tenants(&mut self, tenants: Tenants) {
+        self.tenants = tenants;
+        self.protected.invalidate();
+        self.topics.invalidate();
+        self.keys.invalidate();
+    }
+
+    pub fn set_shares(&mut self, shares: Bytes) {
+        self.protected.set_share(shares.disk);
+        self.ephemeral_share = Some(shares.ephemeral);
+    }
+
+    /// Decides whether a durable draft may be proposed. A refusal during apply would come too late to
+    /// stop the later drafts of its publisher.
+    pub(super) fn admit(
+        &mut self,
+        draft: &Draft,
+        ahead: Ahead,
+        shard: &Shard,
+    ) -> Result<(), Refusal> {
+        match self.take_room(draft, ahead, shard) {
+            // The retry of a stored publish stays a duplicate.
+            Err(_) if shard.has_key(draft) => Ok(()),
+            result => result.map_err(|refusal| refusal.topic(draft.topic.clone())),
+        }
+    }
+
+    fn take_room(&mut self, draft: &Draft, ahead: Ahead, shard: &Shard) -> Result<(), Refusal> {
+        let adds_key = draft.key.is_some() && draft.outbox_row().is_none();
+        let (topic, topics, mut keys) = (&draft.topic, shard.topic_fill(), shard.key_fill());
+        keys.used += ahead.drafts;
+        if shard.level() < FAIR_POOLS {
+            if adds_key && keys.is_at_limit() {
+                return Err(refusals::keys_full(&Crowded::default()));
+            }
+            return Ok(());
+        }
+        if topics.is_at_limit() && ahead.of_topic == 0 && shard.would_create(topic) {
+            let admitted = self.topics.admit(topic.as_str(), 1, topics);
+            admitted.map_err(|crowded| refusals::topics_full(&crowded))?;
+        }
+        if adds_key {
+            self.keys
+                .refresh(keys, &self.tenants, || shard.key_holders());
+            let admitted = self.keys.admit(topic.as_str(), 1, keys);
+            admitted.map_err(|crowded| refusals::keys_full(&crowded))?;
+        }
+        if let Some(bytes) = shard.protected_growth(draft, ahead.of_topic) {
+            let admitted = self.protected.admit(topic, bytes, &self.tenants);
+            admitted.map_err(|crowded| refusals::protected_full(&crowded))?;
+        }
+        Ok(())
+    }
+
+    /// Returns `Some(n)` if [`Self::record_topics`] needs every nth of the shard's topics.
+    pub fn wanted_topic_sample(&self, shard: &Shard) -> Option<u64> {
+        let fill = shard.topic_fill();
+        let interval = (fill.used / SAMPLED_TOPICS).max(1);
+        self.topics.is_outdated(fill).then_some(interval)
+    }
+
+    /// Takes a sample of one in `interval` topics, in name order.
+    pub fn record_topics(&mut self, shard: &Shard, sample: &[TopicName], interval: u64) {
+        let holders = || sample.iter().map(|name| (name.as_str(), interval));
+        self.topics
+            .refresh(shard.topic_fill(), &self.tenants, holders);
+    }
+
+    /// Records that a pool has been trimmed while `heaviest` filled it.
+    pub fn record_trim(&mut self, pool: Pool, now: Duration, heaviest: Option<String>) {
+        self.trims.insert(pool, (now, heaviest));
+    }
+
+    /// Describes all pools. `stored` is what those that trim hold now.
+    pub fn usage(&mut self, now: Duration, shard: &Shard, stored: Bytes) -> Vec<Usage> {
+        let keys = shard.key_fill();
+        self.keys
+            .refresh(keys, &self.tenants, || shard.key_holders());
+        let protected = self.protected.usage(&self.tenants);
+        let trimming = |pool: Pool, used: u64, limit: u64| {
+            let last = self.trims.get(&pool);
+            Usage {
+                pool,
+                fill: Fill { used, limit },
+                prefix: last.and_then(|(_, prefix)| prefix.clone()),
+                trimmed_ago: last.map(|(at, _)| now.saturating_sub(*at)),
+            }
+        };
+        let ephemeral_share = self.ephemeral_share.unwrap_or(u64::MAX);
+        vec![
+            trimming(Pool::Disk, stored.disk, self.protected.share()),
+            trimming(Pool::Ephemeral, stored.ephemeral, ephemeral_share),
+            protected,
+            self.topics.usage(Pool::Topics, shard.topic_fill()),
+            self.keys.usage(Pool::Keys, keys),
+        ]
+    }
+}

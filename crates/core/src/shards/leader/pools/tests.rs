@@ -1,0 +1,151 @@
+//! Tests that flood each refusing pool of a shard under one prefix.
+
+use super::*;
+use crate::budget::disk::Contents;
+use crate::code::Code;
+use crate::rule::PatternRules;
+use crate::shard::Command;
+use crate::shard::tests::{SHARDS, World, at_most};
+use crate::testing::{draft, keyed};
+
+const SHARE: u64 = 1 << 20;
+
+struct Leader {
+    world: World,
+    pools: Pools,
+}
+
+impl Leader {
+    fn new(world: World) -> Self {
+        let mut pools = Pools::default();
+        let (disk, ephemeral) = (SHARE, SHARE);
+        pools.set_shares(Bytes { disk, ephemeral });
+        Self { world, pools }
+    }
+
+    fn with_keys(limit: usize, level: u32) -> Self {
+        let mut world = World::at_level(level);
+        world.shard = std::mem::take(&mut world.shard).with_keys(limit);
+        Self::new(world)
+    }
+
+    fn with_retain_last() -> Self {
+        let (mut world, mut rules) = (World::new(), PatternRules::default());
+        rules.retain_last = Some(1);
+        world.rules("t.*.metric.*", rules);
+        Self::new(world)
+    }
+
+    fn admit(&mut self, draft: &Draft) -> Result<(), Refusal> {
+        let (drafts, of_topic) = (0, 0);
+        let ahead = Ahead { drafts, of_topic };
+        self.pools.admit(draft, ahead, &self.world.shard)
+    }
+
+    fn publish(&mut self, draft: Draft) -> Result<(), Refusal> {
+        let shard = &self.world.shard;
+        if let Some(interval) = self.pools.wanted_topic_sample(shard) {
+            let mut names = Vec::new();
+            let visit = |name: &TopicName, _: &_| names.push(name.clone());
+            shard.scan((None, None), Vec::new(), usize::MAX, visit);
+            self.pools.record_topics(shard, &names, interval);
+        }
+        self.admit(&draft)?;
+        self.world.store(draft);
+        Ok(())
+    }
+
+    /// Publishes until a draft is refused. Returns the number of stored ones, and the refusal.
+    fn flood(&mut self, nth: impl Fn(u64) -> Draft) -> (u64, Refusal) {
+        let refused = (0..100_000).find_map(|n| Some((n, self.publish(nth(n)).err()?)));
+        refused.unwrap()
+    }
+
+    fn named(&mut self, pool: Pool) -> Option<String> {
+        let (disk, ephemeral) = (0, 0);
+        let stored = Bytes { disk, ephemeral };
+        let all = self.pools.usage(Duration::ZERO, &self.world.shard, stored);
+        all.into_iter().find(|one| one.pool == pool)?.prefix
+    }
+}
+
+#[test]
+fn a_flood_of_topics_is_refused_before_its_neighbour() {
+    let mut world = World::new();
+    // The limit is this and an eighth.
+    world.apply(Command::SetRules(at_most(u64::from(SHARDS) * 64)));
+    let mut leader = Leader::new(world);
+    let (stored, refusal) = leader.flood(|n| draft(&format!("t.noisy.{n}"), "x"));
+    assert_eq!((stored, refusal.code), (90, Code::LimitExceeded));
+    assert!(refusal.detail.contains("`t.noisy`"), "{}", refusal.detail);
+    assert_eq!(leader.named(Pool::Topics).as_deref(), Some("t.noisy"));
+    leader.publish(draft("t.noisy.0", "again")).unwrap();
+    let (stored, _) = leader.flood(|n| draft(&format!("t.quiet.{n}"), "x"));
+    assert_eq!(stored, 9);
+}
+
+#[test]
+fn a_flood_of_keys_is_refused_before_its_neighbour_and_its_retries_are_not() {
+    // One in two keys is sampled.
+    const LIMIT: u64 = 16_384;
+    let mut leader = Leader::with_keys(LIMIT as usize, FAIR_POOLS);
+    let noisy = |n: u64| keyed(&format!("t.noisy.{}", n % 50), "x", n.to_string());
+    let (stored, refusal) = leader.flood(noisy);
+    assert_eq!((stored, refusal.code), (LIMIT / 4 * 5, Code::Overloaded));
+    assert_eq!(leader.named(Pool::Keys).as_deref(), Some("t.noisy"));
+    assert_eq!(leader.admit(&noisy(7)), Ok(()));
+    let (stored, _) = leader.flood(|n| keyed("t.quiet.chat", "x", n.to_string()));
+    assert_eq!(stored, LIMIT / 8);
+
+    leader.world.later(3_600_000).apply(Command::Tick);
+    assert_eq!(leader.world.shard.key_holders().count(), 0);
+}
+
+#[test]
+fn below_level_11_keys_have_no_reserve() {
+    let mut leader = Leader::with_keys(80, FAIR_POOLS - 1);
+    let (stored, _) = leader.flood(|n| keyed("t.noisy.log", "x", n.to_string()));
+    assert_eq!(stored, 80);
+    assert!(leader.admit(&keyed("news", "x", "new")).is_err());
+}
+
+fn metric(tenant: &str, nth: u64, bytes: usize) -> Draft {
+    draft(&format!("t.{tenant}.metric.{nth}"), vec![b'x'; bytes])
+}
+
+#[test]
+fn a_protected_flood_is_refused_before_any_count_and_only_where_it_grows() {
+    let mut leader = Leader::with_retain_last();
+    leader.publish(draft("t.noisy.chat", "hi")).unwrap();
+    let (stored, refusal) = leader.flood(|n| metric("noisy", n, 10_000));
+    // It is under three heavy prefixes, so it gets an eighth more than the share.
+    assert!((114..=116).contains(&stored), "{stored}");
+    assert_eq!(refusal.code, Code::StorageFull);
+    let named = leader.named(Pool::Protected);
+    assert_eq!(named.as_deref(), Some("t.noisy.metric"));
+    assert!(leader.admit(&metric("noisy", 0, 10_001)).is_err());
+    leader.publish(metric("noisy", 0, 10_000)).unwrap();
+    leader.publish(draft("t.noisy.chat", "hi")).unwrap();
+    leader.publish(metric("quiet", 0, 10_000)).unwrap();
+}
+
+#[test]
+fn a_count_replaces_the_estimate_except_for_what_was_admitted_meanwhile() {
+    let mut leader = Leader::with_retain_last();
+    let publish = |leader: &mut Leader, all: std::ops::Range<u64>| {
+        all.for_each(|n| leader.publish(metric("noisy", n, 10_000)).unwrap());
+    };
+    publish(&mut leader, 0..80);
+    assert!(!leader.pools.protected.wants_count());
+    publish(&mut leader, 80..95);
+    assert!(leader.pools.protected.wants_count());
+
+    // The count finds that they have been deleted.
+    let admitted = leader.pools.protected.admitted();
+    publish(&mut leader, 95..105);
+    let nothing = Contents::default();
+    leader.pools.protected.record_count(&nothing, admitted);
+    assert!(!leader.pools.protected.wants_count());
+    let (stored, _) = leader.flood(|n| metric("noisy", 105 + n, 10_000));
+    assert!((104..=106).contains(&stored), "{stored}");
+}

@@ -1,0 +1,104 @@
+//! The limits of a shard's topics and keys, and what a draft would add to its pools.
+//!
+//! Applying enforces only the end of each reserve. Who may use a reserve depends on samples, which
+//! differ between replicas, so the leader decides that before it proposes a draft.
+
+use super::Shard;
+use crate::dedup::KeyHash;
+use crate::fair::{Fill, Reserve};
+use crate::level::FAIR_POOLS;
+use crate::message::Draft;
+use crate::name::TopicName;
+use crate::rule::CreatePolicy;
+
+/// About the bytes that a row takes in a file, without its name.
+const FILED_ROW_BYTES: u64 = 96;
+
+impl Shard {
+    /// Returns this shard's topic limit: its share of `max_topics` plus an eighth, because names do
+    /// not hash evenly.
+    pub(super) fn max_topics(&self) -> usize {
+        let all = match self.row.rules.max_topics {
+            0 if self.is_paged() => 50_000_000,
+            0 => 1_000_000,
+            set => set,
+        };
+        let share = all.div_ceil(u64::from(self.shards.max(1)));
+        usize::try_from(share.saturating_add(share.div_ceil(8))).unwrap_or(usize::MAX)
+    }
+
+    pub(crate) fn topic_fill(&self) -> Fill {
+        Fill {
+            used: self.topic_count() as u64,
+            limit: self.max_topics() as u64,
+        }
+    }
+
+    pub(crate) fn key_fill(&self) -> Fill {
+        Fill {
+            used: self.dedup.len() as u64,
+            limit: self.dedup.limit() as u64,
+        }
+    }
+
+    /// Returns true if applying may add one more to a pool.
+    pub(super) fn may_hold(&self, fill: Fill) -> bool {
+        !fill.is_at_limit()
+            || (self.row.level >= FAIR_POOLS && fill.used < Reserve::ceiling(fill.limit))
+    }
+
+    /// Returns a sample of the topics that have keys, with the number of keys that each stands for.
+    pub(crate) fn key_holders(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.dedup.holders()
+    }
+
+    /// Returns true if the draft's key is stored, so that the draft would add nothing.
+    pub(crate) fn has_key(&self, draft: &Draft) -> bool {
+        let known = draft.key.as_ref().zip(self.topics.get(&draft.topic));
+        known.is_some_and(|(key, topic)| {
+            let epoch = topic.history().head().epoch;
+            let hash = KeyHash::new(&self.row.secret, &draft.topic, epoch, key);
+            self.dedup.contains(hash)
+        })
+    }
+
+    /// Returns true if a publish would create a topic that has not existed before.
+    pub(crate) fn would_create(&self, name: &TopicName) -> bool {
+        self.row.rules.create != CreatePolicy::Explicit && self.find(name).is_none()
+    }
+
+    /// Estimates the protected bytes that a draft adds after `pending` others of its topic. Returns
+    /// `None` if it adds none for certain.
+    pub(crate) fn protected_growth(&self, draft: &Draft, pending: u64) -> Option<u64> {
+        let (name, topic) = (&draft.topic, self.topics.get(&draft.topic));
+        let adds_row = topic.is_none() && pending == 0 && self.would_create(name);
+        let row = adds_row.then(|| FILED_ROW_BYTES + name.as_str().len() as u64);
+        let retain_last = self.row.rules.retain_last(name);
+        if retain_last == 0 {
+            return row;
+        }
+        let (mut kept, mut newest_cost) = (pending, 0);
+        if let Some(topic) = topic
+            && let Some(extent) = topic.extent()
+        {
+            let first = extent.cuts.kept_from.max(extent.cuts.offset.next());
+            let stored = topic
+                .history()
+                .head()
+                .offset
+                .next()
+                .0
+                .saturating_sub(first.0);
+            if stored > 0 {
+                kept += stored;
+                newest_cost = extent.bytes.saturating_sub(extent.newest.bytes_before);
+            }
+        }
+        let cost = draft.content.cost();
+        if kept < retain_last {
+            return Some(row.unwrap_or(0) + cost);
+        }
+        // The draft releases the oldest protected message, but the row knows only the newest's size.
+        (retain_last > 1 || cost > newest_cost).then(|| cost.saturating_sub(newest_cost))
+    }
+}

@@ -1,0 +1,139 @@
+//! The metrics and remarks of the pools that topics share. Only the remarks name a prefix.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fanfare_core::fair::{Pool, Usage};
+use fanfare_core::id::ShardId;
+use fanfare_host::Gauge;
+use parking_lot::Mutex;
+
+use super::{Row, Value, metric_rows};
+use crate::remarks::{Remarks, TRIM_REMARK_TIME};
+
+/// The number of prefixes that a remark names.
+const MAX_PREFIXES: usize = 3;
+
+#[derive(Debug, Default)]
+pub(crate) struct PoolGauges {
+    /// For each pool, the largest fraction of its limit that a shard uses.
+    ratios: Mutex<BTreeMap<Pool, f64>>,
+    full_shards: Gauge,
+    /// The prefix that filled a pool at its last trim, and when that stops being reported. It outlasts
+    /// a change of leader.
+    trims: Mutex<BTreeMap<(Pool, ShardId), (String, Duration)>>,
+}
+
+/// Returns true for protected bytes that have reached their shard's share.
+pub(super) fn is_history_full(usage: &Usage) -> bool {
+    usage.pool == Pool::Protected && usage.fill.is_at_limit()
+}
+
+impl PoolGauges {
+    /// Reports the pools of the shards led here, whether or not anybody publishes to them.
+    pub(crate) fn update<'a>(
+        &self,
+        now: Duration,
+        shards: impl Iterator<Item = (ShardId, &'a [Usage])>,
+        remarks: &Remarks,
+    ) {
+        let mut ratios: BTreeMap<Pool, f64> = BTreeMap::new();
+        // For each pool, the prefix of each shard that is reported.
+        let mut reported: BTreeMap<Pool, Vec<Option<String>>> = BTreeMap::new();
+        let (mut trims, mut full_shards) = (self.trims.lock(), 0);
+        for (shard, pools) in shards {
+            for usage in pools {
+                let ratio = ratios.entry(usage.pool).or_default();
+                *ratio = ratio.max(usage.fill.used as f64 / usage.fill.limit.max(1) as f64);
+                full_shards += u64::from(is_history_full(usage));
+                if let (Some(ago), Some(prefix)) = (usage.trimmed_ago, &usage.prefix) {
+                    let until = (now + TRIM_REMARK_TIME).saturating_sub(ago);
+                    trims.insert((usage.pool, shard), (prefix.clone(), until));
+                } else if usage.fill.is_at_limit() && !usage.pool.trims() {
+                    reported
+                        .entry(usage.pool)
+                        .or_default()
+                        .push(usage.prefix.clone());
+                }
+            }
+        }
+        trims.retain(|_, (_, until)| now < *until);
+        for ((pool, _), (prefix, _)) in &*trims {
+            reported
+                .entry(*pool)
+                .or_default()
+                .push(Some(prefix.clone()));
+        }
+        let keyed = |(pool, prefixes): (&Pool, &Vec<Option<String>>)| {
+            (pool.as_str().to_owned(), remark(*pool, prefixes))
+        };
+        for remark in remarks.replace_all("pool ", reported.iter().map(keyed).collect()) {
+            tracing::warn!("{remark}");
+        }
+        self.full_shards.set(full_shards);
+        *self.ratios.lock() = ratios;
+    }
+
+    pub(super) fn rows(&self) -> Vec<Row> {
+        let labelled = |(pool, ratio): (&Pool, &f64)| (pool.as_str(), *ratio);
+        metric_rows! {
+            self.ratios.lock().iter().map(labelled).collect() => ByPool "pool_used_ratio",
+                "Fraction of a pool's limit that is in use, in the shard led here that uses the most";
+            self.full_shards.get() => Gauge "history_full_shards",
+                "Shards led here whose topics and messages under `retain_last` exceed their share";
+        }
+    }
+}
+
+/// Describes a pool that is full in as many shards as there are `prefixes`.
+fn remark(pool: Pool, prefixes: &[Option<String>]) -> String {
+    let (shards, under) = (prefixes.len(), mostly_under(prefixes));
+    match pool {
+        Pool::Disk => format!(
+            "in {shards} of its shards, messages{under} have filled the share of `history.disk`, \
+             and caused a trim within the last hour. If that is a flood, find its publisher with \
+             `fanfare clients`"
+        ),
+        Pool::Ephemeral => format!(
+            "in {shards} of its shards, ephemeral messages{under} have filled the share of \
+             `history.budget`, and caused a trim within the last hour. If that is a flood, find its \
+             publisher with `fanfare clients`"
+        ),
+        Pool::Protected => format!(
+            "in {shards} of its shards, topics and what `retain_last` keeps{under} exceed the share \
+             of `history.disk`. Such a shard refuses durable messages that add to them with \
+             `storage_full`, those of the fullest prefix first. Raise `history.disk` on all nodes, \
+             lower `retain_last`, or delete topics"
+        ),
+        Pool::Topics => format!(
+            "in {shards} of its shards, topics{under} have reached their limit. Such a shard refuses \
+             new ones with `limit_exceeded`, those of the fullest prefix first. Delete topics, or \
+             lower their `forget_after`"
+        ),
+        Pool::Keys => format!(
+            "in {shards} of its shards, idempotency keys{under} have reached their limit. Such a \
+             shard refuses new ones with `overloaded`, those of the fullest prefix first. Lower \
+             `dedup_age`, or find the publisher with `fanfare clients`"
+        ),
+    }
+}
+
+/// Names the prefixes that fill the most shards, or returns nothing if no shard has one.
+fn mostly_under(prefixes: &[Option<String>]) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for prefix in prefixes.iter().flatten() {
+        *counts.entry(prefix.as_str()).or_default() += 1;
+    }
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by_key(|(_, shards)| Reverse(*shards));
+    let named = counts.iter().take(MAX_PREFIXES);
+    let named: Vec<String> = named.map(|(prefix, _)| format!("`{prefix}`")).collect();
+    if named.is_empty() {
+        return String::new();
+    }
+    format!(" (above all under {})", named.join(", "))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,54 @@
+use std::sync::Arc;
+
+use fanfare_core::fair::Fill;
+
+use super::*;
+use crate::metrics::{Exposition, Metrics};
+
+fn usage(pool: Pool, used: u64, prefix: &str) -> Usage {
+    Usage {
+        pool,
+        fill: Fill { used, limit: 100 },
+        prefix: Some(prefix.to_owned()),
+        trimmed_ago: None,
+    }
+}
+
+/// Reports one pool for each shard, and returns the remarks.
+fn report(metrics: &Metrics, minute: u64, shards: &[Usage]) -> String {
+    let numbered = (0..).map(ShardId).zip(shards.chunks(1));
+    let now = Duration::from_secs(minute * 60);
+    metrics.pools.update(now, numbered, &metrics.remarks);
+    metrics.remarks.get(|_| true).concat()
+}
+
+#[test]
+fn a_full_pool_is_reported_with_its_prefixes_until_it_has_room() {
+    let metrics = Arc::new(Metrics::default());
+    let shards = [
+        (125, "t.noisy"),
+        (100, "log"),
+        (110, "t.noisy"),
+        (9, "news"),
+    ];
+    let shards = shards.map(|(used, prefix)| usage(Pool::Protected, used, prefix));
+    let remark = report(&metrics, 0, &shards);
+    assert!(remark.starts_with("in 3 of its shards"), "{remark}");
+    assert!(remark.contains("under `t.noisy`, `log`)"), "{remark}");
+    let scrape = Exposition::new(Arc::clone(&metrics)).text();
+    assert!(scrape.contains("fanfare_pool_used_ratio{pool=\"protected\"} 1.25\n"));
+    assert!(scrape.contains("fanfare_history_full_shards 3\n") && !scrape.contains("noisy"));
+    assert_eq!(report(&metrics, 0, &shards[3..]), "");
+}
+
+#[test]
+fn a_trim_is_reported_for_an_hour_even_if_its_shard_is_led_elsewhere() {
+    let metrics = Metrics::default();
+    let trimmed = Usage {
+        trimmed_ago: Some(Duration::from_secs(600)),
+        ..usage(Pool::Disk, 90, "t.noisy")
+    };
+    assert!(report(&metrics, 10, &[trimmed]).contains("`t.noisy`"));
+    assert!(report(&metrics, 59, &[]).contains("`t.noisy`"));
+    assert_eq!(report(&metrics, 60, &[]), "");
+}
