@@ -6,6 +6,7 @@ mod damage;
 mod disks;
 mod erasure;
 pub mod files;
+mod floods;
 mod inboxes;
 mod limits;
 mod rows;
