@@ -176,7 +176,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "shards led by {{ $labels.instance }} refuse all durable messages"
+          summary: "shards led by {{ $labels.instance }} refuse messages that add to what they must keep"
           description: "What `retain_last` keeps exceeds their share of `history.disk`. The volume itself may have room."
           do: "Raise `history.disk` on all nodes, lower `retain_last`, or delete topics."
           section: "Requests are refused"

@@ -331,7 +331,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "shards led by n1 refuse all durable messages"
+              summary: "shards led by n1 refuse messages that add to what they must keep"
               description: "What `retain_last` keeps exceeds their share of `history.disk`. The volume itself may have room."
               do: "Raise `history.disk` on all nodes, lower `retain_last`, or delete topics."
               section: "Requests are refused"
