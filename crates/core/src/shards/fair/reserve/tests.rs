@@ -15,6 +15,8 @@ struct Held {
     names: VecDeque<TopicName>,
     reserve: Reserve,
     tenants: Tenants,
+    /// For each name in a random sample of the holders, this many others are left out.
+    unsampled: u64,
     searches: u64,
 }
 
@@ -30,7 +32,9 @@ impl Held {
         let fill = self.fill();
         self.reserve.refresh(fill, &self.tenants, || {
             self.searches += 1;
-            self.names.iter().map(|name| (name.as_str(), 1))
+            let (mut dice, interval) = (Dice(self.searches), self.unsampled + 1);
+            let sample = self.names.iter().filter(move |_| dice.below(interval) == 0);
+            sample.map(move |name| (name.as_str(), interval))
         });
         self.reserve.admit(name.as_str(), 1, fill)?;
         self.names.push_back(name);
@@ -48,6 +52,7 @@ impl Held {
 fn after_any_flood_the_others_can_grow_by_an_eighth() {
     for seed in 0..24 {
         let (mut pool, mut dice) = (Held::default(), Dice(seed));
+        pool.unsampled = dice.pick(&[0, 3]);
         // Even with that eighth, no branch of theirs is heavy.
         let width = dice.pick(&[1, 40]);
         for _ in 0..LIMIT / 8 {
