@@ -84,7 +84,11 @@ pub(crate) fn fitting(
             let spares_others = has_all_copies || budget.of(node) < usual;
             let other = largest.get(&node.id).filter(|_| spares_others);
             let mut sizes = std::iter::once(&own).chain(other);
-            if let Some((bytes, shard)) = sizes.find(|(bytes, _)| share < *bytes) {
+            // Protected bytes can keep a shard above its share, and an equal share trims no more.
+            let is_lower =
+                |shard| budget != Budget::Disk || share < budget::disk_share(view, shard);
+            let would_trim = |(bytes, shard): &&(u64, ShardId)| share < *bytes && is_lower(*shard);
+            if let Some((bytes, shard)) = sizes.find(would_trim) {
                 warning.get_or_insert_with(|| {
                     format!(
                         "shard {} cannot move to {}: shard {shard} has {} MiB of history, and its \

@@ -172,6 +172,17 @@ fn only_a_missing_copy_may_take_the_share_that_a_larger_shard_needs() {
 }
 
 #[test]
+fn a_shard_above_its_share_moves_where_that_share_does_not_fall() {
+    let mut view = cluster(3, 8);
+    join(&mut view, "new");
+    (view.nodes.values_mut()).for_each(|node| node.history_disk = 64 << 20);
+    let mut reports = settled(&view);
+    (reports.iter_mut()).for_each(|report| report.bytes = 14 << 20);
+    let (rows, warning) = fitting(&view, placement::plan(&view, &NONE), &reports, &NONE);
+    assert_eq!((moving(&view, &rows).len(), warning), (6, None));
+}
+
+#[test]
 fn below_level_9_a_node_gets_only_as_many_shards_as_its_memory_holds() {
     let mut view = cluster(3, 8);
     join(&mut view, "new");
