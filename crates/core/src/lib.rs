@@ -17,7 +17,7 @@ pub mod testing;
 pub use edge::*;
 pub use fanfare_types::{
     address, code, cursor, fence, gap, hook, id, injected, level, limit, message, name, network,
-    outbound, pace, position, push, receipt, rule, rule_change, secret, seek,
+    outbound, pace, position, push, quota, receipt, rule, rule_change, secret, seek,
 };
 pub use metadata::*;
 pub use shards::*;

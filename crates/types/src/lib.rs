@@ -26,6 +26,7 @@ pub mod pattern;
 pub mod position;
 pub mod presence;
 pub mod push;
+pub mod quota;
 pub mod receipt;
 pub mod replica;
 pub mod rule;

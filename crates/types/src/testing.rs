@@ -12,6 +12,7 @@ use crate::id::Term;
 use crate::message::{Content, ContentType, Draft, Key, Message};
 use crate::name::TopicName;
 use crate::position::Position;
+use crate::quota::{Quota, QuotaLimit, QuotaLimits};
 use crate::receipt::{Reached, Receipt};
 use crate::rule::{Class, RuleLayer};
 
@@ -157,4 +158,21 @@ pub fn ephemeral() -> RuleLayer {
         class: Some(Class::Ephemeral),
         ..RuleLayer::default()
     }
+}
+
+pub fn limits(
+    bytes: Option<QuotaLimit>,
+    topics: Option<QuotaLimit>,
+    rate: Option<QuotaLimit>,
+) -> QuotaLimits {
+    QuotaLimits {
+        bytes,
+        topics,
+        rate,
+    }
+}
+
+pub fn quota(pattern: &str, limits: QuotaLimits) -> Quota {
+    let pattern = pattern.parse().expect("a valid pattern of tenants");
+    Quota { pattern, limits }
 }

@@ -28,6 +28,7 @@ mod pattern_link;
 pub(crate) mod presence;
 #[cfg(feature = "node")]
 mod presence_link;
+mod quotas;
 #[cfg(feature = "node")]
 pub(crate) mod raft;
 #[cfg(feature = "node")]

@@ -93,4 +93,8 @@ refusals! {
     HookExists = HookExists {}
     NoSuchHook = NoSuchHook {}
     HooksFull = HooksFull {}
+    BadQuota = BadQuota {}
+    NestedQuota = NestedQuota { other: pattern }
+    QuotasFull = QuotasFull {}
+    NoSuchQuota = NoSuchQuota {}
 }

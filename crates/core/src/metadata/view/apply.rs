@@ -96,6 +96,8 @@ impl View {
             Command::CreateHook { hook } => self.create_hook(hook),
             Command::ChangeHook { id, change } => self.change_hook(*id, change),
             Command::DeleteHook { id } => self.delete_hook(*id),
+            Command::PutQuota { quota, merge } => self.put_quota(quota, *merge),
+            Command::DeleteQuota { pattern } => self.delete_quota(pattern),
         };
         match done {
             Ok(version) => Outcome::Done { version },

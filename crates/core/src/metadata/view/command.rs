@@ -7,6 +7,7 @@ use crate::hook::{Hook, HookChange, HookId};
 use crate::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId};
 use crate::level::ACCESS_RECORDS;
 use crate::name::TopicPattern;
+use crate::quota::{BadQuota, Quota, TenantPattern};
 use crate::rule::{BadRule, CreatePolicy, PatternRules, RuleLayer};
 use crate::view::{Addresses, Replica};
 
@@ -179,6 +180,15 @@ pub enum Command {
     DeleteHook {
         id: HookId,
     },
+    /// Adds or replaces a quota. With `merge`, the limits that it does not set stay as they are.
+    /// This and the next command require feature level 11.
+    PutQuota {
+        quota: Quota,
+        merge: bool,
+    },
+    DeleteQuota {
+        pattern: TenantPattern,
+    },
 }
 
 /// The initial state of a cluster. The bootstrapping node assigns the IDs of nodes and metadata
@@ -322,6 +332,14 @@ pub enum Refusal {
     NoSuchHook,
     #[error("the limit of hooks is reached")]
     HooksFull,
+    #[error("a limit of the quota is out of range")]
+    BadQuota,
+    #[error("{}", BadQuota::Nested(.other.clone()))]
+    NestedQuota { other: TenantPattern },
+    #[error("{}: delete one first", BadQuota::Full)]
+    QuotasFull,
+    #[error("there is no quota for this pattern")]
+    NoSuchQuota,
 }
 
 impl Command {
@@ -367,6 +385,7 @@ impl Command {
             Self::CreateHook { .. } | Self::ChangeHook { .. } | Self::DeleteHook { .. } => {
                 crate::level::OUTBOUND
             }
+            Self::PutQuota { .. } | Self::DeleteQuota { .. } => crate::level::QUOTAS,
         }
     }
 }

@@ -1,5 +1,6 @@
-//! The cluster metadata that every node holds: nodes, generations, disks, placement, rules and the
-//! feature level. It changes only through [`Command`]s, which the metadata group replicates.
+//! The cluster metadata that every node holds: nodes, generations, disks, placement, rules, quotas
+//! and the feature level. It changes only through [`Command`]s, which the metadata group
+//! replicates.
 
 mod apply;
 mod command;
@@ -13,6 +14,7 @@ mod hooks;
 #[cfg(test)]
 mod level_tests;
 mod losses;
+mod quotas;
 mod repair;
 #[cfg(test)]
 mod tests;
@@ -29,6 +31,7 @@ use crate::credential::Credentials;
 use crate::hook::Hooks;
 use crate::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId};
 use crate::name::TopicName;
+use crate::quota::QuotaTable;
 use crate::rule::RuleTable;
 
 /// The state of the metadata state machine.
@@ -60,6 +63,7 @@ pub struct View {
     /// Kept behind an `Arc`, because every command copies the view.
     pub credentials: Arc<Credentials>,
     pub hooks: Arc<Hooks>,
+    pub quotas: Arc<QuotaTable>,
     /// The maximum payload size, in bytes.
     pub payload_limit: u64,
     /// The next IDs to assign. IDs are never reused.
@@ -139,6 +143,7 @@ impl View {
             rules: RuleTable::default(),
             credentials: Arc::default(),
             hooks: Arc::default(),
+            quotas: Arc::default(),
             payload_limit: 0,
             next_node: 1,
             next_replica: 1,

@@ -30,6 +30,12 @@ fn refusals() -> Vec<Refusal> {
         Refusal::HookExists,
         Refusal::NoSuchHook,
         Refusal::HooksFull,
+        Refusal::BadQuota,
+        Refusal::NestedQuota {
+            other: "t.*.>".parse().unwrap(),
+        },
+        Refusal::QuotasFull,
+        Refusal::NoSuchQuota,
         Refusal::BadNode,
         Refusal::TooManyNodes,
         Refusal::UnknownNode { node },

@@ -1,8 +1,10 @@
 //! Conversions for the view. Its commands are in `view_command`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::quota::{Quota, QuotaTable};
 use fanfare_core::view::{
     Addresses, Node, NodeState, Repaired, Replica, ShardRow, StoreState, View,
 };
@@ -14,7 +16,7 @@ use crate::pb::stored as pb;
 wire! {
     View = pb::View {
         version, nodes, cluster, level, departing, missed, given_up, meta, shards, rules in Required, credentials, payload_limit,
-        next_node, next_replica, hooks
+        next_node, next_replica, hooks, quotas
     }
     (NodeId, Option<NodeId>) as (node, successor) = pb::Departing { node, successor }
     (ShardId, Vec<Replica>) as (shard, replicas) = pb::GivenUp { shard, replicas }
@@ -42,5 +44,16 @@ impl Wire<Vec<pb::Node>> for BTreeMap<NodeId, Node> {
     fn from_wire(raw: Vec<pb::Node>) -> Result<Self, Malformed> {
         let nodes = Vec::<Node>::from_wire(raw)?;
         Ok(nodes.into_iter().map(|node| (node.id, node)).collect())
+    }
+}
+
+impl Wire<Vec<pb::Quota>> for Arc<QuotaTable> {
+    fn to_wire(&self) -> Vec<pb::Quota> {
+        self.rows().into_iter().map(pb::Quota::from).collect()
+    }
+
+    fn from_wire(raw: Vec<pb::Quota>) -> Result<Self, Malformed> {
+        let rows = Vec::<Quota>::from_wire(raw)?;
+        Ok(Self::new(rows.into_iter().collect()))
     }
 }

@@ -1,6 +1,7 @@
 //! Conversions for the commands that change the view.
 
 use fanfare_core::name::TopicPattern;
+use fanfare_core::quota::Quota;
 use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer};
 use fanfare_core::view::{Bootstrap, Command, NewNode, Placement};
 
@@ -17,7 +18,7 @@ wire! {
     (CreatePolicy, u64) as (explicit, max_topics) = pbc::SetCreatePolicy { explicit, max_topics }
 }
 
-wire_inner! { required: RuleLayer = pb::RuleLayer }
+wire_inner! { required: RuleLayer = pb::RuleLayer, Quota = pb::Quota }
 
 /// Generates the conversions for view commands. `fields` lists commands whose fields match their
 /// message, `whole` those with a single value, and `pairs` those whose two values form one message.
@@ -90,6 +91,8 @@ commands! {
         CreateHook { hook }
         ChangeHook { id, change }
         DeleteHook { id }
+        PutQuota { quota, merge }
+        DeleteQuota { pattern }
     }
     whole { Bootstrap }
     pairs {

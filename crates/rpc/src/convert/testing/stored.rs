@@ -10,6 +10,7 @@ use fanfare_core::grant::Grants;
 use fanfare_core::history::Record;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::position::{Epoch, Offset};
+use fanfare_core::quota::{Quota, QuotaLimit, QuotaTable};
 use fanfare_core::remnant::{Remnant, RemnantKey};
 use fanfare_core::shard::{
     At, Batch, Block, Command, EarlierRules, End, Entry, Header, Paging, Secret, Tombstone,
@@ -290,9 +291,20 @@ pub(crate) fn view() -> impl Strategy<Value = View> {
         rules: table(),
         credentials: credentials().prop_map(Arc::new),
         hooks: Just(Arc::default()),
+        quotas: vec(quota(), 0..4).prop_map(|rows| Arc::new(QuotaTable::from_iter(rows))),
         payload_limit: number(),
         next_node: number(),
         next_replica: number(),
+    })
+}
+
+fn quota() -> impl Strategy<Value = Quota> {
+    let max = || number().prop_map(QuotaLimit::Max);
+    let limit = || option::of(prop_oneof![Just(QuotaLimit::Off), max()]);
+    let parts = ("([ab*]\\.){2}>", limit(), limit(), limit());
+    parts.prop_map(|(pattern, bytes, topics, rate)| Quota {
+        pattern: pattern.parse().unwrap(),
+        limits: fanfare_core::testing::limits(bytes, topics, rate),
     })
 }
 
@@ -462,6 +474,13 @@ pub(crate) fn view_command() -> impl Strategy<Value = view::Command> {
         }),
         made!(C::DeleteKey { name: "[a-z]{1,8}" }),
         made!(C::LiftRevocation { subject: subject() }),
+        made!(C::PutQuota {
+            quota: quota(),
+            merge: any::<bool>()
+        }),
+        made!(C::DeleteQuota {
+            pattern: quota().prop_map(|quota| quota.pattern)
+        }),
         made!(C::Revoke {
             subject: subject(),
             row: revoked()
