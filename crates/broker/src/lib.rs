@@ -39,6 +39,7 @@ mod shared;
 mod snapshots;
 mod successors;
 mod topic;
+mod usage;
 mod watched;
 
 pub use archive::verify_tables;

@@ -31,6 +31,7 @@ use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::shard::{Command, Entry, Outcome, Reading, RuleImpact, Shard, Unreadable};
+use fanfare_core::usage::{UsageRequest, UsageStep};
 use fanfare_rpc::peer::{Peer, Read, Replies};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, join_all};
@@ -257,6 +258,15 @@ impl Peer for Service {
         Box::pin(async move {
             let leader = confirmed_leader(&shared.directory, shard).await?;
             describe::preview(&leader.lead, &change).await
+        })
+    }
+
+    fn usage(&self, shard: ShardId, request: UsageRequest) -> Read<UsageStep> {
+        let shared = Arc::clone(&self.shared);
+        Box::pin(async move {
+            let lead = confirmed_leader(&shared.directory, shard).await?.lead;
+            let step = crate::usage::read_step(&lead.replica, request, lead.running_ms()).await;
+            step.map_err(|fault| unreadable(&lead, &fault))
         })
     }
 }

@@ -5,6 +5,7 @@ pub mod bookmark;
 pub mod holds;
 pub mod keeper;
 pub mod long_tag;
+pub mod measurement;
 pub mod pattern;
 pub mod publishing;
 pub mod relay;

@@ -24,3 +24,4 @@ pub mod remnant;
 pub(crate) mod ring;
 pub mod shard;
 pub mod topic;
+pub mod usage;

@@ -27,6 +27,7 @@ mod state;
 pub mod testing;
 pub mod topics;
 mod trace;
+mod usage;
 
 #[cfg(test)]
 mod tests;

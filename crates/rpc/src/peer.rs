@@ -16,6 +16,7 @@ use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
 use fanfare_core::shard::RuleImpact;
+use fanfare_core::usage::{UsageRequest, UsageStep};
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
@@ -127,6 +128,11 @@ pub trait Peer: Send + Sync + 'static {
 
     /// Returns the impact of a rule change on the topics of one shard, from its leader.
     fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact>;
+
+    /// Sums the next rows of a shard by tenant, after a majority has confirmed that this node leads it.
+    fn usage(&self, _shard: ShardId, _request: UsageRequest) -> Read<UsageStep> {
+        Box::pin(std::future::ready(Err(no_known_leader())))
+    }
 }
 
 /// Finds the peer for a node: the local broker for this node's ID, and a gRPC client for others.

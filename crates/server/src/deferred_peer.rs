@@ -16,6 +16,7 @@ use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
 use fanfare_core::shard::RuleImpact;
+use fanfare_core::usage::{UsageRequest, UsageStep};
 use fanfare_rpc::peer::{Peer, Read, Replies, no_known_leader};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
@@ -139,5 +140,9 @@ impl Peer for DeferredPeer {
 
     fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {
         self.read(|peer| peer.preview(shard, change))
+    }
+
+    fn usage(&self, shard: ShardId, request: UsageRequest) -> Read<UsageStep> {
+        self.read(|peer| peer.usage(shard, request))
     }
 }

@@ -120,6 +120,12 @@ impl TopicName {
         Self("!".into())
     }
 
+    /// Returns a place in the order of names, after which a scan starts. It need not be valid.
+    #[doc(hidden)]
+    pub fn bound(text: &str) -> Self {
+        Self(text.into())
+    }
+
     /// Returns true for the topics of a benchmark, whose first segment is [`BENCH`].
     pub fn is_of_bench(&self) -> bool {
         let rest = self.0.strip_prefix(BENCH);

@@ -8,6 +8,7 @@ mod node;
 mod patterns;
 mod reads;
 mod stories;
+mod usage;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -17,6 +17,7 @@ use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::RuleImpact;
+use fanfare_core::usage::{UsageRequest, UsageStep};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
@@ -275,6 +276,16 @@ impl Peer for Remote {
     fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {
         let send = async |to: Self, call| to.links().weigh(call).await;
         self.read("weigh", weigh_to_pb(shard, &change), send)
+    }
+
+    fn usage(&self, shard: ShardId, request: UsageRequest) -> Read<UsageStep> {
+        let send = async |to: Self, call| {
+            let why = "a shard's leader is too old to measure usage: upgrade every node";
+            let refusal = Refusal::new(Code::NotReady, why);
+            let refused = Err::<UsageStep, _>(ReadError::Refused(refusal));
+            or_if_unknown(to.links().usage(call).await, || refused.into())
+        };
+        self.read("usage", pb::UsageRequest::from((shard, request)), send)
     }
 }
 

@@ -48,6 +48,8 @@ mod testing;
 mod time;
 pub(crate) mod topics;
 #[cfg(feature = "node")]
+mod usage;
+#[cfg(feature = "node")]
 mod view_refusal;
 pub(crate) mod wire;
 

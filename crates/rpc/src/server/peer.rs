@@ -239,6 +239,12 @@ impl Links for PeerService {
         let (shard, change) = weigh(call)?;
         Ok(Response::new(self.peer.preview(shard, change).await.into()))
     }
+
+    async fn usage(&self, call: Request<pb::UsageRequest>) -> Rpc<pb::UsageResponse> {
+        let (_, call) = self.verify_call(call)?;
+        let (shard, request) = call.try_into()?;
+        Ok(Response::new(self.peer.usage(shard, request).await.into()))
+    }
 }
 
 fn cost(word: &LeaderMessage) -> u64 {

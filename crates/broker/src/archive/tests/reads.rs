@@ -131,6 +131,7 @@ impl Node {
             assert!(own == theirs, "the payloads of {name} differ at entry {at}");
         }
         assert_eq!(self.list().await, expected.list().await);
+        self.assert_usage_is_as_listed().await;
     }
 }
 

@@ -24,6 +24,7 @@ mod restore;
 mod retain;
 mod rule_changes;
 mod snapshot;
+mod tally;
 mod tombstones;
 mod verify;
 mod walk;
@@ -51,6 +52,7 @@ pub use residence::{Flush, ROW_BYTES};
 pub use restore::Restore;
 pub use retain::Ticks;
 pub use snapshot::{Frozen, TopicDump};
+pub use tally::Tally;
 pub use verify::Sample;
 pub use walk::{Files, NeedsFiles, NoFiles};
 

@@ -14,6 +14,7 @@ mod retention;
 mod rule_changes;
 mod snapshots;
 mod trimming;
+mod usage;
 
 use std::time::Duration;
 
