@@ -1,10 +1,12 @@
 //! The JSON of the admin routes. The command line prints the same objects, and rules files have the
 //! same keys and values.
 
+mod quotas;
 mod rules;
 
 use std::time::{Duration, UNIX_EPOCH};
 
+pub use quotas::{limits, quota, set_limit, usage};
 pub use rules::{rules, set_rule};
 
 pub use crate::v1::admin::{hooks::*, revocations::*, sessions::*};

@@ -52,6 +52,7 @@ use fanfare_rpc::hooks::HookAdmin;
 use fanfare_rpc::inspect::SessionAdmin;
 use fanfare_rpc::keys::KeyAdmin;
 use fanfare_rpc::public::TopicAdmin;
+use fanfare_rpc::quotas::QuotaAdmin;
 use tokio::sync::Semaphore;
 
 use config::{GatewayConfig, GatewayDeps};
@@ -87,6 +88,7 @@ pub struct AdminServices {
     pub sessions: Arc<dyn SessionAdmin>,
     pub hooks: Arc<dyn HookAdmin>,
     pub keys: Arc<dyn KeyAdmin>,
+    pub quotas: Arc<dyn QuotaAdmin>,
 }
 
 impl Gateway {

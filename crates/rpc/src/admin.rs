@@ -28,6 +28,7 @@ pub(crate) mod grpc;
 pub mod hooks;
 pub mod keys;
 pub mod outbox;
+pub mod quotas;
 pub mod roster;
 pub mod storage;
 pub mod topics;

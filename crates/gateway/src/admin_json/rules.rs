@@ -54,9 +54,8 @@ fn read(kind: Kind, value: &Value) -> Result<rule::Value, String> {
             rule::Value::Number(value.as_u64().ok_or(why)?)
         }
         Kind::Size(_) => {
-            let with_unit = || Some(text?.trim().parse::<ByteSize>().ok()?.as_u64());
             let why = r#"expected a number of bytes, or a size such as "4MiB""#;
-            rule::Value::Number(value.as_u64().or_else(with_unit).ok_or(why)?)
+            rule::Value::Number(size(value).ok_or(why)?)
         }
         Kind::Age(_) => {
             let why = r#"expected a time with its unit in quotes, such as "90s" or "30d""#;
@@ -71,4 +70,10 @@ fn read(kind: Kind, value: &Value) -> Result<rule::Value, String> {
             rule::Value::Switch(value.as_bool().ok_or(why)?)
         }
     })
+}
+
+/// Reads a number of bytes, or text such as `4MiB`.
+pub(super) fn size(value: &Value) -> Option<u64> {
+    let with_unit = || Some(value.as_str()?.trim().parse::<ByteSize>().ok()?.as_u64());
+    value.as_u64().or_else(with_unit)
 }

@@ -1,6 +1,7 @@
 //! The admin routes. They translate between JSON and the services that gRPC uses too.
 
 pub(crate) mod hooks;
+mod quotas;
 pub(crate) mod revocations;
 mod rules;
 pub(crate) mod sessions;
@@ -26,6 +27,7 @@ use crate::router::Routes;
 
 pub(super) fn add_routes(routes: &mut Routes) {
     hooks::add_routes(routes);
+    quotas::add_routes(routes);
     revocations::add_routes(routes);
     rules::add_routes(routes);
     sessions::add_routes(routes);

@@ -57,6 +57,7 @@ macro_rules! message {
 // These follow the macros, which are only in scope below their definitions.
 mod cluster;
 mod hooks;
+mod quotas;
 mod topics;
 
 pub use cluster::Overviews;

@@ -35,6 +35,7 @@ use crate::peer::Peer;
 use crate::public::{
     ClusterAdmin, Gate, History, Presence, Publisher, Purpose, Subscriber, TopicAdmin,
 };
+use crate::quotas::QuotaAdmin;
 use crate::raft::RaftHandler;
 
 /// The implementations of the services for other nodes.
@@ -99,6 +100,7 @@ pub struct PublicServices {
     pub topics: Arc<dyn TopicAdmin>,
     pub cluster: Arc<dyn ClusterAdmin>,
     pub hooks: Arc<dyn HookAdmin>,
+    pub quotas: Arc<dyn QuotaAdmin>,
     /// Checks the caller of a malformed request, so that a missing credential is reported first.
     pub gate: Gate,
     /// Generates the request ID of each call, for logs and errors.
@@ -121,6 +123,7 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
         topics,
         cluster,
         hooks,
+        quotas,
         gate,
         request_ids,
         tasks,
@@ -137,6 +140,7 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
     let topics = calls(Purpose::Administer).serve(topics);
     let cluster = calls(Purpose::Administer).serve(cluster);
     let hooks = calls(Purpose::Administer).serve(hooks);
+    let quotas = calls(Purpose::Administer).serve(quotas);
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(pb::PUBLIC)
@@ -155,6 +159,7 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
             cluster,
         ))
         .add_service(pb::v1::hook_admin_server::HookAdminServer::new(hooks))
+        .add_service(pb::v1::quota_admin_server::QuotaAdminServer::new(quotas))
         .add_service(health)
         .add_service(reflection().build_v1().map_err(unusable)?)
         .add_service(reflection().build_v1alpha().map_err(unusable)?);
@@ -207,7 +212,7 @@ pub struct Health(HealthReporter);
 
 impl Health {
     /// The services that have a health status, in addition to the whole server (the empty name).
-    pub const SERVICES: [&str; 7] = [
+    pub const SERVICES: [&str; 8] = [
         "fanfare.v1.Publisher",
         "fanfare.v1.Subscriber",
         "fanfare.v1.History",
@@ -215,6 +220,7 @@ impl Health {
         "fanfare.v1.TopicAdmin",
         "fanfare.v1.ClusterAdmin",
         "fanfare.v1.HookAdmin",
+        "fanfare.v1.QuotaAdmin",
     ];
 
     /// Sets whether the node is serving, and notifies watchers.

@@ -51,6 +51,7 @@ mod keys;
 mod operator;
 mod outbox;
 mod publish;
+mod quotas;
 mod storage;
 mod subscribe;
 
@@ -423,6 +424,7 @@ async fn public() -> Public {
         topics: Arc::new(script.clone()),
         cluster: Arc::new(script.clone()),
         hooks: Arc::new(hooks::Echo),
+        quotas: Arc::new(quotas::Mirror),
         gate: Arc::new(|_, _| Ok(())),
         request_ids: Arc::new(|| "r-7".to_owned()),
         tasks: TaskTracker::new(),

@@ -161,15 +161,36 @@ impl StorageAdmin {
 /// Proposes a command and waits until this node's view includes it. Returns the version of that
 /// view, or an error that says what to do.
 pub(super) async fn record(handle: &dyn MetadataAccess, command: Command) -> Result<u64, Refusal> {
+    let decided = decide(handle, &command).await?;
+    decided.map_err(|why| refused(&handle.view().borrow(), &why))
+}
+
+/// Like [`record`], but returns false if the command is refused for the `harmless` reason.
+pub(super) async fn record_unless(
+    handle: &dyn MetadataAccess,
+    command: Command,
+    harmless: &view::Refusal,
+) -> Result<bool, Refusal> {
+    match decide(handle, &command).await? {
+        Ok(_) => Ok(true),
+        Err(why) if why == *harmless => Ok(false),
+        Err(why) => Err(refused(&handle.view().borrow(), &why)),
+    }
+}
+
+/// Returns the version that has a command, or why it is refused. Fails if there is no decision.
+async fn decide(
+    handle: &dyn MetadataAccess,
+    command: &Command,
+) -> Result<Result<u64, view::Refusal>, Refusal> {
     let view = handle.view().borrow().clone();
-    check_level(&view, &command).map_err(|why| refused(&view, &why))?;
-    match handle.propose(&command).await {
-        Ok(Outcome::Done { version } | Outcome::Added { version, .. }) => {
+    check_level(&view, command).map_err(|why| refused(&view, &why))?;
+    match handle.propose(command).await.map_err(propose_error)? {
+        Outcome::Done { version } | Outcome::Added { version, .. } => {
             wait_for_version(handle.view(), version).await;
-            Ok(version)
+            Ok(Ok(version))
         }
-        Ok(Outcome::Refused(why)) => Err(refused(&handle.view().borrow(), &why)),
-        Err(why) => Err(propose_error(why)),
+        Outcome::Refused(why) => Ok(Err(why)),
     }
 }
 
@@ -358,7 +379,7 @@ fn refused(view: &View, why: &view::Refusal) -> Refusal {
         let text = format!("{why}: `fanfare token key list` shows the existing keys");
         return Refusal::new(Code::InvalidArgument, text).field("name");
     }
-    if let view::Refusal::KeysFull = why {
+    if let view::Refusal::KeysFull | view::Refusal::QuotasFull = why {
         return Refusal::new(Code::LimitExceeded, why.to_string());
     }
     if let view::Refusal::RevokedFull = why {
@@ -372,6 +393,9 @@ fn refused(view: &View, why: &view::Refusal) -> Refusal {
     if let view::Refusal::HooksFull = why {
         let text = format!("a cluster can have {} hooks: delete one first", Hooks::MAX);
         return Refusal::new(Code::LimitExceeded, text);
+    }
+    if let view::Refusal::NestedQuota { .. } = why {
+        return Refusal::new(Code::InvalidArgument, why.to_string()).field("pattern");
     }
     if let view::Refusal::NoMajority { .. } = why {
         let text = format!("{why}; start the nodes that are down, or see `fanfare cluster repair`");

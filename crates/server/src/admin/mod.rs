@@ -10,6 +10,7 @@ mod inspector;
 mod keys;
 mod metadata;
 mod outbox;
+mod quotas;
 mod repair;
 mod revoke;
 mod rules;
@@ -186,8 +187,12 @@ impl Admin {
     /// Authorizes a caller, and requires an applied view, which a starting node does not have.
     fn as_viewer(&self, caller: &Caller) -> Result<Operator, Refusal> {
         let operator = (self.gate)(caller)?;
+        self.require_view().map(|()| operator)
+    }
+
+    fn require_view(&self) -> Result<(), Refusal> {
         let has_view = self.handle.view().borrow().is_bootstrapped();
-        has_view.then_some(operator).ok_or_else(no_cluster)
+        has_view.then_some(()).ok_or_else(no_cluster)
     }
 
     /// Returns the part that only a storage node has, or an error that says where to find one.

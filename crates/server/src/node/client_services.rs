@@ -99,6 +99,7 @@ impl ClientServices {
             sessions: self.admin.clone(),
             hooks: self.admin.clone(),
             keys: self.admin.clone(),
+            quotas: self.admin.clone(),
         });
         public.console.start(Arc::clone(&self.admin));
         let (edge, inspector) = (Edge::clone(&self.edge), &self.admin.inspector);
@@ -160,6 +161,7 @@ fn grpc_routes(
         presence: api.clone(),
         topics: Arc::clone(&admin.topics),
         hooks: admin.clone(),
+        quotas: admin.clone(),
         cluster: admin,
         gate: api.gate(),
         request_ids: Arc::new(move || format!("r-{:016x}", rng.next_u64())),
