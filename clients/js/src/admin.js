@@ -35,6 +35,10 @@ export function admin(client) {
     rules: () => get("rules", "rules"),
     setRule: async (pattern, rules, options) => client._call("rules", undefined, ruleQuery(pattern, options), "pattern", "PUT", rules),
     deleteRule: async (pattern, options) => client._call("rules", undefined, ruleQuery(pattern, options), "deleted", "DELETE"),
+    quotas: () => get("quotas", "quotas"),
+    setQuota: async (pattern, limits) => client._call("quotas", undefined, { pattern: required(pattern, "pattern") }, "pattern", "PUT", limits),
+    deleteQuota: async (pattern) => client._call("quotas", undefined, { pattern: required(pattern, "pattern") }, "deleted", "DELETE"),
+    usage: async (query = {}) => get("usage", "usage", typeof query === "string" ? { pattern: query } : query),
     sessions: async (query = {}) => get("sessions", "sessions", "subject" in query ? { ...query, subject: required(query.subject, "subject") } : query),
     async disconnect(target) {
       const ids = Object.entries(typeof target === "object" ? target : { subject: target }).map(([field, value]) => [field, required(value, field)]);

@@ -21,6 +21,14 @@ export interface Admin extends Pick<Fanfare, "deleteMessage" | "deleteTopic"> {
   /** Removes the rules of a pattern. It is not an error if it has none. */
   deleteRule(pattern: string, options: RuleOptions): Promise<{ pattern: string; deleted: boolean } & RuleLoss>;
   deleteRule(pattern: string): Promise<void>;
+  /** Lists all quotas. Of two that overlap, the less specific one comes first. */
+  quotas(): Promise<{ quotas: Quota[] }>;
+  /** Replaces the quota of a pattern such as `"t.*.>"`, of which each matching prefix is a tenant. `bytes` may be text such as `"1GiB"`. */
+  setQuota(pattern: string, limits: Limits<number | string>): Promise<Quota>;
+  /** Removes the quota of a pattern. `deleted` is false if it had none. */
+  deleteQuota(pattern: string): Promise<{ pattern: string; deleted: boolean }>;
+  /** Measures the tenants of a pattern (by default `"*.>"`), sorted by name. While `more` is true, pass the last tenant as `after`. */
+  usage(query?: string | { pattern?: string; after?: string; limit?: number }): Promise<{ usage: TenantUsage[]; more: boolean; partial?: true }>;
   /** Lists open sessions. While `more` is true, pass the last session as `after`. */
   sessions(query?: { subject?: Subject; topic?: string; after?: string; limit?: number }): Promise<AllNodes & { sessions: Session[]; more: boolean }>;
   /** Closes the sessions of a subject, or one session. Polling clients are not affected, and tokens stay valid: use `revoke` for both. */
@@ -82,6 +90,33 @@ export interface RuleLoss {
 
 export interface Rule extends Rules {
   pattern: string;
+}
+
+/** The limits of each tenant. An omitted one comes from less specific patterns, and `"off"` means none. */
+export interface Limits<Size = number> {
+  /** The retained bytes of its durable topics. */
+  bytes?: Size | "off";
+  /** The number of its durable topics. */
+  topics?: number | "off";
+  /** Its messages per second through each node. */
+  rate?: number | "off";
+}
+
+export interface Quota extends Limits {
+  pattern: string;
+}
+
+/** The sums over a tenant's durable topics. */
+export interface TenantUsage {
+  tenant: string;
+  bytes: number;
+  topics: number;
+  /** The messages that these topics have received, retained or not. */
+  published: number;
+  /** The limits in force. It is absent if no quota declares the tenant. */
+  quota?: { bytes?: number; topics?: number; rate?: number };
+  /** The sums lack a shard, or took more than 5 s. */
+  partial?: true;
 }
 
 export interface Topic {

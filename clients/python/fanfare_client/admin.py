@@ -1,4 +1,4 @@
-"""The admin API: topics, rules, sessions, traces and revocations."""
+"""The admin API: topics, rules, quotas, sessions, traces and revocations."""
 
 from __future__ import annotations
 
@@ -78,6 +78,31 @@ class Admin(Generic[_Result]):
         """Removes the rules of a pattern, if it has any. The options are those of `set_rule`."""
         params = _rule_query(pattern, dry_run, may_drop)
         return self._send(AdminRequest("DELETE", "/v1/rules", "deleted", params))
+
+    def quotas(self) -> _Result:
+        """Lists all `quotas`. Of two that overlap, the less specific one comes first."""
+        return self._send(AdminRequest("GET", "/v1/quotas", "quotas"))
+
+    def set_quota(self, pattern: str, limits: Mapping[str, str | int | None]) -> _Result:
+        """Replaces the quota of a pattern such as `t.*.>`, of which each matching prefix is a tenant.
+
+        The limits are `bytes`, `topics` and `rate`, as in `{"bytes": "1GiB", "rate": "off"}`. Omitted ones
+        come from less specific patterns.
+        """
+        body = _encode(limits)
+        return self._send(AdminRequest("PUT", "/v1/quotas", "pattern", _query(pattern=pattern), body))
+
+    def delete_quota(self, pattern: str) -> _Result:
+        """Removes the quota of a pattern. `deleted` is false if it had none."""
+        return self._send(AdminRequest("DELETE", "/v1/quotas", "deleted", _query(pattern=pattern)))
+
+    def usage(self, pattern: str = "*.>", *, after: str | None = None, limit: int = 100) -> _Result:
+        """Lists the `usage` of a pattern's tenants by name. While `more` is true, pass the last as `after`.
+
+        A `partial` result takes 5 s, so it needs a client with a longer timeout.
+        """
+        params = _query(pattern=pattern, after=after, limit=limit)
+        return self._send(AdminRequest("GET", "/v1/usage", "usage", params))
 
     def sessions(
         self,

@@ -40,6 +40,21 @@ def test_a_change_of_rules_is_tried_out_or_refused_if_it_would_drop_messages(gua
         assert admin.delete_rule(topic, dry_run=dry_run, may_drop=False)["deleted"]
 
 
+def test_a_quota_is_set_shown_with_the_usage_of_its_tenants_and_deleted(guarded):
+    admin = Publisher(guarded.url, token=grant(guarded.secret, "root", {"admin": True}), timeout=60).admin
+    prefix = fresh("a+b")
+    pattern = f"{prefix}.*.>"
+    quota = admin.set_quota(pattern, {"bytes": "1GiB", "rate": "off"})
+    assert quota == {"pattern": pattern, "bytes": 1 << 30, "rate": "off"}
+    assert quota in admin.quotas()["quotas"]
+    for tenant in ("a", "b"):
+        admin.create_topic(f"{prefix}.{tenant}.1")
+    assert admin.usage(pattern, limit=1)["more"]
+    (row,) = admin.usage(pattern, after=f"{prefix}.a")["usage"]
+    assert (row["tenant"], row["topics"], row["quota"]) == (f"{prefix}.b", 1, {"bytes": 1 << 30})
+    assert [admin.delete_quota(pattern)["deleted"] for _ in range(2)] == [True, False]
+
+
 def test_a_user_is_listed_traced_disconnected_and_revoked(guarded):
     name, root = fresh("anna"), grant(guarded.secret, "root", {"admin": True})
     token = grant(guarded.secret, name, {"subscribe": ["news"]})

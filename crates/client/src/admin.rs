@@ -2,6 +2,7 @@
 
 mod hooks;
 mod patterns;
+mod quotas;
 mod revocations;
 
 use std::collections::BTreeSet;
@@ -32,6 +33,7 @@ pub use fanfare_rpc::public::{Changed, ClusterChange, Repair, RepairRequest, Sam
 pub use fanfare_rpc::topics::{TopicInfo, TopicRow};
 pub use fanfare_rpc::trace::{ClusterTrace, TraceCoverage, TraceCursor, TraceEntry, TraceQuery};
 pub use hooks::*;
+pub use quotas::*;
 pub use revocations::*;
 
 /// The number of topics in one page of a list.

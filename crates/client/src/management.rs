@@ -1,7 +1,8 @@
-//! The admin API over HTTP: topics, rules, sessions, traces and revocations. See
+//! The admin API over HTTP: topics, rules, quotas, sessions, traces and revocations. See
 //! [`Client::admin`](crate::Client::admin). `docs/admin-api.md` describes the responses, whose times
 //! are in the format of RFC 3339.
 
+mod quotas;
 mod revocations;
 mod sessions;
 mod topics;
@@ -27,6 +28,7 @@ use crate::requester::Requester;
 use crate::server_error::{Ending, ServerError};
 use crate::transport::malformed;
 
+pub use quotas::*;
 pub use revocations::*;
 pub use sessions::*;
 pub use topics::*;
@@ -84,7 +86,8 @@ impl<T> Request<T> {
 pub trait Paged {}
 
 impl<T: Paged> Request<T> {
-    /// Continues after the last topic, session id or subject of a page, or after the `cursor` of a trace.
+    /// Continues after the last topic, tenant, session id or subject of a page, or after the
+    /// `cursor` of a trace.
     pub fn after(self, last: impl Display) -> Self {
         self.with("after", last)
     }

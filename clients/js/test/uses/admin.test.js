@@ -42,6 +42,18 @@ test("a change of rules is tried out, or refused if it would drop messages", asy
   for (const dryRun of [true, false]) assert.deepEqual(await api.deleteRule("kept.>", { dryRun, mayDrop: false }), { pattern: "kept.>", deleted: true });
 });
 
+test("a quota is set, shown with the usage of its tenants, and deleted", async () => {
+  const quota = { pattern: "q+r.*.>", bytes: 1 << 30, rate: "off" };
+  assert.deepEqual(await api.setQuota("q+r.*.>", { bytes: "1GiB", rate: "off" }), quota);
+  assert.deepEqual(await api.quotas(), { quotas: [quota] });
+  await assert.rejects(api.setQuota("q+r.>", {}), { code: "invalid_argument" });
+  for (const topic of ["q+r.a.1", "q+r.b.1"]) await api.createTopic(topic);
+  const last = { tenant: "q+r.b", bytes: 0, topics: 1, published: 0, quota: { bytes: 1 << 30 } };
+  assert.deepEqual(await api.usage({ pattern: "q+r.*.>", after: "q+r.a" }), { usage: [last], more: false });
+  assert.deepEqual((await api.usage("q+r.b.>")).usage, [last]);
+  assert.deepEqual([(await api.deleteQuota("q+r.*.>")).deleted, (await api.deleteQuota("q+r.*.>")).deleted], [true, false]);
+});
+
 test("a user is listed, disconnected and traced, and may not do that to others", async (t) => {
   const user = connect(cluster.edges, { token: () => grant(SECRET, 17, { subscribe: ["news.>"] }) }), news = user.subscribe("news.>", () => {});
   t.after(() => user.close());

@@ -128,6 +128,16 @@ fn the_admin_api_manages_rules_topics_and_users() -> Result<()> {
         assert_eq!(Some(listed[0].ends_ms), revoked.ends_ms);
         assert!(admin.lift_revocation("a+b").await?.lifted);
         assert_eq!(admin.revocations().await?.revocations, []);
+
+        let mut limits = fanfare_client::QuotaLimits::default();
+        limits.topics = Some(fanfare_client::QuotaLimit::Max(9));
+        let in_force = limits;
+        limits.rate = Some(fanfare_client::QuotaLimit::Off);
+        assert_eq!(admin.set_quota("a+b.>", &limits).await?.limits, limits);
+        assert_eq!(admin.quotas().await?.quotas[0].pattern, "a+b.>");
+        assert_eq!(admin.usage("a+b.>").await?.usage[0].quota, Some(in_force));
+        assert!(admin.delete_quota("a+b.>").await?.deleted);
+        assert_eq!(admin.usage("a+b.>").await?.usage[0].quota, None);
         Ok(())
     })
 }
