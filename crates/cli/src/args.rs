@@ -9,6 +9,7 @@ mod message;
 mod monitoring;
 mod outbox;
 mod presence;
+mod quota;
 mod rules;
 mod token;
 mod topic;
@@ -30,6 +31,7 @@ pub use message::*;
 pub use monitoring::*;
 pub use outbox::*;
 pub use presence::*;
+pub use quota::*;
 pub use rules::*;
 pub use token::*;
 pub use topic::*;
@@ -62,6 +64,9 @@ pub enum Command {
     Sub(Subscribe),
     Members(Members),
     Topic(Topic),
+    #[command(subcommand)]
+    Quota(QuotaCommand),
+    Usage(Usage),
     Message(Message),
     Erase(Erase),
     Token(Tokens),

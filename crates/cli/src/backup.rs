@@ -1,12 +1,13 @@
-//! `fanfare backup`: exports topics, their rules and their retained messages as JSON lines for
-//! `fanfare restore`.
+//! `fanfare backup`: exports topics, their rules, their retained messages and their quotas as JSON
+//! lines for `fanfare restore`.
 
 use std::collections::BTreeSet;
 
 use fanfare_client::{
-    Admin, AdminError, PatternRules, Received, RuleLayer, TopicPattern, TopicRow,
+    Admin, AdminError, PatternRules, Quota, Received, RuleLayer, TopicPattern, TopicRow,
 };
 use fanfare_core::rule::{CreatePolicy, RuleTable};
+use fanfare_server::admin_json;
 use serde_json::json;
 
 use crate::args::Backup;
@@ -15,7 +16,7 @@ use crate::failure::{Failure, or_usage_error};
 use crate::progress::Progress;
 use crate::scan::{self, Page, Topics};
 use crate::topic::{default_layer, defaults, rules_json};
-use crate::{connection, output};
+use crate::{connection, output, quota};
 
 pub fn run(args: &Backup) -> Result<(), Failure> {
     let pattern = args.pattern.as_deref().map(str::parse::<TopicPattern>);
@@ -26,6 +27,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
             table: client.call(table).await?,
             ..Export::default()
         };
+        let quotas = client.call(quota::current).await?;
         export.defaults()?;
         if pattern.is_none() {
             export.policy()?;
@@ -41,6 +43,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
             };
             scan::for_each_page(&client, &rows, write).await?;
         }
+        write_quotas(&quotas, pattern.as_ref())?;
         output::note(&export.describe());
         let named = pattern.as_ref().and_then(TopicPattern::topic);
         if let (0, Some(name)) = (export.topics, named) {
@@ -72,6 +75,16 @@ pub async fn table(admin: &Admin) -> Result<RuleTable, AdminError> {
         let _fits = table.put(pattern, rules);
     }
     Ok(table)
+}
+
+/// Writes the quotas that can apply to the exported topics. They come last, because the restore of
+/// an older release stops at a type of line that it does not know.
+fn write_quotas(quotas: &[Quota], pattern: Option<&TopicPattern>) -> Result<(), Failure> {
+    let applies = |quota: &&Quota| pattern.is_none_or(|only| only.overlaps(quota.pattern.topics()));
+    output::lines(quotas.iter().filter(applies).map(|quota| {
+        let limits = admin_json::limits(&quota.limits);
+        json!({ "type": "quota", "pattern": quota.pattern.as_str(), "limits": limits })
+    }))
 }
 
 /// The state of a running export.

@@ -35,6 +35,7 @@ mod port;
 mod progress;
 mod publish;
 mod push;
+mod quota;
 mod restore;
 mod runtime;
 mod scan;
@@ -50,6 +51,7 @@ mod token_file;
 mod top;
 mod topic;
 mod trace;
+mod usage;
 mod verify;
 
 use std::process::ExitCode;
@@ -86,6 +88,8 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Sub(args) => subscribe::run(args),
         Command::Members(args) => members::run(&args),
         Command::Topic(args) => topic::run(args.command),
+        Command::Quota(command) => quota::run(command),
+        Command::Usage(args) => usage::run(&args),
         Command::Message(args) => message::run(&args.command),
         Command::Erase(args) => erase::run(&args),
         Command::Token(args) => token::run(args.command),

@@ -4,6 +4,7 @@
 mod batch;
 mod lookup;
 mod policy;
+mod quotas;
 mod report;
 mod rules;
 mod topic_state;
@@ -18,6 +19,7 @@ use fanfare_client::{
     ReceivedMessage, RuleLayer, TopicName, TopicPattern,
 };
 use fanfare_core::credential::check_subject;
+use fanfare_core::quota::QuotaTable;
 use fanfare_core::rule::{CreatePolicy, RuleTable};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::io::AsyncRead;
@@ -72,6 +74,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         let mut run = Run {
             table: backup::table(&admin).await?,
             has_new_rules: false,
+            quotas: QuotaTable::default(),
             args,
             unmatched: only.clone(),
             only,
@@ -109,6 +112,10 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         while !run.pending.is_empty() {
             run.outcome().await;
         }
+        // Any earlier, quotas could refuse or slow down the messages.
+        if read.is_ok() {
+            read = quotas::restore(&run.client, &run.quotas).await;
+        }
         if read.is_err() && run.topics.is_empty() && run.report.topics == 0 {
             return read;
         }
@@ -131,6 +138,8 @@ struct Run<'a> {
     table: RuleTable,
     /// Whether rules have been read that the shards may not know yet.
     has_new_rules: bool,
+    /// The quotas that have been read.
+    quotas: QuotaTable,
     /// The topics that have not been reported yet, and the number of fingerprints that they hold.
     topics: BTreeMap<TopicName, Row>,
     fingerprints: usize,

@@ -4,13 +4,12 @@ use std::ops::Range;
 
 use fanfare_core::limit::PAYLOAD;
 use fanfare_core::name::TopicPattern;
+use fanfare_core::quota::{BadQuota, Quota, QuotaLimits, QuotaTable, TenantPattern};
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, RuleTable};
-use fanfare_gateway::admin_json::set_rule;
+use fanfare_gateway::admin_json::{set_limit, set_rule};
 use serde_json::Value;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
-
-use crate::text;
 
 /// The contents of a rules file.
 #[derive(Debug, Default)]
@@ -19,6 +18,7 @@ pub struct RulesFile {
     /// The defaults that the file sets. They never have a class.
     pub defaults: Section<RuleLayer>,
     pub rules: Vec<(TopicPattern, Section<PatternRules>)>,
+    pub quotas: Vec<(TenantPattern, Section<QuotaLimits>)>,
 }
 
 /// A table of the file.
@@ -46,7 +46,9 @@ impl RulesFile {
         let text = &text.replace("\r\n", "\n").replace('\r', "\n");
         let mut parser = Parser {
             text,
+            line_ends: text.match_indices('\n').map(|(at, _)| at).collect(),
             file: Self::default(),
+            quotas: QuotaTable::default(),
             mistakes: Vec::new(),
         };
         match DeTable::parse(text) {
@@ -63,13 +65,17 @@ impl RulesFile {
 
 struct Parser<'a> {
     text: &'a str,
+    /// The offsets of the line feeds, because a file may have thousands of quotas.
+    line_ends: Vec<usize>,
     file: RulesFile,
+    /// The file's quotas so far, against which the next one is checked.
+    quotas: QuotaTable,
     mistakes: Vec<Mistake>,
 }
 
 impl Parser<'_> {
     fn line(&self, span: &Range<usize>) -> usize {
-        text::line(self.text.as_bytes().get(..span.start).unwrap_or_default())
+        self.line_ends.partition_point(|end| *end < span.start) + 1
     }
 
     fn mistake(&mut self, line: usize, why: impl Into<String>) {
@@ -101,13 +107,19 @@ impl Parser<'_> {
                 ("rule", _) => {
                     self.mistake(line, "begin each rule with `[[rule]]`, in double brackets")
                 }
+                ("quota", DeValue::Array(all)) => all.iter().for_each(|quota| self.quota(quota)),
+                ("quota", _) => self.mistake(
+                    line,
+                    "begin each quota with `[[quota]]`, in double brackets",
+                ),
                 ("defaults", DeValue::Table(table)) => self.defaults(table, line),
                 ("create", value) => match value.as_str().and_then(CreatePolicy::parse) {
                     None => self.mistake(line, r#"`create` must be "on_use" or "explicit""#),
                     policy => self.file.create = policy,
                 },
                 (name, _) => {
-                    let expected = "the file has `[[rule]]` tables, `[defaults]` and `create`";
+                    let expected =
+                        "the file has `[[rule]]`, `[[quota]]`, `[defaults]` and `create`";
                     self.mistake(line, format!("`{name}` is not expected here: {expected}"));
                 }
             }
@@ -145,6 +157,55 @@ impl Parser<'_> {
             );
         }
         self.file.rules.push((pattern, section));
+    }
+
+    fn quota(&mut self, quota: &Spanned<DeValue<'_>>) {
+        let line = self.line(&quota.span());
+        let DeValue::Table(table) = quota.get_ref() else {
+            return self.mistake(line, "begin each quota with `[[quota]]`");
+        };
+        let section = self.limits(table, line);
+        let line = section.line_of("pattern");
+        let Some(raw) = table.get("pattern").and_then(|raw| raw.get_ref().as_str()) else {
+            let why = r#"a quota needs one pattern, such as `pattern = "t.*.>"`"#;
+            return self.mistake(line, why);
+        };
+        let pattern: TenantPattern = match raw.parse() {
+            Ok(pattern) => pattern,
+            Err(why) => return self.mistake(line, format!("the pattern `{raw}`: {why}")),
+        };
+        if let Some((_, first)) = self.file.quotas.iter().find(|(other, _)| *other == pattern) {
+            let first = first.line_of("pattern");
+            let why = format!("`{pattern}` already has a quota, on line {first}");
+            return self.mistake(line, why);
+        }
+        let quota = Quota {
+            pattern: pattern.clone(),
+            limits: section.rules,
+        };
+        match self.quotas.put(quota) {
+            Ok(()) => self.file.quotas.push((pattern, section)),
+            Err(BadQuota::Limit(bad)) => {
+                self.mistake(section.line_of(bad.resource.name()), bad.to_string());
+            }
+            Err(why @ (BadQuota::Nested(_) | BadQuota::Full)) => {
+                self.mistake(line, why.to_string())
+            }
+        }
+    }
+
+    fn limits(&mut self, table: &DeTable<'_>, line: usize) -> Section<QuotaLimits> {
+        let (mut rules, mut keys) = (QuotaLimits::default(), Vec::new());
+        for (key, value) in table.iter() {
+            let (name, line) = (&**key.get_ref(), self.line(&key.span()));
+            keys.push((name.to_owned(), line));
+            if name != "pattern"
+                && let Err(why) = set_limit(&mut rules, name, &scalar(value.get_ref()))
+            {
+                self.mistake(line, why);
+            }
+        }
+        Section { rules, line, keys }
     }
 
     fn defaults(&mut self, table: &DeTable<'_>, line: usize) {

@@ -55,7 +55,7 @@ settings: {}
 rules: ""
 # Applies rules even if they drop stored messages. Otherwise the job changes nothing, fails, and logs their number.
 rulesMayDrop: false
-# Also deletes the rules of patterns that are not in the file.
+# Also deletes the rules that are not in the file, and the quotas if it has any.
 pruneRules: false
 
 # Listen on `[::]` instead of `0.0.0.0`, for pods with IPv6 addresses.

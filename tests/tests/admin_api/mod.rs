@@ -2,8 +2,10 @@
 
 mod access;
 mod all_nodes;
+mod quotas;
 mod rule_changes;
 mod rules;
+mod usage;
 
 use anyhow::{Context as _, Result};
 use fanfare_tests::wire::session::Node;

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{call, column};
 use crate::support::{TIMEOUT, contains, piped, post_batch, succeeds};
 
-async fn apply(node: &Node, text: &str, flags: &[&str]) -> Result<CommandOutput> {
+pub(super) async fn apply(node: &Node, text: &str, flags: &[&str]) -> Result<CommandOutput> {
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, text)?;
     let path = file.path().to_string_lossy();

@@ -99,6 +99,11 @@ The file has a table for each pattern, with the rules of `fanfare topic set`:
   retain_age = \"30d\"
   retain_count = 5000
 
+It can also have the limits of `fanfare quota set`:
+  [[quota]]
+  pattern = \"t.*.>\"
+  bytes = \"1GiB\"
+
 Each pattern gets exactly the rules in the file. If the file has a mistake, nothing is changed. If \
 the change would drop messages, the command prints how many and asks for confirmation. A script \
 must then pass --yes.")]
@@ -185,7 +190,8 @@ pub struct ApplyOptions {
     /// Show the difference, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
-    /// Also delete the rules of patterns that are not in the file.
+    /// Also delete the rules that are not in the file, if it has any `[[rule]]`, and likewise the
+    /// quotas, if it has any `[[quota]]`.
     #[arg(long)]
     pub prune: bool,
     /// Do not ask for confirmation before messages are dropped.

@@ -7,7 +7,7 @@ use fanfare_core::rule::{Definition, Kind};
 use fanfare_server::admin_json::set_rule;
 use serde_json::Value;
 
-use super::{Run, policy};
+use super::{Run, policy, quotas};
 use crate::failure::{Failure, or_usage_error};
 use crate::{output, topic};
 
@@ -17,13 +17,14 @@ impl Run<'_> {
     pub(super) async fn rules(&mut self, kind: &str, line: &Value) -> Result<(), Failure> {
         let text = |name: &str| line[name].as_str().unwrap_or_default();
         // New rules must not apply to the lines before them.
-        if kind != "topic" {
+        if kind != "topic" && kind != "quota" {
             self.flush().await?;
             // Rules that the cluster has already may be those of an interrupted restore.
             self.has_new_rules |= self.only.is_empty();
         }
         match kind {
-            "rules" | "defaults" | "policy" if !self.only.is_empty() => {}
+            "rules" | "defaults" | "policy" | "quota" if !self.only.is_empty() => {}
+            "quota" => quotas::read(line, &mut self.quotas)?,
             "policy" => {
                 policy::restore(&self.client, &mut self.table.create, text("create")).await?
             }

@@ -2,6 +2,7 @@
 
 mod loss;
 mod plan;
+mod quotas;
 
 use std::io::Read as _;
 use std::path::Path;
@@ -16,8 +17,9 @@ use crate::args::ApplyOptions;
 use crate::ask::{count, require_confirmation};
 use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal, or_usage_error};
-use crate::{output, text};
+use crate::{output, quota, text};
 use plan::{Change, Plan};
+use quotas::QuotaPlan;
 
 /// A rules file, with its name for error messages.
 pub struct Source {
@@ -72,7 +74,11 @@ pub async fn run(
     json: bool,
 ) -> Result<(), Failure> {
     // A script that failed to generate the file must not delete every rule.
-    if options.prune && source.file.rules.is_empty() {
+    let (has_rules, has_quotas) = (
+        !source.file.rules.is_empty(),
+        !source.file.quotas.is_empty(),
+    );
+    if options.prune && !has_rules && !has_quotas {
         return Err(Failure::Usage(format!(
             "{} has no `[[rule]]`, so --prune would delete all rules: use `fanfare topic rules --forget` for that",
             source.name
@@ -87,7 +93,14 @@ pub async fn run(
         Some(_) => Some(admin.create_policy().await?),
         None => None,
     };
-    let plan = Plan::new(&source.file, &patterns, &defaults, policy, options.prune);
+    let prunes_rules = options.prune && has_rules;
+    let plan = Plan::new(&source.file, &patterns, &defaults, policy, prunes_rules);
+    // A file without quotas leaves them to the API, even with --prune.
+    let mut quotas = QuotaPlan::default();
+    if has_quotas {
+        let planned = QuotaPlan::new(&source.file, &quota::current(admin).await?, options.prune);
+        quotas = planned.map_err(|mistake| mistakes(&source.name, &[mistake]))?;
+    }
     if patterns.len() + plan.added() > RuleTable::MAX_ROWS {
         let most = RuleTable::MAX_ROWS;
         let why = format!("the cluster would have more than {most} rules: delete some first");
@@ -95,6 +108,9 @@ pub async fn run(
     }
     let table = plan.table_after(&patterns, &defaults);
     let sum = preview(client, source, &plan, json).await?;
+    for change in &quotas.changes {
+        output::result(json, change.json(), change.text())?;
+    }
     let mut impact = sum.filter(|_| !plan.has_combined_effects());
     let is_known = impact.is_some_and(|sum| loss::is_conclusive(sum, plan.changes.len()));
     // A full table has no room for the pattern with which a topic is weighed.
@@ -107,6 +123,12 @@ pub async fn run(
         None => Some("this may drop messages that could not be counted".to_owned()),
     };
     note_surprises(&plan, &table);
+    if !plan.kept.is_empty() && (has_rules || !has_quotas) {
+        note_kept(&plan.kept.join(" "));
+    }
+    if quotas.kept > 0 {
+        note_kept(&count(quotas.kept as u64, "quota"));
+    }
     match loss {
         Some(loss) if options.yes || options.dry_run => output::note(&format!("warning: {loss}")),
         Some(loss) => require_confirmation(&loss).await?,
@@ -115,16 +137,17 @@ pub async fn run(
         }
         None => {}
     }
-    let changes = count(plan.changes.len() as u64, "change");
-    let summary = if plan.changes.is_empty() && source.file.rules.is_empty() {
+    let total = plan.changes.len() + quotas.changes.len();
+    let changes = count(total as u64, "change");
+    let summary = if total == 0 && !has_rules && !has_quotas {
         format!("no changes: {} has no `[[rule]]`", source.name)
-    } else if plan.changes.is_empty() {
+    } else if total == 0 {
         "no changes: the cluster has these rules already".to_owned()
     } else if options.dry_run {
         format!("dry run: {changes} not applied")
     } else {
         let advice = "some changes may have been applied: run the command again to complete them";
-        execute(admin, &plan)
+        execute(admin, &plan, &quotas)
             .await
             .inspect_err(|_| output::note(advice))?;
         format!("applied {changes}")
@@ -201,15 +224,17 @@ fn note_surprises(plan: &Plan<'_>, table: &RuleTable) {
             }
         }
     }
-    if !plan.kept.is_empty() {
-        output::note(&format!(
-            "kept, although not in the file (`fanfare topic apply --prune` deletes them): {}",
-            plan.kept.join(" ")
-        ));
-    }
 }
 
-async fn execute(admin: &Admin, plan: &Plan<'_>) -> Result<(), AdminError> {
+fn note_kept(what: &str) {
+    output::note(&format!(
+        "kept, although not in the file (`fanfare topic apply --prune` deletes them): {what}"
+    ));
+}
+
+async fn execute(admin: &Admin, plan: &Plan<'_>, quotas: &QuotaPlan) -> Result<(), AdminError> {
+    // Quotas come first, so that nothing changes in a cluster whose feature level lacks them.
+    quotas.execute(admin).await?;
     if let Some(defaults) = &plan.interim_defaults {
         admin.set_defaults(defaults).await?;
     }

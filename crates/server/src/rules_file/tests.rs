@@ -32,6 +32,22 @@ fn a_mistake_is_reported_with_its_line_and_cause() {
         ("[[rule]]\npattern = 'a.>.b'", 4, "`a.>.b`"),
         ("[[rules]]", 3, "`rules` is not expected"),
         ("[defaults]\nretain_last = 1", 4, "only a `[[rule]]`"),
+        ("[quota]", 3, "in double brackets"),
+        ("[[quota]]\nrate = 1", 3, "needs one pattern"),
+        ("[[quota]]\npattern = 't.*'", 4, "and then `>`"),
+        ("[[quota]]\npattern = 't.>'\nbytes = 1", 5, "least 64 KiB"),
+        ("[[quota]]\npattern = 't.>'\nrate = 0.5", 5, "whole number"),
+        ("[[quota]]\npattern = 't.>'\nsize = 1", 5, "not a limit"),
+        (
+            "[[quota]]\npattern = 't.>'\n[[quota]]\npattern = 't.>'",
+            6,
+            "on line 4",
+        ),
+        (
+            "[[quota]]\npattern = 't.>'\n[[quota]]\npattern = 't.*.>'",
+            6,
+            "overlaps `t.>`",
+        ),
     ] {
         let found = RulesFile::parse(&format!("[[rule]]\npattern = 'a'\n{rest}")).unwrap_err();
         assert!(
