@@ -106,6 +106,24 @@ describe("the console", () => {
     await tab.see(/^Could not load this$/);
   });
 
+  test("finds the largest and the busiest tenant in two clicks", async () => {
+    const env = { FANFARE_GRPC: n1.grpc, FANFARE_TOKEN: ADMIN };
+    await promisify(execFile)(process.env.FANFARE_BIN, ["quota", "set", "shop.*.>", "--bytes=1GiB", "--rate=off"], { env });
+    await n2.publish(...range(9, () => ({ topic: "shop.large.files", data: "x".repeat(60_000) })), { topic: "shop.busy.orders", data: 0 });
+    await tab.click("Tenants", "link");
+    await tab.click("shop", "link");
+    const names = (title) => tab.texts(`[aria-label=${title}] tbody code`);
+    await until("the busiest tenant", async () => {
+      await n2.publish({ topic: "shop.busy.orders", data: 1 });
+      return (await names("Busiest")).join() === "shop.busy";
+    });
+    assert.deepEqual(await names("Largest"), ["shop.large", "shop.busy"]);
+    await tab.see("rate: off");
+    await tab.audit("tenants");
+    await tab.click("shop.large", "link");
+    await tab.see("No durable topic was found");
+  });
+
   test("pages through history, tails, publishes and deletes", async () => {
     const topic = "chat.7";
     const positions = await n2.publish(...range(28, (index) => ({ topic, event: "line", data: { line: index } })));

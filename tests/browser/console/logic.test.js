@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { diagnose } from "../../../crates/server/src/console/page/diagnose.js";
 import { toSample } from "../../../crates/server/src/console/page/samples.js";
+import { messageRates } from "../../../crates/server/src/console/page/tenant-rates.js";
 
 const topic = "orders.1";
 const subscribed = (code, position, name = topic) => ({ kind: "subscribed", topic: name, code, position });
@@ -61,6 +62,14 @@ test("rates leave out a node that restarted or did not report before", () => {
   const node = (name, at_ms, published) => ({ name, at_ms, metrics: { published } });
   const previous = [node("n1", 1000, 10), node("n2", 9000, 500), node("n3", null)];
   assert.equal(toSample(0, previous, [node("n1", 3000, 30), node("n2", 100, 1), node("n3", 5000, 9999)]).published, 10);
+});
+
+test("a tenant has a rate only if both measurements can be compared", () => {
+  const at = (atMs, rows) => Object.entries(rows).map(([tenant, published]) => ({ tenant, published, atMs, partial: published === 1 }));
+  const before = { samples: at(1000, { steady: 10, shrunk: 50, partial: 1 }), complete: true, atMs: 1000 };
+  const now = at(3000, { steady: 30, shrunk: 40, partial: 900, new: 6 });
+  assert.deepEqual([...messageRates(before, now)], [["steady", 10], ["new", 3]]);
+  assert.deepEqual([...messageRates({ ...before, complete: false }, now)], [["steady", 10]]);
 });
 
 test("latency covers only the last interval", () => {

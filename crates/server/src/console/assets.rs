@@ -31,6 +31,8 @@ const FILES: &[(&str, &str)] = files![
     "sessions.js",
     "sign-in.js",
     "tasks.js",
+    "tenant-rates.js",
+    "tenants.js",
     "timeline.js",
     "topic.js",
     "topics.js",

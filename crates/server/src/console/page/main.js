@@ -9,6 +9,7 @@ import { currentRoute, href } from "./routes.js";
 import { rulesPage } from "./rules.js";
 import { signInForm } from "./sign-in.js";
 import { restartable } from "./tasks.js";
+import { tenantsPage } from "./tenants.js";
 import { topicPage } from "./topic.js";
 import { topicsPage } from "./topics.js";
 import { userPage } from "./user.js";
@@ -27,6 +28,7 @@ function viewFor(page, query) {
   if (page === "topics") return query.get("topic") ? topicPage : topicsPage;
   if (page === "users") return query.get("subject") ? userPage : usersPage;
   if (page === "hooks") return hooksPage;
+  if (page === "tenants") return tenantsPage;
   return page === "rules" ? rulesPage : overviewPage;
 }
 

@@ -6,6 +6,7 @@ type Rules = Record<string, string | number | boolean>;
 
 type Admin = import("fanfare-client/admin").Admin;
 type Topic = import("fanfare-client/admin").Topic;
+type TenantUsage = import("fanfare-client/admin").TenantUsage;
 type Session = import("fanfare-client/admin").Session;
 type Trace = import("fanfare-client/admin").Trace;
 type TraceEvent = import("fanfare-client/admin").TraceEvent & { last_time?: string };
