@@ -30,6 +30,7 @@ export const ROWS = [
     "clients/conformance/README.md",
     "docs/admin-api.md",
     "docs/rules-file.md",
+    "docs/quotas.md",
     "docs/wildcards.md",
   ],
 ];
