@@ -6,16 +6,24 @@
 
 mod ages;
 mod heavy;
+mod limit;
+mod node_pool;
+mod overuse;
 mod plan;
 mod planner;
 mod reserve;
 mod tenants;
 #[cfg(test)]
 mod testing;
+mod traffic;
 mod usage;
 
+pub use limit::PrefixLimit;
+pub use node_pool::{Holding, NodePool};
+pub use overuse::Overuse;
 pub use plan::{Cut, Plan, Reach};
 pub use planner::{Piece, Planner};
 pub use reserve::{Crowded, Reserve};
 pub use tenants::Tenants;
+pub use traffic::Traffic;
 pub use usage::{Fill, Pool, Usage};

@@ -50,6 +50,11 @@ impl Heavy {
         path.map_while(|(branch, level)| level.contains_key(branch).then_some(branch))
     }
 
+    /// Returns the largest number of heavy branches that any name is under.
+    pub(super) fn depth(&self) -> usize {
+        self.levels.iter().filter(|level| !level.is_empty()).count()
+    }
+
     /// Follows the heaviest child from the root for as long as it is heavy, and names the last.
     pub(super) fn heaviest(&self) -> Option<String> {
         let mut found = None;

@@ -26,6 +26,16 @@ pub struct Crowded {
     pub prefix: Option<String>,
 }
 
+impl Crowded {
+    /// Returns true if `name` is the prefix or is under it. Every name is under the root.
+    pub(crate) fn covers(&self, name: &str) -> bool {
+        self.prefix.as_deref().is_none_or(|prefix| {
+            let rest = name.strip_prefix(prefix);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        })
+    }
+}
+
 impl fmt::Display for Crowded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.prefix {
@@ -49,7 +59,12 @@ pub struct Reserve {
 impl Reserve {
     /// Returns the use from which a pool with this limit admits nothing.
     pub fn ceiling(limit: u64) -> u64 {
-        limit.saturating_add(limit / PART_DIVISOR * PARTS)
+        Self::bound(limit, 0)
+    }
+
+    /// Returns the use from which it refuses a name that is under `depth` heavy branches.
+    pub(crate) fn bound(limit: u64, depth: usize) -> u64 {
+        limit.saturating_add(limit / PART_DIVISOR * PARTS.saturating_sub(depth as u64))
     }
 
     /// Returns true if [`Self::refresh`] would ask for the holders.
@@ -80,12 +95,10 @@ impl Reserve {
 
     /// Decides whether `name` may add `amount` to the pool. `fill` does not include it yet.
     pub fn admit(&mut self, name: &str, amount: u64, fill: Fill) -> Result<(), Crowded> {
-        if fill.is_at_limit() {
-            let parts = PARTS.saturating_sub(self.heavy.above(name).count() as u64);
-            if fill.used - fill.limit >= fill.limit / PART_DIVISOR * parts {
-                let prefix = self.heavy.above(name).last().map(label);
-                return Err(Crowded { prefix });
-            }
+        let above = || self.heavy.above(name);
+        if fill.is_at_limit() && fill.used >= Self::bound(fill.limit, above().count()) {
+            let prefix = above().last().map(label);
+            return Err(Crowded { prefix });
         }
         self.admitted = self.admitted.saturating_add(amount);
         Ok(())

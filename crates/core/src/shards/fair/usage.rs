@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use super::heavy::Heavy;
+use super::tenants::Tenants;
+
 /// Something of which all topics of a shard or of a node share a limited amount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pool {
@@ -15,6 +18,26 @@ pub enum Pool {
     Topics,
     /// The idempotency keys of a shard's durable topics.
     Keys,
+    /// The topics of a shard that have a feed.
+    ActiveTopics,
+    /// The topics of a shard that have listeners, but do not exist.
+    AbsentTopics,
+    /// The ephemeral topics that are active on a node.
+    EphemeralTopics,
+    /// The topics that one edge follows at a node.
+    Attachments,
+    /// The bytes of the members that are connected to a node.
+    Joins,
+    /// The bytes of the members in the shards that a node leads.
+    Members,
+    /// The bytes of their lists and changes.
+    MemberLists,
+    /// The patterns that the subscribers of a node use.
+    Patterns,
+    /// The part of them that one user may start.
+    UserPatterns,
+    /// The push devices that one user may have.
+    UserDevices,
 }
 
 impl Pool {
@@ -26,12 +49,28 @@ impl Pool {
             Self::Protected => "protected",
             Self::Topics => "topics",
             Self::Keys => "keys",
+            Self::ActiveTopics => "active_topics",
+            Self::AbsentTopics => "absent_topics",
+            Self::EphemeralTopics => "ephemeral_topics",
+            Self::Attachments => "attachments",
+            Self::Joins => "joins",
+            Self::Members => "members",
+            Self::MemberLists => "member_lists",
+            Self::Patterns => "patterns",
+            Self::UserPatterns => "user_patterns",
+            Self::UserDevices => "user_devices",
         }
     }
 
     /// Returns true if the pool makes room by dropping messages, and so refuses nothing.
     pub fn trims(self) -> bool {
         matches!(self, Self::Disk | Self::Ephemeral)
+    }
+
+    /// Returns true if each user has a limit of its own, so that the fill says only whether one of
+    /// them has reached it.
+    pub fn is_per_user(self) -> bool {
+        matches!(self, Self::UserPatterns | Self::UserDevices)
     }
 }
 
@@ -57,4 +96,18 @@ pub struct Usage {
     pub prefix: Option<String>,
     /// The time since its last trim.
     pub trimmed_ago: Option<Duration>,
+}
+
+impl Usage {
+    /// Describes a limit for each user. `names` are those of the users that have reached it, if any.
+    pub(crate) fn of_users(pool: Pool, names: &[&str]) -> Self {
+        let used = names.len() as u64;
+        let holders = names.iter().map(|name| (*name, 1));
+        Self {
+            pool,
+            fill: Fill { used, limit: 1 },
+            prefix: Heavy::find(holders, used, &Tenants::default()).heaviest(),
+            trimmed_ago: None,
+        }
+    }
 }

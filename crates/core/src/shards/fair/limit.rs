@@ -1,0 +1,67 @@
+//! A limit with a [`Reserve`], for a pool whose owner can list all its holders at any time.
+
+use super::reserve::{Crowded, Reserve};
+use super::tenants::Tenants;
+use super::usage::{Fill, Pool, Usage};
+
+/// The heavy branches are found among about this many of the holders.
+const SAMPLES: u64 = 4_096;
+
+/// The limit of a pool. Its methods take what the pool uses, and a function that returns the names
+/// of the holders with their amounts. That is called only at the limit, and rarely.
+#[derive(Clone, Debug, Default)]
+pub struct PrefixLimit {
+    pub(super) limit: u64,
+    reserve: Reserve,
+}
+
+impl PrefixLimit {
+    pub fn new(limit: u64) -> Self {
+        Self {
+            limit,
+            reserve: Reserve::default(),
+        }
+    }
+
+    /// Decides whether `name` may add `amount`, which `used` does not include yet.
+    pub fn admit<'a, I>(
+        &mut self,
+        name: &str,
+        amount: u64,
+        used: u64,
+        holders: impl FnOnce() -> I,
+    ) -> Result<(), Crowded>
+    where
+        I: IntoIterator<Item = (&'a str, u64)>,
+    {
+        let fill = self.refresh(used, holders);
+        self.reserve.admit(name, amount, fill)
+    }
+
+    /// Describes the pool for the operator.
+    pub fn usage<'a, I>(&mut self, pool: Pool, used: u64, holders: impl FnOnce() -> I) -> Usage
+    where
+        I: IntoIterator<Item = (&'a str, u64)>,
+    {
+        let fill = self.refresh(used, holders);
+        self.reserve.usage(pool, fill)
+    }
+
+    fn refresh<'a, I>(&mut self, used: u64, holders: impl FnOnce() -> I) -> Fill
+    where
+        I: IntoIterator<Item = (&'a str, u64)>,
+    {
+        let limit = self.limit;
+        let fill = Fill { used, limit };
+        if self.reserve.is_outdated(fill) {
+            // A small holder is added to the next one, so a million of them cost little more than a scan.
+            let mut carried = 0;
+            let sample = holders().into_iter().filter_map(move |(name, held)| {
+                carried += held;
+                (carried > limit / SAMPLES).then(|| (name, std::mem::take(&mut carried)))
+            });
+            self.reserve.refresh(fill, &Tenants::default(), || sample);
+        }
+        fill
+    }
+}

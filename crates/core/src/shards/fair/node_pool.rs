@@ -1,0 +1,136 @@
+//! A pool that the shards of one node share. None of them knows the topics of the others, so the
+//! pool itself records who holds what.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::limit::PrefixLimit;
+use super::reserve::Crowded;
+use super::usage::{Fill, Pool, Usage};
+use crate::name::TopicName;
+
+#[cfg(test)]
+mod tests;
+
+/// A handle to the pool. Clones share it. No other lock is taken while its lock is held.
+#[derive(Clone, Debug)]
+pub struct NodePool(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    limit: PrefixLimit,
+    topics: BTreeMap<TopicName, Held>,
+    total: Held,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Held {
+    amount: u64,
+    /// The part of it that grew although its topic would have been refused. Member lists do, because
+    /// they must show whoever joins. It does not count against the reserve of the other topics.
+    overdraft: u64,
+}
+
+fn holders(topics: &BTreeMap<TopicName, Held>) -> impl Iterator<Item = (&str, u64)> {
+    topics
+        .iter()
+        .map(|(name, held)| (name.as_str(), held.amount))
+}
+
+impl State {
+    fn admit(&mut self, topic: &TopicName, amount: u64) -> Result<(), Crowded> {
+        let (used, topics) = (self.total.amount - self.total.overdraft, &self.topics);
+        self.limit
+            .admit(topic.as_str(), amount, used, || holders(topics))
+    }
+
+    fn grow(&mut self, topic: &TopicName, amount: u64) {
+        let overdraft = self.admit(topic, amount).map_or(amount, |()| 0);
+        let own = self.topics.entry(topic.clone()).or_default();
+        for held in [own, &mut self.total] {
+            held.amount += amount;
+            held.overdraft += overdraft;
+        }
+    }
+
+    fn shrink(&mut self, topic: &TopicName, amount: u64) {
+        let Some(own) = self.topics.get_mut(topic) else {
+            return;
+        };
+        let (amount, overdraft) = (amount.min(own.amount), amount.min(own.overdraft));
+        for held in [&mut *own, &mut self.total] {
+            held.amount -= amount;
+            held.overdraft -= overdraft;
+        }
+        if own.amount == 0 {
+            self.topics.remove(topic);
+        }
+    }
+}
+
+impl NodePool {
+    pub fn new(limit: u64) -> Self {
+        let pool = Self(Arc::default());
+        pool.set_limit(limit);
+        pool
+    }
+
+    pub fn set_limit(&self, limit: u64) {
+        self.lock().limit.limit = limit;
+    }
+
+    pub fn fill(&self) -> Fill {
+        let state = self.lock();
+        Fill {
+            used: state.total.amount,
+            limit: state.limit.limit,
+        }
+    }
+
+    /// Decides whether a topic may use more.
+    pub fn check(&self, topic: &TopicName) -> Result<(), Crowded> {
+        self.lock().admit(topic, 0)
+    }
+
+    /// Records that something of a topic has changed its size.
+    pub fn resize(&self, topic: &TopicName, before: u64, after: u64) {
+        if after > before {
+            self.lock().grow(topic, after - before);
+        } else if after < before {
+            self.lock().shrink(topic, before - after);
+        }
+    }
+
+    /// Makes a topic hold one unit until the result is dropped.
+    pub fn hold(&self, topic: &TopicName) -> Holding {
+        self.resize(topic, 0, 1);
+        Holding {
+            pool: self.clone(),
+            topic: topic.clone(),
+        }
+    }
+
+    /// Describes the pool for the operator.
+    pub fn usage(&self, pool: Pool) -> Usage {
+        let state = &mut *self.lock();
+        let (used, topics) = (state.total.amount, &state.topics);
+        state.limit.usage(pool, used, || holders(topics))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One unit of a [`NodePool`].
+#[derive(Debug)]
+pub struct Holding {
+    pool: NodePool,
+    topic: TopicName,
+}
+
+impl Drop for Holding {
+    fn drop(&mut self) {
+        self.pool.resize(&self.topic, 1, 0);
+    }
+}

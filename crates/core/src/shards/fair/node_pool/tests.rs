@@ -1,0 +1,38 @@
+use super::*;
+use crate::testing::topic;
+
+/// Holds topics under a prefix until one is refused.
+fn flood(pool: &NodePool, prefix: &str) -> Vec<Holding> {
+    let names = (0..).map(|n| topic(&format!("{prefix}.{n}")));
+    let admitted = names.take_while(|name| pool.check(name).is_ok());
+    admitted.map(|name| pool.hold(&name)).collect()
+}
+
+#[test]
+fn a_flood_is_found_in_a_sample_and_stops_an_eighth_before_its_neighbour() {
+    let pool = NodePool::new(16_000);
+    let noisy = flood(&pool, "t.noisy");
+    assert_eq!(noisy.len(), 20_000);
+    let named = pool.usage(Pool::EphemeralTopics).prefix;
+    assert_eq!(named.as_deref(), Some("t.noisy"));
+    let quiet = flood(&pool, "t.quiet");
+    assert_eq!(quiet.len(), 2_000);
+    drop((noisy, quiet));
+    assert_eq!(pool.fill().used, 0);
+    assert!(pool.lock().topics.is_empty());
+}
+
+#[test]
+fn what_a_refused_prefix_grows_by_takes_no_room_from_the_others() {
+    let pool = NodePool::new(80);
+    let noisy = flood(&pool, "t.noisy");
+    for one in &noisy {
+        pool.resize(&one.topic, 1, 3);
+    }
+    assert_eq!(pool.fill().used, 300);
+    assert_eq!(flood(&pool, "t.quiet").len(), 10);
+    for one in &noisy {
+        pool.resize(&one.topic, 3, 1);
+    }
+    assert!(pool.check(&topic("t.noisy.more")).is_err());
+}

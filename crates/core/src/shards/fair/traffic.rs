@@ -1,0 +1,60 @@
+//! The rule of the limits on publishes in flight.
+//!
+//! Such a pool empties within a second, so the recent traffic shows who fills it. A prefix that sends
+//! most of that stops at the limit, and only the other names get a reserve. Without such a prefix
+//! nobody does, because a longer queue for everybody would only delay the refusals.
+
+use std::collections::VecDeque;
+
+use super::heavy::Heavy;
+use super::reserve::Reserve;
+use super::tenants::Tenants;
+use crate::name::TopicName;
+
+#[cfg(test)]
+mod tests;
+
+/// A topic is sampled whenever this many bytes have been sent.
+const SAMPLE_BYTES: u64 = 32 << 10;
+const MAX_SAMPLES: usize = 128;
+/// The heavy branches are found again after this many new samples.
+const REFRESH_SAMPLES: usize = 16;
+/// A branch is heavy here if it has sent more than this many quarters of the bytes.
+const HEAVY_QUARTERS: u64 = 3;
+
+/// A sample of the latest messages, by their bytes.
+#[derive(Debug, Default)]
+pub struct Traffic {
+    samples: VecDeque<TopicName>,
+    unsampled: u64,
+    heavy: Heavy,
+    new_samples: usize,
+}
+
+impl Traffic {
+    /// Records a message, whether or not it is admitted.
+    pub fn note(&mut self, topic: &TopicName, bytes: u64) {
+        self.unsampled += bytes;
+        while self.unsampled >= SAMPLE_BYTES {
+            self.unsampled -= SAMPLE_BYTES;
+            if self.samples.len() == MAX_SAMPLES {
+                self.samples.pop_front();
+            }
+            self.samples.push_back(topic.clone());
+            self.new_samples = self.new_samples.saturating_add(1);
+        }
+    }
+
+    /// Returns how far a message of this topic may take a pool beyond its limit: an eighth for each
+    /// heavy branch, among the first four, that the topic is not under.
+    pub fn headroom(&mut self, topic: &TopicName, limit: u64) -> u64 {
+        if self.new_samples >= REFRESH_SAMPLES {
+            let holders = self.samples.iter().map(|name| (name.as_str(), 1));
+            let scale = self.samples.len() as u64 * HEAVY_QUARTERS;
+            self.heavy = Heavy::find(holders, scale, &Tenants::default());
+            self.new_samples = 0;
+        }
+        let depth = self.heavy.above(topic.as_str()).count();
+        Reserve::bound(limit, depth) - Reserve::bound(limit, self.heavy.depth())
+    }
+}
