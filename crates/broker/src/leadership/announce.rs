@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::name::TopicName;
 use fanfare_core::presence::EventBudget;
-use fanfare_core::shard::Command;
+use fanfare_core::shard::{Announcement, Command};
 
 use super::Leadership;
 
@@ -23,6 +24,19 @@ impl Leadership {
             .await;
     }
 
+    /// Marks the rooms whose topic of events the shard's pools have no room for.
+    async fn admit_events(&self, rooms: &mut [Announcement]) {
+        // This reads the missing rows together. If it fails, only the limit of applying holds.
+        drop(self.replica.load(rooms.iter().map(topic_of), true).await);
+        for room in rooms {
+            let Ok(shard) = self.replica.read_urgently(&room.events).await else {
+                return;
+            };
+            let admitted = self.pools.lock().admit_events(&room.events, &shard);
+            room.is_refused = admitted.is_err();
+        }
+    }
+
     async fn announce(&self) {
         let mut view = self.deps.view.clone();
         loop {
@@ -37,8 +51,9 @@ impl Leadership {
                 let hooks = shard.hooks();
                 hooks.version < hooks_version || (hooks.has_presence() && !budget.allows_arrivals)
             };
-            let rooms = self.next_events(budget);
+            let mut rooms = self.next_events(budget);
             if !rooms.is_empty() {
+                self.admit_events(&mut rooms).await;
                 let wall_ms = self.clock.wall_ms();
                 self.commit(Command::Announce { wall_ms, rooms }).await;
                 self.clock.sleep(BATCH_INTERVAL).await;
@@ -52,4 +67,8 @@ impl Leadership {
             }
         }
     }
+}
+
+fn topic_of(room: &Announcement) -> &TopicName {
+    &room.events
 }

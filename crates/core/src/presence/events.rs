@@ -189,7 +189,11 @@ impl Events {
             (self.queue, self.queue_limit) = (VecDeque::new(), MAX_QUEUED);
         }
         let announcements = rooms.into_iter().filter_map(|(room, changes)| {
-            room.events().map(|events| Announcement { events, changes })
+            room.events().map(|events| Announcement {
+                events,
+                changes,
+                is_refused: false,
+            })
         });
         announcements.collect()
     }

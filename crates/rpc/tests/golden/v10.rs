@@ -98,7 +98,11 @@ fn announce() -> Command {
     let events = topic("$events.chat.7");
     Command::Announce {
         wall_ms: WALL_MS,
-        rooms: vec![Announcement { events, changes }],
+        rooms: vec![Announcement {
+            events,
+            changes,
+            is_refused: false,
+        }],
     }
 }
 

@@ -105,6 +105,17 @@ impl Pools {
         Ok(())
     }
 
+    /// Decides whether a room's presence events may create their topic, which `shard` must have loaded.
+    pub fn admit_events(&mut self, topic: &TopicName, shard: &Shard) -> Result<(), Crowded> {
+        match shard.new_row_bytes(topic) {
+            Some(bytes) if shard.level() >= FAIR_POOLS => {
+                self.topics.admit(topic.as_str(), 1, shard.topic_fill())?;
+                self.protected.admit(topic, bytes, &self.tenants)
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// Returns `Some(n)` if [`Self::record_topics`] needs every nth of the shard's topics.
     pub fn wanted_topic_sample(&self, shard: &Shard) -> Option<u64> {
         let fill = shard.topic_fill();

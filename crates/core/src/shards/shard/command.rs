@@ -170,6 +170,8 @@ pub struct Announcement {
     /// The topic `$events.ROOM`.
     pub events: TopicName,
     pub changes: Vec<RoomChange>,
+    /// True if the leader has no room for that topic. Unless it exists, the events count as lost.
+    pub is_refused: bool,
 }
 
 /// A change to a room. One that is already in effect is ignored.

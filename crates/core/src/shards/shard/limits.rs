@@ -14,6 +14,10 @@ use crate::rule::CreatePolicy;
 /// About the bytes that a row takes in a file, without its name.
 const FILED_ROW_BYTES: u64 = 96;
 
+fn row_bytes(name: &TopicName) -> u64 {
+    FILED_ROW_BYTES + name.as_str().len() as u64
+}
+
 impl Shard {
     /// Returns this shard's topic limit: its share of `max_topics` plus an eighth, because names do
     /// not hash evenly.
@@ -47,6 +51,22 @@ impl Shard {
             || (self.row.level >= FAIR_POOLS && fill.used < Reserve::ceiling(fill.limit))
     }
 
+    /// Returns true if applying may create a topic for presence events. Clients choose the names of
+    /// rooms, perhaps under no common prefix, so the last part of the pool is kept for publishers.
+    pub(super) fn may_hold_events(&self) -> bool {
+        let Fill { used, limit } = self.topic_fill();
+        if self.row.level >= FAIR_POOLS {
+            used < Reserve::bound(limit, 1)
+        } else {
+            used < limit - limit / 4
+        }
+    }
+
+    /// Returns the protected bytes of a topic's row, if it has not existed before.
+    pub(crate) fn new_row_bytes(&self, name: &TopicName) -> Option<u64> {
+        self.find(name).is_none().then(|| row_bytes(name))
+    }
+
     /// Returns a sample of the topics that have keys, with the number of keys that each stands for.
     pub(crate) fn key_holders(&self) -> impl Iterator<Item = (&str, u64)> {
         self.dedup.holders()
@@ -72,7 +92,7 @@ impl Shard {
     pub(crate) fn protected_growth(&self, draft: &Draft, pending: u64) -> Option<u64> {
         let (name, topic) = (&draft.topic, self.topics.get(&draft.topic));
         let adds_row = topic.is_none() && pending == 0 && self.would_create(name);
-        let row = adds_row.then(|| FILED_ROW_BYTES + name.as_str().len() as u64);
+        let row = adds_row.then(|| row_bytes(name));
         let retain_last = self.row.rules.retain_last(name);
         if retain_last == 0 {
             return row;

@@ -47,7 +47,7 @@ wire! {
     HookCursor = pb::HookCursor { after, head, oldest_wall_ms }
     PushCursor = pb::PushCursor { after, head, served }
 
-    Announcement = pb::Announcement { events, changes }
+    Announcement = pb::Announcement { events, changes, is_refused }
     RoomChange as change = pb::RoomChange { change in Required }
     Member = room_change::Member { id, data }
 

@@ -6,7 +6,7 @@ use crate::code::Code;
 use crate::rule::PatternRules;
 use crate::shard::Command;
 use crate::shard::tests::{SHARDS, World, at_most};
-use crate::testing::{draft, keyed};
+use crate::testing::{draft, keyed, topic};
 
 const SHARE: u64 = 1 << 20;
 
@@ -61,6 +61,12 @@ impl Leader {
         refused.unwrap()
     }
 
+    /// Returns whether a room of the flood, and one of its neighbour, would get a topic for events.
+    fn admits_events(&mut self) -> [bool; 2] {
+        let names = ["$events.t.noisy.metric.room", "$events.t.quiet.room"].map(topic);
+        names.map(|name| self.pools.admit_events(&name, &self.world.shard).is_ok())
+    }
+
     fn named(&mut self, pool: Pool) -> Option<String> {
         let (disk, ephemeral) = (0, 0);
         let stored = Bytes { disk, ephemeral };
@@ -80,6 +86,7 @@ fn a_flood_of_topics_is_refused_before_its_neighbour() {
     assert!(refusal.detail.contains("`t.noisy`"), "{}", refusal.detail);
     assert_eq!(leader.named(Pool::Topics).as_deref(), Some("t.noisy"));
     leader.publish(draft("t.noisy.0", "again")).unwrap();
+    assert_eq!(leader.admits_events(), [false, true]);
     let (stored, _) = leader.flood(|n| draft(&format!("t.quiet.{n}"), "x"));
     assert_eq!(stored, 9);
 }
@@ -127,6 +134,7 @@ fn a_protected_flood_is_refused_before_any_count_and_only_where_it_grows() {
     leader.publish(metric("noisy", 0, 10_000)).unwrap();
     leader.publish(draft("t.noisy.chat", "hi")).unwrap();
     leader.publish(metric("quiet", 0, 10_000)).unwrap();
+    assert_eq!(leader.admits_events(), [false, true]);
 }
 
 #[test]

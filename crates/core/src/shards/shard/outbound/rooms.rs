@@ -112,9 +112,7 @@ impl Shard {
             return;
         }
         self.restore_forgotten(topic, step);
-        // Clients choose the names of rooms, and must not use up the topics that publishers need.
-        let limit = self.max_topics() - self.max_topics() / 4;
-        if !self.topics.contains_key(topic) && self.topic_count() < limit {
+        if !self.topics.contains_key(topic) && !announcement.is_refused && self.may_hold_events() {
             let row = Topic::new(Class::Durable, RuleLayer::default(), self.next_epoch());
             self.begin_topic(topic, row, step);
         }

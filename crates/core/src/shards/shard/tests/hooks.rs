@@ -44,7 +44,11 @@ impl World {
     /// Returns the events that the changes cause.
     fn announce(&mut self, room: &str, changes: &[RoomChange]) -> Vec<String> {
         let (events, changes) = (name(room).events().unwrap(), changes.to_vec());
-        let rooms = vec![Announcement { events, changes }];
+        let rooms = vec![Announcement {
+            events,
+            changes,
+            is_refused: false,
+        }];
         self.apply(Command::Announce { wall_ms: 5, rooms });
         let messages = self.effects.placed.values().flatten();
         let events = messages.map(|message| {
@@ -160,7 +164,8 @@ fn presence_events_alternate_whatever_is_proposed() {
 
 #[test]
 fn events_near_the_topic_limit_are_counted_and_leave_room_for_publishers() {
-    let mut world = World::with_hook();
+    let mut world = World::at_level(crate::level::FAIR_POOLS - 1);
+    world.set_hook(HOOK);
     world.apply(Command::SetRules(at_most(3 * u64::from(SHARDS))));
     for topic in ["a", "b", "c"] {
         world.publish(topic);
@@ -168,6 +173,31 @@ fn events_near_the_topic_limit_are_counted_and_leave_room_for_publishers() {
     assert!(world.announce("chat.7", &[joined("anna")]).is_empty());
     assert_eq!(world.shard.hook_backlog(HOOK).lost.over_limit, 2);
     world.publish("d");
+}
+
+#[test]
+fn events_use_the_reserve_of_topics_except_for_its_last_eighth() {
+    let mut world = World::with_hook();
+    // The limit is this and an eighth.
+    world.apply(Command::SetRules(at_most(7 * u64::from(SHARDS))));
+    let rooms = (0..20).map(|n| world.announce(&format!("chat.{n}"), &[joined("anna")]));
+    assert_eq!(rooms.filter(|events| !events.is_empty()).count(), 11);
+    world.publish("news");
+}
+
+#[test]
+fn events_whose_topic_the_leader_has_refused_are_counted_as_lost() {
+    let mut world = World::with_hook();
+    world.announce("chat.old", &[joined("anna")]);
+    let refused = |room| Announcement {
+        events: name(room).events().unwrap(),
+        changes: vec![joined("ben")],
+        is_refused: true,
+    };
+    let rooms = vec![refused("chat.old"), refused("chat.new")];
+    world.apply(Command::Announce { wall_ms: 5, rooms });
+    assert!(world.effects.placed.keys().eq([&name("$events.chat.old")]));
+    assert_eq!(world.shard.hook_backlog(HOOK).lost.over_limit, 2);
 }
 
 #[test]
