@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
+use fanfare_core::fair::{Reserve, Traffic};
 use fanfare_core::leader::{Ticket as _, refusals};
+use fanfare_core::message::Draft;
+use parking_lot::Mutex;
 use ractor::MessagingErr;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::confirm::Confirmer;
 use crate::leadership::Leadership;
@@ -17,9 +20,39 @@ use crate::publish::Work;
 pub(crate) struct LeaderHandle {
     pub(crate) lead: Arc<Leadership>,
     pub(crate) actor: ShardRef,
-    /// Limits the bytes of drafts in flight.
-    pub(crate) byte_permits: Arc<Semaphore>,
+    pub(crate) bytes: Arc<DraftBytes>,
     pub(crate) confirmer: Arc<Confirmer>,
+}
+
+/// Limits the bytes of a shard's drafts in flight. The neighbours of a flood may exceed the limit.
+pub(crate) struct DraftBytes {
+    limit: u64,
+    /// The permits of the limit and of its reserve.
+    permits: Arc<Semaphore>,
+    traffic: Mutex<Traffic>,
+}
+
+impl DraftBytes {
+    pub(crate) fn new(limit: usize) -> Self {
+        let limit = limit as u64;
+        Self {
+            limit,
+            permits: Arc::new(Semaphore::new(Reserve::ceiling(limit) as usize)),
+            traffic: Mutex::default(),
+        }
+    }
+
+    fn take(&self, draft: &Draft) -> Option<OwnedSemaphorePermit> {
+        let (cost, mut traffic) = (draft.cost(), self.traffic.lock());
+        traffic.note(&draft.topic, cost);
+        let used = Reserve::ceiling(self.limit) - self.permits.available_permits() as u64;
+        let excess = (used + cost).saturating_sub(self.limit);
+        if excess > 0 && excess > traffic.headroom(&draft.topic, self.limit) {
+            return None;
+        }
+        let cost = u32::try_from(cost).ok()?;
+        Arc::clone(&self.permits).try_acquire_many_owned(cost).ok()
+    }
 }
 
 impl LeaderHandle {
@@ -43,9 +76,7 @@ impl LeaderHandle {
     /// Forwards drafts to the actor. Each must first acquire permits for its bytes.
     pub(crate) fn publish(&self, mut works: Vec<Work>) {
         let excess = works.extract_if(.., |work| {
-            let cost = u32::try_from(work.draft.cost()).unwrap_or(u32::MAX);
-            let permits = Arc::clone(&self.byte_permits).try_acquire_many_owned(cost);
-            work.ticket.byte_permits = permits.ok();
+            work.ticket.byte_permits = self.bytes.take(&work.draft);
             work.ticket.byte_permits.is_none()
         });
         for work in excess {

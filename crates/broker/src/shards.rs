@@ -20,12 +20,12 @@ use fanfare_core::view::View;
 use fanfare_host::Panicked;
 use futures_util::future::join_all;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::confirm::Confirmer;
 use crate::directory::LocalReplica;
-use crate::leader_handle::LeaderHandle;
+use crate::leader_handle::{DraftBytes, LeaderHandle};
 use crate::leadership::Leadership;
 use crate::machine::{EntryCodec, ShardMachine};
 use crate::messages;
@@ -395,7 +395,7 @@ impl State {
         let leader = LeaderHandle {
             lead,
             actor,
-            byte_permits: Arc::new(Semaphore::new(shared.deps.options.shard_bytes)),
+            bytes: Arc::new(DraftBytes::new(shared.deps.options.shard_bytes)),
             confirmer: Arc::new(confirmer),
         };
         shared.directory.set_leader(shard, leader.clone());

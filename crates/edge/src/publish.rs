@@ -178,9 +178,13 @@ impl PublishStream {
 
     /// Reserves `cost` bytes (see [`Draft::cost`]) of the node's budget, or fails with `overloaded`
     /// after `room_wait`. To keep the order, await each reservation before making the next.
-    pub async fn reserve(&self, cost: u64) -> Result<BytePermit, Refusal> {
+    pub async fn reserve(&self, topic: &TopicName, cost: u64) -> Result<BytePermit, Refusal> {
+        let budget = &self.shared.budget;
+        if let Some(room) = budget.try_take(topic, cost) {
+            return Ok(room);
+        }
         let why = "this node has too many bytes of unacknowledged messages";
-        let room = self.waited(self.shared.budget.take(cost), why).await?;
+        let room = self.waited(budget.take(cost), topic, why).await?;
         room.ok_or_else(|| Refusal::for_publish(Code::Draining, "this node is stopping"))
     }
 
@@ -192,15 +196,16 @@ impl PublishStream {
         };
         let why = "too many bytes of unacknowledged messages for this topic's shard on this node";
         let budget = &self.shared.budget;
-        let refusal = match self.waited(budget.enter(shard, room), why).await {
-            Ok(true) => return Ok(()),
-            Ok(false) => self.overloaded(why),
-            Err(refusal) => {
-                budget.mark_stalled(shard);
-                refusal
-            }
-        };
-        Err(refusal.topic(topic.clone()))
+        // There is usually room at once, which saves setting a timer.
+        let has_entered = budget.enter(shard, room).now_or_never() == Some(true);
+        if has_entered || budget.move_to_reserve(topic, room) {
+            return Ok(());
+        }
+        let entered = self.waited(budget.enter(shard, room), topic, why).await;
+        if entered.inspect_err(|_| budget.mark_stalled(shard))? {
+            return Ok(());
+        }
+        Err(self.overloaded(topic, why))
     }
 
     /// Makes both reservations for the next of many messages, which [`submit`](Self::submit) then
@@ -213,7 +218,7 @@ impl PublishStream {
         let admitted = self.opened.holds.lock().admit(topic, turn);
         admitted.map_err(|refusal| refusal.topic(topic.clone()))?;
         let room = async {
-            let mut room = self.reserve(draft.cost()).await?;
+            let mut room = self.reserve(topic, draft.cost()).await?;
             self.enter(topic, &mut room).await.map(|()| room)
         };
         room.await.map_err(|refusal| {
@@ -224,26 +229,32 @@ impl PublishStream {
     }
 
     /// Extends a reservation, with the same timeout.
-    pub async fn reserve_more(&self, room: &mut BytePermit, bytes: u64) -> Result<(), Refusal> {
-        room.merge(self.reserve(bytes).await?);
+    pub async fn reserve_more(
+        &self,
+        topic: &TopicName,
+        room: &mut BytePermit,
+        bytes: u64,
+    ) -> Result<(), Refusal> {
+        room.merge(self.reserve(topic, bytes).await?);
         Ok(())
     }
 
     /// Waits for `room`, but at most `room_wait`.
-    async fn waited<T>(&self, room: impl Future<Output = T>, why: &str) -> Result<T, Refusal> {
-        let mut room = std::pin::pin!(room);
-        // There is usually room at once, which saves setting a timer.
-        if let Some(found) = room.as_mut().now_or_never() {
-            return Ok(found);
-        }
+    async fn waited<T>(
+        &self,
+        room: impl Future<Output = T>,
+        topic: &TopicName,
+        why: &str,
+    ) -> Result<T, Refusal> {
         let Shared { deps, limits, .. } = &*self.shared;
         let found = within(&*deps.clock, limits.room_wait, room).await;
-        found.ok_or_else(|| self.overloaded(why))
+        found.ok_or_else(|| self.overloaded(topic, why))
     }
 
-    fn overloaded(&self, why: &str) -> Refusal {
+    fn overloaded(&self, topic: &TopicName, why: &str) -> Refusal {
         let metrics = &self.shared.deps.metrics;
         let refusal = Refusal::for_publish(Code::Overloaded, why).retry_after(1_000);
+        let refusal = refusal.topic(topic.clone());
         metrics.overloaded.inc();
         metrics.recent_refusals.note(Request::Publish, &refusal);
         refusal
@@ -257,7 +268,7 @@ impl PublishStream {
     pub fn submit(
         &self,
         rights: &Rights,
-        room: BytePermit,
+        mut room: BytePermit,
         mut draft: Draft,
         timeout: Duration,
         in_order: bool,
@@ -281,7 +292,9 @@ impl PublishStream {
         if let Some(receipt) = self.place(shard, &draft, now) {
             return Published(State::Ready(Some(Ok(receipt))));
         }
-        if self.shared.inbox.is_overloaded(shard, now) {
+        let Shared { budget, inbox, .. } = &*self.shared;
+        budget.note(&draft.topic, draft.cost());
+        if inbox.is_overloaded(shard, now) && !budget.move_to_reserve(&draft.topic, &mut room) {
             let why = "the topic's shard receives messages faster than it can store them";
             let refusal = Refusal::for_publish(Code::Overloaded, why).retry_after(1_000);
             self.shared.deps.metrics.refused.inc();
@@ -296,7 +309,7 @@ impl PublishStream {
         };
         self.opened.used.store(true, Ordering::Relaxed);
         let in_flight = &self.opened.in_flight;
-        self.shared.inbox.put(Input::Submit {
+        inbox.put(Input::Submit {
             stream: self.opened.id,
             among: (in_flight.clone(), in_flight.sent(&draft.topic)),
             shard,
@@ -344,7 +357,7 @@ impl PublishStream {
         draft: Draft,
         timeout: Duration,
     ) -> Result<Receipt, Refusal> {
-        let mut room = self.reserve(draft.cost()).await?;
+        let mut room = self.reserve(&draft.topic, draft.cost()).await?;
         self.enter(&draft.topic, &mut room).await?;
         self.submit(rights, room, draft, timeout, false).await
     }
@@ -363,8 +376,7 @@ impl PublishStream {
         let counted = subjects.publish(now, rights.subject.as_ref(), draft.cost());
         counted.map_err(|refusal| refusal.topic(topic.clone()))?;
         if !self.shared.deps.pressure.admit(draft.cost()) {
-            let refusal = self.overloaded("this node is low on memory");
-            return Err(refusal.topic(topic.clone()));
+            return Err(self.overloaded(topic, "this node is low on memory"));
         }
         self.shared.directory.shard_of(topic).ok_or_else(|| {
             let refusal = no_shards().as_publish();

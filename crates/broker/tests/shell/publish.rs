@@ -92,6 +92,18 @@ async fn a_draft_without_room_for_its_bytes_is_refused_and_not_placed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_neighbour_of_a_flood_may_exceed_the_limit_on_bytes() {
+    let world = World::tuned(1, |world| world.options.shard_bytes = 48_000).await;
+    let mut alice = world.publisher(N1);
+    let large = |topic| draft(topic, "x".repeat(50_000));
+    for _ in 0..20 {
+        let verdict = alice.publish(large("t.noisy.log")).await;
+        assert_eq!(not_placed(verdict), Code::Overloaded);
+    }
+    alice.publish_committed(large("t.quiet.chat")).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_half_closed_link_responds_to_what_was_sent_and_ends() {
     let (_world, mut alice) = World::single().await;
     alice.send_numbers("news", 10).await;

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use fanfare_core::fair::{Reserve, Traffic};
 use fanfare_core::id::ShardId;
+use fanfare_core::name::TopicName;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
@@ -20,6 +22,10 @@ pub(super) struct ByteBudget {
     /// counted here.
     entered: Arc<AtomicU64>,
     shards: Mutex<BTreeMap<ShardId, Arc<Share>>>,
+    /// The bytes beside the limit and the shares, for the neighbours of a prefix that fills them.
+    reserve: Arc<Semaphore>,
+    reserve_bytes: u32,
+    traffic: Mutex<Traffic>,
 }
 
 /// One shard's part of the budget.
@@ -39,6 +45,7 @@ pub struct BytePermit {
     // The permit is dropped before the share wakes its waiters, because they depend on both.
     permit: OwnedSemaphorePermit,
     held: Option<Held>,
+    reserved: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Debug)]
@@ -49,7 +56,11 @@ struct Held {
 
 impl ByteBudget {
     pub(super) fn new(limit: u32) -> Self {
+        let reserve_bytes = (Reserve::ceiling(limit.into()) - u64::from(limit)) as u32;
         Self {
+            reserve: Arc::new(Semaphore::new(reserve_bytes as usize)),
+            reserve_bytes,
+            traffic: Mutex::default(),
             free: Arc::new(Semaphore::new(limit as usize)),
             limit,
             entered: Arc::default(),
@@ -58,24 +69,74 @@ impl ByteBudget {
     }
 
     pub(super) fn taken(&self) -> usize {
-        (self.limit as usize).saturating_sub(self.free.available_permits())
+        (self.limit as usize).saturating_sub(self.free.available_permits()) + self.reserved()
+    }
+
+    fn reserved(&self) -> usize {
+        (self.reserve_bytes as usize).saturating_sub(self.reserve.available_permits())
+    }
+
+    /// Records a message that its publisher may send, in order to know who fills the budget.
+    pub(super) fn note(&self, topic: &TopicName, bytes: u64) {
+        self.traffic.lock().note(topic, bytes);
+    }
+
+    fn try_reserve(&self, topic: &TopicName, bytes: u64) -> Option<OwnedSemaphorePermit> {
+        let mut traffic = self.traffic.lock();
+        if bytes.saturating_add(self.reserved() as u64) > traffic.headroom(topic, self.limit.into())
+        {
+            return None;
+        }
+        let bytes = u32::try_from(bytes).ok()?;
+        Arc::clone(&self.reserve).try_acquire_many_owned(bytes).ok()
+    }
+
+    /// Takes `bytes` without waiting, from the reserve if necessary and allowed.
+    pub(super) fn try_take(&self, topic: &TopicName, bytes: u64) -> Option<BytePermit> {
+        let take = |bytes: u32| Arc::clone(&self.free).try_acquire_many_owned(bytes).ok();
+        if let Some(permit) = take(self.at_most_all(bytes)) {
+            return Some(BytePermit::new(permit));
+        }
+        let mut room = BytePermit::new(take(0)?);
+        room.add_reserved(self.try_reserve(topic, bytes)?);
+        Some(room)
+    }
+
+    /// Moves a message's bytes to the reserve, so that it need not wait for its shard. Returns false if
+    /// its topic has no room there.
+    pub(super) fn move_to_reserve(&self, topic: &TopicName, room: &mut BytePermit) -> bool {
+        let bytes = room.permit.num_permits();
+        if bytes == 0 {
+            return room.reserved.is_some();
+        }
+        let Some(reserved) = self.try_reserve(topic, bytes as u64) else {
+            return false;
+        };
+        drop(room.permit.split(bytes));
+        room.held = None;
+        room.add_reserved(reserved);
+        true
+    }
+
+    fn at_most_all(&self, bytes: u64) -> u32 {
+        u32::try_from(bytes).map_or(self.limit, |bytes| bytes.min(self.limit))
     }
 
     /// Waits until `bytes` are available. A message larger than the budget takes all of it.
     pub(super) async fn take(&self, bytes: u64) -> Option<BytePermit> {
-        let bytes = u32::try_from(bytes).map_or(self.limit, |bytes| bytes.min(self.limit));
-        let held = None;
+        let bytes = self.at_most_all(bytes);
         if let Ok(permit) = Arc::clone(&self.free).try_acquire_many_owned(bytes) {
-            return Some(BytePermit { permit, held });
+            return Some(BytePermit::new(permit));
         }
         let permit = Arc::clone(&self.free).acquire_many_owned(bytes).await;
-        permit.ok().map(|permit| BytePermit { permit, held })
+        permit.ok().map(BytePermit::new)
     }
 
     /// Completes once nothing is in flight.
     pub(super) async fn empty(&self) {
-        // This cannot fail, because the semaphore is never closed.
+        // These cannot fail, because the semaphores are never closed.
         self.free.acquire_many(self.limit).await.ok();
+        self.reserve.acquire_many(self.reserve_bytes).await.ok();
     }
 
     fn share(&self, shard: ShardId) -> Arc<Share> {
@@ -126,9 +187,27 @@ impl ByteBudget {
 }
 
 impl BytePermit {
+    fn new(permit: OwnedSemaphorePermit) -> Self {
+        Self {
+            permit,
+            held: None,
+            reserved: None,
+        }
+    }
+
+    fn add_reserved(&mut self, more: OwnedSemaphorePermit) {
+        match &mut self.reserved {
+            Some(reserved) => reserved.merge(more),
+            None => self.reserved = Some(more),
+        }
+    }
+
     /// Adds another permit for the same message.
     pub(super) fn merge(&mut self, more: Self) {
         self.permit.merge(more.permit);
+        if let Some(reserved) = more.reserved {
+            self.add_reserved(reserved);
+        }
     }
 }
 

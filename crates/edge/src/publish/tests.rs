@@ -36,7 +36,7 @@ fn submit(stream: &PublishStream, draft: Draft) -> Published {
 
 fn submit_for(stream: &PublishStream, draft: Draft, time: Duration) -> Published {
     let room = stream
-        .reserve(draft.cost())
+        .reserve(&draft.topic, draft.cost())
         .now_or_never()
         .unwrap()
         .unwrap();
@@ -253,12 +253,12 @@ async fn too_many_bytes_in_flight_cause_overload_until_they_are_released() {
     cluster.set_behavior(LeaderBehavior::Ignore);
     let stream = edge.publisher().stream();
     let first = submit(&stream, news(&"x".repeat(700)));
-    let room = stream.reserve(900).await;
+    let room = stream.reserve(&topic("news"), 900).await;
     assert_eq!(code(room), (Code::Overloaded, Outcome::NotPlaced));
     assert_eq!(code(first.await).0, Code::OutcomeUnknown);
-    assert!(stream.reserve(900).await.is_ok());
+    assert!(stream.reserve(&topic("news"), 900).await.is_ok());
     assert!(
-        stream.reserve(u64::MAX).await.is_ok(),
+        stream.reserve(&topic("news"), u64::MAX).await.is_ok(),
         "a draft above the limit takes all of it"
     );
 }
@@ -267,7 +267,7 @@ async fn too_many_bytes_in_flight_cause_overload_until_they_are_released() {
 async fn a_locally_refused_draft_never_reaches_a_leader() {
     let (fixture, cluster, stream) = start().await;
     let submit_as = async |rights: &Rights, draft| {
-        let room = stream.reserve(1).await.unwrap();
+        let room = stream.reserve(&topic("news"), 1).await.unwrap();
         stream.submit(rights, room, draft, SECONDS(1), false).await
     };
     let ends = submit_as(&open(), draft("$sys.a", "x")).await;
@@ -405,4 +405,35 @@ async fn an_overloaded_shard_refuses_messages_and_those_that_must_follow_them() 
     submit_next(&stream, news("again"), false).await.unwrap();
     submit_next(&stream, news("next"), true).await.unwrap();
     assert_eq!(cluster.placed("news"), ["first", "again", "next"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_that_fills_the_limits_on_messages_in_flight_is_refused_alone() {
+    let mut config = EdgeConfig::default();
+    config.publish.bytes = 2 << 20;
+    let fixture = Fixture::open(config).await;
+    fixture.cluster.set_behavior(LeaderBehavior::Ignore);
+    let stream = fixture.edge.publisher().stream();
+    let noisy = draft("t.noisy.log", "x".repeat(50_000));
+    let quiet = draft("t.quiet.chat", "hi");
+    let is_accepted = async |draft: &Draft| match stream.reserve_next(draft, false).await {
+        Ok(room) => {
+            let mut published = stream.submit(&open(), room, draft.clone(), SECONDS(30), false);
+            published.known().is_none()
+        }
+        Err(_) => false,
+    };
+    while is_accepted(&noisy).await {}
+    // Uploads that have not ended take the rest of the node's budget.
+    let mut uploads = Vec::new();
+    while let Ok(room) = stream.reserve(&noisy.topic, 1_000).await {
+        uploads.push(room);
+    }
+    let shard = stream.shared.directory.shard_of(&quiet.topic).unwrap();
+    for _ in 0..500 {
+        let until = fixture.now() + SECONDS(1);
+        (stream.shared.inbox).set_overloaded([(shard, until)].into_iter());
+        assert!(is_accepted(&quiet).await);
+    }
+    assert!(!is_accepted(&noisy).await);
 }

@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::grant::Act;
 use fanfare_core::message::{Content, Meta};
+use fanfare_core::name::TopicName;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::publish::{BytePermit, PublishStream};
 use fanfare_http::PostShortcut;
@@ -70,10 +71,10 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         return Err(too_large(limits.payload).into());
     }
     let stream = edge.publish_stream(&principal);
-    let mut room = stream.reserve(head_cost(&query)).await?;
+    let mut room = stream.reserve(&query.topic, head_cost(&query)).await?;
     let payload = tokio::select! {
         biased;
-        payload = collect(body, limits.payload, &stream, &mut room) => payload?,
+        payload = collect(body, limits.payload, &stream, &query.topic, &mut room) => payload?,
         // The block delays setting the timer until the body has to be awaited.
         () = async { edge.deps().clock.sleep(edge.config().publish.body_timeout).await } => {
             return Ok(StatusCode::REQUEST_TIMEOUT.into_response());
@@ -123,6 +124,7 @@ async fn collect(
     body: Body,
     limit: usize,
     stream: &PublishStream,
+    topic: &TopicName,
     room: &mut BytePermit,
 ) -> Result<Option<Bytes>, Refusal> {
     let mut body = Limited::new(body, limit);
@@ -137,7 +139,7 @@ async fn collect(
         let Ok(piece) = frame.into_data() else {
             continue;
         };
-        stream.reserve_more(room, piece.len() as u64).await?;
+        stream.reserve_more(topic, room, piece.len() as u64).await?;
         if whole.is_empty() {
             whole = piece;
         } else {
