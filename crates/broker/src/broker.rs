@@ -22,6 +22,7 @@ use crate::archive::Storage;
 use crate::directory::Directory;
 use crate::messages;
 use crate::metrics::Metrics;
+use crate::node_pools::NodePools;
 use crate::options::BrokerDeps;
 use crate::outbound::OutboundActor;
 use crate::rounds::Rounds;
@@ -105,6 +106,8 @@ impl Broker {
             scrubbing: Default::default(),
             stopped_by_damage: Default::default(),
             push_limits: Default::default(),
+            pools: NodePools::new(&deps.options),
+            delivery_links: Default::default(),
             outbound: Arc::new(OutboundActor::new(&deps, &directory, &stop)),
             directory,
             rounds: Arc::new(Rounds::new(Arc::clone(&deps.groups.clock))),
@@ -204,6 +207,16 @@ impl Broker {
             }
         };
         rows.map(status).collect()
+    }
+
+    /// Describes the pools that belong to this node and not to a shard. Each is listed once.
+    #[must_use]
+    pub fn node_pools(&self) -> Vec<Usage> {
+        let shared = &self.shared;
+        let mut all = shared.pools.usage();
+        all.push(shared.delivery_links.fullest());
+        all.push(shared.push_limits.usage(shared.deps.now()));
+        all
     }
 
     /// Returns the status of hooks and push providers, in the shards that this node leads.

@@ -4,11 +4,12 @@
 //! edge as its credit allows. When a link closes, all its attachments end.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fanfare_core::attach::{LinkId, SendQueue};
 use fanfare_core::coalescing::Coalescing;
+use fanfare_core::fair::{Pool, PrefixLimit, Usage};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{Attach, AttachId, EdgeMessage, Ended, LeaderMessage};
 use fanfare_core::name::TopicName;
@@ -17,8 +18,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
-/// The maximum number of live and requested attachments per link. Further requests are rejected.
-const MAX_ATTACHMENTS: usize = 1 << 20;
+/// The limit of live and requested attachments per link, above which its reserve begins.
+const MAX_ATTACHMENTS: u64 = 1 << 20;
 /// The per-link limit on requests in flight to shards, and on responses that the edge has not read.
 const MAX_REQUESTS: usize = 4_096;
 /// The maximum number of messages taken from the send queue at once.
@@ -34,6 +35,30 @@ pub(crate) struct DeliveryLink {
     wake_writer: Notify,
     drained: Notify,
     closed: CancellationToken,
+    /// The link's attachments, as of the edge's last message.
+    usage: Mutex<Usage>,
+}
+
+/// The delivery links of a node.
+#[derive(Default)]
+pub(crate) struct DeliveryLinks(Mutex<Vec<Weak<DeliveryLink>>>);
+
+impl DeliveryLinks {
+    pub(crate) fn add(&self, link: &Arc<DeliveryLink>) {
+        let mut all = self.0.lock();
+        all.retain(|link| link.strong_count() > 0);
+        all.push(Arc::downgrade(link));
+    }
+
+    /// Describes the attachments of the open link that has the most.
+    pub(crate) fn fullest(&self) -> Usage {
+        let all = self.0.lock();
+        let links = all.iter().filter_map(Weak::upgrade);
+        let open = links.filter(|link| !link.closed.is_cancelled());
+        let usages = open.map(|link| link.usage.lock().clone());
+        let fullest = usages.max_by_key(|usage| usage.fill.used);
+        fullest.unwrap_or_else(|| Attachments::default().usage())
+    }
 }
 
 /// The destination of the requests from edges.
@@ -59,6 +84,7 @@ impl DeliveryLink {
             wake_writer: Notify::new(),
             drained: Notify::new(),
             closed,
+            usage: Mutex::new(Attachments::default().usage()),
         }
     }
 
@@ -117,6 +143,7 @@ impl DeliveryLink {
                     waiting.extend(taken);
                 }
             }
+            *self.usage.lock() = attachments.usage();
         }
         self.closed.cancel();
         tracing::debug!(link = self.id.0, edge = %self.edge, "a delivery link ended");
@@ -140,10 +167,10 @@ impl DeliveryLink {
                 tracing::warn!(edge = %self.edge, id = id.0, "an attachment ID was used twice");
                 return None;
             }
-            if attachments.rows.len() >= MAX_ATTACHMENTS {
-                self.put(|queue| queue.end(*id, Ended::Overloaded));
-            } else {
+            if attachments.admit(topic) {
                 attachments.rows.insert(*id, (*shard, topic.clone()));
+            } else {
+                self.put(|queue| queue.end(*id, Ended::Overloaded));
             }
         }
         requests.retain(|request| attachments.rows.contains_key(&request.id));
@@ -253,12 +280,36 @@ impl DeliveryLink {
 }
 
 /// The shard and topic of each attachment on a link.
-#[derive(Default)]
 struct Attachments {
     rows: BTreeMap<AttachId, (ShardId, TopicName)>,
+    limit: PrefixLimit,
+}
+
+impl Default for Attachments {
+    fn default() -> Self {
+        Self {
+            rows: BTreeMap::new(),
+            limit: PrefixLimit::new(MAX_ATTACHMENTS),
+        }
+    }
+}
+
+fn holders(rows: &BTreeMap<AttachId, (ShardId, TopicName)>) -> impl Iterator<Item = (&str, u64)> {
+    rows.values().map(|(_, topic)| (topic.as_str(), 1))
 }
 
 impl Attachments {
+    fn admit(&mut self, topic: &TopicName) -> bool {
+        let (used, rows) = (self.rows.len() as u64, &self.rows);
+        let admitted = self.limit.admit(topic.as_str(), 1, used, || holders(rows));
+        admitted.is_ok()
+    }
+
+    fn usage(&mut self) -> Usage {
+        let (used, rows) = (self.rows.len() as u64, &self.rows);
+        self.limit.usage(Pool::Attachments, used, || holders(rows))
+    }
+
     fn by_shard(self) -> BTreeMap<ShardId, Vec<(TopicName, AttachId)>> {
         let mut shards: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (id, (shard, topic)) in self.rows {

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fanfare_consensus::{Group, Role};
+use fanfare_core::fair::Usage;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
 use fanfare_core::leader::{Pools, Standing, refusals};
 use fanfare_core::link::Redirect;
@@ -27,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use crate::fast_path::EphemeralFastPath;
 use crate::ledger::Ledger;
 use crate::machine::ShardMachine;
+use crate::node_pools::NodePools;
 use crate::options::BrokerDeps;
 use crate::replica::Replica;
 use presence::Presence;
@@ -45,6 +47,9 @@ pub(crate) struct Leadership {
     pub(crate) ledger: Arc<Ledger>,
     /// Never lock the shard while holding this.
     pub(crate) pools: Mutex<Pools>,
+    /// The pools of active and absent topics, as the shard's actor last described them.
+    pub(crate) feed_pools: Mutex<Vec<Usage>>,
+    pub(crate) node_pools: NodePools,
     /// The ephemeral topics that are active.
     pub(crate) fast_path: EphemeralFastPath,
     /// The members of the topics whose `$members` topic belongs to this shard.
@@ -69,12 +74,13 @@ impl Leadership {
         group: Group<ShardMachine>,
         replica: Arc<Replica>,
         deps: Arc<BrokerDeps>,
+        node_pools: NodePools,
     ) -> Self {
         let role = group.role();
         let applied_ms = replica.read().running_ms();
         let running = Mutex::new(RunningTime::new(applied_ms, deps.now()));
         Self {
-            presence: Presence::new(term, &deps, applied_ms),
+            presence: Presence::new(term, &deps, node_pools.rooms.clone(), applied_ms),
             shard,
             term,
             group,
@@ -84,6 +90,8 @@ impl Leadership {
             over: CancellationToken::new(),
             ledger: Arc::default(),
             pools: Mutex::default(),
+            feed_pools: Mutex::default(),
+            node_pools,
             fast_path: EphemeralFastPath::default(),
             device_writes: push_devices::DeviceWrites::default(),
             role,

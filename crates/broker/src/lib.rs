@@ -21,6 +21,7 @@ mod machine;
 mod messages;
 mod metrics;
 mod moves;
+mod node_pools;
 mod options;
 mod outbound;
 mod pattern_feed;

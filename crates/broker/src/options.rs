@@ -86,6 +86,13 @@ pub struct BrokerOptions {
     /// The memory limit for presence members in the shards that this node leads. Member lists have
     /// a separate limit of the same size. Default: 64 MiB.
     pub presence_bytes: u64,
+    /// The number of topics in a shard that may have an actor. Default: 100,000.
+    pub active_topics: u64,
+    /// The number of topics in a shard that may have listeners without existing. Default: 1,000,000.
+    pub absent_topics: u64,
+    /// The number of ephemeral topics that may have an actor, in all shards that this node leads.
+    /// Default: no limit.
+    pub ephemeral_topics: u64,
     /// The memory limit for the devices of all replicas on this node. Default: 1 GiB.
     pub push_bytes: u64,
     /// The part of that memory that the devices of one subject may use. Default: 1 MiB.
@@ -114,6 +121,9 @@ impl Default for BrokerOptions {
             scrub_every: Duration::from_secs(7 * 86_400),
             copy_rate: 64 << 20,
             presence_bytes: presence::DEFAULT_BYTES,
+            active_topics: 100_000,
+            absent_topics: 1_000_000,
+            ephemeral_topics: u64::MAX,
             push_bytes: 1 << 30,
             push_subject_bytes: 1 << 20,
             is_open: false,

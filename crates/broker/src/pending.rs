@@ -74,7 +74,7 @@ impl Pending {
         }
     }
 
-    pub(crate) fn refuse(self, why: TopicRejection) {
+    pub(crate) fn refuse(self, why: &TopicRejection) {
         let topic = self.topic().clone();
         let to_reader = ReadError::Refused(why.to_reader(topic.clone()));
         let to_publisher = Verdict::Refused(why.to_publisher(topic));

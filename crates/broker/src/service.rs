@@ -108,6 +108,7 @@ impl Peer for Service {
         let (to_edge, from_leader) = mpsc::channel(LINK_CHANNEL_CAPACITY);
         let id = LinkId(self.links.fetch_add(1, Ordering::Relaxed));
         let link = Arc::new(DeliveryLink::new(id, edge, self.shared.links.child_token()));
+        self.shared.delivery_links.add(&link);
         let shards: Arc<dyn Shards> = Arc::clone(&self.shared.directory) as Arc<dyn Shards>;
         let shared = Arc::clone(&self.shared);
         let reading = Arc::clone(&link);

@@ -380,6 +380,7 @@ impl State {
             local.group.clone(),
             local.replica,
             Arc::clone(&shared.deps),
+            shared.pools.clone(),
         ));
         let args = (Arc::clone(&lead), Arc::clone(&shared.rounds));
         let spawned = Actor::spawn_linked(None, ShardActor, args, me.get_cell()).await;

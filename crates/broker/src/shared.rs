@@ -10,7 +10,9 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::Storage;
+use crate::deliver::DeliveryLinks;
 use crate::directory::Directory;
+use crate::node_pools::NodePools;
 use crate::options::BrokerDeps;
 use crate::outbound::OutboundActor;
 use crate::outbound::push_limits::PushLimits;
@@ -32,6 +34,8 @@ pub(crate) struct Shared {
     pub(crate) rounds: Arc<Rounds>,
     pub(crate) outbound: Arc<OutboundActor>,
     pub(crate) push_limits: PushLimits,
+    pub(crate) pools: NodePools,
+    pub(crate) delivery_links: DeliveryLinks,
     /// Cancelled at shutdown, to stop the watch and tick tasks and the readers of publish links.
     pub(crate) stop: CancellationToken,
     /// Cancelled once all leaderships have ended, to close the delivery, pattern and presence links.

@@ -48,6 +48,7 @@ use std::time::Duration;
 use fanfare_core::bookmark::Bookmark;
 use fanfare_core::code::Code;
 use fanfare_core::credential::check_subject;
+use fanfare_core::fair::Usage;
 use fanfare_core::grant::Act;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
@@ -351,6 +352,13 @@ impl Edge {
     /// Returns the number of open sessions.
     pub fn sessions(&self) -> usize {
         self.sessions.count()
+    }
+
+    /// Describes the pools that the clients of this node share. Each is listed once.
+    pub fn pools(&self) -> Vec<Usage> {
+        let mut all = vec![self.state().presence.usage()];
+        all.extend(self.sessions.common().patterns.usage());
+        all
     }
 
     /// Returns the operator's view of the open sessions.

@@ -16,6 +16,7 @@ use fanfare_core::code::Code;
 use fanfare_core::credential::is_api_key;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::cursor::PatternPlace;
+use fanfare_core::fair::Usage;
 use fanfare_core::gap::Gap;
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::link::Run;
@@ -373,6 +374,14 @@ impl PatternRelays {
             id: subscribers.next_lease(),
             poll_turn: None,
         })
+    }
+
+    /// Describes the limits on patterns for the operator.
+    pub(crate) fn usage(&self) -> [Usage; 2] {
+        match &*self.running.lock() {
+            Some((relay, _)) => relay.leases.lock().usage(),
+            None => Leases::new(self.state.config.sessions.patterns).usage(),
+        }
     }
 
     /// Empties all tails.

@@ -9,6 +9,7 @@ mod memberships;
 use std::sync::Arc;
 
 use fanfare_core::code::Code;
+use fanfare_core::fair::{Crowded, Usage};
 use fanfare_core::level::PRESENCE;
 use fanfare_core::millis;
 use fanfare_core::name::TopicName;
@@ -56,6 +57,10 @@ impl Presence {
         result
     }
 
+    pub(crate) fn usage(&self) -> Usage {
+        self.with(|local, _| local.usage())
+    }
+
     /// Like [`with`](Self::with), for a change that must be reported to the leaders.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Local, u64) -> T) -> T {
         let result = self.with(change);
@@ -69,8 +74,10 @@ fn now_ms(deps: &EdgeDeps) -> u64 {
 }
 
 /// Returns the refusal for a member that does not fit into this node's memory.
-pub(crate) fn no_room(deps: &EdgeDeps, topic: &TopicName) -> Refusal {
-    let why = "this node has no room for more members (`presence.bytes`): try another one";
+pub(crate) fn no_room(deps: &EdgeDeps, topic: &TopicName, crowded: &Crowded) -> Refusal {
+    let why = format!(
+        "this node has no room for more members in `presence.bytes`{crowded}: try another one"
+    );
     let refusal = Refusal::new(Code::Overloaded, why).retry_after(2_000);
     let recent = &deps.metrics.recent_refusals;
     recent.no_room(refusal.topic(topic.clone()))

@@ -37,6 +37,10 @@ pub struct Setup {
     pub shards: u32,
     /// The number of keys that a shard remembers, or `None` for two million.
     pub shard_keys: Option<usize>,
+    /// A shard's limit of active topics, and of absent ones, or `None` for the defaults.
+    pub shard_feeds: Option<u64>,
+    /// Each node's `presence.bytes`, or `None` for the default.
+    pub presence_bytes: Option<u64>,
     /// Each node's log sizes, or `None` for the defaults.
     pub logs: Option<Logs>,
     /// Membership timings, or `None` for the defaults.
@@ -103,6 +107,7 @@ impl Setup {
         }
         config.history.budget = self.history_budget.unwrap_or(config.history.budget);
         config.history.disk = self.history_disk.unwrap_or(config.history.disk);
+        config.presence.bytes = self.presence_bytes.unwrap_or(config.presence.bytes);
         if let Some(logs) = self.logs {
             config.log.segment = logs.segment;
             config.log.snapshot_after = logs.snapshot_after;
@@ -110,6 +115,7 @@ impl Setup {
         }
         mode.times = self.times;
         mode.shard_keys = self.shard_keys;
+        mode.shard_feeds = self.shard_feeds;
         mode.barriers = self.barriers.get(at).cloned().unwrap_or_default();
         mode.fail_points = self.fail_points.get(at).cloned().unwrap_or_default();
         node.disk_layer = match self.faults.get(at) {

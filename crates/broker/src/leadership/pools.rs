@@ -85,7 +85,9 @@ impl Leadership {
         if shard.is_paged() {
             disk += shard.bytes();
         }
-        let mut pools = self.pools.lock();
-        pools.usage(now, &shard, Bytes { disk, ephemeral })
+        let stored = Bytes { disk, ephemeral };
+        let mut all = self.pools.lock().usage(now, &shard, stored);
+        all.extend_from_slice(&self.feed_pools.lock());
+        all
     }
 }

@@ -9,13 +9,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fanfare_core::attach::{LinkId, Listener, Notice, Pushed};
+use fanfare_core::fair::Crowded;
 use fanfare_core::id::{NodeId, Term};
 use fanfare_core::level::PRESENCE;
 use fanfare_core::link::{AttachId, Ended};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Epoch;
 use fanfare_core::presence::link::{Claimant, Claims};
-use fanfare_core::presence::{EventBudget, MemberList, MemberQuery, Memory, NoStream, Rooms};
+use fanfare_core::presence::{EventBudget, MemberList, MemberQuery, NoStream, RoomPools, Rooms};
 use fanfare_core::shard::Announcement;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -52,11 +53,11 @@ struct State {
 }
 
 impl Presence {
-    pub(crate) fn new(term: Term, deps: &BrokerDeps, running_ms: u64) -> Self {
+    pub(crate) fn new(term: Term, deps: &BrokerDeps, pools: RoomPools, running_ms: u64) -> Self {
         let mut nodes = (deps.edge_nodes)();
         nodes.extend(deps.view().member_nodes().map(|node| node.id));
         let state = State {
-            rooms: Rooms::new(term, nodes, running_ms),
+            rooms: Rooms::new(term, nodes, pools, running_ms),
             links: BTreeMap::new(),
         };
         Self {
@@ -88,18 +89,12 @@ impl Drop for Presence {
 }
 
 impl Leadership {
-    /// Modifies the rooms at the shard's running time, limited to the presence memory that the
-    /// node's other shards leave free.
+    /// Modifies the rooms at the shard's running time.
     fn with_rooms<T>(&self, change: impl FnOnce(&mut State, u64) -> T) -> T {
-        let (metrics, limit) = (&self.deps.metrics, self.deps.options.presence_bytes);
-        let now = self.running_ms();
+        let (metrics, now) = (&self.deps.metrics, self.running_ms());
         let mut state = self.presence.state.lock();
-        let rooms = &mut state.rooms;
+        let rooms = &state.rooms;
         let (had, members, due) = (rooms.memory(), rooms.members(), rooms.due_ms());
-        rooms.allow(Memory {
-            members: (limit + had.members).saturating_sub(metrics.member_bytes.get()),
-            streams: (limit + had.streams).saturating_sub(metrics.member_list_bytes.get()),
-        });
         let result = change(&mut state, now);
         let rooms = &state.rooms;
         for (gauge, before, after) in [
@@ -208,7 +203,7 @@ impl Leadership {
     ) -> Option<(Pending, NoStream)> {
         // The request may come from an older node that could not decode the response.
         if self.deps.view.borrow().level < PRESENCE {
-            return Some((request, NoStream::NoRoom));
+            return Some((request, NoStream::NoRoom(Crowded::default())));
         }
         self.with_rooms(|State { rooms, links }, now| {
             let mut request = Some(request);

@@ -15,6 +15,8 @@ use super::Leadership;
 
 /// The maximum number of changes that wait in one shard.
 const MAX_QUEUED: usize = 4_096;
+/// A subject with fewer waiting registrations than this is not the one that fills the queue.
+const FEW_QUEUED: usize = 32;
 /// An entry ends with the change that exceeds this size.
 const ENTRY_BYTES: u64 = 192 << 10;
 
@@ -65,13 +67,7 @@ impl Leadership {
         {
             return admit(false).map(|()| None);
         }
-        // A flood of registrations must not keep a revocation or a logout out.
-        let limit = if matches!(change, DeviceChange::Set(_)) {
-            MAX_QUEUED / 2
-        } else {
-            MAX_QUEUED
-        };
-        if queue.len() >= limit {
+        if !has_room(&queue, &change) {
             let why = "too many changes to devices are waiting: try again";
             return Err(Refusal::new(Code::Overloaded, why).retry_after(1_000));
         }
@@ -104,6 +100,19 @@ impl Leadership {
             }
         }
     }
+}
+
+/// A flood of registrations must keep out neither those of other subjects, nor a revocation or a logout.
+fn has_room(queue: &VecDeque<Write>, change: &DeviceChange) -> bool {
+    let DeviceChange::Set(new) = change else {
+        return queue.len() < MAX_QUEUED;
+    };
+    let is_own = |write: &&Write| {
+        let change = &write.change;
+        matches!(change, DeviceChange::Set(other) if other.subject == new.subject)
+    };
+    queue.len() < MAX_QUEUED / 2
+        || (queue.len() < MAX_QUEUED / 4 * 3 && queue.iter().filter(is_own).count() < FEW_QUEUED)
 }
 
 impl DeviceWrites {

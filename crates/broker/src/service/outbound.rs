@@ -131,7 +131,11 @@ async fn register(
     }
     let shrinks = device.cost() < old.as_ref().map_or(0, Device::cost);
     let (limits, options) = (&shared.push_limits, &lead.deps.options);
-    let fits = limits.check(&shared.directory, options, old.as_ref(), &device);
+    let now = lead.clock.now();
+    let fits = limits.check(&shared.directory, options, old.as_ref(), &device, now);
+    if fits.is_ok() && old.is_none() && lead.replica.read().has_max_devices(&subject) {
+        limits.note_overuse(&device, now);
+    }
     let admit = |needs_entry: bool| {
         let revoked = lead.deps.view().credentials.revoked.get(&subject);
         if revoked.is_some_and(|row| row.covers(issued_ms, lead.clock.wall_ms())) {

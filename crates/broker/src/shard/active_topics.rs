@@ -4,11 +4,14 @@
 //! each an actor, except for topics that do not exist yet (C27), which may be numerous and have
 //! nothing to do.
 
+mod limits;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fanfare_core::attach::LinkId;
+use fanfare_core::fair::{Crowded, Holding};
 use fanfare_core::leader::{self, Access, Blocked, ListenerTimeout, TopicRejection, Use, refusals};
 use fanfare_core::link::{AttachId, Ended, Redirect};
 use fanfare_core::name::TopicName;
@@ -27,11 +30,8 @@ use crate::pending::Pending;
 use crate::served::ServedTopic;
 use crate::topic::{self, TopicActor, TopicRef};
 use crate::watched::WatchedTopics;
+use limits::Limits;
 
-/// The maximum number of topic actors per shard.
-const MAX_TOPICS: usize = 100_000;
-/// The maximum number of topics per shard that have listeners but do not exist.
-const MAX_ABSENT: usize = 1_000_000;
 /// With up to this many listeners, sending a topic's new messages costs less than waking its actor.
 const FEW_LISTENERS: usize = 4;
 
@@ -42,6 +42,7 @@ pub(super) struct ActiveTopics {
     value: leader::ActiveTopics<Feed, Pending>,
     /// The topic of each actor.
     names: HashMap<ActorId, TopicName>,
+    limits: Limits,
     listener_timeout: ListenerTimeout,
 }
 
@@ -57,12 +58,14 @@ struct FeedActor {
     served: Weak<Mutex<ServedTopic>>,
     /// The number of messages sent to the actor, excluding `Changes`.
     sent: u64,
+    _ephemeral: Option<Holding>,
 }
 
 impl ActiveTopics {
     pub(super) fn new(lead: Arc<Leadership>, watched: Arc<WatchedTopics>, tasks: Tasks) -> Self {
         Self {
             value: leader::ActiveTopics::new(secret(&*lead.deps.rng)),
+            limits: Limits::new(&lead),
             lead,
             watched,
             tasks,
@@ -108,7 +111,7 @@ impl ActiveTopics {
         match served {
             Ok(()) => self.hand_over(&topic, request),
             Err(Blocked::Waits) => self.value.wait(request),
-            Err(Blocked::Refused(why)) => request.refuse(why),
+            Err(Blocked::Refused(why)) => request.refuse(&why),
         }
     }
 
@@ -121,7 +124,7 @@ impl ActiveTopics {
         let epoch = || self.watched.next_epoch();
         match self.lead.serve_members(joined, request, epoch) {
             None => {}
-            Some((request, NoStream::NoRoom)) => request.refuse(TopicRejection::NoRoom),
+            Some((request, NoStream::NoRoom(why))) => request.refuse(&TopicRejection::NoRoom(why)),
             Some((request, NoStream::Early)) => self.value.wait(request),
             Some((request, NoStream::NoEpoch)) => {
                 self.value.request_epochs();
@@ -139,7 +142,7 @@ impl ActiveTopics {
                 drop(shard);
                 self.forget_if_idle(topic);
             }
-            (Some(Feed::Absent(_)) | None, request) => request.refuse(TopicRejection::Durable),
+            (Some(Feed::Absent(_)) | None, request) => request.refuse(&TopicRejection::Durable),
         }
     }
 
@@ -164,9 +167,15 @@ impl ActiveTopics {
             };
             let is_absent = class == Class::Durable && shard.epoch(topic).is_none();
             let (now, epoch) = (self.lead.running_ms(), || self.watched.next_epoch());
-            let begun = match self.has_room(is_absent) {
-                true => self.value.new_feed(topic, class, &shard, now, epoch),
-                false => Err(Blocked::Refused(TopicRejection::NoRoom)),
+            let (limits, actors) = (&mut self.limits, self.names.len());
+            let admitted = if is_absent {
+                limits.admit_absent(topic, &self.value, actors)
+            } else {
+                limits.admit_actor(topic, class, &self.value, actors)
+            };
+            let begun = match admitted {
+                Ok(()) => self.value.new_feed(topic, class, &shard, now, epoch),
+                Err(why) => Err(Blocked::Refused(TopicRejection::NoRoom(why))),
             };
             (begun, is_absent)
         };
@@ -178,13 +187,6 @@ impl ActiveTopics {
             return Ok(());
         }
         self.spawn(topic, class, fanout, me).await
-    }
-
-    fn has_room(&self, is_absent: bool) -> bool {
-        match is_absent {
-            true => self.value.len() - self.names.len() < MAX_ABSENT,
-            false => self.names.len() < MAX_TOPICS,
-        }
     }
 
     /// Starts the actor of a watched topic.
@@ -203,7 +205,7 @@ impl ActiveTopics {
         let spawned = ractor::Actor::spawn_linked(None, TopicActor, state, me.get_cell()).await;
         let Ok((actor, _)) = spawned else {
             self.watched.unwatch(topic);
-            return Err(Blocked::Refused(TopicRejection::NoRoom));
+            return Err(Blocked::Refused(TopicRejection::NoRoom(Crowded::default())));
         };
         self.names.insert(actor.get_id(), topic.clone());
         if class == Class::Ephemeral {
@@ -214,6 +216,7 @@ impl ActiveTopics {
             actor,
             served: shared,
             sent: 0,
+            _ephemeral: self.limits.hold(topic, class),
         });
         self.value.insert(topic.clone(), class, feed);
         Ok(())
@@ -303,8 +306,10 @@ impl ActiveTopics {
             fanout.send_new_messages();
             return self.forget_if_idle(topic);
         }
+        let (limits, actors) = (&mut self.limits, self.names.len());
+        let admitted = limits.admit_actor(topic, Class::Durable, &self.value, actors);
         match self.value.remove(topic) {
-            Some(Feed::Absent(fanout)) if self.has_room(false) => {
+            Some(Feed::Absent(fanout)) if admitted.is_ok() => {
                 // If the actor cannot start, the listeners are detached, and get the error when
                 // they attach again.
                 self.spawn(topic, Class::Durable, *fanout, me).await.ok();
@@ -348,6 +353,7 @@ impl ActiveTopics {
         {
             self.end_all_attachments();
         }
+        *self.lead.feed_pools.lock() = self.limits.usage(&self.value, self.names.len());
         let (late, can_resume_stream) = self.value.on_tick(now);
         for late in late {
             if let Pending::Publish(work) = late {

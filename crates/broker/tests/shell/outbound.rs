@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use fanfare_broker::Sender;
 use fanfare_core::code::Code;
 use fanfare_core::credential::Revoked;
+use fanfare_core::fair::Pool;
 use fanfare_core::hook::{HookChange, HookId};
 use fanfare_core::id::NodeId;
 use fanfare_core::level::KNOWN;
@@ -245,6 +246,31 @@ async fn concurrent_registrations_of_one_subject_cannot_exceed_its_share() {
         .await
         .unwrap();
     assert!(!world.nodes[&N1].broker.is_push_full());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_devices_keeps_no_other_subject_out_and_is_named() {
+    let world = World::tuned(1, |world| world.options.push_subject_bytes = u64::MAX).await;
+    world.register_first().await;
+    let register = |subject: &str, number: u64| {
+        let call = Call::Register {
+            device: device(subject, number, &["news"]),
+            issued_ms: None,
+            stamp: 1,
+        };
+        (SHARD, call)
+    };
+    let mut calls = Vec::from_iter((2..2_100).map(|number| register("anna", number)));
+    calls.push(register("ben", 5_000));
+    let mut replies = world.peer(N1).outbound_calls(calls).await;
+    replies.pop().unwrap().unwrap();
+    assert_eq!(code(replies.pop().unwrap().unwrap_err()), Code::Overloaded);
+    for number in 3_000..3_060 {
+        world.register(number, 0).await.unwrap();
+    }
+    let pools = world.nodes[&N1].broker.node_pools();
+    let named = pools.iter().find(|usage| usage.pool == Pool::UserDevices);
+    assert_eq!(named.unwrap().prefix.as_deref(), Some("news"));
 }
 
 #[tokio::test(start_paused = true)]

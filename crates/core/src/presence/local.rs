@@ -8,6 +8,7 @@ use std::ops::Bound;
 
 use super::link::{Claim, Claimant, Claims, MemberClaim};
 use super::{GRACE_MS, MemberData, Who, set_at};
+use crate::fair::{Crowded, Pool, PrefixLimit, Usage};
 use crate::id::{NodeId, ShardId};
 use crate::name::TopicName;
 
@@ -36,10 +37,6 @@ pub enum End {
     Lost { stay_ms: u64 },
 }
 
-/// The memory limit for presence is reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Full;
-
 /// The presence state of this node's connections. Times are milliseconds on the node's monotonic
 /// clock.
 #[derive(Debug)]
@@ -50,7 +47,7 @@ pub struct Local {
     ends: BTreeSet<(u64, Visit)>,
     links: BTreeMap<NodeId, Link>,
     bytes: u64,
-    limit: u64,
+    limit: PrefixLimit,
     /// Until this time, members that this node had before a restart may still return.
     rejoin_deadline: u64,
 }
@@ -97,15 +94,15 @@ impl Row {
 }
 
 impl Local {
-    /// Creates a state that uses at most `limit` bytes. `restarted` is true if the node has run
-    /// before and may have had members.
+    /// Creates a state that may use `limit` bytes, and their reserve. `restarted` is true if the node
+    /// has run before and may have had members.
     pub fn new(limit: u64, restarted: bool, now: u64) -> Self {
         Self {
             rows: BTreeMap::new(),
             ends: BTreeSet::new(),
             links: BTreeMap::new(),
             bytes: 0,
-            limit,
+            limit: PrefixLimit::new(limit),
             rejoin_deadline: if restarted { now + GRACE_MS } else { 0 },
         }
     }
@@ -113,6 +110,12 @@ impl Local {
     /// Returns the memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Describes the memory for the operator.
+    pub fn usage(&mut self) -> Usage {
+        let rows = &self.rows;
+        self.limit.usage(Pool::Joins, self.bytes, || holders(rows))
     }
 
     /// Adds a connection to a topic.
@@ -125,7 +128,7 @@ impl Local {
         data: Option<(MemberData, u64)>,
         stay_ms: u64,
         now: u64,
-    ) -> Result<(), Full> {
+    ) -> Result<(), Crowded> {
         let data_ms = set_at(now, data.as_ref().map_or(0, |(_, age_ms)| *age_ms));
         let known = self.rows.get(visit);
         let is_outdated = known.is_some_and(|row| row.data.is_some() && row.data_ms > data_ms);
@@ -142,7 +145,7 @@ impl Local {
     }
 
     /// Replaces the data of a member that has joined.
-    pub fn update(&mut self, visit: &Visit, data: MemberData, now: u64) -> Result<(), Full> {
+    pub fn update(&mut self, visit: &Visit, data: MemberData, now: u64) -> Result<(), Crowded> {
         self.check_room(visit, Some(&data))?;
         self.change(visit, now, |row| {
             (row.data, row.data_ms) = (Some(data), set_at(now, 0));
@@ -274,12 +277,15 @@ impl Local {
         })
     }
 
-    fn check_room(&self, visit: &Visit, data: Option<&MemberData>) -> Result<(), Full> {
+    fn check_room(&mut self, visit: &Visit, data: Option<&MemberData>) -> Result<(), Crowded> {
         let has = self.rows.get(visit);
         let has = has.map_or(0, |row| cost(visit, row.data.as_ref()));
         let more = cost(visit, data).saturating_sub(has);
-        let fits = more == 0 || self.bytes + more <= self.limit;
-        fits.then_some(()).ok_or(Full)
+        if more == 0 {
+            return Ok(());
+        }
+        let (topic, rows) = (visit.topic.as_str(), &self.rows);
+        self.limit.admit(topic, more, self.bytes, || holders(rows))
     }
 
     fn change(&mut self, visit: &Visit, now: u64, change: impl FnOnce(&mut Row)) {
@@ -306,6 +312,11 @@ impl Local {
             }
         }
     }
+}
+
+fn holders(rows: &BTreeMap<Visit, Row>) -> impl Iterator<Item = (&str, u64)> {
+    let rows = rows.iter();
+    rows.map(|(visit, row)| (visit.topic.as_str(), cost(visit, row.data.as_ref())))
 }
 
 fn cost(visit: &Visit, data: Option<&MemberData>) -> u64 {

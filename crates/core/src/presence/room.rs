@@ -10,17 +10,18 @@ use std::ops::Bound;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::link::{Claimant, MemberClaim};
-use super::{
-    Counts, Full, GRACE_MS, Member, MemberData, MemberId, MemberList, MemberQuery, set_at,
-};
+use super::{Counts, GRACE_MS, Member, MemberData, MemberId, MemberList, MemberQuery, set_at};
 use crate::injected::bug;
 
 /// The memory overhead of a non-empty room, excluding its members.
-pub(super) const ROOM_OVERHEAD: u64 = 1_536;
+const ROOM_OVERHEAD: u64 = 1_536;
 /// The memory overhead of a member, excluding its strings.
 const MEMBER_OVERHEAD: u64 = 256;
 /// The JSON overhead of a member in a list, excluding its strings.
 const LIST_ENTRY_OVERHEAD: u64 = 18;
+
+/// A member or its new data was omitted for lack of memory.
+pub(super) struct Full;
 
 /// Orders members by the hash of their ID. The first members are then a fair sample, which changes
 /// only when one of them does.
@@ -91,13 +92,13 @@ impl MemberState {
 }
 
 impl Room {
-    /// Applies a node's claim about a member. If the room would grow by more than `spare` bytes,
-    /// the member or its new data is omitted.
+    /// Applies a node's claim about a member. If the room would grow and may not, the member or its
+    /// new data is omitted.
     pub(super) fn claim(
         &mut self,
         by: Claimant,
         claim: MemberClaim,
-        spare: u64,
+        may_grow: bool,
         now: u64,
     ) -> Result<(), Full> {
         let key = Key::from(claim.id.clone());
@@ -130,7 +131,7 @@ impl Room {
             true => MEMBER_OVERHEAD + texts(&key, data.as_ref()),
             false => texts(&key, data.as_ref()).saturating_sub(had),
         };
-        if more > spare {
+        if more > 0 && !may_grow {
             if !is_new {
                 self.put(key, present);
             }

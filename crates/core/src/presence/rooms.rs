@@ -11,11 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::events::Events;
 use super::guest_counts::GuestCounts;
 use super::link::{Claim, Claimant, Claims};
-use super::room::{ROOM_OVERHEAD, Room};
+use super::pools::{Memory, RoomPools};
+use super::room::{Full, Room};
 use super::settling::{Phase, Settling};
 use super::stream::{Stream, WriteContext};
-use super::{Full, MemberList, MemberQuery};
+use super::{MemberList, MemberQuery};
 use crate::attach::{Listener, Notice};
+use crate::fair::Crowded;
 use crate::id::{NodeId, Term};
 use crate::link::Ended;
 use crate::name::TopicName;
@@ -27,23 +29,17 @@ const MAX_CLAIM_BYTES: u64 = 3 << 10;
 const CHECK_INTERVAL_MS: u64 = 1_000;
 /// How long the nodes may take to resend all claims.
 const RECLAIM_TIMEOUT_MS: u64 = 5_000;
-
-/// Bytes used for members, and for the lists and changes retained for subscribers. The two budgets
-/// are independent.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Memory {
-    pub members: u64,
-    pub streams: u64,
-}
+/// If claims are omitted under more prefixes than this, any room may lack members.
+const MAX_OMITTED_PREFIXES: usize = 16;
 
 /// Why a room cannot have a stream now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoStream {
     /// The leader is still collecting claims from the nodes.
     Early,
     /// Epochs must be reserved in the log first.
     NoEpoch,
-    NoRoom,
+    NoRoom(Crowded),
 }
 
 /// Whether members are missing for lack of memory.
@@ -66,11 +62,15 @@ pub struct Rooms {
     /// The rooms, by the time of their next timer.
     due: BTreeSet<(u64, TopicName)>,
     used: Memory,
-    allowed: Memory,
+    pools: RoomPools,
     members: u64,
     shortage: Shortage,
     /// The number of claims omitted since the nodes were last asked.
     left_out: u64,
+    /// The most that the pool of members held when one of them was omitted.
+    full_at: u64,
+    /// The prefixes under which claims were omitted during this shortage.
+    omitted: Vec<Crowded>,
     round: u64,
     /// The number of streams that would take less memory as a single list.
     shrinkable: usize,
@@ -114,30 +114,35 @@ impl Row {
     }
 }
 
+impl Drop for Rooms {
+    fn drop(&mut self) {
+        for (topic, row) in &self.rows {
+            self.pools.resize(topic, row.memory(), Memory::default());
+        }
+    }
+}
+
 impl Rooms {
     /// Creates the state for a new leadership. `nodes` are all nodes that may have members.
-    pub fn new(term: Term, nodes: BTreeSet<NodeId>, now: u64) -> Self {
+    pub fn new(term: Term, nodes: BTreeSet<NodeId>, pools: RoomPools, now: u64) -> Self {
         Self {
             term,
             settling: Settling::new(nodes, now),
             rows: BTreeMap::new(),
             due: BTreeSet::new(),
             used: Memory::default(),
-            allowed: Memory::default(),
+            pools,
             members: 0,
             shortage: Shortage::None,
             left_out: 0,
+            full_at: 0,
+            omitted: Vec::new(),
             round: 0,
             shrinkable: 0,
             shrink_ms: 0,
             events: Events::new(now),
             guest_counts: GuestCounts::default(),
         }
-    }
-
-    /// Sets the memory limit to what the node's other shards leave free. The initial limit is 0.
-    pub fn allow(&mut self, memory: Memory) {
-        self.allowed = memory;
     }
 
     /// Returns the memory in use.
@@ -168,9 +173,9 @@ impl Rooms {
     pub fn claim(&mut self, node: NodeId, claims: Claims, now: u64) -> u64 {
         let mut left_out = 0;
         for claim in claims.claims {
-            if self.take_and_record(claims.claimant, claim, now).is_err() {
+            if let Err(crowded) = self.take_and_record(claims.claimant, claim, now) {
                 left_out += 1;
-                self.shortage = Shortage::LeftOut(now + CHECK_INTERVAL_MS);
+                self.note_omission(crowded, now);
             }
         }
         self.left_out += left_out;
@@ -180,7 +185,18 @@ impl Rooms {
         left_out
     }
 
-    fn take(&mut self, by: Claimant, claim: Claim, now: u64) -> Result<(), Full> {
+    fn note_omission(&mut self, mut crowded: Crowded, now: u64) {
+        self.shortage = Shortage::LeftOut(now + CHECK_INTERVAL_MS);
+        self.full_at = self.full_at.max(self.pools.members.fill().used);
+        if self.omitted.len() >= MAX_OMITTED_PREFIXES {
+            crowded = Crowded::default();
+        }
+        if !self.omitted.contains(&crowded) {
+            self.omitted.push(crowded);
+        }
+    }
+
+    fn take(&mut self, by: Claimant, claim: Claim, now: u64) -> Result<(), Crowded> {
         let topic = claim.topic().clone();
         let room = self.room(&topic);
         let is_void = match &claim {
@@ -196,31 +212,24 @@ impl Rooms {
         if is_void {
             return Ok(());
         }
-        let spare = self
-            .spare()
-            .checked_sub(if room.is_none_or(Room::is_empty) {
-                ROOM_OVERHEAD
-            } else {
-                0
-            });
-        self.change(&topic, |row| {
-            let taken = spare.ok_or(Full).and_then(|spare| match claim {
+        let admitted = self.pools.members.check(&topic);
+        let (is_new, may_grow) = (room.is_none_or(Room::is_empty), admitted.is_ok());
+        let taken = self.change(&topic, |row| {
+            let taken = match claim {
+                _ if is_new && !may_grow => Err(Full),
                 Claim::Guests(_, count, _) => {
                     row.room.guests(by, count);
                     Ok(())
                 }
-                Claim::Member(_, member) => row.room.claim(by, member, spare, now),
-            });
+                Claim::Member(_, member) => row.room.claim(by, member, may_grow, now),
+            };
             taken.inspect_err(|_| row.room.set_partial(true))
-        })
+        });
+        taken.or(admitted)
     }
 
     fn room(&self, topic: &TopicName) -> Option<&Room> {
         self.rows.get(topic).map(|row| &row.room)
-    }
-
-    fn spare(&self) -> u64 {
-        self.allowed.members.saturating_sub(self.used.members)
     }
 
     /// Removes a claimant whose link has ended.
@@ -268,7 +277,8 @@ impl Rooms {
             self.record_departures(&topic, Vec::new());
         }
         let at = self.moment(now, wall_ms);
-        let low_memory = self.used.streams > self.allowed.streams / 2;
+        let fill = self.pools.streams.fill();
+        let low_memory = fill.used > fill.limit / 2;
         let due = self.due.iter().take_while(|(due, _)| *due <= now);
         let due: Vec<TopicName> = due
             .take(max_count)
@@ -291,32 +301,36 @@ impl Rooms {
         sent
     }
 
-    /// Compacts the streams that can shrink, if the budget for streams is used up.
+    /// Compacts the streams that can shrink, where their part of the budget is used up.
     fn shrink_streams(&mut self, now: u64) {
         if now < self.shrink_ms {
             return;
         }
         self.shrink_ms = now + CHECK_INTERVAL_MS;
-        if self.shrinkable == 0 || self.used.streams < self.allowed.streams {
+        let pool = &self.pools.streams;
+        if self.shrinkable == 0 || !pool.fill().is_at_limit() {
             return;
         }
-        let shrinkable = self.rows.iter().filter(|(_, row)| row.can_shrink());
-        let topics: Vec<TopicName> = shrinkable.map(|(topic, _)| topic.clone()).collect();
+        let rows = self.rows.iter();
+        let crowded = rows.filter(|(topic, row)| row.can_shrink() && pool.check(topic).is_err());
+        let topics: Vec<TopicName> = crowded.map(|(topic, _)| topic.clone()).collect();
         for topic in &topics {
             self.change(topic, |row| row.stream.as_deref_mut().map(Stream::compact));
         }
     }
 
+    /// Returns true once all omitted claims fit, or many do. Before that, memory would run out again
+    /// at once.
+    fn has_room_again(&self) -> bool {
+        let fill = self.pools.members.fill();
+        let wanted = (self.left_out * MAX_CLAIM_BYTES).min(fill.limit / 4);
+        fill.used + wanted <= self.full_at
+    }
+
     fn recover_from_shortage(&mut self, now: u64) {
         match self.shortage {
-            // Wait until all omitted claims fit, or many do. Otherwise memory would run out again
-            // at once.
-            Shortage::LeftOut(at)
-                if at <= now
-                    && self.spare()
-                        >= (self.left_out * MAX_CLAIM_BYTES).min(self.allowed.members / 4) =>
-            {
-                (self.round, self.left_out) = (self.round + 1, 0);
+            Shortage::LeftOut(at) if at <= now && self.has_room_again() => {
+                (self.round, self.left_out, self.full_at) = (self.round + 1, 0, 0);
                 self.shortage = Shortage::RequestedAgain(now + RECLAIM_TIMEOUT_MS);
             }
             Shortage::LeftOut(at) if at <= now => {
@@ -324,6 +338,7 @@ impl Rooms {
             }
             Shortage::RequestedAgain(at) if at <= now => {
                 self.shortage = Shortage::None;
+                self.omitted.clear();
                 self.change_all(|row| row.room.set_partial(false));
             }
             Shortage::None | Shortage::LeftOut(_) | Shortage::RequestedAgain(_) => {}
@@ -343,11 +358,12 @@ impl Rooms {
             return Err(NoStream::Early);
         }
         let (term, at) = (self.term, self.moment(now, wall_ms));
-        let has_room = self.used.streams < self.allowed.streams;
+        if self.rows.get(topic).is_none_or(|row| row.stream.is_none()) {
+            self.pools.streams.check(topic).map_err(NoStream::NoRoom)?;
+        }
         self.change(topic, |row| {
             let stream = match &mut row.stream {
                 Some(stream) => stream,
-                None if !has_room => return Err(NoStream::NoRoom),
                 none => {
                     let epoch = next_epoch().ok_or(NoStream::NoEpoch)?;
                     none.insert(Box::new(Stream::new(epoch, term, &mut row.room, at)))
@@ -384,7 +400,7 @@ impl Rooms {
     pub fn list(&self, query: &MemberQuery) -> MemberList {
         match self.rows.get(&query.topic) {
             Some(row) => row.room.list(query, self.is_settling()),
-            None => self.new_row().room.list(query, self.is_settling()),
+            None => (self.new_row(&query.topic).room).list(query, self.is_settling()),
         }
     }
 
@@ -396,10 +412,11 @@ impl Rooms {
         }
     }
 
-    fn new_row(&self) -> Row {
+    fn new_row(&self, topic: &TopicName) -> Row {
         let mut row = Row::default();
         // The whole room may have been omitted for lack of memory.
-        row.room.set_partial(self.shortage != Shortage::None);
+        let mut omitted = self.omitted.iter();
+        (row.room).set_partial(omitted.any(|crowded| crowded.covers(topic.as_str())));
         row
     }
 
@@ -421,11 +438,13 @@ impl Rooms {
                 self.shrinkable -= usize::from(row.can_shrink());
                 row
             }
-            None => Box::new(self.new_row()),
+            None => Box::new(self.new_row(topic)),
         };
+        let had = row.memory();
         let is_counted = self.guest_counts.tracks(topic);
         let guests = is_counted.then(|| row.room.counts().guests);
         let result = change(&mut row);
+        self.pools.resize(topic, had, row.memory());
         if let Some(before) = guests {
             self.guest_counts
                 .record(topic, before, row.room.counts().guests);

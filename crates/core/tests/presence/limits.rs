@@ -2,10 +2,10 @@
 
 use fanfare_core::gap::{Answer, Since};
 use fanfare_core::position::Epoch;
-use fanfare_core::presence::{End, Full, GRACE_MS, Local, NoStream};
+use fanfare_core::presence::{End, GRACE_MS, Local, MemberQuery, NoStream, Visit};
 use serde_json::Value;
 
-use crate::world::{LOST, World, data, visit};
+use crate::world::{LOST, NODES, World, data, visit};
 
 fn crowd(world: &mut World, numbers: std::ops::Range<usize>, json: Option<&str>) {
     numbers.for_each(|n| world.join(n % 3, &format!("m{n}"), json));
@@ -97,14 +97,12 @@ fn a_member_change_is_not_slowed_by_many_guests() {
 
 #[test]
 fn a_full_node_accepts_only_new_connections_of_existing_members() {
-    let mut local = Local::new(300, false, 0);
+    let mut local = Local::new(200, false, 0);
     assert_eq!(local.join(&visit("anna"), None, 0, 0), Ok(()));
-    assert_eq!(local.join(&visit("ben"), None, 0, 0), Err(Full));
+    assert!(local.join(&visit("ben"), None, 0, 0).is_err());
     assert_eq!(local.join(&visit("anna"), None, 0, 0), Ok(()));
-    assert_eq!(
-        local.update(&visit("anna"), data(&"1".repeat(100)), 0),
-        Err(Full)
-    );
+    let refused = local.update(&visit("anna"), data(&"1".repeat(100)), 0);
+    assert_eq!(refused.unwrap_err().prefix.as_deref(), Some("chat.7"));
     local.part(&visit("anna"), End::Left, 0);
     local.part(&visit("anna"), LOST, 0);
     local.expire(GRACE_MS);
@@ -121,7 +119,8 @@ fn a_full_leader_reports_omitted_members_and_adds_them_once_it_has_capacity() {
         partial && world.list().partial && named as u64 == count && count < 200,
         "{count}"
     );
-    assert!(world.rooms.memory().members <= 30_000);
+    // The room gets a quarter more than the limit, and the last member may exceed that.
+    assert!(world.rooms.memory().members <= 38_000);
     go(&mut world, 0..150);
     assert_eq!(seen(&mut world), (50, 50, false));
 }
@@ -133,7 +132,8 @@ fn an_unread_stream_releases_its_budget_to_another() {
     world.allow(1 << 20, followed.streams + 1);
     assert_eq!(read(&mut world, "one"), Ok(()));
     world.pass(299_999);
-    assert_eq!(read(&mut world, "other"), Err(NoStream::NoRoom));
+    let refused = read(&mut world, "other");
+    assert!(matches!(refused, Err(NoStream::NoRoom(_))), "{refused:?}");
     world.pass(1);
     assert_eq!(world.rooms.memory(), followed);
     assert_eq!(read(&mut world, "other"), Ok(()));
@@ -175,7 +175,8 @@ fn a_leader_that_omitted_one_member_recovers_it_with_little_capacity_and_keeps_i
     world.join(0, "", None);
     crowd(&mut world, 100..300, None);
     world.pass(0);
-    world.allow(world.rooms.memory().members, 1 << 20);
+    // The limit and its reserve are used up.
+    world.allow(world.rooms.memory().members / 5 * 4, 1 << 20);
     crowd(&mut world, 300..301, None);
     assert_eq!(seen(&mut world), (200, 201, true));
     world.subscriber.take();
@@ -199,6 +200,50 @@ fn readers_of_empty_topics_use_none_of_the_member_budget() {
     }
     world.join(0, "anna", None);
     assert_eq!(seen(&mut world), (1, 1, false));
+}
+
+fn visit_in(topic: &str) -> Visit {
+    Visit {
+        topic: topic.parse().unwrap(),
+        ..visit("anna")
+    }
+}
+
+#[test]
+fn a_flood_of_rooms_leaves_those_of_other_prefixes_complete() {
+    let mut world = World::new();
+    world.allow(64 << 10, 1 << 20);
+    let flood = (0..100).map(|n| format!("t.noisy.{n}"));
+    for topic in flood.chain(["t.quiet.room".to_owned()]) {
+        let now = world.now;
+        let joined = world.local(0).join(&visit_in(&topic), None, 0, now);
+        joined.unwrap();
+        world.pass(0);
+    }
+    let listed = |topic: &str| {
+        let list = world.rooms.list(&MemberQuery::of(topic.parse().unwrap()));
+        (list.members.len(), list.partial)
+    };
+    assert_eq!(listed("t.noisy.99"), (0, true));
+    assert_eq!(listed("t.quiet.room"), (1, false));
+    assert_eq!(listed("t.noisy2.empty"), (0, false));
+
+    (0..NODES).for_each(|node| world.cut(node));
+    world.elect();
+    assert_eq!(world.pools.members.fill().used, 0);
+    assert_eq!(world.pools.streams.fill().used, 0);
+}
+
+#[test]
+fn a_flood_of_lists_is_refused_before_its_neighbour() {
+    let mut world = World::new();
+    world.allow(1 << 20, 64 << 10);
+    let refused = (0..100).find_map(|n| read(&mut world, &format!("t.noisy.{n}")).err());
+    let Some(NoStream::NoRoom(crowded)) = refused else {
+        panic!("{refused:?}");
+    };
+    assert_eq!(crowded.prefix.as_deref(), Some("t.noisy"));
+    assert_eq!(read(&mut world, "t.quiet.room"), Ok(()));
 }
 
 /// Adds a member in every interval, for long enough that lists are repeated. Returns the messages

@@ -11,7 +11,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::position::Epoch;
 use fanfare_core::presence::link::{Claimant, Claims};
 use fanfare_core::presence::{
-    End, Local, MemberData, MemberList, MemberQuery, Memory, Rooms, Stream, Visit, Who,
+    End, Local, MemberData, MemberList, MemberQuery, RoomPools, Rooms, Stream, Visit, Who,
 };
 use serde_json::Value;
 
@@ -54,7 +54,7 @@ pub(crate) struct World {
     pub(crate) now: u64,
     nodes: Vec<Node>,
     pub(crate) rooms: Rooms,
-    allowed: Memory,
+    pub(crate) pools: RoomPools,
     round: u64,
     /// The counter for claimants and epochs.
     numbers: u64,
@@ -71,30 +71,27 @@ impl World {
             claimant: None,
             under_way: VecDeque::new(),
         };
+        let pools = RoomPools::new(LARGE_BUDGET);
         let mut world = Self {
             now: 0,
             nodes: (0..NODES).map(node).collect(),
-            rooms: Rooms::new(Term(1), (0..NODES).map(id).collect(), 0),
-            allowed: Memory {
-                members: LARGE_BUDGET,
-                streams: LARGE_BUDGET,
-            },
+            rooms: Rooms::new(Term(1), (0..NODES).map(id).collect(), pools.clone(), 0),
+            pools,
             round: 0,
             numbers: 0,
             follows: false,
             subscriber: Subscriber::default(),
             log: Log::new(),
         };
-        world.rooms.allow(world.allowed);
         (0..NODES).for_each(|node| world.link(node));
         world.pass(1_000);
         world.subscriber.take();
         world
     }
 
-    pub(crate) fn allow(&mut self, members: u64, streams: u64) {
-        self.allowed = Memory { members, streams };
-        self.rooms.allow(self.allowed);
+    pub(crate) fn allow(&self, members: u64, streams: u64) {
+        self.pools.members.set_limit(members);
+        self.pools.streams.set_limit(streams);
     }
 
     pub(crate) fn join(&mut self, node: usize, name: &str, json: Option<&str>) {
@@ -143,8 +140,8 @@ impl World {
 
     /// Elects a new leader, which asks all linked nodes for their claims.
     pub(crate) fn elect(&mut self) {
-        self.rooms = Rooms::new(Term(2), (0..NODES).map(id).collect(), self.now);
-        self.rooms.allow(self.allowed);
+        let nodes = (0..NODES).map(id).collect();
+        self.rooms = Rooms::new(Term(2), nodes, self.pools.clone(), self.now);
         (self.round, self.follows) = (0, false);
         self.subscriber.gap();
         self.log.elect();

@@ -105,12 +105,13 @@ async fn a_pattern_is_not_ready_without_a_leader_or_before_the_upgrade() {
 async fn a_user_who_takes_all_patterns_that_it_can_leaves_some_for_others() {
     for (greedy, other) in [("anna", "ben"), ("192.0.2.1", "192.0.2.2")] {
         let mut config = EdgeConfig::default();
-        config.sessions.patterns = 20;
+        // Half of this limit is too small to have a reserve.
+        config.sessions.patterns = 15;
         let fixture = Fixture::open(config).await;
         let open = async |name, pattern: &str| subscribe_as(&fixture, name, pattern).await;
         drop(open(greedy, "idle.>").await.unwrap());
         let mut held = Vec::new();
-        for n in 0..10 {
+        for n in 0..8 {
             held.push(open(greedy, &format!("news.{n}.>")).await.unwrap());
         }
         for pattern in ["new.>", "idle.>"] {

@@ -8,9 +8,7 @@ use fanfare_core::code::Code;
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::millis;
 use fanfare_core::name::TopicName;
-use fanfare_core::presence::{
-    End, Full, GRACE_MS, Join, MAX_JOINS, MemberData, Visit, Who, members_of,
-};
+use fanfare_core::presence::{End, GRACE_MS, Join, MAX_JOINS, MemberData, Visit, Who, members_of};
 use fanfare_core::receipt::Refusal;
 
 use super::{Presence, check_level, no_room};
@@ -139,7 +137,7 @@ impl Memberships {
             }
         };
         done.map(|()| who)
-            .map_err(|Full| no_room(&self.presence.deps, topic))
+            .map_err(|crowded| no_room(&self.presence.deps, topic, &crowded))
     }
 
     /// Leaves a topic immediately, without a grace period.

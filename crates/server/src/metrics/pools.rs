@@ -19,6 +19,8 @@ const MAX_PREFIXES: usize = 3;
 pub(crate) struct PoolGauges {
     /// For each pool, the largest fraction of its limit that a shard uses.
     ratios: Mutex<BTreeMap<Pool, f64>>,
+    /// The fraction of each pool that belongs to the node.
+    node_ratios: Mutex<BTreeMap<Pool, f64>>,
     full_shards: Gauge,
     /// The prefix that filled a pool at its last trim, and when that stops being reported. It outlasts
     /// a change of leader.
@@ -30,9 +32,30 @@ pub(super) fn is_history_full(usage: &Usage) -> bool {
     usage.pool == Pool::Protected && usage.fill.is_at_limit()
 }
 
+fn ratio(usage: &Usage) -> f64 {
+    usage.fill.used as f64 / usage.fill.limit.max(1) as f64
+}
+
 impl PoolGauges {
+    /// Reports these pools of the node, and keeps what is known of the others.
+    pub(crate) fn update_node(&self, pools: &[Usage], remarks: &Remarks) {
+        for usage in pools {
+            if !usage.pool.is_per_user() {
+                self.node_ratios.lock().insert(usage.pool, ratio(usage));
+            }
+            let prefixes = std::slice::from_ref(&usage.prefix);
+            let text = (usage.fill.is_at_limit()).then(|| remark(usage.pool, prefixes));
+            let subject = format!("node pool {}", usage.pool.as_str());
+            if remarks.set(&subject, text.clone())
+                && let Some(text) = text
+            {
+                tracing::warn!("{text}");
+            }
+        }
+    }
+
     /// Reports the pools of the shards led here, whether or not anybody publishes to them.
-    pub(crate) fn update<'a>(
+    pub(crate) fn update_shards<'a>(
         &self,
         now: Duration,
         shards: impl Iterator<Item = (ShardId, &'a [Usage])>,
@@ -44,8 +67,8 @@ impl PoolGauges {
         let (mut trims, mut full_shards) = (self.trims.lock(), 0);
         for (shard, pools) in shards {
             for usage in pools {
-                let ratio = ratios.entry(usage.pool).or_default();
-                *ratio = ratio.max(usage.fill.used as f64 / usage.fill.limit.max(1) as f64);
+                let largest = ratios.entry(usage.pool).or_default();
+                *largest = largest.max(ratio(usage));
                 full_shards += u64::from(is_history_full(usage));
                 if let (Some(ago), Some(prefix)) = (usage.trimmed_ago, &usage.prefix) {
                     let until = (now + TRIM_REMARK_TIME).saturating_sub(ago);
@@ -77,16 +100,17 @@ impl PoolGauges {
 
     pub(super) fn rows(&self) -> Vec<Row> {
         let labelled = |(pool, ratio): (&Pool, &f64)| (pool.as_str(), *ratio);
+        let (of_shards, of_node) = (self.ratios.lock(), self.node_ratios.lock());
         metric_rows! {
-            self.ratios.lock().iter().map(labelled).collect() => ByPool "pool_used_ratio",
-                "Fraction of a pool's limit that is in use, in the shard led here that uses the most";
+            of_shards.iter().chain(of_node.iter()).map(labelled).collect() => ByPool "pool_used_ratio",
+                "Fraction of a pool's limit that is in use, on this node or in the shard led here that uses the most";
             self.full_shards.get() => Gauge "history_full_shards",
                 "Shards led here whose topics and messages under `retain_last` exceed their share";
         }
     }
 }
 
-/// Describes a pool that is full in as many shards as there are `prefixes`.
+/// Describes a pool that is full. `prefixes` has an item for each such shard, or one for the node.
 fn remark(pool: Pool, prefixes: &[Option<String>]) -> String {
     let (shards, under) = (prefixes.len(), mostly_under(prefixes));
     match pool {
@@ -115,6 +139,56 @@ fn remark(pool: Pool, prefixes: &[Option<String>]) -> String {
             "in {shards} of its shards, idempotency keys{under} have reached their limit. Such a \
              shard refuses new ones with `overloaded`, those of the fullest prefix first. Lower \
              `dedup_age`, or find the publisher with `fanfare clients`"
+        ),
+        Pool::ActiveTopics => format!(
+            "in {shards} of its shards, topics that are ephemeral or have subscribers{under} have \
+             reached their limit. Such a shard does not serve further ones, those of the fullest \
+             prefix first. Lower the `retain_age` of ephemeral topics, or find the client with \
+             `fanfare clients`"
+        ),
+        Pool::AbsentTopics => format!(
+            "in {shards} of its shards, subscriptions to topics that do not exist{under} have \
+             reached their limit. Further ones get no messages, those of the fullest prefix first. \
+             Find the subscriber with `fanfare clients`"
+        ),
+        Pool::EphemeralTopics => format!(
+            "ephemeral topics{under} fill their part of its memory. It refuses further ones with \
+             `overloaded`, those of the fullest prefix first. Lower their `retain_age`, give the \
+             node more memory, or find the publisher with `fanfare clients`"
+        ),
+        Pool::Attachments => format!(
+            "the topics that one node follows here{under} have reached their limit. Further ones \
+             get no messages, those of the fullest prefix first. Find the subscriber with `fanfare \
+             clients`, or spread the subscribers over more nodes"
+        ),
+        Pool::Joins => format!(
+            "the members that are connected to it{under} fill `presence.bytes`. It refuses further \
+             joins with `overloaded`, those of the fullest prefix first. Raise it, or find the \
+             client with `fanfare clients`"
+        ),
+        Pool::Members => format!(
+            "the members of the shards that it leads{under} fill `presence.bytes`. It omits further \
+             ones from lists, those of the fullest prefix first. Raise it, or find the client with \
+             `fanfare clients`"
+        ),
+        Pool::MemberLists => format!(
+            "the member lists of the shards that it leads{under} fill `presence.bytes`. It refuses \
+             further ones with `overloaded`, those of the fullest prefix first. Raise it, or find \
+             the subscriber with `fanfare clients`"
+        ),
+        Pool::Patterns => format!(
+            "the patterns of its subscribers{under} have reached `edge.max_patterns`. It refuses \
+             further ones with `overloaded`, those of the fullest prefix first. Raise it, or find \
+             the subscriber with `fanfare clients`"
+        ),
+        Pool::UserPatterns => format!(
+            "one user has started so many patterns{under} that it is refused further ones with \
+             `rate_limited`. Find it with `fanfare clients`, or raise `edge.max_patterns`"
+        ),
+        Pool::UserDevices => format!(
+            "users keep registering more push devices{under} than one user may have, so their \
+             oldest are removed or the new ones refused. Find them with `fanfare push devices`, and \
+             limit their rate with `edge.per_subject.publishes`"
         ),
     }
 }

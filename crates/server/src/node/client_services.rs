@@ -1,6 +1,7 @@
 //! Builds what a node of either role offers to clients: the edge, and the gRPC services.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use axum::Router;
@@ -19,9 +20,11 @@ use crate::admin::{
     Admin, Inspector, RoleAdmin, Rules, SteadyTime, SubjectRevoker, report_revocations,
 };
 use crate::config::Config;
+use crate::metrics::Metrics;
 
 /// Maximum size of a gRPC message: the largest payload plus its envelope.
 const MAX_MESSAGE: usize = fanfare_core::limit::MAX_PAYLOAD + (64 << 10);
+const POOLS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The services behind the public ports.
 pub(crate) struct ClientServices {
@@ -74,6 +77,7 @@ impl ClientServices {
         let edge = Edge::build(settings, deps).await;
         let edge = Arc::new(edge.context("the edge failed to start")?);
         node.outbound.set_edge(&edge);
+        node.run(report_pools(Arc::clone(&edge), Arc::clone(&node.metrics)));
         let admin = Arc::new(admin(node, &edge, peers, role));
         let (routes, grpc_health) = grpc_routes(node, &edge, Arc::clone(&admin))?;
         Ok(Self {
@@ -111,6 +115,14 @@ impl ClientServices {
         let node: Arc<dyn WebhookNode> = Arc::new(self.admin.role.clone());
         public.pusher_webhooks.start(gateway, &node);
         public.grpc.serve(self.grpc.clone());
+    }
+}
+
+/// Reports the pools of the edge until the node stops.
+async fn report_pools(edge: Arc<Edge>, metrics: Arc<Metrics>) {
+    loop {
+        metrics.pools.update_node(&edge.pools(), &metrics.remarks);
+        edge.deps().clock.sleep(POOLS_INTERVAL).await;
     }
 }
 

@@ -66,6 +66,8 @@ pub struct Mode {
     /// Overrides how many idempotency keys a shard remembers, for tests. It must be the same on all
     /// nodes.
     pub shard_keys: Option<usize>,
+    /// Overrides a shard's limits of active and of absent topics, for tests.
+    pub shard_feeds: Option<u64>,
     /// Points at which tests pause a membership change.
     pub barriers: Barriers,
     /// Points at which tests make tasks and actors fail.

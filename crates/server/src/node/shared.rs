@@ -53,6 +53,7 @@ pub(crate) struct Shared {
     pub(crate) cluster: Cluster,
     pub(crate) barriers: Barriers,
     pub(crate) shard_keys: Option<usize>,
+    pub(crate) shard_feeds: Option<u64>,
     pub(crate) clients: PeerClients,
     /// This node's broker, once it exists.
     pub(crate) own: DeferredPeer,
@@ -175,6 +176,7 @@ impl Shared {
             cluster: Cluster::new(membership, deps),
             barriers: mode.barriers.clone(),
             shard_keys: mode.shard_keys,
+            shard_feeds: mode.shard_feeds,
             clients: peers,
             own,
             local,

@@ -23,7 +23,7 @@ use super::early::Public;
 use super::pusher_webhooks::PusherRouter;
 use super::running::RunningNode;
 use super::shared::Shared;
-use super::{Mode, leave, readiness};
+use super::{Budgets, Mode, leave, readiness};
 use crate::admin::{BudgetRemarks, RoleAdmin, alive, report_damage};
 use crate::gauges::{applied, replica_report};
 use crate::health::Condition;
@@ -272,11 +272,10 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
                 sizes.and_then(|(own, volume)| log.volume_warning(own.history_disk, volume));
             remarks.set("volume", warning);
             let wall_ms = shared.clock.wall_ms();
-            let pools = held.iter().map(|row| (row.shard, &row.pools[..]));
-            shared
-                .metrics
-                .pools
-                .update(shared.clock.now(), pools, remarks);
+            let of_shards = held.iter().map(|row| (row.shard, &row.pools[..]));
+            let pools = &shared.metrics.pools;
+            pools.update_shards(shared.clock.now(), of_shards, remarks);
+            pools.update_node(&broker.node_pools(), remarks);
             shared.metrics.files.update(view.level, own, &held, wall_ms);
             let node = handle.identity().node;
             let capacity = &shared.metrics.capacity;
@@ -378,6 +377,9 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle, public: &Public) -
             presence_bytes: shared.config.presence.bytes,
             election: shared.config.raft.election,
             shard_keys: shared.shard_keys.unwrap_or(defaults.shard_keys),
+            active_topics: shared.shard_feeds.unwrap_or(defaults.active_topics),
+            absent_topics: shared.shard_feeds.unwrap_or(defaults.absent_topics),
+            ephemeral_topics: Budgets::here(1).ephemeral_topics(),
             ..defaults
         },
     };

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::code::Code;
+use crate::fair::{Pool, PrefixLimit, Usage};
 use crate::name::TopicPattern;
 use crate::receipt::Refusal;
 use crate::relay::LINGER;
@@ -47,10 +48,15 @@ struct Entry {
     released: Duration,
 }
 
-/// The patterns of a node, and who uses them. No call takes longer with more of them.
+/// The patterns of a node, and who uses them. Only at a limit does a call sometimes visit them all.
 #[derive(Debug, Default)]
 pub struct Leases {
     max: usize,
+    limit: PrefixLimit,
+    /// The lower limit for users that have started more than their share.
+    plentiful: PrefixLimit,
+    /// The user with the most patterns among those that it has refused.
+    greediest: Option<Starter>,
     patterns: BTreeMap<TopicPattern, Entry>,
     /// The patterns without a lease, by the time of their last one.
     unused: BTreeSet<(Duration, TopicPattern)>,
@@ -59,11 +65,18 @@ pub struct Leases {
     newest: u64,
 }
 
+fn holders(patterns: &BTreeMap<TopicPattern, Entry>) -> impl Iterator<Item = (&str, u64)> {
+    let used = patterns.iter().filter(|(_, entry)| entry.leases > 0);
+    used.map(|(pattern, _)| (pattern.as_str(), 1))
+}
+
 impl Leases {
     /// Creates the leases of a node whose `edge.max_patterns` is `max`.
     pub fn new(max: usize) -> Self {
         Self {
             max,
+            limit: PrefixLimit::new(max as u64),
+            plentiful: PrefixLimit::new(max as u64 / 2),
             ..Self::default()
         }
     }
@@ -83,7 +96,7 @@ impl Leases {
         let known = self.patterns.get(pattern);
         let (is_new, mut evicted) = (known.is_none(), None);
         if known.is_none_or(|entry| entry.leases == 0) {
-            self.admit(starter)?;
+            self.admit(pattern, starter)?;
         }
         if is_new {
             self.newest += 1;
@@ -113,30 +126,76 @@ impl Leases {
     }
 
     /// Checks that a user may put another pattern into use. All limits on patterns are here.
-    fn admit(&self, starter: Option<&Starter>) -> Result<(), Refusal> {
-        let (max, in_use) = (self.max, self.patterns.len() - self.unused.len());
-        let started = |starter: &Starter| self.started.get(starter).copied().unwrap_or(0);
-        let own = starter.map_or(0, started);
+    fn admit(&mut self, pattern: &TopicPattern, starter: Option<&Starter>) -> Result<(), Refusal> {
+        let (name, own) = (pattern.as_str(), self.started_by(starter));
+        let (in_use, counted) = (self.in_use() as u64, self.counted());
         let user = match starter {
             Some(Starter::Subject(_)) => Some("subject"),
             Some(Starter::Address(_)) => Some("address"),
             Some(Starter::Key) | None => None,
         };
         // One subject or address may stand for many people, so it may use what is plentiful.
-        if let Some(user) = user.filter(|_| own >= SHARE && in_use >= max / 2) {
+        let patterns = &self.patterns;
+        if let Some(user) = user.filter(|_| own >= SHARE)
+            && (self.plentiful.admit(name, 1, in_use, || holders(patterns))).is_err()
+        {
+            if own >= self.started_by(self.greediest.as_ref()) {
+                self.greediest = starter.cloned();
+            }
             let why = format!(
                 "this {user} has started {own} different patterns on this node, and the rest of \
                  `edge.max_patterns` is reserved for other clients: use fewer, wider patterns"
             );
             return Err(Refusal::new(Code::RateLimited, why).retry_after(10_000));
         }
-        // API keys have a quarter more, which users cannot take.
-        let is_allowed = starter == Some(&Starter::Key) || in_use - started(&Starter::Key) < max;
-        if is_allowed && in_use < max.saturating_add(max.div_ceil(4)) {
+        if starter == Some(&Starter::Key) && own < self.for_keys() {
             return Ok(());
         }
-        let why = "this node has reached its limit of different patterns (`edge.max_patterns`)";
-        Err(Refusal::new(Code::Overloaded, why).retry_after(2_000))
+        let admitted = self.limit.admit(name, 1, counted, || holders(patterns));
+        admitted.map_err(|crowded| {
+            let why = format!(
+                "this node has reached its limit of different patterns, `edge.max_patterns`{crowded}"
+            );
+            Refusal::new(Code::Overloaded, why).retry_after(2_000)
+        })
+    }
+
+    fn started_by(&self, starter: Option<&Starter>) -> usize {
+        let count = starter.and_then(|starter| self.started.get(starter));
+        count.copied().unwrap_or(0)
+    }
+
+    fn in_use(&self) -> usize {
+        self.patterns.len() - self.unused.len()
+    }
+
+    /// Returns the number of patterns that API keys have beside the limit, so that users cannot take them.
+    fn for_keys(&self) -> usize {
+        self.max.div_ceil(4)
+    }
+
+    /// Returns the number of patterns that count against the limit.
+    fn counted(&self) -> u64 {
+        let exempt = self.started_by(Some(&Starter::Key)).min(self.for_keys());
+        (self.in_use() - exempt) as u64
+    }
+
+    /// Describes the limit for the operator, and the patterns of a user that was refused for having
+    /// too many. That user is reported for as long as the reason lasts.
+    pub fn usage(&mut self) -> [Usage; 2] {
+        if self.started_by(self.greediest.as_ref()) < SHARE || self.in_use() < self.max / 2 {
+            self.greediest = None;
+        }
+        let (counted, patterns) = (self.counted(), &self.patterns);
+        let mut own = Vec::new();
+        if self.greediest.is_some() {
+            let started = (patterns.iter()).filter(|(_, entry)| entry.starter == self.greediest);
+            own.extend(started.map(|(pattern, _)| pattern.as_str()));
+        }
+        [
+            (self.limit).usage(Pool::Patterns, counted, || holders(patterns)),
+            Usage::of_users(Pool::UserPatterns, &own),
+        ]
     }
 
     /// Ends one lease of a pattern.

@@ -1,10 +1,11 @@
 //! Turns changes to the rooms into what webhooks report: presence events and numbers of guests.
 
 use super::Rooms;
+use crate::fair::Crowded;
 use crate::name::{TopicName, TopicPattern};
 use crate::presence::link::{Claim, Claimant};
 use crate::presence::room::Room;
-use crate::presence::{EventBudget, Full, GRACE_MS, MemberId};
+use crate::presence::{EventBudget, GRACE_MS, MemberId};
 use crate::shard::{Announcement, RoomChange, Shard};
 
 impl Rooms {
@@ -50,7 +51,7 @@ impl Rooms {
         by: Claimant,
         claim: Claim,
         now: u64,
-    ) -> Result<(), Full> {
+    ) -> Result<(), Crowded> {
         if !self.events.watches(claim.topic()) {
             return self.take(by, claim, now);
         }

@@ -14,6 +14,7 @@ use super::refusals;
 use super::waiting::{Request, Waiting};
 use crate::code::Code;
 use crate::ephemeral::Ephemeral;
+use crate::fair::Crowded;
 use crate::link::Ended;
 use crate::name::TopicName;
 use crate::position::Epoch;
@@ -43,7 +44,7 @@ pub enum Access {
 }
 
 /// Why a request cannot go to a feed now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Blocked {
     /// It can later. Queue it with [`ActiveTopics::wait`].
     Waits,
@@ -51,7 +52,7 @@ pub enum Blocked {
 }
 
 /// Why a request for a topic is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicRejection {
     /// The topic does not exist and is not created automatically.
     NoSuchTopic,
@@ -59,42 +60,38 @@ pub enum TopicRejection {
     Durable,
     /// The leader has reached its limit of active topics. The caller that creates feeds checks
     /// this.
-    NoRoom,
+    NoRoom(Crowded),
     /// The caller could not load the topic's row.
     Unreadable,
 }
 
 impl TopicRejection {
-    pub fn to_listener(self) -> Ended {
+    pub fn to_listener(&self) -> Ended {
         match self {
             Self::NoSuchTopic => Ended::TopicNotFound,
             Self::Durable => Ended::StreamEnded,
-            Self::NoRoom | Self::Unreadable => Ended::Overloaded,
+            Self::NoRoom(_) | Self::Unreadable => Ended::Overloaded,
         }
     }
 
-    pub fn to_publisher(self, topic: TopicName) -> Refusal {
+    pub fn to_publisher(&self, topic: TopicName) -> Refusal {
         match self {
             Self::NoSuchTopic => refusals::no_such_topic().as_publish().topic(topic),
             // The retry will see the new class.
             Self::Durable => refusals::class_changing(),
-            Self::NoRoom => refusals::no_room_for_topics().as_publish(),
+            Self::NoRoom(crowded) => refusals::no_room_for_topics(crowded).as_publish(),
             Self::Unreadable => refusals::row_unreadable(),
         }
     }
 
-    pub fn to_reader(self, topic: TopicName) -> Refusal {
+    pub fn to_reader(&self, topic: TopicName) -> Refusal {
         match self {
             Self::NoSuchTopic => refusals::no_such_topic().topic(topic),
             Self::Durable => {
                 Refusal::new(Code::NotReady, "the class of the topic has just changed")
             }
-            Self::NoRoom if topic.is_members() => Refusal {
-                detail: "the leader has no memory for more member lists: raise `presence.bytes`"
-                    .to_owned(),
-                ..refusals::no_room_for_topics()
-            },
-            Self::NoRoom => refusals::no_room_for_topics(),
+            Self::NoRoom(crowded) if topic.is_members() => refusals::no_room_for_lists(crowded),
+            Self::NoRoom(crowded) => refusals::no_room_for_topics(crowded),
             Self::Unreadable => Refusal::new(Code::NotReady, refusals::row_unreadable().detail),
         }
     }

@@ -129,8 +129,15 @@ pub fn unknown(why: &str) -> Refusal {
 }
 
 /// The leader has reached its limit of active topics.
-pub fn no_room_for_topics() -> Refusal {
-    let detail = "too many topics of this shard are in use";
+pub(super) fn no_room_for_topics(crowded: &Crowded) -> Refusal {
+    let detail = format!("the topic's leader has reached its limit of topics in use{crowded}");
+    Refusal::new(Code::Overloaded, detail).retry_after(100)
+}
+
+/// The leader has used up its memory for `$members` topics.
+pub(super) fn no_room_for_lists(crowded: &Crowded) -> Refusal {
+    let detail =
+        format!("the leader has no memory for more member lists{crowded}: raise `presence.bytes`");
     Refusal::new(Code::Overloaded, detail).retry_after(100)
 }
 

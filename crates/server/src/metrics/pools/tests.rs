@@ -18,7 +18,7 @@ fn usage(pool: Pool, used: u64, prefix: &str) -> Usage {
 fn report(metrics: &Metrics, minute: u64, shards: &[Usage]) -> String {
     let numbered = (0..).map(ShardId).zip(shards.chunks(1));
     let now = Duration::from_secs(minute * 60);
-    metrics.pools.update(now, numbered, &metrics.remarks);
+    metrics.pools.update_shards(now, numbered, &metrics.remarks);
     metrics.remarks.get(|_| true).concat()
 }
 
@@ -51,4 +51,21 @@ fn a_trim_is_reported_for_an_hour_even_if_its_shard_is_led_elsewhere() {
     assert!(report(&metrics, 10, &[trimmed]).contains("`t.noisy`"));
     assert!(report(&metrics, 59, &[]).contains("`t.noisy`"));
     assert_eq!(report(&metrics, 60, &[]), "");
+}
+
+#[test]
+fn the_pools_of_the_node_are_reported_beside_each_other_and_those_of_shards() {
+    let metrics = Arc::new(Metrics::default());
+    let update = |usage: Usage| metrics.pools.update_node(&[usage], &metrics.remarks);
+    update(usage(Pool::Members, 125, "t.rooms"));
+    update(usage(Pool::UserDevices, 100, "t.phones"));
+    let remarks = report(&metrics, 0, &[usage(Pool::Keys, 100, "t.keys")]);
+    for prefix in ["`t.rooms`", "`t.phones`", "`t.keys`"] {
+        assert!(remarks.contains(prefix), "{remarks}");
+    }
+    let scrape = Exposition::new(Arc::clone(&metrics)).text();
+    assert!(scrape.contains("fanfare_pool_used_ratio{pool=\"members\"} 1.25\n"));
+    assert!(scrape.contains("{pool=\"keys\"}") && !scrape.contains("user_devices"));
+    update(usage(Pool::Members, 99, "t.rooms"));
+    assert!(!report(&metrics, 0, &[]).contains("`t.rooms`"));
 }

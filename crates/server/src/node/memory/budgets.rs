@@ -6,6 +6,8 @@ use crate::config::Config;
 
 /// The smallest default, which is also the smallest valid `edge.publish_bytes`.
 const MIN: u64 = 1 << 20;
+/// About the memory that an ephemeral topic takes at its leader, without its messages.
+const EPHEMERAL_TOPIC_BYTES: u64 = 11_000;
 
 /// Default budgets in bytes. They add up to less than 60 % of a small limit, because messages take up
 /// to twice their budget in the allocator, and sessions need memory, too.
@@ -48,6 +50,12 @@ impl Budgets {
         config.presence.bytes = config.presence.bytes.min(self.share(32));
         config.push.bytes = config.push.bytes.min(self.share(8));
         config.trace.buffer = config.trace.buffer.min(self.share(64));
+    }
+
+    /// Returns the number of ephemeral topics that take two fifths of the limit. The limits of the
+    /// shards alone would let a flood of them use up the memory of most nodes.
+    pub(crate) fn ephemeral_topics(self) -> u64 {
+        self.limit / 5 * 2 / EPHEMERAL_TOPIC_BYTES
     }
 
     /// Lowers the size of the log's cache of recent entries to its share of the limit.

@@ -35,7 +35,8 @@ fn a_full_node_evicts_the_pattern_that_has_been_unused_for_longest() {
 
 #[test]
 fn a_pattern_counts_against_its_starter_until_the_last_subscriber_leaves() {
-    let mut leases = Leases::new(2 * SHARE);
+    // Half of this limit is too small to have a reserve.
+    let mut leases = Leases::new(2 * SHARE - 1);
     let [anna, ben] = ["anna", "ben"].map(|name| Starter::Subject(name.into()));
     for n in 0..SHARE {
         leases.lease(&pattern(n), Some(&anna)).unwrap();
@@ -46,4 +47,42 @@ fn a_pattern_counts_against_its_starter_until_the_last_subscriber_leaves() {
     assert_eq!(refusal.code, Code::RateLimited);
     leases.release(&pattern(0), Duration::ZERO);
     assert!(leases.lease(&pattern(99), Some(&anna)).is_ok());
+}
+
+/// Starts patterns under a prefix until one is refused. Returns their number, and the refusal.
+fn flood(leases: &mut Leases, prefix: &str, starter: Option<&Starter>) -> (usize, Refusal) {
+    let refused = (0..1_000).find_map(|n| {
+        let pattern = format!("{prefix}.{n}.>").parse().unwrap();
+        Some((n, leases.lease(&pattern, starter).err()?))
+    });
+    refused.unwrap()
+}
+
+fn named(leases: &mut Leases) -> [Option<String>; 2] {
+    leases.usage().map(|usage| usage.prefix)
+}
+
+#[test]
+fn a_greedy_user_is_named_and_leaves_room_for_another_with_many_patterns() {
+    let mut leases = Leases::new(160);
+    let [anna, ben] = ["anna", "ben"].map(|name| Starter::Subject(name.into()));
+    let (count, refusal) = flood(&mut leases, "t.noisy", Some(&anna));
+    assert_eq!((count, refusal.code), (100, Code::RateLimited));
+    assert_eq!(flood(&mut leases, "t.quiet", Some(&ben)).0, 10);
+    assert_eq!(named(&mut leases), [None, Some("t.noisy".to_owned())]);
+    for n in 0..count {
+        leases.release(&format!("t.noisy.{n}.>").parse().unwrap(), Duration::ZERO);
+    }
+    assert_eq!(named(&mut leases), [None, None]);
+}
+
+#[test]
+fn a_flood_without_a_share_stops_before_other_prefixes_and_api_keys() {
+    let mut leases = Leases::new(160);
+    let (count, refusal) = flood(&mut leases, "t.noisy", None);
+    assert_eq!((count, refusal.code), (200, Code::Overloaded));
+    assert!(refusal.detail.contains("`t.noisy`"), "{}", refusal.detail);
+    assert_eq!(named(&mut leases), [Some("t.noisy".to_owned()), None]);
+    assert_eq!(flood(&mut leases, "t.quiet", None).0, 20);
+    assert_eq!(flood(&mut leases, "t.all", Some(&Starter::Key)).0, 40);
 }

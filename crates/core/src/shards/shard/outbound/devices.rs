@@ -52,6 +52,11 @@ impl Shard {
         self.outbound.devices.of_subject(subject)
     }
 
+    /// Returns true if a further device of this subject would replace its oldest.
+    pub fn has_max_devices(&self, subject: &str) -> bool {
+        self.devices_of(subject).len() >= MAX_PER_SUBJECT
+    }
+
     /// Returns the number of devices.
     pub fn device_count(&self) -> usize {
         self.outbound.devices.len()
