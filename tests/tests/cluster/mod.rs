@@ -6,6 +6,7 @@ mod differing;
 mod disks;
 mod failing_disks;
 mod failing_parts;
+mod floods;
 mod full_disks;
 mod history;
 mod many_patterns;
