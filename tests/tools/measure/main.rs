@@ -7,6 +7,7 @@ mod abuse;
 mod acks;
 mod dialects;
 mod edges;
+mod floods;
 mod headers;
 mod idle;
 mod idle_cluster;
@@ -26,6 +27,7 @@ use abuse::{AbusePlan, abuse};
 use acks::{AckPlan, acks};
 use dialects::{DialectsPlan, dialects};
 use edges::{EdgesPlan, edges};
+use floods::{FloodsPlan, floods};
 use headers::{HeadersPlan, headers};
 use idle::{IdlePlan, idle};
 use idle_cluster::{IdleClusterPlan, idle_cluster};
@@ -45,6 +47,7 @@ use stalled::{StalledPlan, stalled};
 ///     fanfare-measure idle --subscribers 10000
 ///     fanfare-measure returns --tls
 ///     fanfare-measure acks --rate 1000
+///     fanfare-measure floods --seconds 60 --only presence,patterns
 ///     fanfare-measure capacity --scale 0.1
 #[derive(Parser)]
 #[command(name = "fanfare-measure", verbatim_doc_comment)]
@@ -53,6 +56,7 @@ enum Command {
     Stalled(StalledPlan),
     Headers(HeadersPlan),
     Abuse(AbusePlan),
+    Floods(FloodsPlan),
     Returns(ReturnsPlan),
     Acks(AckPlan),
     Patterns(PatternsPlan),
@@ -74,6 +78,7 @@ fn main() -> anyhow::Result<()> {
         Command::Stalled(plan) => runtime.block_on(stalled(&plan))?,
         Command::Headers(plan) => runtime.block_on(headers(&plan))?,
         Command::Abuse(plan) => runtime.block_on(abuse(&plan))?,
+        Command::Floods(plan) => runtime.block_on(floods(&plan))?,
         Command::Returns(plan) => runtime.block_on(returns(&plan))?,
         Command::Acks(plan) => runtime.block_on(acks(&plan))?,
         Command::Patterns(plan) => runtime.block_on(patterns(&plan))?,
