@@ -15,8 +15,8 @@ use fanfare_core::name::{BadTopicName, TopicPattern};
 use fanfare_host::{Clock as _, RealClock, RealDisk};
 use fanfare_server::config::{Auth, Hidden};
 use fanfare_server::keys::{self, DEV_SECRET};
-use fanfare_server::token::{BadToken, Claims, read};
-use serde_json::{Value, json};
+use fanfare_server::token::{BadToken, Claims, read, tenant_claims};
+use serde_json::{Map, Value, json};
 use tokio::runtime::Builder;
 
 use crate::args::{self, TokenCommand};
@@ -32,6 +32,7 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
             subject,
             grants,
             member_data,
+            tenant_id,
             expires,
             config,
             dev,
@@ -80,7 +81,8 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
                            where the private key is";
                 Failure::Usage(why.to_owned())
             })?;
-            let token = claims.sign(&secrets, &auth.claim);
+            let others = claims_of_tenant(&auth, tenant_id.as_deref())?;
+            let token = claims.sign_with(&secrets, &auth.claim, others);
             let token = token.map_err(|why| Failure::Usage(why.to_string()))?;
             let end = claims.issued_ms / 1_000 + claims.lifetime.as_secs();
             let object = json!({ "token": token, "expires_ms": end * 1_000 });
@@ -112,6 +114,19 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
     }
 }
 
+/// Returns the claims for `--tenant-id`.
+fn claims_of_tenant(auth: &Auth, id: Option<&str>) -> Result<Map<String, Value>, Failure> {
+    let Some(id) = id else {
+        return Ok(Map::new());
+    };
+    if auth.tenant_claim.is_empty() {
+        let why = "--tenant-id: the name of the claim is not known: set FANFARE_AUTH__TENANT_CLAIM, or \
+                   pass a configuration with `auth.tenant_claim` to --config";
+        return Err(Failure::Usage(why.to_owned()));
+    }
+    Ok(tenant_claims(&auth.tenant_claim, id))
+}
+
 fn read_grants(typed: &args::Grants) -> Result<Grants, Failure> {
     Ok(Grants {
         subscribe: patterns("--subscribe", &typed.subscribe)?,
@@ -135,6 +150,11 @@ pub fn patterns(flag: &str, raw: &[String]) -> Result<Vec<TopicPattern>, Failure
             let why =
                 format!("{flag} `{raw}`: `{{sub}}` works in `auth.user` only; write the ID itself");
             return Err(Failure::Usage(why));
+        }
+        if raw.contains("{tenant}") {
+            output::note(&format!(
+                "{flag} `{raw}`: `{{tenant}}` is plain text here, and works in `auth.user` only"
+            ));
         }
         if let Some(joined) = raw.trim().strip_prefix("$members.") {
             output::note(&format!(

@@ -304,6 +304,7 @@ pub fn rules(auth: &Auth) -> TokenRules {
             history,
             presence,
             delete,
+            tenant_claim: Some(auth.tenant_claim.clone()).filter(|name| !name.is_empty()),
         },
     }
 }

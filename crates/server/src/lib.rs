@@ -44,5 +44,5 @@ pub use fanfare_outbound::postgres::SCHEMA as OUTBOX_SCHEMA;
 
 /// Signing and verification of tokens.
 pub mod token {
-    pub use fanfare_edge::token::{BadToken, Claims, read};
+    pub use fanfare_edge::token::{BadToken, Claims, read, tenant_claims};
 }

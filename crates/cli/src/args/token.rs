@@ -21,6 +21,7 @@ pub enum TokenCommand {
 Examples:
   fanfare token issue anna --subscribe 'user.anna.>'
   fanfare token issue anna --presence 'chat.*' --member-data '{\"name\":\"Anna\"}'
+  fanfare token issue anna --tenant-id acme --config node.toml
   fanfare token issue shop --publish 'orders.>' --expires 30d --config node.toml
   FANFARE_TOKEN=$(fanfare token issue me --admin) fanfare cluster status
 
@@ -43,6 +44,9 @@ another machine.")]
         /// Member data that the user joins topics with, up to 1 KiB. The client cannot change it.
         #[arg(long, value_name = "JSON")]
         member_data: Option<String>,
+        /// Value of the claim `auth.tenant_claim`, which replaces `{tenant}` in `auth.user`.
+        #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        tenant_id: Option<String>,
         /// Lifetime of the token, such as 15m or 30d.
         #[arg(long, default_value = "1h", value_parser = duration, value_name = "TIME")]
         expires: Duration,

@@ -8,6 +8,7 @@ use fanfare_core::credential::check_subject;
 use fanfare_core::grant::{Grants, Rights, SigningKeyId};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::validity::Validity;
+use serde_json::{Map, Value};
 use tokio::sync::watch;
 
 use super::token::{self, Keys, Signed};
@@ -72,8 +73,13 @@ impl Access {
 
     /// Returns the grants of a user whose credential lists none: `auth.user` and `auth.anonymous`,
     /// or all topics on an open node.
-    pub fn user_grants(&self, subject: Option<&str>) -> Result<Arc<Grants>, Refusal> {
-        let own = subject.map(|subject| self.user.of(subject)).transpose()?;
+    pub fn user_grants(
+        &self,
+        subject: Option<&str>,
+        claims: &Map<String, Value>,
+    ) -> Result<Arc<Grants>, Refusal> {
+        let own = subject.map(|subject| self.user.of(subject, claims));
+        let own = own.transpose()?;
         let grants = Rights::anonymous(Arc::new(own.unwrap_or_default()))
             .and(&self.public)
             .grants;

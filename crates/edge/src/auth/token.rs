@@ -5,6 +5,7 @@ mod claims;
 mod fingerprint;
 mod keys;
 mod signed;
+mod templates;
 #[cfg(test)]
 mod tests;
 
@@ -19,9 +20,10 @@ use futures_util::future::BoxFuture;
 
 pub(crate) use api_key::key_digest;
 pub use api_key::{looks_like_key, new_key};
-pub use claims::{Claims, MAX_PATTERNS, Templates, TokenRules, is_template, patterns};
+pub use claims::{Claims, MAX_PATTERNS, TokenRules, patterns};
 pub use keys::{BadKey, Keys};
 pub use signed::{Signed, verify};
+pub use templates::{Templates, is_template, tenant_claims};
 
 /// The maximum size of a token, in bytes.
 const MAX_TOKEN_BYTES: usize = 16 << 10;

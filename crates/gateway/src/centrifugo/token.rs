@@ -189,7 +189,7 @@ impl Verifier {
                 let user = Some(&*user).filter(|user| !user.is_empty());
                 access.principal(
                     user,
-                    access.user_grants(user)?,
+                    access.user_grants(user, &signed.claims)?,
                     self.validity(signed, &claims)?,
                     client,
                 )?

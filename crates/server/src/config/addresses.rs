@@ -89,6 +89,7 @@ impl Config {
         let data = has_unused_data
             .then(|| "`data` is ignored, because an edge node stores nothing".to_owned());
         each.chain(data)
+            .chain(self.auth.tenant_warning())
             .chain(self.edge.origin_warnings())
             .chain(self.push.web.contact_warning())
             .collect()

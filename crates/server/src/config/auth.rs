@@ -30,6 +30,8 @@ pub struct Auth {
     pub audience: OneOrMany,
     /// The claim that identifies the user.
     pub subject_claim: String,
+    /// The claim that `{tenant}` stands for in `user`, or a JSON pointer to it; none if empty.
+    pub tenant_claim: String,
     /// How far an issuer's clock may be ahead.
     #[serde(with = "humantime_serde")]
     pub clock_skew: Duration,
@@ -74,6 +76,13 @@ impl Allowed {
             list("delete", &self.delete[..]),
         ]
     }
+
+    /// Returns the key of the first list that has `{tenant}`.
+    pub(super) fn key_with_tenant(&self, of: &str) -> Option<String> {
+        let mut lists = self.lists(of).into_iter();
+        let found = lists.find(|(_, list)| list.iter().any(|one| one.contains("{tenant}")));
+        found.map(|(key, _)| key)
+    }
 }
 
 impl Default for Auth {
@@ -87,6 +96,7 @@ impl Default for Auth {
             issuer: OneOrMany::default(),
             audience: OneOrMany::default(),
             subject_claim: "sub".to_owned(),
+            tenant_claim: String::new(),
             clock_skew: Duration::from_secs(10),
             claim: "fanfare".to_owned(),
             max_lifetime: Duration::from_secs(30 * 86_400),
@@ -104,6 +114,21 @@ impl Auth {
         let texts = [&self.secret.0, &self.jwks_url];
         texts.iter().any(|text| !text.is_empty())
             || files.iter().any(|file| !file.as_os_str().is_empty())
+    }
+
+    /// Returns a warning if only one of `tenant_claim` and `{tenant}` is used.
+    pub(super) fn tenant_warning(&self) -> Option<String> {
+        let key = self.user.key_with_tenant("auth.user");
+        if self.tenant_claim.is_empty() {
+            let key = key.or_else(|| self.anonymous.key_with_tenant("auth.anonymous"))?;
+            return Some(format!(
+                "`{key}` has `{{tenant}}`, which is plain text and the same for all clients, because \
+                 `auth.tenant_claim` is not set"
+            ));
+        }
+        let unused =
+            "`auth.tenant_claim` has no effect, because no pattern of `auth.user` has `{tenant}`";
+        key.is_none().then(|| unused.to_owned())
     }
 }
 

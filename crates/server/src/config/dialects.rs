@@ -76,7 +76,8 @@ impl Config {
 /// Fills in a template. A whole segment could be any, because a user may be called `pusher`.
 fn for_any_user(template: &str) -> Option<TopicPattern> {
     let segments = template.split('.');
-    let segments = segments.map(|one| if one == "{sub}" { "*" } else { one });
+    let is_placeholder = |segment: &str| ["{sub}", "{tenant}"].contains(&segment);
+    let segments = segments.map(|one| if is_placeholder(one) { "*" } else { one });
     let pattern = Vec::from_iter(segments).join(".");
     pattern.replace("{sub}", "x").parse().ok()
 }

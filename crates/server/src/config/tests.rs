@@ -315,6 +315,23 @@ fn a_seed_that_is_a_client_port_causes_a_warning() {
 }
 
 #[test]
+fn the_tenant_claim_and_its_placeholder_belong_together() {
+    let resolve = |claim: &str, section: &str| {
+        let auth = format!(
+            "[auth]\ntenant_claim = \"{claim}\"\n[auth.{section}]\npublish = [\"t.{{tenant}}.>\"]\n"
+        );
+        let config = layers(&format!("{GOOD}{auth}")).resolve();
+        config.map_or_else(|all| all.to_string(), |config| config.doubts().concat())
+    };
+    assert_eq!(resolve("/org/id", "user"), "");
+    assert!(
+        resolve("", "user").contains("`auth.user.publish` has `{tenant}`, which is plain text")
+    );
+    assert!(resolve("org", "anonymous").contains("`{tenant}` has no value here"));
+    assert!(resolve("/fanfare/org", "user").contains("other than `auth.claim`"));
+}
+
+#[test]
 fn two_endpoints_do_not_share_a_port() {
     let clash = |edge: &str, grpc: &str| {
         let ports = format!("[edge]\nlisten = \"{edge}\"\n[grpc]\nlisten = \"{grpc}\"\n");

@@ -302,6 +302,23 @@ pub(super) fn check_auth(config: &Config, problems: &mut Problems) {
         "auth.claim",
         "must be the name of a claim that has no other meaning",
     );
+    if !auth.tenant_claim.is_empty() {
+        let tenant_claim = auth.tenant_claim.as_str();
+        let top = match tenant_claim.strip_prefix('/') {
+            Some(pointer) => pointer.split('/').next().unwrap_or_default(),
+            None => tenant_claim,
+        };
+        problems.require(
+            !top.is_empty() && top != claim.as_str(),
+            "auth.tenant_claim",
+            "must be the name of a claim other than `auth.claim`, such as `org_id`, or a JSON pointer \
+             such as `/org/id`",
+        );
+        if let Some(key) = auth.anonymous.key_with_tenant("auth.anonymous") {
+            let why = "`{tenant}` has no value here, because these clients have no token: see `auth.user`";
+            problems.require(false, &key, why);
+        }
+    }
     for (key, list) in auth.anonymous.lists("auth.anonymous") {
         for pattern in list {
             let why = pattern.parse::<TopicPattern>().err();

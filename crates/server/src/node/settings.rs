@@ -120,6 +120,7 @@ fn access_settings(config: &Config) -> String {
         issuer,
         audience,
         subject_claim,
+        tenant_claim,
         clock_skew,
         claim,
         max_lifetime,
@@ -167,6 +168,9 @@ fn access_settings(config: &Config) -> String {
     let defaults = Auth::default();
     if (subject_claim, clock_skew) != (&defaults.subject_claim, &defaults.clock_skew) {
         all.push(format!("{subject_claim} {}", clock_skew.as_millis()));
+    }
+    if !tenant_claim.is_empty() {
+        all.push(format!("tenant: {tenant_claim}"));
     }
     all.join("\n")
 }

@@ -7,19 +7,18 @@ use fanfare_core::credential::check_subject;
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::limit::MAX_DATA_DEPTH;
 use fanfare_core::millis;
-use fanfare_core::name::{TopicPattern, escape_segment};
+use fanfare_core::name::TopicPattern;
 use fanfare_core::presence::MemberData;
 use fanfare_host::escape_controls;
 use jsonwebtoken::{EncodingKey, Header, encode};
 use serde_json::{Map, Value, json};
 
 use super::keys::{Signer, bad, part, secret_lines};
+use super::templates::Templates;
 use super::{BadKey, BadToken, Keys, check_size, quoted};
 
 /// The maximum number of patterns in one list.
 pub const MAX_PATTERNS: usize = 100;
-/// The placeholder for the subject in the patterns of `auth.user`.
-const SUBJECT: &str = "{sub}";
 /// The placeholder for the token's `tid` in an issuer, as Microsoft Entra ID writes it.
 const TENANT: &str = "{tenantid}";
 /// The member, next to the grants, that holds the subject's presence data.
@@ -43,48 +42,6 @@ pub struct TokenRules {
     pub user: Templates,
     /// The claims with which an adapter limits a token to one topic. Such a token does not get `user`.
     pub topic_claims: Vec<&'static str>,
-}
-
-/// Patterns of topics in which `{sub}` stands for the token's subject.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Templates {
-    pub subscribe: Vec<String>,
-    pub publish: Vec<String>,
-    pub history: Vec<String>,
-    pub presence: Vec<String>,
-    pub delete: Vec<String>,
-}
-
-impl Templates {
-    /// Returns the grants for a subject.
-    pub(crate) fn of(&self, subject: &str) -> Result<Grants, BadToken> {
-        let escaped = escape_segment(subject);
-        let fill = |templates: &[String]| {
-            let filled = templates.iter().map(|one| one.replace(SUBJECT, &escaped));
-            let read = filled.map(|one| one.parse::<TopicPattern>());
-            read.collect::<Result<Vec<_>, _>>()
-        };
-        let grants = || {
-            Ok(Grants {
-                subscribe: fill(&self.subscribe)?,
-                publish: fill(&self.publish)?,
-                history: fill(&self.history)?,
-                presence: fill(&self.presence)?,
-                delete: fill(&self.delete)?,
-                ..Grants::default()
-            })
-        };
-        grants().map_err(|why: fanfare_core::name::BadTopicName| {
-            wrong(format!(
-                "`sub` does not result in a valid topic for `auth.user`: {why}"
-            ))
-        })
-    }
-}
-
-/// Returns true if `text` is a valid topic pattern once `{sub}` is replaced.
-pub fn is_template(text: &str) -> bool {
-    text.replace(SUBJECT, "x").parse::<TopicPattern>().is_ok()
 }
 
 fn wrong(why: impl Into<String>) -> BadToken {
@@ -163,7 +120,7 @@ fn user_grants(
             )));
         }
     }
-    rules.user.of(subject)
+    rules.user.of(subject, claims)
 }
 
 /// Reads only the subject. The issuer is checked, because tenants may share their signing keys.
@@ -363,6 +320,16 @@ impl Claims {
     /// Returns the token, signed with the first secret in `secrets`, which has the format of
     /// [`Keys::secrets`]. `claim` is as in [`TokenRules::claim`].
     pub fn sign(&self, secrets: &str, claim: &str) -> Result<String, BadKey> {
+        self.sign_with(secrets, claim, Map::new())
+    }
+
+    /// Like [`sign`](Self::sign), for a token that has these other claims too.
+    pub fn sign_with(
+        &self,
+        secrets: &str,
+        claim: &str,
+        others: Map<String, Value>,
+    ) -> Result<String, BadKey> {
         check_subject(&self.subject).map_err(|why| bad(format!("SUBJECT {why}")))?;
         for (name, list) in lists(&self.grants) {
             check_count(list.len()).map_err(|why| bad(format!("`{name}` {why}")))?;
@@ -371,11 +338,10 @@ impl Claims {
         Keys::secrets(secrets)?;
         let secret = secret_lines(secrets).next().map(|(_, line)| line);
         let issued = self.issued_ms / 1_000;
-        let mut claims = json!({
-            "sub": self.subject,
-            "iat": issued,
-            "exp": issued.saturating_add(self.lifetime.as_secs()),
-        });
+        let mut claims = Value::Object(others);
+        claims["sub"] = self.subject.as_str().into();
+        claims["iat"] = issued.into();
+        claims["exp"] = issued.saturating_add(self.lifetime.as_secs()).into();
         if !self.grants.allows_nothing() {
             claims[claim] = written(&self.grants);
         }

@@ -194,7 +194,9 @@ async fn closed_edge() -> Fixture {
 
 fn user(fixture: &Fixture, subject: Option<&str>) -> Principal {
     let access = fixture.edge.access();
-    let grants = access.user_grants(subject).unwrap();
+    let grants = access
+        .user_grants(subject, &serde_json::Map::new())
+        .unwrap();
     access
         .principal(subject, grants, Validity::default(), Client::default())
         .unwrap()

@@ -13,6 +13,9 @@ fn the_fingerprint_ignores_the_order_of_patterns() {
     assert_eq!(one, fingerprint(&config(["b", "a"], false)));
     assert_ne!(one, fingerprint(&config(["b", "c"], false)));
     assert_ne!(one, fingerprint(&config(["a", "b"], true)));
+    let mut with_tenants = config(["a", "b"], false);
+    with_tenants.auth.tenant_claim = "org".to_owned();
+    assert_ne!(one, fingerprint(&with_tenants));
 }
 
 #[test]
