@@ -15,7 +15,7 @@
 //! | 8 | presence, and API keys that allow it |
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
-//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas |
+//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
@@ -100,6 +100,9 @@ pub const INHERITS: u32 = 11;
 
 /// From this level, the view has quotas.
 pub const QUOTAS: u32 = 11;
+
+/// From this level, the tokens of a tenant can be revoked, and one entry can delete many topics.
+pub const TENANT_ERASURE: u32 = 11;
 
 /// From this level, a preview of new rules that finds no loss has counted every topic. Below it, a
 /// leader may run a release that has only looked at a sample.

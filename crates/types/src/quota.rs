@@ -3,6 +3,7 @@
 //! A *tenant* is a prefix of topic names, such as `t.acme` for the pattern `t.*.>`. The topics
 //! `t.acme` and `t.acme2.x` are outside it.
 
+mod name;
 mod table;
 
 use std::fmt;
@@ -11,6 +12,7 @@ use std::str::FromStr;
 use crate::name::{BadTopicName, TopicPattern};
 use crate::rule::size;
 
+pub use name::{BadTenantName, TenantName};
 pub use table::{BadQuota, QuotaTable, Tenant};
 
 /// A pattern of one or more literals or `*`, and then `>`. Each prefix that it matches is a tenant.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::grant::{Grants, Rights, SigningKeyId};
+use crate::name::TopicName;
 
 /// The fields of [`Rights`] that decide when a credential ends. The default never expires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,6 +33,15 @@ impl Validity {
             key: None,
             signed_by: self.signed_by,
         }
+    }
+
+    /// Returns the rights of a permit for one topic, which end when its tenant is revoked.
+    pub fn permit_rights(self, subject: Option<Arc<str>>, topic: &TopicName) -> Rights {
+        let grants = Grants {
+            subscribe: Vec::from_iter(topic.as_str().parse().ok()),
+            ..Grants::default()
+        };
+        self.rights(subject, Arc::new(grants))
     }
 }
 

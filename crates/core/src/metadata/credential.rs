@@ -1,5 +1,5 @@
-//! The credentials that the cluster stores: API keys, indexed by their digest, and subjects whose
-//! tokens were revoked. Each node checks clients against its newest view.
+//! The credentials that the cluster stores: API keys, indexed by their digest, and the subjects
+//! and tenants whose tokens were revoked. Each node checks clients against its newest view.
 
 mod revocations;
 
@@ -151,30 +151,41 @@ impl Credentials {
     /// Rejects rights that have expired or were revoked.
     pub fn check(&self, rights: &Rights, wall_ms: u64) -> Result<(), Refusal> {
         rights.check_time(wall_ms)?;
-        let Some(subject) = &rights.subject else {
+        let refuse = |why: &str| Err(Refusal::new(Code::Unauthenticated, why));
+        if rights.key.is_some_and(|key| !self.keys.contains_key(&key)) {
+            return refuse("the API key was revoked");
+        }
+        if !rights.is_token() {
             return Ok(());
-        };
-        let why = match rights.key {
-            Some(digest) if self.keys.contains_key(&digest) => return Ok(()),
-            Some(_) => "the API key was revoked",
-            None if !self.revokes(subject, rights, wall_ms) => return Ok(()),
-            None => {
+        }
+        let applies = |row: Revoked| revokes(row, rights, wall_ms);
+        let of_subject = (rights.subject.as_deref()).and_then(|subject| self.revoked.get(subject));
+        if of_subject.is_some_and(applies) {
+            return refuse(
                 "the tokens of this `sub` were revoked: get a new one, which must say when it was issued \
-                 (`iat`)"
-            }
-        };
-        Err(Refusal::new(Code::Unauthenticated, why))
+                 (`iat`)",
+            );
+        }
+        match self
+            .revoked
+            .find_tenant(rights.grants.own_patterns(), applies)
+        {
+            None => Ok(()),
+            Some(tenant) => refuse(&format!(
+                "the tokens of the tenant `{tenant}` were revoked: get a new one, which must say when it \
+                 was issued (`iat`)"
+            )),
+        }
     }
+}
 
-    /// Returns true if a token is revoked.
-    fn revokes(&self, subject: &str, rights: &Rights, wall_ms: u64) -> bool {
-        let row = self.revoked.get(subject);
-        let is_timeless = rights.signed_by.is_some() && rights.expires_ms.is_none();
-        row.is_some_and(|row| match rights.issued_ms {
-            // A dialect's token without any time may be from before the revocation, however old that is.
-            None if is_timeless && row.ends_ms.is_none() => true,
-            issued_ms => row.covers(issued_ms, wall_ms),
-        })
+/// Returns true if a revocation applies to a token.
+fn revokes(row: Revoked, rights: &Rights, wall_ms: u64) -> bool {
+    let is_timeless = rights.signed_by.is_some() && rights.expires_ms.is_none();
+    match rights.issued_ms {
+        // A dialect's token without any time may be from before the revocation, however old that is.
+        None if is_timeless && row.ends_ms.is_none() => true,
+        issued_ms => row.covers(issued_ms, wall_ms),
     }
 }
 

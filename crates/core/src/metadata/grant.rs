@@ -43,7 +43,13 @@ pub struct Grants {
     pub member_data: Option<MemberData>,
     pub admin: bool,
     pub open: Open,
+    pub own: OwnPatterns,
 }
+
+/// How many patterns at the start of each list come from the credential itself. The default is all
+/// of them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct OwnPatterns(Option<[u16; 5]>);
 
 /// Whether a node runs without authentication, which allows everything except system topics. The
 /// default is not to.
@@ -103,6 +109,35 @@ impl Grants {
         grants.open.is_insecure = true;
         grants.open.closed = closed.map(Arc::new);
         grants
+    }
+
+    /// Adds the topic grants of `others`, which do not count as [own](Self::own_patterns) ones.
+    pub fn add_shared(&mut self, others: &Self) {
+        let count = |list: &[TopicPattern]| u16::try_from(list.len()).unwrap_or(u16::MAX);
+        self.own = OwnPatterns(self.own.0.or(Some(self.lists().map(count))));
+        self.subscribe.extend_from_slice(&others.subscribe);
+        self.publish.extend_from_slice(&others.publish);
+        self.history.extend_from_slice(&others.history);
+        self.presence.extend_from_slice(&others.presence);
+        self.delete.extend_from_slice(&others.delete);
+    }
+
+    /// Iterates over the patterns that a credential lists or has from `auth.user`. These tie it to
+    /// a tenant, whereas those of `auth.anonymous` belong to everybody.
+    pub fn own_patterns(&self) -> impl Iterator<Item = &TopicPattern> {
+        let counts = self.own.0.unwrap_or([u16::MAX; 5]);
+        let lists = self.lists().into_iter().zip(counts);
+        lists.flat_map(|(list, count)| list.iter().take(count.into()))
+    }
+
+    fn lists(&self) -> [&[TopicPattern]; 5] {
+        [
+            &self.subscribe,
+            &self.publish,
+            &self.history,
+            &self.presence,
+            &self.delete,
+        ]
     }
 
     /// Returns true if the grants come from `insecure_open`, and end when that no longer applies.
@@ -211,13 +246,14 @@ impl Rights {
         if others.allows_nothing() {
             return self;
         }
-        let grants = Arc::make_mut(&mut self.grants);
-        grants.subscribe.extend_from_slice(&others.subscribe);
-        grants.publish.extend_from_slice(&others.publish);
-        grants.history.extend_from_slice(&others.history);
-        grants.presence.extend_from_slice(&others.presence);
-        grants.delete.extend_from_slice(&others.delete);
+        Arc::make_mut(&mut self.grants).add_shared(others);
         self
+    }
+
+    /// Returns true if the credential is a token, or a signature of a dialect.
+    pub fn is_token(&self) -> bool {
+        let is_signed = self.signed_by.is_some() || self.issued_ms.is_some();
+        self.key.is_none() && (is_signed || self.subject.is_some())
     }
 
     /// Refuses an operation that is not allowed. The error does not reveal whether the topic

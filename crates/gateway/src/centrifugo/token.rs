@@ -231,7 +231,7 @@ impl Verifier {
             return Err(Failure::fatal(unauthenticated(why)));
         }
         let subject = (!user.is_empty()).then(|| user.into());
-        let rights = validity.rights(subject, Default::default());
+        let rights = validity.permit_rights(subject, &self.settings.naming.topic(channel)?);
         self.edge
             .access()
             .check_still_valid(&rights)

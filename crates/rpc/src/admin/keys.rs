@@ -277,6 +277,7 @@ impl From<&ApiKey> for KeyRow {
             member_data: _,
             admin,
             open: _,
+            own: _,
         } = &**grants;
         Self {
             name: name.clone(),

@@ -97,4 +97,5 @@ refusals! {
     NestedQuota = NestedQuota { other: pattern }
     QuotasFull = QuotasFull {}
     NoSuchQuota = NoSuchQuota {}
+    NoSuchTenant = NoSuchTenant {}
 }

@@ -1,4 +1,4 @@
-//! The table of revoked subjects.
+//! The table of revoked subjects. A tenant has a row under [`TenantName::subject`].
 //!
 //! Every revocation creates a new version of the view while readers hold the old one. The table is
 //! therefore split into buckets that versions share, and a change copies only one bucket.
@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::name::TopicPattern;
+use crate::quota::TenantName;
 
 /// Clocks that differ by more than this disagree.
 pub const CLOCK_TOLERANCE_MS: u64 = 10_000;
@@ -118,6 +121,9 @@ fn is_future(time_ms: u64, wall_ms: u64) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revocations {
     buckets: BTreeMap<u8, Arc<Bucket>>,
+    /// The union of the buckets' depths. Every publish checks its token, and this tells which
+    /// prefixes of its grants can be revoked at all.
+    depths: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -125,13 +131,26 @@ struct Bucket {
     rows: BTreeMap<Arc<str>, Revoked>,
     /// The earliest expiry of the rows, so that a search for expired rows can skip the bucket.
     first_expiry_ms: u64,
+    /// The [`depth_bit`] of each tenant that has a row.
+    depths: u64,
 }
 
 impl Bucket {
-    fn update_first_expiry(&mut self) {
+    fn summarize(&mut self) {
         let expiries = self.rows.values().map(|row| row.expiry_ms());
         self.first_expiry_ms = expiries.min().unwrap_or(u64::MAX);
+        let tenants = self
+            .rows
+            .keys()
+            .filter_map(|key| TenantName::from_subject(key));
+        let dots = tenants.map(|tenant| tenant.as_str().matches('.').count());
+        self.depths = dots.fold(0, |all, dots| all | depth_bit(dots));
     }
+}
+
+/// Returns the bit of the prefixes that have this many dots. The deepest share one.
+fn depth_bit(dots: usize) -> u64 {
+    1 << dots.min(63)
 }
 
 fn bucket_of(subject: &str) -> u8 {
@@ -143,6 +162,36 @@ impl Revocations {
     pub fn get(&self, subject: &str) -> Option<Revoked> {
         let bucket = self.buckets.get(&bucket_of(subject))?;
         bucket.rows.get(subject).copied()
+    }
+
+    /// Returns a revoked tenant that one of the patterns begins with, and whose row `applies`.
+    pub fn find_tenant<'a>(
+        &self,
+        patterns: impl IntoIterator<Item = &'a TopicPattern>,
+        applies: impl Fn(Revoked) -> bool,
+    ) -> Option<&'a str> {
+        if self.depths == 0 {
+            return None;
+        }
+        // The grants of a token usually share their tenant.
+        let mut previous = "";
+        for pattern in patterns {
+            let literals = pattern.prefix();
+            for (dots, (end, _)) in literals.match_indices('.').enumerate() {
+                let tenant = &literals[..end];
+                if self.depths & depth_bit(dots) == 0 || tenant == previous {
+                    continue;
+                }
+                previous = tenant;
+                if self
+                    .get(&TenantName::subject_of(tenant))
+                    .is_some_and(&applies)
+                {
+                    return Some(tenant);
+                }
+            }
+        }
+        None
     }
 
     /// Returns the number of subjects.
@@ -182,7 +231,8 @@ impl Revocations {
     pub(crate) fn insert(&mut self, subject: &str, row: Revoked) {
         let bucket = Arc::make_mut(self.buckets.entry(bucket_of(subject)).or_default());
         bucket.rows.insert(subject.into(), row);
-        bucket.update_first_expiry();
+        bucket.summarize();
+        self.update_depths();
     }
 
     /// Removes the row of a subject.
@@ -192,10 +242,11 @@ impl Revocations {
             return;
         };
         bucket.rows.remove(subject);
-        bucket.update_first_expiry();
+        bucket.summarize();
         if bucket.rows.is_empty() {
             self.buckets.remove(&number);
         }
+        self.update_depths();
     }
 
     /// Returns true if any row has expired by `wall_ms`.
@@ -210,10 +261,16 @@ impl Revocations {
             if bucket.first_expiry_ms <= wall_ms {
                 let bucket = Arc::make_mut(bucket);
                 bucket.rows.retain(|_, row| row.expiry_ms() > wall_ms);
-                bucket.update_first_expiry();
+                bucket.summarize();
             }
             !bucket.rows.is_empty()
         });
+        self.update_depths();
+    }
+
+    fn update_depths(&mut self) {
+        let buckets = self.buckets.values();
+        self.depths = buckets.fold(0, |all, bucket| all | bucket.depths);
     }
 }
 
@@ -225,12 +282,15 @@ impl FromIterator<(Arc<str>, Revoked)> for Revocations {
             bucket.rows.insert(subject, row);
         }
         let buckets = buckets.into_iter().map(|(number, mut bucket)| {
-            bucket.update_first_expiry();
+            bucket.summarize();
             (number, Arc::new(bucket))
         });
-        Self {
+        let mut table = Self {
             buckets: buckets.collect(),
-        }
+            depths: 0,
+        };
+        table.update_depths();
+        table
     }
 }
 

@@ -82,3 +82,74 @@ fn a_nearly_full_table_is_a_problem_until_its_rows_expire() {
     assert!(matches!(known.problems(NOW)[..], [("full", _)]));
     assert_eq!(known.problems(NOW + DAY), []);
 }
+
+fn with_revoked_acme() -> Credentials {
+    let row = ("$tenant.t.acme".into(), Revoked::new(NOW, NOW + DAY));
+    Credentials {
+        revoked: Revocations::from_iter([row]),
+        ..Credentials::default()
+    }
+}
+
+/// Returns grants with one pattern in the last of the lists, and another before it.
+fn granting(pattern: &str) -> Arc<Grants> {
+    Arc::new(Grants {
+        subscribe: vec!["t.other.>".parse().unwrap()],
+        delete: vec![pattern.parse().unwrap()],
+        ..Grants::default()
+    })
+}
+
+#[test]
+fn revoking_a_tenant_ends_the_earlier_tokens_with_a_grant_below_it() {
+    let known = with_revoked_acme();
+    let check = |pattern, issued_ms| {
+        let rights = Rights {
+            grants: granting(pattern),
+            ..token("anna", issued_ms)
+        };
+        known.check(&rights, NOW + 5_000)
+    };
+    for below in ["t.acme.>", "t.acme.*", "t.acme.chat.7", "t.acme.*.note"] {
+        let refusal = check(below, Some(NOW)).unwrap_err();
+        assert!(refusal.detail.contains("`t.acme` were revoked"), "{below}");
+        assert!(check(below, None).is_err() && check(below, Some(NOW + 1_000)).is_ok());
+    }
+    for other in [
+        ">",
+        "t.>",
+        "t.*.chat",
+        "*.acme.>",
+        "t.acme",
+        "t.acme2.>",
+        "u.t.acme.>",
+    ] {
+        assert_eq!(check(other, Some(NOW)), Ok(()), "{other}");
+    }
+}
+
+#[test]
+fn revoking_a_tenant_spares_api_keys_and_what_everybody_is_granted() {
+    let (mut known, digest, public) = (
+        with_revoked_acme(),
+        KeyDigest([7; 32]),
+        granting("t.acme.faq"),
+    );
+    let backend = ApiKey {
+        grants: granting("t.acme.>"),
+        ..key("backend", 0, None)
+    };
+    known.keys.insert(digest, backend);
+    let anna = |pattern| Rights {
+        grants: granting(pattern),
+        ..token("anna", Some(NOW))
+    };
+    for spared in [
+        known.rights(digest, NOW).unwrap(),
+        Rights::anonymous(Arc::clone(&public)),
+        anna("news").and(&public).and(&public),
+    ] {
+        assert_eq!(known.check(&spared, NOW), Ok(()), "{spared:?}");
+    }
+    assert!(known.check(&anna("t.acme.faq").and(&public), NOW).is_err());
+}

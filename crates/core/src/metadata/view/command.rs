@@ -159,7 +159,8 @@ pub enum Command {
     DeleteKey {
         name: String,
     },
-    /// Revokes all tokens issued to a subject so far.
+    /// Revokes all tokens issued to a subject so far. From feature level 11, the subject may be that
+    /// of a tenant.
     Revoke {
         subject: Arc<str>,
         row: Revoked,
@@ -340,6 +341,8 @@ pub enum Refusal {
     QuotasFull,
     #[error("there is no quota for this pattern")]
     NoSuchQuota,
+    #[error("no quota declares this tenant")]
+    NoSuchTenant,
 }
 
 impl Command {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::{Refusal, View};
 use crate::credential::{ApiKey, Credentials, KeyDigest, Revoked, check_subject};
-use crate::level::{ACCESS_RECORDS, OUTBOUND};
+use crate::level::{ACCESS_RECORDS, OUTBOUND, TENANT_ERASURE};
+use crate::quota::TenantName;
 
 impl View {
     /// Adds an API key. Repeating the command changes nothing.
@@ -40,7 +41,7 @@ impl View {
 
     /// Revokes a subject's tokens. Of two revocations of one subject, the later times apply.
     pub(super) fn revoke(&mut self, subject: &str, new: Revoked) -> Result<u64, Refusal> {
-        check_subject(subject).map_err(|_| Refusal::BadSubject)?;
+        self.check_revocable(subject)?;
         let known = &self.credentials.revoked;
         let old = known.get(subject);
         let renewed = old.filter(|_| self.level >= ACCESS_RECORDS);
@@ -69,6 +70,15 @@ impl View {
         });
         revoked.insert(subject, row);
         Ok(self.credentials_changed())
+    }
+
+    /// A tenant must be declared, so that a slip such as `t` cannot stand for all of them.
+    fn check_revocable(&self, subject: &str) -> Result<(), Refusal> {
+        match TenantName::from_subject(subject).filter(|_| self.level >= TENANT_ERASURE) {
+            Some(tenant) if self.quotas.limits_of(tenant.name()).is_some() => Ok(()),
+            Some(_) => Err(Refusal::NoSuchTenant),
+            None => check_subject(subject).map_err(|_| Refusal::BadSubject),
+        }
     }
 
     /// Removes the revocation of a subject, if it has one.

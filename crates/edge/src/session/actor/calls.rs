@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::credential::check_subject;
-use fanfare_core::grant::{Act, Rights};
+use fanfare_core::grant::{Act, Grants, Rights};
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::validity::Validity;
@@ -192,12 +192,13 @@ impl State {
     }
 
     pub(crate) fn principal(&self) -> Result<Principal, Refusal> {
-        let mut rights = self.control.rights().clone();
-        for (topic, _) in self.control.permits() {
-            Arc::make_mut(&mut rights.grants)
-                .history
-                .extend(topic.as_str().parse().ok());
-        }
+        let permits = self.control.permits().iter();
+        let topics = permits.filter_map(|(topic, _)| topic.as_str().parse().ok());
+        let permitted = Grants {
+            history: topics.collect(),
+            ..Grants::default()
+        };
+        let rights = self.control.rights().clone().and(&permitted);
         self.common
             .state
             .access
@@ -220,14 +221,8 @@ impl State {
             let why = "topics that begin with `$` are reserved for the system";
             return Err(Refusal::new(Code::InvalidTopic, why).topic(topic.clone()));
         }
-        let Rights {
-            subject, grants, ..
-        } = self.control.rights().clone();
-        let valid = self
-            .common
-            .state
-            .access
-            .check_still_valid(&permit.rights(subject, grants));
+        let rights = permit.permit_rights(self.control.rights().subject.clone(), topic);
+        let valid = self.common.state.access.check_still_valid(&rights);
         valid.map_err(|why| why.topic(topic.clone()))
     }
 }

@@ -202,11 +202,11 @@ fn user(fixture: &Fixture, subject: Option<&str>) -> Principal {
         .unwrap()
 }
 
-fn revoke_anna(fixture: &Fixture, at_ms: u64) {
+fn revoke(fixture: &Fixture, subject: &str, at_ms: u64) {
     fixture.view.send_modify(|view| {
         let credentials = Arc::make_mut(&mut Arc::make_mut(view).credentials);
         let row = Revoked::new(at_ms, u64::MAX);
-        credentials.revoked = [("anna".into(), row)].into_iter().collect();
+        credentials.revoked = [(subject.into(), row)].into_iter().collect();
         credentials.version += 1;
     });
 }
@@ -251,6 +251,27 @@ async fn a_permit_allows_one_topic_and_its_history_until_it_expires() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn revoking_a_tenant_ends_its_earlier_permits_but_not_the_session() {
+    let fixture = closed_edge().await;
+    let mut client = Connection::open(&fixture, &user(&fixture, Some("anna"))).await;
+    let issued_at = |ms| {
+        let (issued_ms, never) = (Some(ms), Validity::default());
+        Some(Validity { issued_ms, ..never })
+    };
+    for name in ["t.a.chat", "t.b.chat"] {
+        client.subscribe(name, LATEST, issued_at(0)).await.unwrap();
+    }
+    revoke(&fixture, "$tenant.t.a", 1_000);
+    let ended = ["ok", "ok", "t.a.chat unauthenticated"];
+    client.expect(&ended).await;
+    for (ms, expected) in [(0, Some(Code::Unauthenticated)), (2_000, None)] {
+        let again = client.subscribe("t.a.chat", LATEST, issued_at(ms)).await;
+        assert_eq!(again.err(), expected);
+    }
+    assert!(client.control.principal().is_ok());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_user_that_signs_in_later_is_limited_traced_and_revoked() {
     let fixture = closed_edge().await;
     let [nobody, anna, ben] = [None, Some("anna"), Some("ben")].map(|name| user(&fixture, name));
@@ -272,7 +293,7 @@ async fn a_user_that_signs_in_later_is_limited_traced_and_revoked() {
         Code::Unauthenticated
     );
     first.subscribe("news", LATEST, None).await.unwrap();
-    revoke_anna(&fixture, 0);
+    revoke(&fixture, "anna", 0);
     first.expect(&["ok", "disconnect unauthenticated"]).await;
     assert_eq!(
         first.subscribe("news", LATEST, None).await,
@@ -283,13 +304,13 @@ async fn a_user_that_signs_in_later_is_limited_traced_and_revoked() {
 #[tokio::test(start_paused = true)]
 async fn a_session_ends_at_the_next_revocation_of_any_user_that_it_was_attributed_to() {
     let fixture = closed_edge().await;
-    revoke_anna(&fixture, 1);
+    revoke(&fixture, "anna", 1);
     let mut client = Connection::open(&fixture, &user(&fixture, None)).await;
     client.control.attribute_to("ben");
     client.control.attribute_to("anna");
     fixture.sleep_secs(3).await;
     client.expect(&[]).await;
-    revoke_anna(&fixture, 2);
+    revoke(&fixture, "anna", 2);
     client.expect(&["disconnect unauthenticated"]).await;
 }
 

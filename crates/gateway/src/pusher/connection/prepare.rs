@@ -9,13 +9,14 @@ use fanfare_core::presence::{Member, Who};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::seek::Before;
 use fanfare_edge::Membership;
+use fanfare_edge::auth::Validity;
 use fanfare_edge::session::{Control, Prepared, Start};
 
 use super::retry::Retry;
 use crate::Gateway;
 use crate::cluster::{Members, Watch};
 use crate::pusher::cache;
-use crate::pusher::channel::Channel;
+use crate::pusher::channel::{Channel, Kind};
 use crate::pusher::decode::Resume;
 use crate::pusher::wire::PusherWire;
 
@@ -95,7 +96,13 @@ impl Plan {
         if !self.is_repeated {
             let from = self.resume.as_ref().and_then(|resume| resume.from);
             let start = Start::Since(from.map_or(Since::Latest, Since::After));
-            let prepared = control.prepare(topic.clone(), start, None).await?;
+            // A signature is a grant for this channel, which a later revocation of its tenant ends.
+            let is_signed = matches!(self.channel.kind(), Kind::Private | Kind::Presence);
+            let permit = is_signed.then(|| Validity {
+                issued_ms: Some(gateway.edge().deps().clock.wall_ms()),
+                ..Validity::default()
+            });
+            let prepared = control.prepare(topic.clone(), start, permit).await?;
             if self.channel.is_cache() && from.is_none() {
                 let before = Before::Position(prepared.resumed().head.next());
                 let principal = control.principal()?;

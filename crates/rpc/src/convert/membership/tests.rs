@@ -36,6 +36,7 @@ fn refusals() -> Vec<Refusal> {
         },
         Refusal::QuotasFull,
         Refusal::NoSuchQuota,
+        Refusal::NoSuchTenant,
         Refusal::BadNode,
         Refusal::TooManyNodes,
         Refusal::UnknownNode { node },

@@ -61,6 +61,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             member_data: _,
             admin,
             open: _,
+            own: _,
         } = &**self;
         Some(pb::Grants {
             subscribe: subscribe.to_wire(),

@@ -37,7 +37,7 @@ fn a_revocation_copies_a_small_part_of_a_large_table() {
 proptest! {
     #[test]
     fn the_table_has_the_same_rows_as_a_plain_map(
-        steps in prop::collection::vec(("[a-z]{1,2}", 0..40_u64, 0..100_u64), 0..200),
+        steps in prop::collection::vec((r"[a-z]{1,2}|\$tenant(\.[ab]){1,3}", 0..40_u64, 0..100_u64), 0..200),
     ) {
         let (mut table, mut map) = (Revocations::default(), BTreeMap::<Arc<str>, Revoked>::new());
         for (subject, now, end) in steps {

@@ -1,7 +1,8 @@
 use super::*;
 use crate::credential::tests::key;
 use crate::grant::{Rights, SigningKeyId};
-use crate::testing::{cluster, cluster_at, done, refused};
+use crate::quota::QuotaLimits;
+use crate::testing::{cluster, cluster_at, done, quota, refused};
 use crate::view::Command;
 
 const DAY: u64 = 86_400_000;
@@ -163,4 +164,25 @@ fn a_revocation_from_the_future_is_a_problem_until_it_is_repeated() {
     assert!(!accepts(&view, Some(NOW - MINUTE), NOW + MINUTE));
     // The second clock may have been the wrong one.
     assert!(!accepts(&view, Some(future - MINUTE), future));
+}
+
+#[test]
+fn only_a_declared_tenant_is_revoked_but_any_is_lifted() {
+    let (mut view, acme) = (cluster(1, 4), revoke("$tenant.t.acme", NOW));
+    assert_eq!(refused(&mut view, &acme), Refusal::NoSuchTenant);
+    let quota = quota("t.*.>", QuotaLimits::default());
+    let (pattern, merge) = (quota.pattern.clone(), false);
+    done(&mut view, &Command::PutQuota { quota, merge });
+    for slip in ["$tenant.t", "$tenant.acme", "$tenant.t.acme.chat"] {
+        let refusal = refused(&mut view, &revoke(slip, NOW));
+        assert_eq!(refusal, Refusal::NoSuchTenant, "{slip}");
+    }
+    done(&mut view, &acme);
+    done(&mut view, &Command::DeleteQuota { pattern });
+    assert_eq!(view.credentials.revoked.count(), 1);
+    let subject = "$tenant.t.acme".into();
+    done(&mut view, &Command::LiftRevocation { subject });
+    assert_eq!(view.credentials.revoked, Default::default());
+    let early = refused(&mut cluster_at(OUTBOUND, 1, 4), &acme);
+    assert_eq!(early, Refusal::BadSubject);
 }
