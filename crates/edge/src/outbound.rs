@@ -77,7 +77,7 @@ impl Leaders {
         on_displaced: impl Fn(&str),
     ) -> Result<(), Refusal> {
         let (id, is_removal) = (device.address.id(), device.topics.is_empty());
-        let mut by_shard = BTreeMap::<_, Vec<_>>::new();
+        let mut by_shard = BTreeMap::<_, Vec<TopicName>>::new();
         for topic in std::mem::take(&mut device.topics) {
             let shard = self.directory.shard_of(&topic).ok_or_else(no_shards)?;
             by_shard.entry(shard).or_default().push(topic);
@@ -89,6 +89,13 @@ impl Leaders {
             is_gone: false,
         });
         for (shard, topics) in by_shard {
+            let allows = |pattern: &&TopicPattern| topics.iter().any(|one| pattern.matches(one));
+            let granted = rights
+                .grants
+                .own_patterns()
+                .filter(allows)
+                .cloned()
+                .collect();
             let (device, issued_ms) = (
                 Device {
                     topics,
@@ -101,6 +108,7 @@ impl Leaders {
                 Call::Register {
                     device,
                     issued_ms,
+                    granted,
                     stamp,
                 },
             );

@@ -1,9 +1,11 @@
 //! Serves the calls about hooks and devices at a shard's leader.
 
 use fanfare_core::code::Code;
+use fanfare_core::credential::Revoked;
 use fanfare_core::id::ShardId;
 use fanfare_core::level::{DEVICE_REMOVAL, OUTBOUND};
 use fanfare_core::link::ReadError;
+use fanfare_core::name::TopicPattern;
 use fanfare_core::outbound::call::{Call, DeviceStatus, Reply};
 use fanfare_core::outbound::stamps::Stamps;
 use fanfare_core::push::device::{Device, DeviceChange, DeviceId};
@@ -29,8 +31,9 @@ pub(super) async fn execute(
         Call::Register {
             device,
             issued_ms,
+            granted,
             stamp,
-        } => reply = register(shared, &leader, device, issued_ms, stamp).await?,
+        } => reply = register(shared, &leader, device, issued_ms, &granted, stamp).await?,
         Call::Remove {
             device,
             stamp,
@@ -119,6 +122,7 @@ async fn register(
     leader: &LeaderHandle,
     mut device: Device,
     issued_ms: Option<u64>,
+    granted: &[TopicPattern],
     stamp: u64,
 ) -> Result<Reply, ReadError> {
     let (lead, id, subject) = (&leader.lead, device.address.id(), device.subject.clone());
@@ -137,11 +141,7 @@ async fn register(
         limits.note_overuse(&device, now);
     }
     let admit = |needs_entry: bool| {
-        let revoked = lead.deps.view().credentials.revoked.get(&subject);
-        if revoked.is_some_and(|row| row.covers(issued_ms, lead.clock.wall_ms())) {
-            let why = "the tokens of this `sub` were revoked: get a new one";
-            return Err(Refusal::new(Code::Unauthenticated, why));
-        }
+        check_token(lead, &subject, issued_ms, granted)?;
         fits?;
         if needs_entry && !shrinks && !lead.has_room() {
             let why = "the shard's leader or most of its replicas have too little free disk space";
@@ -165,6 +165,26 @@ async fn register(
         shared.outbound.with(|all, _| all.on_registered(id));
     }
     Ok(reply)
+}
+
+/// Refuses a token that is revoked in the leader's view. That of the edge may be behind.
+fn check_token(
+    lead: &Leadership,
+    subject: &str,
+    issued_ms: Option<u64>,
+    granted: &[TopicPattern],
+) -> Result<(), Refusal> {
+    let view = lead.deps.view();
+    let revoked = &view.credentials.revoked;
+    let applies = |row: Revoked| row.covers(issued_ms, lead.clock.wall_ms());
+    let why = if revoked.get(subject).is_some_and(applies) {
+        "the tokens of this `sub` were revoked: get a new one"
+    } else if revoked.find_tenant(granted, applies).is_some() {
+        "the tokens of this tenant were revoked: get a new one"
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(Code::Unauthenticated, why))
 }
 
 async fn remove(

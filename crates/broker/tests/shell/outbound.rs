@@ -96,6 +96,7 @@ impl World {
         self.call(Call::Register {
             device,
             issued_ms,
+            granted: Vec::new(),
             stamp: 1,
         })
         .await
@@ -241,6 +242,7 @@ async fn concurrent_registrations_of_one_subject_cannot_exceed_its_share() {
         .call(Call::Register {
             device,
             issued_ms,
+            granted: Vec::new(),
             stamp: 1,
         })
         .await
@@ -340,6 +342,24 @@ async fn a_revocation_waits_for_the_view_and_keeps_old_tokens_out() {
         .unwrap()
         .devices;
     assert!(matches!(&devices[..], [only] if only.id == device("anna", 2, &[]).address.id()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_keeps_the_old_tokens_of_a_revoked_tenant_out() {
+    let world = World::new(1).await;
+    world.register_first().await;
+    let row = ("$tenant.t.acme".into(), Revoked::new(5_000, u64::MAX));
+    world.change(|view| Arc::make_mut(&mut view.credentials).revoked = [row].into_iter().collect());
+    let register = |pattern: &str, issued_ms| Call::Register {
+        device: device("anna", 2, &["news"]),
+        issued_ms: Some(issued_ms),
+        granted: vec![pattern.parse().unwrap()],
+        stamp: 1,
+    };
+    let refused = world.call(register("t.acme.>", 4_000)).await.unwrap_err();
+    assert_eq!(code(refused), Code::Unauthenticated);
+    world.call(register("t.>", 4_000)).await.unwrap();
+    world.call(register("t.acme.>", 6_000)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -25,7 +25,7 @@ wire! {
 wire_oneof! {
     Call = delivery_call::Call {
         fields {
-            register: Register { device, issued_ms, stamp }
+            register: Register { device, issued_ms, granted, stamp }
             remove: Remove { device, stamp, is_gone }
             revoke: Revoke { subject, patterns, revoked_ms }
             seen: Seen { subject, topic, position }

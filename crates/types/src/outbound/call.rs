@@ -14,6 +14,8 @@ pub enum Call {
     Register {
         device: Device,
         issued_ms: Option<u64>,
+        /// The token's own grants that allow these topics, which tell its tenants.
+        granted: Vec<TopicPattern>,
         stamp: u64,
     },
     Remove {
