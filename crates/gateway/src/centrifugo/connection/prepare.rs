@@ -46,9 +46,10 @@ impl Plan {
         })
     }
 
-    /// Sets the end of the permit.
-    pub(super) fn until(mut self, expires_ms: Option<u64>) -> Self {
+    /// Gives the permit the lifetime of a backend's order, which only later revocations end.
+    pub(super) fn ordered(mut self, issued_ms: u64, expires_ms: Option<u64>) -> Self {
         if let Some(permit) = &mut self.permit {
+            permit.validity.issued_ms = Some(issued_ms);
             permit.validity.expires_ms = expires_ms;
         }
         self

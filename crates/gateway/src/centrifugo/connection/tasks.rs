@@ -75,7 +75,10 @@ impl Connection {
                 let plan =
                     |topic| Plan::server_side(link, topic, (**options).clone(), since.clone());
                 match naming.topic(channel).and_then(plan) {
-                    Ok(plan) => self.subscribe_server_side(link, plan.until(*expires_ms), report),
+                    Ok(plan) => {
+                        let plan = plan.ordered(link.edge().deps().clock.wall_ms(), *expires_ms);
+                        self.subscribe_server_side(link, plan, report);
+                    }
                     Err(why) => drop(report.send(why.into())),
                 }
             }
