@@ -39,7 +39,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for a proposal.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of topics in one entry, which fits into the smallest log segment.
-const TOPICS_PER_ENTRY: usize = 128;
+pub(crate) const TOPICS_PER_ENTRY: usize = 128;
 
 /// When the next work of each kind may begin for one replica.
 #[derive(Default)]

@@ -3,6 +3,7 @@
 
 mod deletion;
 mod describe;
+mod erasure;
 mod outbound;
 mod pages;
 mod patterns;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use fanfare_consensus::{ConfirmError, ProposeError};
 use fanfare_core::attach::LinkId;
 use fanfare_core::code::Code;
+use fanfare_core::erasure::{EraseRequest, EraseStep};
 use fanfare_core::gap::{Answer, Gap, GapReason, Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::leader::refusals::REPLICAS_DIFFER;
@@ -252,6 +254,10 @@ impl Peer for Service {
             let leader = local_leader(&shared.directory, shard)?;
             deletion::execute(&leader, deletion).await
         })
+    }
+
+    fn erase(&self, shard: ShardId, request: EraseRequest) -> Read<EraseStep> {
+        Box::pin(erasure::step(Arc::clone(&self.shared), shard, request))
     }
 
     fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {

@@ -9,6 +9,7 @@ pub mod coalescing;
 pub mod dedup;
 pub mod deferral;
 pub mod ephemeral;
+pub mod erasure;
 pub mod extent;
 pub mod fair;
 pub mod healing;

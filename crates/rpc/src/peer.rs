@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use fanfare_core::erasure::{EraseRequest, EraseStep};
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{
@@ -123,6 +124,11 @@ pub trait Peer: Send + Sync + 'static {
     /// Deletes messages of a topic, on its leader, and returns how many were newly deleted.
     /// Repeating the request is safe.
     fn delete_messages(&self, _shard: ShardId, _deletion: Deletion) -> Read<u64> {
+        Box::pin(std::future::ready(Err(no_known_leader())))
+    }
+
+    /// Deletes the next topics of a tenant, on the shard's leader.
+    fn erase(&self, _shard: ShardId, _request: EraseRequest) -> Read<EraseStep> {
         Box::pin(std::future::ready(Err(no_known_leader())))
     }
 

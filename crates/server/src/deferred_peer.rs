@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use fanfare_core::erasure::{EraseRequest, EraseStep};
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{
@@ -136,6 +137,10 @@ impl Peer for DeferredPeer {
 
     fn delete_messages(&self, shard: ShardId, deletion: Deletion) -> Read<u64> {
         self.read(|peer| peer.delete_messages(shard, deletion))
+    }
+
+    fn erase(&self, shard: ShardId, request: EraseRequest) -> Read<EraseStep> {
+        self.read(|peer| peer.erase(shard, request))
     }
 
     fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {

@@ -155,6 +155,7 @@ impl Archive {
         if matches!(
             command,
             Command::Delete { .. }
+                | Command::DeleteTopics { .. }
                 | Command::DeleteMessages { .. }
                 | Command::TrimThrough { .. }
                 | Command::SetOwn { .. }

@@ -85,6 +85,7 @@ pub(super) async fn execute(
         | Outcome::Trimmed(_)
         | Outcome::Placed(_)
         | Outcome::MessagesDeleted(_)
+        | Outcome::TopicsDeleted(_)
         | Outcome::Reserved(_)) => {
             let why = "apply returned the outcome of another command";
             tracing::error!(?outcome, "{why}");

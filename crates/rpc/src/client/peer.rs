@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fanfare_core::code::{Code, Outcome};
+use fanfare_core::erasure::{EraseRequest, EraseStep};
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{
@@ -271,6 +272,11 @@ impl Peer for Remote {
             })
         }
         .boxed()
+    }
+
+    fn erase(&self, shard: ShardId, request: EraseRequest) -> Read<EraseStep> {
+        let send = async |to: Self, call| to.links().erase(call).await;
+        self.read("erase", pb::EraseRequest::from((shard, request)), send)
     }
 
     fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {

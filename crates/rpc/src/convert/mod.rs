@@ -9,6 +9,8 @@ pub(crate) mod cluster;
 pub(crate) mod content;
 #[cfg(feature = "node")]
 pub(crate) mod edges;
+#[cfg(feature = "node")]
+mod erasure;
 #[cfg(test)]
 mod golden_tests;
 #[cfg(feature = "node")]

@@ -1,6 +1,8 @@
 //! Conversions for quotas. The public and the stored messages have the same fields.
 
-use fanfare_types::quota::{BadTenantPattern, Quota, QuotaLimit, QuotaLimits, TenantPattern};
+use fanfare_types::quota::{
+    BadTenantName, BadTenantPattern, Quota, QuotaLimit, QuotaLimits, TenantName, TenantPattern,
+};
 
 use super::Malformed;
 use super::wire::{Wire, wire};
@@ -16,6 +18,17 @@ impl Wire<String> for TenantPattern {
     fn from_wire(raw: String) -> Result<Self, Malformed> {
         raw.parse()
             .map_err(|bad: BadTenantPattern| Malformed::new("", bad.to_string()))
+    }
+}
+
+impl Wire<String> for TenantName {
+    fn to_wire(&self) -> String {
+        self.as_str().to_owned()
+    }
+
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
+        raw.parse()
+            .map_err(|bad: BadTenantName| Malformed::new("", bad.to_string()))
     }
 }
 

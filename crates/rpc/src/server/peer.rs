@@ -240,6 +240,12 @@ impl Links for PeerService {
         Ok(Response::new(self.peer.preview(shard, change).await.into()))
     }
 
+    async fn erase(&self, call: Request<pb::EraseRequest>) -> Rpc<pb::EraseResponse> {
+        let (_, call) = self.verify_call(call)?;
+        let (shard, request) = call.try_into()?;
+        Ok(Response::new(self.peer.erase(shard, request).await.into()))
+    }
+
     async fn usage(&self, call: Request<pb::UsageRequest>) -> Rpc<pb::UsageResponse> {
         let (_, call) = self.verify_call(call)?;
         let (shard, request) = call.try_into()?;

@@ -161,6 +161,9 @@ impl Shard {
             Command::Delete { topic, epoch } => {
                 return Outcome::Deleted(self.delete(topic, *epoch, step));
             }
+            Command::DeleteTopics { topics } => {
+                return Outcome::TopicsDeleted(self.delete_topics(topics, step));
+            }
             Command::SetRules(table) => self.set_rules(table, step),
             Command::SetLevel(level) => {
                 if self.row.level < FORGETS && *level >= FORGETS {
@@ -307,6 +310,17 @@ impl Shard {
         step.effects.deleted.push((name.clone(), counter));
         step.effects.block_ended = true;
         Ok(counter)
+    }
+
+    /// Applies [`Command::DeleteTopics`].
+    fn delete_topics(&mut self, names: &[TopicName], step: &mut Step) -> u64 {
+        let mut deleted = 0;
+        for name in names {
+            let is_counted = self.class_of(name) == Class::Durable && !name.is_events();
+            let existed = self.delete(name, None, step).is_ok();
+            deleted += u64::from(is_counted && existed);
+        }
+        deleted
     }
 
     /// Adds a tombstone for a name, with the log index of its last message. Returns the epoch that

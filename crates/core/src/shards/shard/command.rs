@@ -121,6 +121,9 @@ pub enum Command {
     /// Trims these topics' messages of all entries below this one, for the disk budget. Requires
     /// feature level 11.
     Cut { topics: Vec<TopicName>, entry: u64 },
+    /// Deletes those of these topics that exist, as `Delete` does without an epoch. Requires
+    /// feature level 11.
+    DeleteTopics { topics: Vec<TopicName> },
 }
 
 /// The owner of a cursor that a message creates.
@@ -197,9 +200,10 @@ impl Command {
             | Self::TrimThrough { topic, .. }
             | Self::ShrinkThrough { topic, .. }
             | Self::DeleteMessages { topic, .. } => (std::slice::from_ref(topic), &[]),
-            Self::Sweep { topics, .. } | Self::Shrink { topics, .. } | Self::Cut { topics, .. } => {
-                (topics, &[])
-            }
+            Self::Sweep { topics, .. }
+            | Self::Shrink { topics, .. }
+            | Self::Cut { topics, .. }
+            | Self::DeleteTopics { topics } => (topics, &[]),
             Self::Announce { rooms, .. } => {
                 announced = rooms;
                 (&[], &[])
@@ -250,6 +254,8 @@ pub enum Outcome {
     Deleted(Result<Epoch, Refused>),
     /// The number of messages that were not deleted before.
     MessagesDeleted(Result<u64, Refused>),
+    /// The number of durable topics that `DeleteTopics` deleted, without those of presence events.
+    TopicsDeleted(u64),
     Reserved(EpochBlock),
 }
 

@@ -23,6 +23,7 @@ wire_oneof! {
             shrink: Shrink { topics, bytes }
             shrink_through: ShrinkThrough { topic, stream, through }
             cut: Cut { topics, entry }
+            delete_topics: DeleteTopics { topics }
             delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms }
             announce: Announce { wall_ms, rooms }
         }

@@ -88,6 +88,7 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
             topics: vec(topic(), 0..3),
             entry: number()
         }),
+        vec(topic(), 0..3).prop_map(|topics| Command::DeleteTopics { topics }),
         id(Command::Floor),
         made!(Command::DeleteMessages {
             topic: topic(),

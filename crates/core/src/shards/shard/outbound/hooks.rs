@@ -224,6 +224,16 @@ impl Shard {
         &self.outbound.hooks.table
     }
 
+    /// Returns true if a hook has a backlog in a topic whose name begins with `prefix`.
+    pub fn has_hook_backlog_below(&self, prefix: &str) -> bool {
+        self.outbound.hooks.hooks.values().any(|backlog| {
+            let mut cursors = backlog
+                .cursors
+                .iter_skipping(|topic| topic.as_str() < prefix);
+            (cursors.next()).is_some_and(|(topic, _)| topic.as_str().starts_with(prefix))
+        })
+    }
+
     /// Returns the totals of a hook, without visiting its cursors.
     pub fn hook_backlog(&self, hook: HookId) -> HookBacklog {
         let Some(backlog) = self.outbound.hooks.hooks.get(&hook) else {

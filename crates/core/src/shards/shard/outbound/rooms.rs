@@ -82,6 +82,16 @@ impl Shard {
         rows.filter_map(|((room, member), ())| member.is_none().then_some(room))
     }
 
+    /// Iterates over the occupied rooms whose names begin with `prefix`.
+    pub fn occupied_rooms_below<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = &'a TopicName> {
+        let rows = (self.outbound.rooms.0).iter_skipping(move |(room, _)| room.as_str() < prefix);
+        rows.take_while(move |((room, _), ())| room.as_str().starts_with(prefix))
+            .filter_map(|((room, member), ())| member.is_none().then_some(room))
+    }
+
     /// Iterates over the announced members of a room, in ID order.
     pub fn announced<'a>(
         &'a self,

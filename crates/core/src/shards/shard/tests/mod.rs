@@ -2,6 +2,7 @@
 
 mod budget;
 mod devices;
+mod erasure;
 mod forget;
 mod hooks;
 mod indexes;
