@@ -14,6 +14,7 @@ use fanfare_host::{Clock, Rng, Tasks};
 use fanfare_rpc::keys::{NewRevocation, Revocation};
 use fanfare_rpc::peer::Peers;
 use fanfare_rpc::public::Reply;
+use fanfare_rpc::tenants::TenantRevocation;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -92,6 +93,9 @@ pub struct AuthConfig {
 pub trait Revoker: fmt::Debug + Send + Sync + 'static {
     /// Invalidates the tokens that a subject has now, and writes the audit line, which names the topics.
     fn revoke(&self, operator: Operator, request: NewRevocation) -> Reply<Revocation>;
+
+    /// Does the same for the tokens of a tenant, unless no quota declares it.
+    fn revoke_tenant(&self, operator: Operator, request: TenantRevocation) -> Reply<Revocation>;
 }
 
 impl Default for AuthConfig {

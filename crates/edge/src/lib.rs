@@ -10,6 +10,7 @@ pub mod auth;
 pub mod config;
 mod deletion;
 pub mod directory;
+mod erasure;
 pub mod fetch;
 mod leader_call;
 pub mod limits;

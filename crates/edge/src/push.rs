@@ -10,11 +10,13 @@ use fanfare_core::outbound::PushEvent;
 use fanfare_core::outbound::call::DevicePage;
 use fanfare_core::position::Position;
 use fanfare_core::push::device::{Device, DeviceFilter, DeviceId, PushAddress};
+use fanfare_core::quota::TenantName;
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::keys::{NewRevocation, Revocation};
+use fanfare_rpc::tenants::TenantRevocation;
 
 use crate::auth::{Client, Principal};
-use crate::config::PushProviders;
+use crate::config::{PushProviders, Revoker};
 use crate::{Edge, Operator};
 
 /// Records a push in the trace of a node.
@@ -112,14 +114,8 @@ impl Edge {
         request: NewRevocation,
     ) -> Result<Revocation, Refusal> {
         let (subject, patterns) = (request.subject.as_str(), request.topics.clone());
-        let Some(revoker) = &self.config().auth.revoker else {
-            return Err(Refusal::new(
-                Code::NoRoute,
-                "this node cannot revoke tokens",
-            ));
-        };
         // The tokens are revoked first, so that none of them can register a device again.
-        let revocation = revoker.revoke(operator, request.clone()).await?;
+        let revocation = self.revoker()?.revoke(operator, request.clone()).await?;
         let revoked_ms = revocation.revoked_ms;
         let is_configured = self.config().push.is_some();
         // Devices outlast the configuration, and would be notified again once it is restored.
@@ -139,15 +135,68 @@ impl Edge {
         if removed.is_ok() && has_rule {
             self.trace_device(subject, &Client::default(), "revoked", &detail);
         }
+        self.check_removed(removed).map(|()| revocation)
+    }
+
+    /// Invalidates a tenant's current tokens, and removes its topics from all devices.
+    pub async fn revoke_tenant(
+        &self,
+        operator: &Operator,
+        request: TenantRevocation,
+    ) -> Result<Revocation, Refusal> {
+        let tenant = request.tenant.clone();
+        let revocation = self
+            .revoker()?
+            .revoke_tenant(operator.clone(), request)
+            .await?;
+        let has_rule = self.deps().view.borrow().rules.has_push();
+        if self.config().push.is_some() || has_rule {
+            let removed = self.remove_tenant_from_devices(operator, &tenant, revocation.revoked_ms);
+            self.check_removed(removed.await)?;
+        }
+        Ok(revocation)
+    }
+
+    /// Removes the topics of a tenant whose revocation is recorded from all devices.
+    pub(crate) async fn remove_tenant_from_devices(
+        &self,
+        operator: &Operator,
+        tenant: &TenantName,
+        revoked_ms: u64,
+    ) -> Result<(), Refusal> {
+        // No device has this subject. But once the call returns, every leader refuses the revoked
+        // tokens, and has written the registrations that it admitted before.
+        let (leaders, subject) = (self.leaders(), tenant.subject());
+        leaders.revoke(&subject, Vec::new(), revoked_ms).await?;
+        let filter = DeviceFilter {
+            topics: vec![tenant.topics().clone()],
+            ..DeviceFilter::default()
+        };
+        let mut after = None;
+        loop {
+            after = self.remove_devices(operator, &filter, after).await?.through;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    pub(crate) fn revoker(&self) -> Result<&dyn Revoker, Refusal> {
+        let revoker = self.config().auth.revoker.as_deref();
+        revoker.ok_or_else(|| Refusal::new(Code::NoRoute, "this node cannot revoke tokens"))
+    }
+
+    /// Fails a revocation whose devices may remain, if they could be notified.
+    fn check_removed(&self, removed: Result<(), Refusal>) -> Result<(), Refusal> {
         match removed {
-            Err(why) if is_configured => {
+            Err(why) if self.config().push.is_some() => {
                 let why = format!(
                     "the tokens are revoked, but some push registrations may remain: {}",
                     why.detail
                 );
                 Err(Refusal::new(Code::NotReady, why).retry_after(1_000))
             }
-            Ok(()) | Err(_) => Ok(revocation),
+            Ok(()) | Err(_) => Ok(()),
         }
     }
 

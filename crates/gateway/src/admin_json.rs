@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 pub use quotas::{limits, quota, set_limit, usage};
 pub use rules::{rules, set_rule};
 
-pub use crate::v1::admin::{hooks::*, revocations::*, sessions::*};
+pub use crate::v1::admin::{erasure::*, hooks::*, revocations::*, sessions::*};
 
 /// Formats Unix milliseconds as in RFC 3339.
 pub fn time(wall_ms: u64) -> String {

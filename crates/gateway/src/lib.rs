@@ -53,6 +53,7 @@ use fanfare_rpc::inspect::SessionAdmin;
 use fanfare_rpc::keys::KeyAdmin;
 use fanfare_rpc::public::TopicAdmin;
 use fanfare_rpc::quotas::QuotaAdmin;
+use fanfare_rpc::tenants::TenantAdmin;
 use tokio::sync::Semaphore;
 
 use config::{GatewayConfig, GatewayDeps};
@@ -88,6 +89,7 @@ pub struct AdminServices {
     pub sessions: Arc<dyn SessionAdmin>,
     pub hooks: Arc<dyn HookAdmin>,
     pub keys: Arc<dyn KeyAdmin>,
+    pub tenants: Arc<dyn TenantAdmin>,
     pub quotas: Arc<dyn QuotaAdmin>,
 }
 

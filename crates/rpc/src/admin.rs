@@ -31,5 +31,6 @@ pub mod outbox;
 pub mod quotas;
 pub mod roster;
 pub mod storage;
+pub mod tenants;
 pub mod topics;
 pub mod trace;

@@ -36,7 +36,7 @@ fn every_admin_route_refuses_callers_without_admin() -> Result<()> {
         );
         let routes = operations(&document).filter(|(_, operation)| operation["tags"][0] == "admin");
         let routes: Vec<String> = routes.map(|(request, _)| request).collect();
-        ensure!(routes.len() == 18, "{routes:?}");
+        ensure!(routes.len() == 19, "{routes:?}");
         for route in routes {
             let request = match &*route {
                 "DELETE /v1/messages" => format!("{route}?topic=news&position=1-1"),

@@ -1,5 +1,6 @@
 //! The admin routes. They translate between JSON and the services that gRPC uses too.
 
+pub(crate) mod erasure;
 pub(crate) mod hooks;
 mod quotas;
 pub(crate) mod revocations;
@@ -26,6 +27,7 @@ use crate::route::Rejection;
 use crate::router::Routes;
 
 pub(super) fn add_routes(routes: &mut Routes) {
+    erasure::add_routes(routes);
     hooks::add_routes(routes);
     quotas::add_routes(routes);
     revocations::add_routes(routes);

@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use fanfare_core::code::Code;
+use fanfare_core::quota::TenantName;
 use fanfare_core::receipt::Refusal;
 use http::{StatusCode, header};
 use serde::de::DeserializeOwned;
@@ -46,6 +47,14 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8], example: &str) -> Result<T
     }
     serde_json::from_str(text)
         .map_err(|why| invalid("body", format!("the body is not valid: {why}")))
+}
+
+/// Parses the member `tenant`.
+pub(super) fn tenant(value: &Value) -> Result<TenantName, Refusal> {
+    let why = r#"`tenant` is required and must be the prefix of its topics, such as "t.acme""#;
+    let text = value.as_str().ok_or_else(|| invalid("tenant", why))?;
+    text.parse::<TenantName>()
+        .map_err(|why| invalid("tenant", why))
 }
 
 pub(super) fn invalid(field: &str, why: impl Display) -> Refusal {

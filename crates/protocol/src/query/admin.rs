@@ -22,8 +22,10 @@ impl<'a> AdminQuery<'a> {
             refusal
         })?;
         // A script whose variable is empty must not get the sessions of all users.
-        if given.get("subject") == Some("") {
-            return Err(refused("subject", "must not be empty"));
+        for name in ["subject", "tenant"] {
+            if given.get(name) == Some("") {
+                return Err(refused(name, "must not be empty"));
+            }
         }
         // Nor may it make a real change, or one that drops messages.
         for guard in ["dry_run", "may_drop"] {

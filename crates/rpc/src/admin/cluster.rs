@@ -22,6 +22,7 @@ use crate::roster::{
     ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsPage, SessionsRequest, Target,
 };
 use crate::storage::{HistoryAdmin, NodeStorage};
+use crate::tenants::TenantAdmin;
 use crate::trace::TraceAdmin;
 
 /// A stream of cluster statuses. A refusal gives the reason why it ends.
@@ -30,7 +31,7 @@ pub type Statuses = mpsc::Receiver<Result<ClusterStatus, Refusal>>;
 
 /// `fanfare.v1.ClusterAdmin`. The implementation must check that the caller has the `admin` grant.
 #[cfg(feature = "node")]
-pub trait ClusterAdmin: KeyAdmin + HistoryAdmin + OutboxAdmin + TraceAdmin {
+pub trait ClusterAdmin: KeyAdmin + HistoryAdmin + OutboxAdmin + TenantAdmin + TraceAdmin {
     /// Returns the cluster as this node sees it.
     fn view(&self, caller: Caller) -> Reply<ClusterStatus>;
 

@@ -8,6 +8,7 @@ use fanfare_core::credential::{ApiKey, Revocations, Revoked};
 #[cfg(feature = "node")]
 use fanfare_core::grant::Grants;
 use fanfare_types::name::TopicPattern;
+use fanfare_types::quota::TenantName;
 
 use crate::caller::{Caller, Reply};
 use crate::convert::Malformed;
@@ -113,6 +114,7 @@ impl RevocationQuery {
             let row = row.as_of(wall_ms);
             RevocationRow {
                 subject: subject.to_owned(),
+                tenant: TenantName::from_subject(subject),
                 revoked_ms: row.at_ms,
                 ends_ms: row.end_ms(),
                 limited: row.ends_ms.is_some(),
@@ -136,6 +138,8 @@ pub struct RevocationPage {
 #[non_exhaustive]
 pub struct RevocationRow {
     pub subject: String,
+    /// The tenant, if `subject` is [that of one](TenantName::subject).
+    pub tenant: Option<TenantName>,
     /// Tokens issued up to and including this second are refused.
     pub revoked_ms: u64,
     /// Tokens without an issue time are refused until then.
@@ -236,7 +240,7 @@ wire! {
     Revocation = pb::RevokeSubjectResponse { revoked_ms, ends_ms }
     RevocationQuery = pb::ListRevocationsRequest { subject, after, limit }
     RevocationPage = pb::ListRevocationsResponse { revocations, more }
-    RevocationRow = pb::Revocation { subject, revoked_ms, ends_ms, limited }
+    RevocationRow = pb::Revocation { subject, tenant, revoked_ms, ends_ms, limited }
     String as name = pb::RevokeKeyRequest { name }
     () as () = pb::RevokeKeyResponse {}
     String as subject = pb::LiftRevocationRequest { subject }

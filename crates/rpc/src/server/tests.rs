@@ -54,6 +54,7 @@ mod publish;
 mod quotas;
 mod storage;
 mod subscribe;
+mod tenants;
 
 const LIMIT: u64 = 1_000;
 

@@ -386,6 +386,13 @@ fn refused(view: &View, why: &view::Refusal) -> Refusal {
         let text = format!("{why}: make room with `fanfare token revocation lift`");
         return Refusal::new(Code::LimitExceeded, text);
     }
+    if let view::Refusal::NoSuchTenant = why {
+        let text = format!(
+            "{why}: give a whole prefix that a pattern of `fanfare quota list` matches, such as `t.acme` \
+             for `t.*.>`. A quota without limits declares tenants too"
+        );
+        return Refusal::new(Code::InvalidArgument, text).field("tenant");
+    }
     if let view::Refusal::HookExists = why {
         let text = format!("{why}: change it with `fanfare hook set`, or delete it first");
         return Refusal::new(Code::InvalidArgument, text).field("name");

@@ -8,6 +8,7 @@ use fanfare_core::grant::Grants;
 use fanfare_core::level::ACCESS_RECORDS;
 use fanfare_core::millis;
 use fanfare_core::name::TopicPattern;
+use fanfare_core::quota::TenantName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::Command;
 use fanfare_edge::{Operator, token};
@@ -125,7 +126,9 @@ impl KeyAdmin for Admin {
 
     fn lift_revocation(&self, caller: Caller, subject: String) -> Reply<bool> {
         self.as_operator_to_completion(&caller, |admin, operator| async move {
-            check_argument(&subject)?;
+            if TenantName::from_subject(&subject).is_none() {
+                check_argument(&subject)?;
+            }
             let before = admin
                 .handle
                 .view()

@@ -18,6 +18,7 @@ mod scrub;
 mod scrub_state;
 mod sessions;
 mod storage;
+mod tenants;
 mod upgrade;
 
 use std::sync::Arc;

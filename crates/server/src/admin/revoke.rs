@@ -1,5 +1,5 @@
-//! Revokes the tokens of a subject, for `POST /v1/revoke` and for gRPC, and reports the problems of
-//! the revocations as remarks.
+//! Revokes the tokens of a subject or a tenant, for `POST /v1/revoke` and for gRPC, and reports the
+//! problems of the revocations as remarks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::credential::{CLOCK_TOLERANCE_MS, Revoked, check_subject};
-use fanfare_core::level::ACCESS_RECORDS;
+use fanfare_core::level::{ACCESS_RECORDS, TENANT_ERASURE};
 use fanfare_core::millis;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
@@ -18,12 +18,13 @@ use fanfare_edge::token::{MAX_PATTERNS, looks_like_key};
 use fanfare_host::Clock;
 use fanfare_rpc::keys::{NewRevocation, Revocation};
 use fanfare_rpc::public::Reply;
+use fanfare_rpc::tenants::TenantRevocation;
 use futures_util::future::FutureExt as _;
 use tokio::sync::watch;
 
 use super::changes::record_revocation;
 use super::metadata::MetadataAccess;
-use super::{MAX_CLOCK_OFFSET_MS, checked_wall_ms, require_cluster};
+use super::{MAX_CLOCK_OFFSET_MS, checked_wall_ms, no_cluster, require_cluster};
 use crate::config::Auth;
 use crate::remarks::Remarks;
 
@@ -74,10 +75,26 @@ impl SubjectRevoker {
         }
     }
 
+    /// Refuses a tenant below the level that has any, where the metadata group would not say why.
+    fn check_tenant_level(&self) -> Result<(), Refusal> {
+        let view = Arc::clone(&self.handle.view().borrow());
+        if !view.is_bootstrapped() {
+            return Err(no_cluster());
+        }
+        if view.level >= TENANT_ERASURE {
+            return Ok(());
+        }
+        let why = format!(
+            "tenants need feature level {TENANT_ERASURE}, and the cluster is at {}: `fanfare cluster \
+             upgrade` raises it once every node runs the new version",
+            view.level
+        );
+        Err(Refusal::new(Code::InvalidArgument, why).field("tenant"))
+    }
+
     async fn record(&self, request: &NewRevocation) -> Result<Revocation, Refusal> {
         let invalid = |field, why: String| Refusal::new(Code::InvalidArgument, why).field(field);
         require_cluster(&*self.handle)?;
-        check_argument(&request.subject)?;
         if request.topics.len() > MAX_PATTERNS {
             let why = format!("`topics` can have at most {MAX_PATTERNS} patterns");
             return Err(invalid("topics", why));
@@ -132,20 +149,46 @@ impl Revoker for SubjectRevoker {
         let revoker = self.clone();
         async move {
             check_is_no_key(&request.subject, "subject")?;
+            check_argument(&request.subject)?;
             let revoked = revoker.record(&request).await;
-            let mut touched = "tokens issued until now are no longer valid".to_owned();
-            if !request.topics.is_empty() {
-                let topics: Vec<_> = request.topics.iter().map(TopicPattern::as_str).collect();
-                touched.push_str(&format!("; topics: {}", topics.join(" ")));
-            }
-            if let Some(duration) = request.duration {
-                touched.push_str(&format!("; duration: {} s", duration.as_secs()));
-            }
+            let touched = describe(&request);
             operator.log_action("tokens revoked", &request.subject, &touched, &revoked);
             revoked
         }
         .boxed()
     }
+
+    fn revoke_tenant(&self, operator: Operator, wanted: TenantRevocation) -> Reply<Revocation> {
+        let revoker = self.clone();
+        async move {
+            revoker.check_tenant_level()?;
+            let mut request = NewRevocation::new(wanted.tenant.subject());
+            (request.duration, request.caller_ms) = (wanted.duration, wanted.caller_ms);
+            let revoked = revoker.record(&request).await;
+            let touched = describe(&request);
+            operator.log_action(
+                "tokens of a tenant revoked",
+                &wanted.tenant,
+                &touched,
+                &revoked,
+            );
+            revoked
+        }
+        .boxed()
+    }
+}
+
+/// Describes a revocation for the audit log.
+fn describe(request: &NewRevocation) -> String {
+    let mut touched = "tokens issued until now are no longer valid".to_owned();
+    if !request.topics.is_empty() {
+        let topics: Vec<_> = request.topics.iter().map(TopicPattern::as_str).collect();
+        touched.push_str(&format!("; topics: {}", topics.join(" ")));
+    }
+    if let Some(duration) = request.duration {
+        touched.push_str(&format!("; duration: {} s", duration.as_secs()));
+    }
+    touched
 }
 
 impl fmt::Debug for SubjectRevoker {

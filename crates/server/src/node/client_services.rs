@@ -103,6 +103,7 @@ impl ClientServices {
             sessions: self.admin.clone(),
             hooks: self.admin.clone(),
             keys: self.admin.clone(),
+            tenants: self.admin.clone(),
             quotas: self.admin.clone(),
         });
         public.console.start(Arc::clone(&self.admin));

@@ -28,6 +28,7 @@ use crate::roster::{
     ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsPage, SessionsRequest, Target,
 };
 use crate::storage::ScrubStatus;
+use crate::tenants::{Erasure, TenantErasure, TenantRevocation};
 use crate::trace::{ClusterTrace, TraceQuery};
 #[cfg(feature = "node")]
 use crate::{
@@ -38,6 +39,8 @@ use crate::{
 
 /// The timeout for a repair. The server reads a whole copy before it responds.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
+/// The timeout for the erasure of a tenant, which leaves the node its time.
+const ERASE_TIMEOUT: Duration = TenantErasure::MAX_TIME.saturating_add(Duration::from_secs(10));
 /// The maximum number of topics per `Sample` call.
 const MAX_SAMPLES: usize = 10_000;
 
@@ -57,6 +60,7 @@ service! {
         list_keys(ListKeysRequest) -> ListKeysResponse = keys() -> Vec<KeyRow>;
         revoke_key(RevokeKeyRequest) -> RevokeKeyResponse = revoke_key(name: String) -> ();
         revoke_subject(RevokeSubjectRequest) -> RevokeSubjectResponse = revoke_subject(wanted: NewRevocation) -> Revocation;
+        revoke_tenant(RevokeTenantRequest) -> RevokeTenantResponse = revoke_tenant(wanted: TenantRevocation) -> Revocation;
         list_revocations(ListRevocationsRequest) -> ListRevocationsResponse = revocations(query: RevocationQuery) -> RevocationPage;
         lift_revocation(LiftRevocationRequest) -> LiftRevocationResponse = lift_revocation(subject: String) -> bool;
     }
@@ -89,6 +93,11 @@ service! {
         async fn sample(&self, request: Request<pb::SampleRequest>) -> Rpc<pb::SampleResponse> {
             let sample = |caller, topics| self.service.sample(caller, topics);
             self.calls.respond(request, sampled, sample).await
+        }
+
+        async fn erase_tenant(&self, request: Request<pb::EraseTenantRequest>) -> Rpc<pb::EraseTenantResponse> {
+            let erase = |caller, wanted| self.service.erase_tenant(caller, wanted);
+            self.calls.respond(request, TenantErasure::try_from, erase).await
         }
 
         async fn drain_node(&self, request: Request<pb::DrainNodeRequest>) -> Rpc<pb::NodeChange> {
@@ -319,6 +328,14 @@ impl PublicClient {
             }
         };
         Ok(Some(changed))
+    }
+
+    /// Erases a tenant, or as much of it as the node can in [`TenantErasure::MAX_TIME`].
+    pub async fn erase_tenant(&self, wanted: TenantErasure) -> Result<Erasure, CallError> {
+        let mut call = self.request(pb::EraseTenantRequest::from(wanted));
+        call.set_timeout(ERASE_TIMEOUT);
+        let response = await_response(ERASE_TIMEOUT, self.cluster().erase_tenant(call)).await?;
+        Ok(response.try_into()?)
     }
 
     /// Reports what is left of a shard, or of the metadata group, that has lost its majority.
