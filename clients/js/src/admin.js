@@ -2,6 +2,9 @@
 
 import { failure } from "./failure.js";
 
+/** How long a node works on one request to erase a tenant. */
+const ERASE_TIME = 25e3;
+
 /**
  * Returns an id as text. A missing one is an error, because it would address the user "undefined", or widen a request to everyone.
  * @param {unknown} value @param {string} field
@@ -46,8 +49,15 @@ export function admin(client) {
     },
     trace: async (subject, query) => get("trace", "events", { ...query, subject: required(subject, "subject") }),
     revoke: async (subject, { topics, duration } = {}) => client._call("revoke", undefined, {}, "revoked_ms", "POST", { subject: required(subject, "subject"), topics, duration }),
-    revocations: async (query = {}) => get("revocations", "revocations", "subject" in query ? { ...query, subject: required(query.subject, "subject") } : query),
+    revokeTenant: async (tenant, { duration } = {}) => client._call("revoke", undefined, {}, "revoked_ms", "POST", { tenant: required(tenant, "tenant"), duration }),
+    revocations: async (query = {}) => get("revocations", "revocations", {
+      ...query,
+      ...("subject" in query && { subject: required(query.subject, "subject") }),
+      ...("tenant" in query && { tenant: required(query.tenant, "tenant") }),
+    }),
     liftRevocation: async (subject) => client._call("revocations", undefined, { subject: required(subject, "subject") }, "lifted", "DELETE"),
+    liftTenantRevocation: async (tenant) => client._call("revocations", undefined, { tenant: required(tenant, "tenant") }, "lifted", "DELETE"),
+    eraseTenant: async (tenant) => client._call("erase", undefined, {}, "done", "POST", { tenant: required(tenant, "tenant") }, ERASE_TIME),
     deleteMessage: client.deleteMessage,
     deleteTopic: client.deleteTopic,
   };

@@ -12,8 +12,8 @@ import { randomInt, clock } from "./wake.js";
  * @typedef {import("./course.js").End} End @typedef {ReturnType<typeof newReading>} Reading
  *
  * `deadline` is when to give up, and `wanted` returns whether the result is still needed. Without a `method`, it is a read.
- * `json` is the body, which then names the topic in place of the query.
- * @typedef {{ deadline?: number, wanted?(): boolean, method?: "DELETE" | "PUT" | "POST", json?: unknown }} Limits
+ * `json` is the body, which then names the topic in place of the query. `extra` is the node's working time, which timeouts do not count.
+ * @typedef {{ deadline?: number, wanted?(): boolean, method?: "DELETE" | "PUT" | "POST", json?: unknown, extra?: number }} Limits
  */
 
 /** The bounds of the timeout of one attempt. */
@@ -30,15 +30,15 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
 
   /**
    * Makes one attempt, including reading the body.
-   * @param {string} path @param {string} token @param {number} deadline @param {Limits["method"]} method @param {unknown} json
+   * @param {string} path @param {string} token @param {number} deadline @param {Limits["method"]} method @param {unknown} json @param {number} extra
    */
-  async function attempt(path, token, deadline, method, json) {
+  async function attempt(path, token, deadline, method, json, extra) {
     const abort = new AbortController(), body = JSON.stringify(json);
     /** @type {any} */
     let timer;
     // A replacement of `fetch` may ignore the signal.
     const timedOut = new Promise((_, reject) => {
-      timer = setTimeout(reject, Math.min(Math.max(deadline - clock(), MIN_ATTEMPT_TIMEOUT), MAX_ATTEMPT_TIMEOUT), { code: "unreachable", detail: "no node responded in time" });
+      timer = setTimeout(reject, Math.min(Math.max(deadline - clock(), MIN_ATTEMPT_TIMEOUT), MAX_ATTEMPT_TIMEOUT) + extra, { code: "unreachable", detail: "no node responded in time" });
     });
     try {
       return await Promise.race([timedOut, request(fetchFn, `${nodes.url()}/v1/${path}`, token, { method, body, signal: abort.signal }).then((response) => response.status === 204 || response.json())]);
@@ -54,7 +54,7 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
    * Repeats a request about a topic until a node responds. An admin request has no topic.
    * @param {string} route @param {string | undefined} topic @param {(last?: End) => string} query Receives the last error. @param {Limits} [limits]
    */
-  async function get(route, topic, query, { deadline = clock() + timeout, wanted = () => true, method, json } = {}) {
+  async function get(route, topic, query, { deadline = clock() + timeout, wanted = () => true, method, json, extra = 0 } = {}) {
     const entry = { topic: topic ?? "", at: 0 }, access = tokens.access(entry.topic), logouts = tokens.logouts();
     /** @type {import("./credentials.js").Token | undefined} */
     let token;
@@ -69,7 +69,7 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
         // One user's deletion is never sent with another user's token.
         if (method && logouts !== tokens.logouts()) throw failure({ code: "signed_out", topic });
         try {
-          const body = await attempt(`${route}?${topic === undefined || json ? "" : `${new URLSearchParams({ topic })}&`}${query(last)}`.replace(/[?&]$/, ""), used.text, deadline, method, json);
+          const body = await attempt(`${route}?${topic === undefined || json ? "" : `${new URLSearchParams({ topic })}&`}${query(last)}`.replace(/[?&]$/, ""), used.text, deadline, method, json, extra);
           // This response is for a user who has logged out, so the request is repeated for the current one.
           if (!method && used.logouts !== tokens.logouts()) continue;
           tokens.accept(used);
@@ -114,10 +114,10 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
   /**
    * Requests a route that older nodes do not have. `field` is one that every valid response has.
    * @param {string} route @param {string | undefined} topic @param {Record<string, any>} params @param {string} field @param {Limits["method"]} [method]
-   * @param {unknown} [json] @returns {Promise<any>}
+   * @param {unknown} [json] @param {number} [extra] @returns {Promise<any>}
    */
-  async function call(route, topic, params, field, method, json) {
-    const body = await get(route, topic, () => `${new URLSearchParams(params)}`, { method, json }).catch((error) => {
+  async function call(route, topic, params, field, method, json, extra) {
+    const body = await get(route, topic, () => `${new URLSearchParams(params)}`, { method, json, extra }).catch((error) => {
       throw /^(no_route|method_not_allowed)$/.test(error.code) ? failure({ code: "unsupported", topic, detail: "the node is too old for this: upgrade the cluster" }) : error;
     });
     if ((body?.[field] ?? null) === null) throw failure({ code: "bad_response", topic });

@@ -40,15 +40,29 @@ export interface Admin extends Pick<Fanfare, "deleteMessage" | "deleteTopic"> {
    * With a `duration` such as `"10s"`, tokens without `iat` are refused only for that long.
    */
   revoke(subject: Subject, options?: { topics?: string[]; duration?: string }): Promise<{ subject: string; revoked_ms: number; ends_ms?: number }>;
+  /**
+   * Invalidates all tokens issued so far that have a grant below a tenant such as `t.acme`, which a quota must declare.
+   * Also removes its topics from all push devices. `duration` is as for `revoke`.
+   */
+  revokeTenant(tenant: string, options?: { duration?: string }): Promise<{ tenant: string; revoked_ms: number; ends_ms?: number }>;
   /** Lists revocations by subject. While `more` is true, pass the last subject as `after`. */
-  revocations(query?: { subject?: Subject; after?: string; limit?: number }): Promise<{ revocations: Revocation[]; more: boolean }>;
+  revocations(query?: { subject?: Subject; tenant?: string; after?: string; limit?: number }): Promise<{ revocations: Revocation[]; more: boolean }>;
   /** Makes the revoked tokens of a subject valid again. `lifted` is false if it had no revocation. */
   liftRevocation(subject: Subject): Promise<{ subject: string; lifted: boolean }>;
+  /** Makes the revoked tokens of a tenant valid again. `lifted` is false if it had no revocation. */
+  liftTenantRevocation(tenant: string): Promise<{ subject: string; tenant: string; lifted: boolean }>;
+  /**
+   * Revokes a tenant, and deletes its topics and presence events. Repeat it until `done`; `detail` says why it is not.
+   * The node works for up to 25 s, which are added to the client's timeout. `deleted` counts durable topics.
+   */
+  eraseTenant(tenant: string): Promise<{ tenant: string; deleted: number; done: boolean; detail?: string }>;
 }
 
 /** Times are in milliseconds since the Unix epoch. */
 export interface Revocation {
   subject: string;
+  /** The tenant, if this is the revocation of one. `subject` is then `$tenant.` and its name. */
+  tenant?: string;
   /** Tokens issued up to this second are refused. */
   revoked_ms: number;
   /** Tokens without `iat` are refused until this time. */

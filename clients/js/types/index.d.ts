@@ -133,7 +133,7 @@ export interface Fanfare {
   /** @internal Used by `fanfare-client/push`. */
   _push?: unknown;
   /** @internal Used by the admin API. Repeats a request until a node responds. `field` is a member of every valid response. */
-  _call(route: string, topic: undefined, params: Record<string, any>, field: string, method?: "DELETE" | "PUT" | "POST", json?: unknown): Promise<any>;
+  _call(route: string, topic: undefined, params: Record<string, any>, field: string, method?: "DELETE" | "PUT" | "POST", json?: unknown, extra?: number): Promise<any>;
 }
 
 /** A message for `publishMany`. */

@@ -107,15 +107,23 @@ class Engine:
         """Returns the response to a DELETE request, which is retried like a read."""
         return await self._read(params, path, max(_MIN_TIMEOUT, self.settings.timeout), "DELETE")
 
-    async def administer(self, path: str, params: Params, method: Method, json: Json | None) -> Json:
-        """Returns the response to a request of the admin API."""
-        return await self._read(params, path, max(_MIN_TIMEOUT, self.settings.timeout), method, json)
+    async def administer(
+        self, path: str, params: Params, method: Method, json: Json | None, extra: float
+    ) -> Json:
+        """Returns the response to a request of the admin API, on which the node works for `extra` seconds."""
+        return await self._read(params, path, max(_MIN_TIMEOUT, self.settings.timeout), method, json, extra)
 
     async def _read_until_done(self, params: Params) -> Json:
         return await self._read(params, "/v1/poll", None)
 
     async def _read(
-        self, params: Params, path: str, timeout: int | None, method: Method = "GET", json: Json | None = None
+        self,
+        params: Params,
+        path: str,
+        timeout: int | None,
+        method: Method = "GET",
+        json: Json | None = None,
+        extra: float = 0,
     ) -> Json:
         credentials, urls = self._credentials, self.settings.urls
         caller = credentials.identity
@@ -137,7 +145,7 @@ class Engine:
                     raise credentials.identity_end.failure(topic=request.topic)
                 try:
                     address = urls[url % len(urls)] + path
-                    body = await send(address, request.params, used.text, request.timeout(now()))
+                    body = await send(address, request.params, used.text, request.timeout(now()) + extra)
                 except Ended as ended:
                     again = request.on_end(used, ended.ending, now(), chance())
                 else:

@@ -1,4 +1,4 @@
-"""The admin API: topics, rules, quotas, sessions, traces and revocations."""
+"""The admin API: topics, rules, quotas, sessions, traces, revocations and erasure."""
 
 from __future__ import annotations
 
@@ -18,6 +18,8 @@ from .message import to_json
 Subject = str | int | UUID
 Rules = Mapping[str, str | int | timedelta | None]
 _Result = TypeVar("_Result")
+# How long a node works on one request to erase a tenant, in seconds.
+_ERASE_TIME = 25
 
 
 @dataclass(frozen=True)
@@ -29,6 +31,8 @@ class AdminRequest:
     expects: str
     params: Params = ()
     body: Json | None = None
+    # The seconds for which the node works on it, which timeouts do not count.
+    extra_time: float = 0
 
     def verify(self, response: Json) -> Json:
         """Raises unless the response is from a node, because a proxy may respond with 200, too."""
@@ -148,18 +152,52 @@ class Admin(Generic[_Result]):
             body.update(_encode({"duration": duration}))
         return self._send(AdminRequest("POST", "/v1/revoke", "revoked_ms", body=body))
 
+    def revoke_tenant(self, tenant: str, *, duration: str | timedelta | None = None) -> _Result:
+        """Invalidates all tokens issued so far that have a grant below a tenant such as `t.acme`.
+
+        A quota must declare it. Its topics are removed from all push devices. `duration` is as for `revoke`.
+        """
+        body: Json = dict(_query(tenant=tenant))
+        if duration is not None:
+            body.update(_encode({"duration": duration}))
+        return self._send(AdminRequest("POST", "/v1/revoke", "revoked_ms", body=body))
+
     def revocations(
-        self, *, subject: Subject | EllipsisType = ..., after: str | None = None, limit: int = 100
+        self,
+        *,
+        subject: Subject | EllipsisType = ...,
+        tenant: str | EllipsisType = ...,
+        after: str | None = None,
+        limit: int = 100,
     ) -> _Result:
         """Lists `revocations` by subject. While `more` is true, pass the last subject as `after`."""
-        if subject is None:
-            raise ValueError("subject: the id is None; to list all revocations, omit it")
-        params = _query(subject=None if subject is ... else subject, after=after, limit=limit)
+        for name, value in (("subject", subject), ("tenant", tenant)):
+            if value is None:
+                raise ValueError(f"{name}: the id is None; to list all revocations, omit it")
+        params = _query(
+            subject=None if subject is ... else subject,
+            tenant=None if tenant is ... else tenant,
+            after=after,
+            limit=limit,
+        )
         return self._send(AdminRequest("GET", "/v1/revocations", "revocations", params))
 
     def lift_revocation(self, subject: Subject) -> _Result:
         """Makes the revoked tokens of a subject valid again. `lifted` is false if it had no revocation."""
         return self._send(AdminRequest("DELETE", "/v1/revocations", "lifted", _query(subject=subject)))
+
+    def lift_tenant_revocation(self, tenant: str) -> _Result:
+        """Makes the revoked tokens of a tenant valid again. `lifted` is false if it had no revocation."""
+        return self._send(AdminRequest("DELETE", "/v1/revocations", "lifted", _query(tenant=tenant)))
+
+    def erase_tenant(self, tenant: str) -> _Result:
+        """Revokes a tenant, and deletes its topics and presence events. `deleted` counts the durable topics.
+
+        Repeat it until `done`; `detail` says why it is not. The node works for up to 25 s, which are added to
+        the client's timeout.
+        """
+        body: Json = dict(_query(tenant=tenant))
+        return self._send(AdminRequest("POST", "/v1/erase", "done", body=body, extra_time=_ERASE_TIME))
 
 
 def _query(**values: object) -> Params:

@@ -209,7 +209,9 @@ class Fanfare:
 
     async def _administer(self, request: AdminRequest) -> Json:
         with explaining_old_nodes():
-            body = await self._engine.administer(request.path, request.params, request.method, request.body)
+            body = await self._engine.administer(
+                request.path, request.params, request.method, request.body, request.extra_time
+            )
         return request.verify(body)
 
     def join(

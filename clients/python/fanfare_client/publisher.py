@@ -161,7 +161,8 @@ class Publisher:
 
     def _administer(self, request: AdminRequest) -> Json:
         with explaining_old_nodes():
-            return request.verify(self._read(request.path, request.params, request.method, request.body))
+            body = self._read(request.path, request.params, request.method, request.body, request.extra_time)
+            return request.verify(body)
 
     def who(
         self, topic: str, *, limit: int = 100, after: str | None = None, among: Iterable[str] | None = None
@@ -192,7 +193,9 @@ class Publisher:
             self._opened.setdefault(process, Nodes(self._urls, http, BlockingTokens(self._token)))
         return self._opened[process]
 
-    def _read(self, path: str, params: Params, method: Method = "GET", json: Json | None = None) -> Json:
+    def _read(
+        self, path: str, params: Params, method: Method = "GET", json: Json | None = None, extra: float = 0
+    ) -> Json:
         nodes = self._nodes()
         tokens, credentials = nodes.tokens, nodes.tokens.credentials
         request = Request(credentials, params, len(self._urls), self._timeout, now())
@@ -207,7 +210,7 @@ class Publisher:
             if used is None:
                 raise request.without_token()
             try:
-                body = send(nodes.url + path, request.params, used.text, request.timeout(now()))
+                body = send(nodes.url + path, request.params, used.text, request.timeout(now()) + extra)
             except Ended as ended:
                 ending = nodes.fail_over(ended.ending)
             else:

@@ -86,6 +86,20 @@ def test_a_revocation_is_limited_listed_and_lifted(guarded):
     assert [admin.lift_revocation(name)["lifted"] for _ in range(2)] == [True, False]
 
 
+def test_a_tenant_is_revoked_lifted_and_erased_within_the_default_timeout(guarded):
+    root = grant(guarded.secret, "root", {"admin": True})
+    admin, prefix = Publisher(guarded.url, token=root, timeout=60).admin, fresh("t")
+    tenant = f"{prefix}.a"
+    admin.set_quota(f"{prefix}.*.>", {})
+    admin.create_topic(f"{tenant}.chat")
+    revoked = admin.revoke_tenant(tenant, duration=timedelta(hours=1))
+    listed = admin.revocations(tenant=tenant)["revocations"]
+    assert listed == [{**revoked, "subject": f"$tenant.{tenant}", "limited": True}]
+    assert admin.lift_tenant_revocation(tenant)["lifted"]
+    erased = Publisher(guarded.url, token=root).admin.erase_tenant(tenant)
+    assert erased == {"tenant": tenant, "deleted": 1, "done": True}
+
+
 def test_the_error_for_a_missing_topic_names_it(guarded):
     backend = Publisher(guarded.url, token=grant(guarded.secret, "root", {"delete": [">"]}), timeout=60)
     with pytest.raises(Failure, match=r"topic_not_found: .* \(nwes\)"):

@@ -4,6 +4,7 @@ mod hooks;
 mod patterns;
 mod quotas;
 mod revocations;
+mod tenants;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,6 +36,7 @@ pub use fanfare_rpc::trace::{ClusterTrace, TraceCoverage, TraceCursor, TraceEntr
 pub use hooks::*;
 pub use quotas::*;
 pub use revocations::*;
+pub use tenants::*;
 
 /// The number of topics in one page of a list.
 const PAGE_SIZE: u32 = 1_000;

@@ -320,6 +320,7 @@ impl Client {
             tokens: self.0.tokens.clone(),
             endpoints: self.0.settings.endpoints.clone(),
             timeout: self.0.settings.timeout,
+            extra_time: Duration::ZERO,
         }
     }
 

@@ -1,10 +1,11 @@
-//! The admin API over HTTP: topics, rules, quotas, sessions, traces and revocations. See
+//! The admin API over HTTP: topics, rules, quotas, sessions, traces, revocations and erasure. See
 //! [`Client::admin`](crate::Client::admin). `docs/admin-api.md` describes the responses, whose times
 //! are in the format of RFC 3339.
 
 mod quotas;
 mod revocations;
 mod sessions;
+mod tenants;
 mod topics;
 
 use std::fmt::Display;
@@ -31,6 +32,7 @@ use crate::transport::malformed;
 pub use quotas::*;
 pub use revocations::*;
 pub use sessions::*;
+pub use tenants::*;
 pub use topics::*;
 
 /// The admin API of a [`Client`](crate::Client), which also deletes messages and topics itself.

@@ -24,10 +24,23 @@ pub(crate) struct Requester {
     pub(crate) machine: Machine,
     pub(crate) endpoints: Endpoints,
     pub(crate) timeout: Duration,
+    /// How long a node works on a request, which the timeouts do not count.
+    pub(crate) extra_time: Duration,
     pub(crate) tokens: Arc<Store>,
 }
 
 impl Requester {
+    /// Returns a requester for requests on which a node works for this long.
+    pub(crate) fn with_extra_time(&self, extra_time: Duration) -> Self {
+        Self {
+            machine: self.machine.clone(),
+            endpoints: self.endpoints.clone(),
+            timeout: self.timeout,
+            extra_time,
+            tokens: Arc::clone(&self.tokens),
+        }
+    }
+
     /// Retries `attempt` until it succeeds or fails permanently. It receives one of the
     /// `addresses`, and the value of the `authorization` header.
     pub(crate) async fn request_with_retries<T, F: Future<Output = Result<T, Ending>>>(
@@ -120,7 +133,8 @@ impl Requester {
                 .clock
                 .now()
                 .saturating_add(ATTEMPT_TIMEOUT)
-                .min(limit);
+                .min(limit)
+                .saturating_add(self.extra_time);
             let ending = tokio::select! { biased;
                 response = attempt(address.clone(), header) => match response {
                     // The response is for a user who has logged out, so repeat the request for the

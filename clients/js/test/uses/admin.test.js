@@ -75,6 +75,17 @@ test("a revocation is limited, listed and lifted", async () => {
   assert.deepEqual([(await api.liftRevocation("a+b")).lifted, (await api.liftRevocation("a+b")).lifted], [true, false]);
 });
 
+test("a tenant is revoked, lifted and erased", async () => {
+  await api.setQuota("gone.*.>", {});
+  await api.createTopic("gone.a.chat");
+  await assert.rejects(api.eraseTenant("gone"), { code: "invalid_argument", field: "tenant" });
+  const revoked = await api.revokeTenant("gone.a", { duration: "1h" });
+  assert.deepEqual((await api.revocations({ tenant: "gone.a" })).revocations, [{ ...revoked, subject: "$tenant.gone.a", limited: true }]);
+  assert.equal((await api.liftTenantRevocation("gone.a")).lifted, true);
+  assert.deepEqual(await api.eraseTenant("gone.a"), { tenant: "gone.a", deleted: 1, done: true });
+  await api.deleteQuota("gone.*.>");
+});
+
 test("the page of the private chat gains and loses its room without a reload", async (t) => {
   const [, html] = /```html room.html\n([^]+?)```/.exec(readFileSync(new URL("../../../../docs/private-chat.md", import.meta.url), "utf8"));
   const rooms = new Set(), browser = await launch();

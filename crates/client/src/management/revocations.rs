@@ -81,6 +81,8 @@ pub struct Revocations {
 #[non_exhaustive]
 pub struct RevokedSubject {
     pub subject: String,
+    /// The tenant, if this is the revocation of one. `subject` is then `$tenant.` and its name.
+    pub tenant: Option<String>,
     /// Tokens issued up to this time are invalid.
     pub revoked_ms: u64,
     /// Tokens without `iat` are refused until this time.

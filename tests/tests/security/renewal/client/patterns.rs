@@ -138,6 +138,15 @@ fn the_admin_api_manages_rules_topics_and_users() -> Result<()> {
         assert_eq!(admin.usage("a+b.>").await?.usage[0].quota, Some(in_force));
         assert!(admin.delete_quota("a+b.>").await?.deleted);
         assert_eq!(admin.usage("a+b.>").await?.usage[0].quota, None);
+
+        admin.set_quota("gone.>", &limits).await?;
+        admin.create_topic("gone.1", &rules).await?;
+        assert_eq!(admin.revoke_tenant("gone").await?.tenant, "gone");
+        let listed = admin.revocations().tenant("gone").await?.revocations;
+        assert_eq!(listed[0].tenant.as_deref(), Some("gone"));
+        assert!(admin.lift_tenant_revocation("gone").await?.lifted);
+        let erased = admin.erase_tenant("gone").await?;
+        assert_eq!((erased.deleted, erased.done), (1, true));
         Ok(())
     })
 }
