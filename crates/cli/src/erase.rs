@@ -1,6 +1,7 @@
-//! `fanfare erase`: runs the steps that remove a user. Each of them is safe to repeat.
+//! `fanfare erase`: runs the steps that remove a user or a tenant. Each of them is safe to repeat.
 
 mod presence;
+mod tenant;
 
 use std::time::Duration;
 
@@ -21,7 +22,13 @@ use crate::{output, scan, token};
 const REVOCATION_DELAY: Duration = Duration::from_secs(5);
 
 pub fn run(args: &Erase) -> Result<(), Failure> {
-    let (subject, is_json) = (args.subject.as_str(), args.common.json);
+    if let Some(name) = &args.tenant {
+        return tenant::run(name, args);
+    }
+    let (subject, is_json) = (
+        args.subject.as_deref().unwrap_or_default(),
+        args.common.json,
+    );
     or_usage_error("SUBJECT", check_subject(subject))?;
     let own = token::patterns("--own-topics", &args.own_topics)?;
     let searched = token::patterns("--search", &args.search)?;
@@ -36,7 +43,7 @@ pub fn run(args: &Erase) -> Result<(), Failure> {
         };
         let searches = Vec::from_iter(searched.into_iter().map(search));
         if !args.yes {
-            confirm(client, args, &own, &searches).await?;
+            confirm(client, subject, args.announce, &own, &searches).await?;
         }
         revoke(client, subject, is_json).await?;
 
@@ -74,13 +81,14 @@ pub fn run(args: &Erase) -> Result<(), Failure> {
 
 async fn confirm(
     client: &RetryingAdmin,
-    args: &Erase,
+    subject: &str,
+    announce: bool,
     own: &[TopicPattern],
     searches: &[Search<'_>],
 ) -> Result<(), Failure> {
     let mut parts = Vec::new();
     for pattern in own {
-        if !pattern.as_str().contains(&args.subject) {
+        if !pattern.as_str().contains(subject) {
             output::note(&format!(
                 "{pattern} does not name this user, and may match the topics of others"
             ));
@@ -89,10 +97,10 @@ async fn confirm(
         parts.push(format!("{} matching {pattern}", topics.describe()));
     }
     for search in searches {
-        parts.extend(search.preview(args.announce).await?);
+        parts.extend(search.preview(announce).await?);
     }
     parts.push("the user's push devices, presence events and trace".to_owned());
-    let (subject, parts) = (&args.subject, parts.join("; "));
+    let parts = parts.join("; ");
     require_confirmation(&format!(
         "this revokes the tokens of {subject}, and deletes {parts}"
     ))

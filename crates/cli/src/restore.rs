@@ -63,6 +63,9 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             report.excepted.insert(subject.to_owned(), 0);
         }
     }
+    for tenant in &args.except_tenant {
+        report.excepted_tenants.insert(tenant.clone(), 0);
+    }
     connection::run_admin(&args.connection, async |machine, admin| {
         let by = machine.tokens.token(false).await;
         let clock = machine.clock.clone();
@@ -220,11 +223,15 @@ impl Run<'_> {
     }
 
     fn is_wanted(&self, name: &TopicName) -> bool {
-        let only = &self.only;
-        only.is_empty() || only.iter().any(|pattern| pattern.matches(name))
+        let (only, tenants) = (&self.only, &self.args.except_tenant);
+        (only.is_empty() || only.iter().any(|pattern| pattern.matches(name)))
+            && !tenants.iter().any(|tenant| tenant.topics().matches(name))
     }
 
     fn add_message(&mut self, message: ReceivedMessage, size: usize) {
+        for (tenant, excepted) in &mut self.report.excepted_tenants {
+            *excepted += u64::from(tenant.topics().matches(&message.topic));
+        }
         // Only a node can publish `$deleted`, and the position that it names does not survive a
         // restore.
         let event = message.message.content.meta.event.as_ref();

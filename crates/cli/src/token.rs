@@ -26,6 +26,8 @@ use crate::paint::{Painter, Style};
 use crate::table::escape_for_terminal;
 use crate::{connection, environment, output, runtime, text, token_file};
 
+pub use revocations::warn_of_tenant_keys;
+
 pub fn run(command: TokenCommand) -> Result<(), Failure> {
     match command {
         TokenCommand::Issue {
@@ -100,16 +102,27 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
             inspect(token_file::bare(&token), config.as_deref(), json)
         }
         TokenCommand::Revoke {
+            tenant: Some(tenant),
+            duration,
+            common,
+            ..
+        } => {
+            let mut request = fanfare_client::TenantRevocation::new(tenant);
+            request.duration = duration;
+            revocations::revoke_tenant(&request, &common)
+        }
+        TokenCommand::Revoke {
             subject,
+            tenant: None,
             topic,
             duration,
             common,
         } => {
-            let mut request = fanfare_client::NewRevocation::new(subject);
+            let mut request = fanfare_client::NewRevocation::new(subject.unwrap_or_default());
             (request.topics, request.duration) = (patterns("--topic", &topic)?, duration);
             revocations::revoke(&request, &common)
         }
-        TokenCommand::Revocation(command) => revocations::run(&command),
+        TokenCommand::Revocation(command) => revocations::run(command),
         TokenCommand::Key(command) => api_keys::run(command),
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args as Group, Subcommand};
+use fanfare_core::quota::TenantName;
 
 use super::{CommonArgs, ConnectionArgs, duration};
 
@@ -81,12 +82,13 @@ The exit code is 1 if the token is rejected.")]
         #[arg(long)]
         json: bool,
     },
-    /// Revoke all tokens of a user, and disconnect the clients that use them.
+    /// Revoke all tokens of a user or a tenant, and disconnect the clients that use them.
     #[command(after_help = "\
 Examples:
   fanfare token revoke anna
   fanfare token revoke anna --topic chat.7
   fanfare token revoke 17 --for 10s    # if your tokens have no `iat`
+  fanfare token revoke --tenant t.acme
 
 Takes effect on every node within 5 s, for all of the user's tokens and topics. Clients then \
 request a new token from your application, and continue with the topics that it allows. To block \
@@ -100,10 +102,18 @@ A token without an issue time (`iat`), as Centrifugo's and Mercure's libraries c
 be told from a new one. Without --for, new ones are therefore refused too: for `auth.max_lifetime`, \
 or without end if they have no `exp`. `fanfare token revocation lift` undoes that.
 
+The tokens of the tenant `t.acme` are those with a grant that begins with `t.acme.`, their own or \
+from `auth.user`. Wider grants, such as `t.>`, stay valid.
+
 For API keys, use `fanfare token key revoke`.")]
     Revoke {
         /// ID of the user: the `sub` of the tokens.
-        subject: String,
+        #[arg(required_unless_present = "tenant")]
+        subject: Option<String>,
+        /// Revoke this tenant instead, which a quota must declare, and remove its topics from all
+        /// push devices.
+        #[arg(long, value_name = "PREFIX", conflicts_with_all = ["subject", "topic"])]
+        tenant: Option<TenantName>,
         /// Topics that the user has lost access to, separated by commas. Only their push
         /// registrations are removed, instead of all. All tokens are revoked regardless.
         #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
@@ -121,30 +131,41 @@ For API keys, use `fanfare token key revoke`.")]
     Key(KeyCommand),
 }
 
-/// List and lift the revocations of users.
+/// List and lift the revocations of users and tenants.
 #[derive(Debug, Subcommand)]
 pub enum RevocationCommand {
-    /// List the users whose tokens were revoked.
+    /// List the users and tenants whose tokens were revoked.
     #[command(after_help = "\
 Examples:
   fanfare token revocation list
-  fanfare token revocation list anna --json")]
+  fanfare token revocation list anna --json
+  fanfare token revocation list --tenant t.acme
+
+A tenant is listed as `$tenant.` and its name.")]
     List {
         /// List only this user.
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         subject: Option<String>,
+        /// List only this tenant.
+        #[arg(long, value_name = "PREFIX", conflicts_with = "subject")]
+        tenant: Option<TenantName>,
         #[command(flatten)]
         common: CommonArgs,
     },
-    /// Make the revoked tokens of a user valid again, unless they have expired.
+    /// Make the revoked tokens of a user or a tenant valid again, unless they have expired.
     #[command(after_help = "\
-Example:
+Examples:
   fanfare token revocation lift anna
+  fanfare token revocation lift --tenant t.acme
 
 Takes effect on every node within 5 s. Push registrations that the revocation removed do not return.")]
     Lift {
         /// ID of the user: the `sub` of the tokens.
-        subject: String,
+        #[arg(required_unless_present = "tenant")]
+        subject: Option<String>,
+        /// Lift the revocation of this tenant instead.
+        #[arg(long, value_name = "PREFIX", conflicts_with = "subject")]
+        tenant: Option<TenantName>,
         #[command(flatten)]
         common: CommonArgs,
     },

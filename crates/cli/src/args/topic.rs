@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args as Group, Subcommand};
+use fanfare_core::quota::TenantName;
 
 use super::{CommonArgs, ConnectionArgs, RuleFlags, age};
 
@@ -225,6 +226,7 @@ Examples:
   zcat orders.jsonl.gz | fanfare restore
   fanfare restore all.jsonl --topic orders.eu --append
   fanfare restore all.jsonl --except-by anna --except-by ben    # erased users
+  fanfare restore all.jsonl --except-tenant t.acme              # an erased tenant
 
 Messages get new positions, which are printed for each topic. Messages that already exist are \
 skipped, so you can rerun an interrupted restore.
@@ -248,6 +250,9 @@ pub struct Restore {
     /// commas. Can be repeated.
     #[arg(long, value_name = "SUBJECT")]
     pub except_by: Vec<String>,
+    /// Leave out the topics of these tenants, separated by commas. Can be repeated.
+    #[arg(long, value_delimiter = ',', value_name = "PREFIX")]
+    pub except_tenant: Vec<TenantName>,
     /// Print JSON, one line per topic.
     #[arg(long)]
     pub json: bool,

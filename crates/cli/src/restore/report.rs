@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_client::{Position, TopicName};
+use fanfare_client::{Position, TenantName, TopicName};
 use serde_json::json;
 
 use super::topic_state::{Decision, TopicState};
@@ -45,6 +45,8 @@ pub struct Report {
     pub deleted: u64,
     /// The number of messages that were left out for each subject of `--except-by`.
     pub excepted: BTreeMap<String, u64>,
+    /// The same for each tenant of `--except-tenant`.
+    pub excepted_tenants: BTreeMap<TenantName, u64>,
 }
 
 impl Report {
@@ -107,6 +109,14 @@ impl Report {
             if *messages > 0 || !(subject.contains(',') || subject.is_empty()) {
                 output::note(&excepted_note(subject, *messages));
             }
+        }
+        for (tenant, messages) in &self.excepted_tenants {
+            output::note(&match *messages {
+                0 => format!(
+                    "warning: --except-tenant {tenant} matched no message. Give the whole prefix"
+                ),
+                messages => format!("left out {} of {tenant}", count(messages, "message")),
+            });
         }
         let why = match (self.left, self.failed, self.mixed) {
             (0, 0, 0) => return Ok(()),
