@@ -124,6 +124,17 @@ describe("the console", () => {
     await tab.see("No durable topic was found");
   });
 
+  test("revokes a tenant, and lifts that", async () => {
+    await tab.go("tenants", { pattern: "shop.busy.*.>" });
+    await tab.see("No tenant is revoked");
+    await tab.click("Revoke tokens");
+    await tab.click("Revoke");
+    await tab.see("The tenant's tokens are revoked");
+    await tab.click("Lift");
+    await tab.click("Lift revocation");
+    await tab.see("No tenant is revoked");
+  });
+
   test("pages through history, tails, publishes and deletes", async () => {
     const topic = "chat.7";
     const positions = await n2.publish(...range(28, (index) => ({ topic, event: "line", data: { line: index } })));

@@ -32,6 +32,7 @@ const FILES: &[(&str, &str)] = files![
     "sign-in.js",
     "tasks.js",
     "tenant-rates.js",
+    "tenant-revocations.js",
     "tenants.js",
     "timeline.js",
     "topic.js",

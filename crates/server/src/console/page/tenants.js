@@ -1,12 +1,13 @@
-// The largest and the busiest tenants of a pattern, and the quotas of the cluster.
+// The largest and the busiest tenants of a pattern, and the quotas and revoked tenants of the cluster.
 
 import { request } from "./api.js";
-import { badge, card, code, empty, field, form, h, heading, hint, input, loading, notice, prose, row, submit, table, update } from "./dom.js";
+import { badge, button, card, code, empty, field, form, h, heading, hint, input, loading, notice, prose, row, submit, table, update } from "./dom.js";
 import { bytes, count, plural, short } from "./format.js";
 import { PAGE_SIZE, pagedList } from "./list.js";
 import { href } from "./routes.js";
 import { pause, repeat } from "./tasks.js";
 import { messageRates } from "./tenant-rates.js";
+import { confirmTenantRevocation, revokedTenantsCard } from "./tenant-revocations.js";
 
 /** @typedef {import("./tenant-rates.js").Sample} Sample */
 
@@ -121,15 +122,42 @@ function quotasCard(signal) {
   return card("Quotas", hint(...prose("Change them with `fanfare quota set` or `fanfare topic apply`.")), list.element);
 }
 
+/**
+ * Returns a place for the button that revokes the tenant whose prefixes a pattern shows. It stays empty unless a quota declares that tenant.
+ * @param {string} pattern @param {() => void} onRevoked @param {AbortSignal} signal
+ */
+function revokeButton(pattern, onRevoked, signal) {
+  const place = h("span");
+  const tenant = /^([^*>]+)\.(?:\*\.)?>$/.exec(pattern)?.[1];
+  if (!tenant) return place;
+  const segments = tenant.split(".");
+  /** @param {string[]} wanted */
+  const declares = (wanted) => wanted.length === segments.length + 1 && segments.every((segment, at) => [segment, "*"].includes(wanted[at]));
+  request("v1/quotas", {}, { signal }).then(({ quotas }) => {
+    if (!quotas.some((quota) => declares(quota.pattern.split(".")))) return;
+    update(place, button("Revoke tokens", () => confirmTenantRevocation(tenant, onRevoked), { class: "danger" }));
+  }, () => {
+    // The card of quotas shows the same error.
+  });
+  return place;
+}
+
 /** @type {View} */
 export function tenantsPage(query, signal) {
   const pattern = query.get("pattern") || "*.>";
+  const [result, revoked] = [h("div", { role: "status" }), revokedTenantsCard(signal)];
+  function onRevoked() {
+    update(result, notice("good", "The tenant's tokens are revoked"));
+    revoked.reload();
+  }
   const search = input({ type: "search", value: pattern, placeholder: "t.*.>", maxlength: "255" });
   const show = () => location.assign(href("tenants", { pattern: search.value.trim() }));
   return [
-    heading("Tenants", "Each prefix that the pattern matches is a tenant. Open one to see the prefixes below it."),
+    heading("Tenants", "Each prefix that the pattern matches is a tenant. Open one to see the prefixes below it.", revokeButton(pattern, onRevoked, signal)),
+    result,
     h("section", { class: "card" }, form("fields", show, field("Pattern", search), submit("Measure"))),
     usagePanel(pattern, signal),
     quotasCard(signal),
+    revoked.element,
   ];
 }
