@@ -185,6 +185,18 @@ export function credentials(cluster) {
     await renewed.event("error", ({ error }) => error.code === 109);
   });
 
+  it("revoking a tenant ends the connections with its grants, and refuses its subscription tokens", async (t) => {
+    await cluster.cli("quota", "set", "tenant.*.>");
+    const [user, channel] = [unique("u"), "tenant.a.chat"];
+    const [member, guest] = [token(user, { subscribe: ["tenant.a.>"] }), sign({ sub: user })].map((each) => connect(t, edge, { token: each }));
+    const permit = sign({ sub: user, channel });
+    const [, visit] = await Promise.all([member.subscribe(channel), guest.subscribe(channel, { token: permit })]);
+    await cluster.cli("token", "revoke", "--tenant", "tenant.a");
+    assertHas(await member.event("disconnected"), { code: 3500 });
+    await visit.next(({ event }) => event === "error" || event === "unsubscribed");
+    assert.deepEqual(guest.named("disconnected"), []);
+  });
+
   it("the server API refuses a bad key with 401", async () => {
     const keys = ["", "wrong", API_KEY.slice(0, -1), sign({ sub }), token(sub, { admin: true }, -3600)];
     for (const headers of [{}, { Authorization: "apikey wrong" }, ...keys.map((key) => ({ "X-API-Key": key }))]) {

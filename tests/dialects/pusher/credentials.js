@@ -26,7 +26,7 @@ async function publish(node, channel, { params, secret = SHOP.secret, signed = "
 
 const secondsFromNow = (seconds) => Math.floor(Date.now() / 1000) + seconds;
 
-export function credentials({ nodes: [n1, n2], edge, addEdge }) {
+export function credentials({ nodes: [n1, n2], edge, addEdge, cli }) {
   const server = backend(n1);
 
   it("refuses every bad channel signature, and keeps the connection", async (t) => {
@@ -147,6 +147,19 @@ export function credentials({ nodes: [n1, n2], edge, addEdge }) {
     await assert.rejects(unauthorized.triggerBatch([{ channel: "x", name: "n", data: "" }]), { status: 401 });
     await assert.rejects(unauthorized.terminateUserConnections("nobody"), { status: 401 });
     await assert.rejects(backend(n1, { ...SHOP, appId: "unknown" }).trigger("x", "n", 1), { status: 404 });
+  });
+
+  it("ends the signed subscriptions of a revoked tenant, and no others", async (t) => {
+    await cli("quota", "set", "pusher.shop.private-acme.>");
+    const raw = await connectRaw(t, n1), subscribe = (channel) => raw.subscribe(channel, { auth: raw.sign(channel) });
+    for (const channel of ["private-acme.chat", "private-acme2.chat"]) assert.equal((await subscribe(channel)).event, SUCCEEDED);
+    await cli("token", "revoke", "--tenant", "pusher.shop.private-acme");
+    const ended = await raw.next(named("pusher:subscription_error"));
+    assertDenied(ended);
+    assert.equal(ended.channel, "private-acme.chat");
+    await backend(n1).trigger("private-acme2.chat", "still-here", 1);
+    await raw.next(named("still-here"));
+    assert.equal((await subscribe("private-acme.chat")).event, SUCCEEDED);
   });
 
   it("accepts a signed path with and without the base path", async () => {

@@ -148,6 +148,16 @@ export function routeTests({ web, cluster, post, register, registered, notify, p
     await register("leaver", ["now.home"], device);
   });
 
+  test("revoking a tenant removes its topics from every device, also that of a wider token", async () => {
+    await cluster.cli("quota", "set", "now.tenant.*.>");
+    await register("staff", ["now.tenant.a.news", "now.tenant.ab.news"]);
+    const member = userToken("member", ["now.tenant.a.>"]), device = { topics: ["now.tenant.a.news"], ...web.device().address };
+    assert.equal((await post("push/device", member, device)).status, 200);
+    assert.equal((await revoke({ tenant: "now.tenant.a" })).status, 200);
+    assert.deepEqual([await registered("staff"), await registered("member")], [[["now.tenant.ab.news"]], []]);
+    assert.equal((await post("push/device", member, device, { node: cluster.nodes[2] })).code, "unauthenticated");
+  });
+
   test("no registration that races a revocation survives it", async () => {
     const old = userToken("racer"), topics = range(1, 9).map((n) => `now.race.${n}`);
     const refusal = async (node) => (await post("push/device", old, { topics, ...web.device().address }, { node })).code;

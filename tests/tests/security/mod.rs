@@ -25,6 +25,7 @@ mod requests;
 mod revoke;
 mod rights;
 mod slow;
+mod tenants;
 mod tls;
 mod tokens;
 
