@@ -31,6 +31,7 @@ export const ROWS = [
     "docs/admin-api.md",
     "docs/rules-file.md",
     "docs/quotas.md",
+    "docs/tenants.md",
     "docs/wildcards.md",
   ],
 ];
