@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fanfare_core::attach::{LinkId, Listener, Notice, Pushed};
+use fanfare_core::erasure::Occupancy;
 use fanfare_core::fair::Crowded;
 use fanfare_core::id::{NodeId, Term};
 use fanfare_core::level::PRESENCE;
@@ -17,6 +18,7 @@ use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Epoch;
 use fanfare_core::presence::link::{Claimant, Claims};
 use fanfare_core::presence::{EventBudget, MemberList, MemberQuery, NoStream, RoomPools, Rooms};
+use fanfare_core::quota::TenantName;
 use fanfare_core::shard::Announcement;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -124,6 +126,11 @@ impl Leadership {
     /// See [`Rooms::next_events`].
     pub(super) fn next_events(&self, budget: EventBudget) -> Vec<Announcement> {
         self.with_rooms(|state, _| state.rooms.next_events(&self.replica.read(), budget))
+    }
+
+    /// See [`Rooms::occupancy`].
+    pub(crate) fn occupancy(&self, tenant: &TenantName) -> Occupancy {
+        self.with_rooms(|state, _| state.rooms.occupancy(tenant, &self.replica.read()))
     }
 
     /// See [`Rooms::take_guest_counts`].

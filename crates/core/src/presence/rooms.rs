@@ -4,6 +4,7 @@
 //! inherits nothing from the previous leader. Topic names are those that clients join, and times
 //! are running times of the shard, in milliseconds.
 
+mod occupancy;
 mod reporting;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,0 +1,33 @@
+//! Tells an erasure whether the rooms of a tenant have emptied.
+
+use std::ops::Bound::{Included, Unbounded};
+
+use super::Rooms;
+use crate::erasure::Occupancy;
+use crate::name::TopicName;
+use crate::quota::TenantName;
+use crate::shard::Shard;
+
+impl Rooms {
+    /// Returns the state of a tenant's rooms, and of their events in `shard`.
+    pub fn occupancy(&self, tenant: &TenantName, shard: &Shard) -> Occupancy {
+        let prefix = tenant.topics().prefix();
+        let rows = self.rows.range::<str, _>((Included(prefix), Unbounded));
+        let mut rows = rows.take_while(|(name, _)| name.as_str().starts_with(prefix));
+        let mut announced = shard.occupied_rooms_below(prefix);
+        Occupancy {
+            is_occupied: self.is_settling() || rows.any(|(_, row)| !row.room.is_empty()),
+            has_departures: announced.any(|name| self.has_departures(name, shard)),
+            has_backlog: (tenant.events())
+                .is_some_and(|events| shard.has_hook_backlog_below(events.prefix())),
+        }
+    }
+
+    /// Returns true if a room that `shard` has announced will get a `$left` or its `$vacated`.
+    fn has_departures(&self, name: &TopicName, shard: &Shard) -> bool {
+        let Some(room) = self.room(name).filter(|room| !room.is_empty()) else {
+            return true;
+        };
+        room.next_end().is_some() || shard.announced(name).any(|id| !room.has(id))
+    }
+}
