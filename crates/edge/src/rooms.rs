@@ -8,7 +8,7 @@ use fanfare_core::code::Code;
 use fanfare_core::gap::Policy;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{
-    Full, GRACE_MS, MemberData, MemberList, MemberQuery, Visit, Who, members_of,
+    GRACE_MS, MemberData, MemberList, MemberQuery, Visit, Who, members_of,
 };
 use fanfare_core::receipt::Refusal;
 
@@ -35,7 +35,7 @@ impl Edge {
         let presence = Arc::clone(&self.state().presence);
         let joined =
             presence.change(|local, now| local.join(&visit, data.map(|data| (data, 0)), 0, now));
-        joined.map_err(|Full| no_room(&self.state().deps, topic))?;
+        joined.map_err(|crowded| no_room(&self.state().deps, topic, &crowded))?;
         self.deps().metrics.joined.inc();
         Ok(Membership {
             presence,

@@ -258,6 +258,7 @@ async fn a_flood_of_devices_keeps_no_other_subject_out_and_is_named() {
         let call = Call::Register {
             device: device(subject, number, &["news"]),
             issued_ms: None,
+            granted: Vec::new(),
             stamp: 1,
         };
         (SHARD, call)

@@ -35,6 +35,7 @@ fn rooms_and_backlogs_are_found_by_prefix_and_events_are_not_counted() {
     let rooms = ["t.a", "t.a.1", "t.a2.1"].map(|room| Announcement {
         events: name(room).events().unwrap(),
         changes: vec![RoomChange::Occupied],
+        is_refused: false,
     });
     let (wall_ms, rooms) = (0, rooms.to_vec());
     world.apply(Command::Announce { wall_ms, rooms });
