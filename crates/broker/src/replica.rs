@@ -232,6 +232,9 @@ impl Replica {
     ) -> Result<(Option<TopicName>, Arc<Tables>), Fault> {
         // A step from the cache never waits, and a scan has many.
         tokio::task::yield_now().await;
+        // The rows in memory are not visited beyond the pattern's prefix. No name has this character.
+        let end = pattern.map(|pattern| TopicName::bound(&format!("{}\x7f", pattern.prefix())));
+        let end = end.filter(|end| after.is_none_or(|after| after < end));
         loop {
             let tables = self.archive.tables();
             let (wanted, from) = (pattern.cloned(), after.cloned());
@@ -240,12 +243,13 @@ impl Replica {
             let (rows, through) = self.read_tables(Arc::clone(&tables), read).await?;
             let shard = self.read();
             if shard.written() == tables.through {
-                let next = shard.scan((after, through.as_ref()), rows, SCAN_STEP, |name, topic| {
+                let through = through.as_ref().or(end.as_ref());
+                let next = shard.scan((after, through), rows, SCAN_STEP, |name, topic| {
                     if pattern.is_none_or(|pattern| pattern.matches(name)) {
                         visit(&shard, name, topic);
                     }
                 });
-                return Ok((next, tables));
+                return Ok((next.filter(|next| Some(next) != end.as_ref()), tables));
             }
         }
     }
