@@ -3,11 +3,11 @@
 //! An actor (`broker::shard`) calls them, proposes the resulting commands and sends the responses.
 //! The model test calls the same code.
 //!
-//! - **A draft** enters through [`Drafts::admit`]. If its topic is durable and the shard's [`Pools`]
-//!   have room for it, it is queued, batched by [`Drafts::next_batch`] when the node's [`Scheduler`]
-//!   starts a round, and acknowledged by [`Drafts::next_responses`] once the batch is applied. If
-//!   its topic is ephemeral, it goes through [`ActiveTopics::access`] to [`Feed::publish`] and is
-//!   acknowledged at once.
+//! - **A draft** enters through [`Drafts::admit`]. If its topic is durable, and its tenant's
+//!   [quota](accounting) and the shard's [`Pools`] have room for it, it is queued, batched by
+//!   [`Drafts::next_batch`] when the node's [`Scheduler`] starts a round, and acknowledged by
+//!   [`Drafts::next_responses`] once the batch is applied. If its topic is ephemeral, it goes through
+//!   [`ActiveTopics::access`] to [`Feed::publish`] and is acknowledged at once.
 //! - **A listener** goes through [`ActiveTopics::access`] to [`Feed::attach`]. After each applied
 //!   entry, [`Feed::offer_new_messages`] offers it the new messages. [`ListenerTimeout`] detaches
 //!   it from a leader that has lost its majority.
@@ -22,6 +22,7 @@
 //!
 //! `C3` and similar numbers refer to the clauses of docs/contract.md.
 
+pub mod accounting;
 mod active_topics;
 mod drafts;
 mod feed;

@@ -9,7 +9,7 @@ use crate::fair::{Fill, Reserve};
 use crate::level::FAIR_POOLS;
 use crate::message::Draft;
 use crate::name::TopicName;
-use crate::rule::CreatePolicy;
+use crate::rule::{Class, CreatePolicy};
 
 /// About the bytes that a row takes in a file, without its name.
 const FILED_ROW_BYTES: u64 = 96;
@@ -74,6 +74,9 @@ impl Shard {
 
     /// Returns true if the draft's key is stored, so that the draft would add nothing.
     pub(crate) fn has_key(&self, draft: &Draft) -> bool {
+        if let Some((key, _)) = draft.outbox_row() {
+            return self.has_outbox_key(key);
+        }
         let known = draft.key.as_ref().zip(self.topics.get(&draft.topic));
         known.is_some_and(|(key, topic)| {
             let epoch = topic.history().head().epoch;
@@ -85,6 +88,20 @@ impl Shard {
     /// Returns true if a publish would create a topic that has not existed before.
     pub(crate) fn would_create(&self, name: &TopicName) -> bool {
         self.row.rules.create != CreatePolicy::Explicit && self.find(name).is_none()
+    }
+
+    /// Returns true if creating this durable topic would add one to those that a quota counts.
+    pub fn create_adds_topic(&self, name: &TopicName) -> bool {
+        self.topics.get(name).is_none_or(|topic| {
+            let is_due = |at: u64| at <= self.row.running_ms;
+            topic.class() == Class::Durable
+                && self.review(name, topic).forget_at.is_some_and(is_due)
+        })
+    }
+
+    /// Like [`Self::create_adds_topic`], for a publish, which may not be allowed to create it.
+    pub(crate) fn publish_adds_topic(&self, name: &TopicName) -> bool {
+        self.create_adds_topic(name) && self.usable_as(name).is_some()
     }
 
     /// Estimates the protected bytes that a draft adds after `pending` others of its topic. Returns

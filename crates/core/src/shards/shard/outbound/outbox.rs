@@ -43,6 +43,10 @@ impl OutboxKeys {
 }
 
 impl Shard {
+    pub(in crate::shards::shard) fn has_outbox_key(&self, key: [u8; 16]) -> bool {
+        self.outbound.outbox.positions.contains_key(&key)
+    }
+
     pub(in crate::shards::shard) fn place_outbox_row(
         &mut self,
         draft: &Draft,

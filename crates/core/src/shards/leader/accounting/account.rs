@@ -1,0 +1,172 @@
+//! What one node knows about one tenant: whether to refuse it, and whether to measure it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Amount, Finding, Order, refusals};
+use crate::quota::Resource;
+use crate::receipt::Refusal;
+
+/// How long a measurement may refuse for good.
+const VALID_FOR: Duration = Duration::from_secs(5);
+/// The time between the measurements of a tenant that is being refused.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// All nodes together admit 1/N of a tenant's room before each of them measures it.
+const ROOM_DIVISOR: u64 = 4;
+/// A measurement is followed by a pause of N times its cost, and at least by the next time, so that
+/// one tenant cannot use up the time for all. Pauses are left out until they add up to the burst.
+const PAUSE_FACTOR: u32 = 20;
+const MIN_PAUSE: Duration = Duration::from_millis(500);
+const PAUSE_BURST: Duration = Duration::from_secs(8);
+
+/// Why a tenant needs a measurement. A later reason replaces an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reason {
+    /// It has none since the quotas last changed.
+    Unmeasured,
+    /// It has been refused, or its measurement lacks a shard.
+    Repeat,
+    /// This node has stored its part of the room.
+    Growth,
+}
+
+#[derive(Debug)]
+pub(super) struct Account {
+    pub(super) name: Arc<str>,
+    limits: Amount,
+    /// The result of the last measurement, or nothing.
+    used: Amount,
+    /// When that ended, unless it was made for other limits.
+    measured_at: Option<Duration>,
+    is_partial: bool,
+    /// The number of the quota table when it began. Nothing is counted while a tenant has no limits,
+    /// so after any change the account may have missed something.
+    table: Option<u64>,
+    started_at: Duration,
+    /// When the pauses after its measurements would end.
+    paused_until: Duration,
+    /// What `used` may lack, and the part of that which is not settled.
+    admitted: Amount,
+    in_flight: Amount,
+    pub(super) waits_for: Option<Reason>,
+    pub(super) is_being_measured: bool,
+}
+
+impl Account {
+    pub(super) fn new(name: Arc<str>, limits: Amount) -> Self {
+        Self {
+            name,
+            limits,
+            used: Amount::default(),
+            measured_at: None,
+            is_partial: false,
+            table: None,
+            started_at: Duration::ZERO,
+            paused_until: Duration::ZERO,
+            admitted: Amount::default(),
+            in_flight: Amount::default(),
+            waits_for: None,
+            is_being_measured: false,
+        }
+    }
+
+    /// Takes the limits in force. An older measurement then only tells how urgent the next one is.
+    pub(super) fn set_limits(&mut self, limits: Amount) {
+        if limits != self.limits {
+            (self.limits, self.measured_at, self.table) = (limits, None, None);
+        }
+    }
+
+    fn has_reached(&self, resource: Resource) -> bool {
+        self.measured_at.is_some() && self.used.of(resource) >= self.limits.of(resource)
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        Amount::RESOURCES.iter().any(|one| self.has_reached(*one))
+    }
+
+    pub(super) fn admit(&mut self, now: Duration, amount: Amount) -> Result<(), Refusal> {
+        let refuses = |resource: &Resource| amount.of(*resource) > 0 && self.has_reached(*resource);
+        if let Some(resource) = Amount::RESOURCES.into_iter().find(refuses) {
+            if self.measured_at.is_some_and(|at| now > at + VALID_FOR) {
+                return Err(refusals::undecided(&self.name));
+            }
+            let max = self.limits.of(resource);
+            return Err(refusals::full(&self.name, resource, max));
+        }
+        self.admitted = self.admitted.plus(amount);
+        self.in_flight = self.in_flight.plus(amount);
+        Ok(())
+    }
+
+    pub(super) fn settle(&mut self, amount: Amount) {
+        self.in_flight = self.in_flight.minus(amount);
+    }
+
+    /// Returns what a measurement would find beyond the last one, through this node.
+    fn settled(&self) -> Amount {
+        self.admitted.minus(self.in_flight)
+    }
+
+    /// Returns true if what one of `nodes` has stored is at least `part` of what it may store without
+    /// a measurement, where `u32::MAX` is all of it.
+    pub(super) fn has_grown(&self, nodes: u64, part: u32) -> bool {
+        Amount::RESOURCES.into_iter().any(|resource| {
+            let stored = u128::from(self.settled().of(resource));
+            let room = u128::from(self.limits.minus(self.used).of(resource));
+            let whole = u128::from(ROOM_DIVISOR * nodes) * u128::from(u32::MAX);
+            stored > 0 && stored * whole >= room * u128::from(part) && !self.has_reached(resource)
+        })
+    }
+
+    /// Returns why the tenant needs a measurement, apart from a refusal.
+    pub(super) fn need(&self, nodes: u64, table: u64) -> Option<Reason> {
+        if self.has_grown(nodes, u32::MAX) {
+            Some(Reason::Growth)
+        } else if self.is_partial && self.admitted != Amount::default() {
+            Some(Reason::Repeat)
+        } else {
+            (self.table != Some(table)).then_some(Reason::Unmeasured)
+        }
+    }
+
+    /// Estimates how much of its tightest limit the tenant uses, in thousandths.
+    pub(super) fn fullness(&self) -> u64 {
+        let estimate = self.used.plus(self.admitted);
+        let part = |one| estimate.of(one).saturating_mul(1_000) / self.limits.of(one).max(1);
+        part(Resource::Bytes).max(part(Resource::Topics))
+    }
+
+    /// Returns the earliest time of the next measurement.
+    pub(super) fn ready_at(&self) -> Duration {
+        self.paused_until.saturating_sub(PAUSE_BURST)
+    }
+
+    /// Like [`Self::ready_at`], for [`Reason::Repeat`].
+    pub(super) fn repeat_at(&self) -> Duration {
+        self.ready_at().max(self.started_at + REPEAT_INTERVAL)
+    }
+
+    pub(super) fn begin_measurement(&mut self, now: Duration, table: u64) -> Order {
+        (self.waits_for, self.is_being_measured) = (None, true);
+        (self.started_at, self.table) = (now, Some(table));
+        let mut order = Order {
+            tenant: Arc::clone(&self.name),
+            exact: false,
+            limits: self.limits,
+            covered: self.settled(),
+        };
+        order.exact = order.needs_exact(self.used.bytes);
+        order
+    }
+
+    pub(super) fn end_measurement(&mut self, now: Duration, order: &Order, finding: &Finding) {
+        self.is_being_measured = false;
+        (self.used, self.is_partial) = (finding.used, finding.is_partial);
+        // For a higher limit, the bytes may be only an upper bound.
+        self.measured_at = (order.limits == self.limits).then_some(now);
+        self.admitted = self.admitted.minus(order.covered);
+        let pause = MIN_PAUSE.max(finding.cost() * PAUSE_FACTOR);
+        self.paused_until = self.paused_until.max(self.started_at) + pause;
+    }
+}

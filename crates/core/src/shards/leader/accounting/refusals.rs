@@ -1,0 +1,67 @@
+//! The errors of quotas. Each has a `field`, which tells it from the other uses of its code.
+
+use std::time::Duration;
+
+use crate::code::Code;
+use crate::millis;
+use crate::quota::{QuotaLimit, Resource};
+use crate::receipt::Refusal;
+
+const BYTES: &str = "quota.bytes";
+const TOPICS: &str = "quota.topics";
+const RATE: &str = "quota.rate";
+const UNDECIDED: &str = "quota";
+
+/// The tenant has been measured at or above its limit of bytes or topics.
+pub(super) fn full(tenant: &str, resource: Resource, max: u64) -> Refusal {
+    let max = resource.show(QuotaLimit::Max(max));
+    let (field, unit, remedy) = if resource == Resource::Bytes {
+        (BYTES, "", "delete topics, lower their retention,")
+    } else {
+        (TOPICS, " topics", "delete some,")
+    };
+    let detail = format!(
+        "the tenant `{tenant}` has reached its quota of {max}{unit}: {remedy} or raise the quota \
+         (`fanfare quota set`)"
+    );
+    Refusal::for_publish(Code::LimitExceeded, detail).field(field)
+}
+
+/// The tenant has been full, but it is too early to refuse this request for good.
+pub(super) fn undecided(tenant: &str) -> Refusal {
+    let detail =
+        format!("the tenant `{tenant}` was at its quota, which is being checked: try again");
+    Refusal::for_publish(Code::Overloaded, detail)
+        .field(UNDECIDED)
+        .retry_after(100)
+}
+
+/// The tenant exceeds its rate on this node, which has room for the message after `wait`.
+pub fn too_fast(tenant: &str, max: u64, wait: Duration) -> Refusal {
+    let detail = format!(
+        "the tenant `{tenant}` exceeds its quota of {max} messages per second, in which every 4 KiB \
+         of payload count as one"
+    );
+    Refusal::for_publish(Code::RateLimited, detail)
+        .field(RATE)
+        .retry_after(millis(wait) + 1)
+}
+
+/// Returns the field of a refusal, if a quota has caused it.
+pub fn quota_field(refusal: &Refusal) -> Option<&'static str> {
+    let field = refusal.field.as_deref()?;
+    // A request with an unknown member is refused with that name in `field`.
+    let is_invalid = refusal.code == Code::InvalidArgument;
+    let mut known = [BYTES, TOPICS, RATE, UNDECIDED].into_iter();
+    known.find(|known| *known == field && !is_invalid)
+}
+
+/// Returns the limit that a refusal says is reached.
+pub fn limit_of(refusal: &Refusal) -> Option<Resource> {
+    Resource::named(quota_field(refusal)?.strip_prefix("quota.")?)
+}
+
+/// Returns true if a retry will soon learn whether the tenant has room.
+pub fn is_undecided(refusal: &Refusal) -> bool {
+    quota_field(refusal) == Some(UNDECIDED)
+}

@@ -1,0 +1,147 @@
+//! Chooses the tenant that a node measures next, and limits the time that measurements take.
+//!
+//! Each [`Reason`] has a queue, and they take turns, so that no kind of tenant can starve another.
+//! An entry is outdated if its account has been evicted, or waits for another reason by now.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::account::{Account, Reason};
+
+/// The accounts are boxed, because a map whose keys keep changing is mostly empty slots.
+pub(super) type Table = HashMap<Arc<str>, Box<Account>>;
+
+const MAX_RUNNING: usize = 16;
+/// Measurements take 1/N of a core, on average over the next time.
+const CORE_DIVISOR: u32 = 10;
+const BURST: Duration = Duration::from_secs(2);
+/// The lengths of the queues. A tenant that finds one full tries again with its next publish.
+const MAX_GROWING: usize = 1_024;
+const MAX_WAITING: usize = 16_384;
+/// The time between first measurements.
+const FIRST_INTERVAL: Duration = Duration::from_millis(20);
+/// With more unmeasured tenants than this, the node would measure at full speed for good, and evict
+/// most results unused. It then slows down, and relies on their growth.
+const LARGE_BACKLOG: usize = 10_000;
+const SLOW_FIRST_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    growing: Vec<Arc<str>>,
+    repeats: BTreeSet<(Duration, Arc<str>)>,
+    /// The newest goes first, so that a backlog does not delay the tenant that an operator is watching.
+    unmeasured: Vec<Arc<str>>,
+    next_first_at: Duration,
+    turn: usize,
+    running: usize,
+    /// When the cost of the measurements so far will have been paid for.
+    spent: Duration,
+}
+
+impl Schedule {
+    /// Queues an account. Returns false if it is queued already, or the queue is full.
+    pub(super) fn add(&mut self, account: &mut Account, reason: Reason) -> bool {
+        if account.is_being_measured || account.waits_for >= Some(reason) {
+            return false;
+        }
+        let name = || Arc::clone(&account.name);
+        match reason {
+            Reason::Growth if self.growing.len() < MAX_GROWING => self.growing.push(name()),
+            Reason::Repeat if self.repeats.len() < MAX_WAITING => {
+                self.repeats.insert((account.repeat_at(), name()));
+            }
+            Reason::Unmeasured if self.unmeasured.len() < MAX_WAITING => {
+                self.unmeasured.push(name());
+            }
+            Reason::Growth | Reason::Repeat | Reason::Unmeasured => return false,
+        }
+        account.waits_for = Some(reason);
+        true
+    }
+
+    /// Takes the tenant to measure now. The error is when to ask again, if nothing happens before.
+    pub(super) fn take(&mut self, now: Duration, table: &Table) -> Result<Arc<str>, Duration> {
+        if self.running >= MAX_RUNNING {
+            return Err(Duration::MAX);
+        }
+        if self.spent > now + BURST {
+            return Err(self.spent - BURST);
+        }
+        let queues = [Self::take_growing, Self::take_repeat, Self::take_unmeasured];
+        let mut again_at = Duration::MAX;
+        for _ in 0..queues.len() {
+            self.turn = (self.turn + 1) % queues.len();
+            match queues[self.turn](self, now, table) {
+                Ok(name) => {
+                    self.running += 1;
+                    return Ok(name);
+                }
+                Err(at) => again_at = again_at.min(at),
+            }
+        }
+        Err(again_at)
+    }
+
+    pub(super) fn on_measured(&mut self, now: Duration, cost: Duration) {
+        self.running = self.running.saturating_sub(1);
+        self.spent = self.spent.max(now) + cost * CORE_DIVISOR;
+    }
+
+    /// Takes the fullest tenant. They keep growing while they wait, so their order is not stored.
+    fn take_growing(&mut self, now: Duration, table: &Table) -> Result<Arc<str>, Duration> {
+        let (mut fullest, mut again_at) = (None::<&Account>, Duration::MAX);
+        self.growing.retain(|name| {
+            let Some(account) = waiting(table, name, Reason::Growth) else {
+                return false;
+            };
+            if now < account.ready_at() {
+                again_at = again_at.min(account.ready_at());
+            } else if fullest.is_none_or(|other| other.fullness() < account.fullness()) {
+                fullest = Some(account);
+            }
+            true
+        });
+        let name = &fullest.ok_or(again_at)?.name;
+        self.growing.retain(|other| other != name);
+        Ok(Arc::clone(name))
+    }
+
+    fn take_repeat(&mut self, now: Duration, table: &Table) -> Result<Arc<str>, Duration> {
+        while let Some((at, name)) = self.repeats.pop_first() {
+            let account = waiting(table, &name, Reason::Repeat);
+            if account.is_none_or(|account| account.repeat_at() != at) {
+                continue;
+            }
+            if at <= now {
+                return Ok(name);
+            }
+            self.repeats.insert((at, name));
+            return Err(at);
+        }
+        Err(Duration::MAX)
+    }
+
+    fn take_unmeasured(&mut self, now: Duration, table: &Table) -> Result<Arc<str>, Duration> {
+        if now < self.next_first_at {
+            return Err(self.next_first_at);
+        }
+        let interval = if self.unmeasured.len() > LARGE_BACKLOG {
+            SLOW_FIRST_INTERVAL
+        } else {
+            FIRST_INTERVAL
+        };
+        while let Some(name) = self.unmeasured.pop() {
+            if waiting(table, &name, Reason::Unmeasured).is_some() {
+                self.next_first_at = now + interval;
+                return Ok(name);
+            }
+        }
+        Err(Duration::MAX)
+    }
+}
+
+fn waiting<'a>(table: &'a Table, name: &str, reason: Reason) -> Option<&'a Account> {
+    let account: &Account = table.get(name)?;
+    (account.waits_for == Some(reason)).then_some(account)
+}
