@@ -9,7 +9,12 @@ const SOURCES: [&str; 2] = ["src", "../types/src"];
 /// The modules that no replicated code imports, which `tests/tests/house` checks. A new module is
 /// hashed until it is listed here, because a hash that covers too little lets a leader discard a
 /// healthy replica of another build.
-const UNREPLICATED: [&str; 3] = ["src/edge", "src/shards/lasting", "src/shards/leader"];
+const UNREPLICATED: [&str; 4] = [
+    "src/edge",
+    "src/shards/lasting",
+    "src/shards/leader",
+    "src/shards/outbox",
+];
 
 fn main() -> io::Result<()> {
     let mut files = Vec::new();

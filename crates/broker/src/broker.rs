@@ -7,6 +7,7 @@ use fanfare_consensus::Status;
 use fanfare_core::checksums::StateChecksums;
 use fanfare_core::fair::Usage;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
+use fanfare_core::leader::accounting::{Finding, Order};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::outbound::call::OutboundStatus;
 use fanfare_core::repair::{Copies, Copy};
@@ -25,6 +26,7 @@ use crate::metrics::Metrics;
 use crate::node_pools::NodePools;
 use crate::options::BrokerDeps;
 use crate::outbound::OutboundActor;
+use crate::quotas::Quotas;
 use crate::rounds::Rounds;
 use crate::service::Service;
 use crate::shards::{self, ShardSupervisor, ShardsRef};
@@ -110,6 +112,7 @@ impl Broker {
             delivery_links: Default::default(),
             outbound: Arc::new(OutboundActor::new(&deps, &directory, &stop)),
             directory,
+            quotas: Arc::new(Quotas::new(Arc::clone(&deps))),
             rounds: Arc::new(Rounds::new(Arc::clone(&deps.groups.clock))),
             deps,
             stop,
@@ -217,6 +220,17 @@ impl Broker {
         all.push(shared.delivery_links.fullest());
         all.push(shared.push_limits.usage(shared.deps.now()));
         all
+    }
+
+    /// Waits until a tenant must be measured. Pass the result to [`Self::record_measurement`], and
+    /// then call this again. Cancelling it loses nothing.
+    pub fn next_measurement(&self) -> BoxFuture<'_, Order> {
+        Box::pin(self.shared.quotas.next_order())
+    }
+
+    /// Takes the result of a measurement, by which the leaders here refuse or admit its tenant.
+    pub fn record_measurement(&self, order: &Order, finding: &Finding) {
+        self.shared.quotas.record(order, finding);
     }
 
     /// Returns the status of hooks and push providers, in the shards that this node leads.

@@ -30,6 +30,7 @@ use crate::ledger::Ledger;
 use crate::machine::ShardMachine;
 use crate::node_pools::NodePools;
 use crate::options::BrokerDeps;
+use crate::quotas::Quotas;
 use crate::replica::Replica;
 use presence::Presence;
 
@@ -50,6 +51,7 @@ pub(crate) struct Leadership {
     /// The pools of active and absent topics, as the shard's actor last described them.
     pub(crate) feed_pools: Mutex<Vec<Usage>>,
     pub(crate) node_pools: NodePools,
+    pub(crate) quotas: Arc<Quotas>,
     /// The ephemeral topics that are active.
     pub(crate) fast_path: EphemeralFastPath,
     /// The members of the topics whose `$members` topic belongs to this shard.
@@ -75,6 +77,7 @@ impl Leadership {
         replica: Arc<Replica>,
         deps: Arc<BrokerDeps>,
         node_pools: NodePools,
+        quotas: Arc<Quotas>,
     ) -> Self {
         let role = group.role();
         let applied_ms = replica.read().running_ms();
@@ -92,6 +95,7 @@ impl Leadership {
             pools: Mutex::default(),
             feed_pools: Mutex::default(),
             node_pools,
+            quotas,
             fast_path: EphemeralFastPath::default(),
             device_writes: push_devices::DeviceWrites::default(),
             role,

@@ -30,6 +30,7 @@ mod pattern_search;
 mod pending;
 mod presence_link;
 mod publish;
+mod quotas;
 mod replica;
 mod rounds;
 mod served;

@@ -49,6 +49,8 @@ pub struct Metrics {
     pub deleted: Counter,
     /// Topics with an actor.
     pub topics: Gauge,
+    /// Tenants that this node has recently measured at their limit of bytes or topics.
+    pub tenants_full: Gauge,
     /// Presence members of the topics led by this node.
     pub members: Gauge,
     /// Bytes used by those members.

@@ -20,6 +20,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::Metrics;
+use crate::quotas::Charge;
 
 /// The maximum number of unanswered requests per link. At the limit, the link stops reading.
 const MAX_IN_FLIGHT: u32 = 8_192;
@@ -163,6 +164,7 @@ impl PublishLink {
                 open: Some(open),
                 proposed: false,
                 byte_permits: None,
+                charge: None,
             },
             arrived: now,
             deadline: now + Duration::from_millis(u64::from(request.timeout_ms)),
@@ -212,6 +214,8 @@ pub(crate) struct Ticket {
     proposed: bool,
     /// The shard's byte permits, which the draft holds until it is answered.
     pub(crate) byte_permits: Option<OwnedSemaphorePermit>,
+    /// What the draft adds to its tenant, which is in flight for as long.
+    pub(crate) charge: Option<Charge>,
 }
 
 struct PendingRequest {

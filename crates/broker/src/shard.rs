@@ -12,9 +12,11 @@ mod proposing;
 use std::sync::Arc;
 
 use fanfare_consensus::ProposeError;
+use fanfare_core::leader::accounting::charge_draft;
 use fanfare_core::leader::{BatchEnd, Decision, Drafts, Handover, Response, Ticket as _, refusals};
 use fanfare_core::link::Verdict;
 use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::Outcome;
 use fanfare_host::Tasks;
 use ractor::{Actor, ActorProcessingErr, SupervisionEvent};
@@ -185,7 +187,8 @@ impl State {
             let topics = works.iter().map(topic_of);
             drop(self.lead.replica.load(topics, true).await);
         }
-        self.drafts.want_rules(&self.lead.deps.view.borrow().rules);
+        let view = self.lead.deps.view();
+        self.drafts.want_rules(&view.rules);
         let mut conditions = None;
         for work in works {
             if self.handover.is_under_way() && !work.ticket.must_reroute() {
@@ -198,8 +201,16 @@ impl State {
                 conditions.get_or_insert_with(|| (lead.clock.now(), lead.standing()));
             let decision = match lead.replica.read_urgently(&work.draft.topic).await {
                 Ok(shard) => {
-                    let mut pools = lead.pools.lock();
-                    self.drafts.admit(work, *now, standing, &shard, &mut pools)
+                    let (now, mut pools) = (*now, lead.pools.lock());
+                    let charge = |work: &mut Work, is_behind: bool| -> Result<(), Refusal> {
+                        if let Some(tenant) = view.quotas.tenant_of(&work.draft.topic) {
+                            let charge = |amount| lead.quotas.charge(now, tenant, amount);
+                            work.ticket.charge =
+                                charge_draft(&work.draft, tenant, is_behind, &shard, charge)?;
+                        }
+                        Ok(())
+                    };
+                    (self.drafts).admit(work, now, standing, &shard, &mut pools, charge)
                 }
                 Err(_) if work.ticket.must_reroute() => Some(Decision::Reroute(work)),
                 Err(_) => {

@@ -381,6 +381,7 @@ impl State {
             local.replica,
             Arc::clone(&shared.deps),
             shared.pools.clone(),
+            Arc::clone(&shared.quotas),
         ));
         let args = (Arc::clone(&lead), Arc::clone(&shared.rounds));
         let spawned = Actor::spawn_linked(None, ShardActor, args, me.get_cell()).await;

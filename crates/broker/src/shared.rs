@@ -17,6 +17,7 @@ use crate::options::BrokerDeps;
 use crate::outbound::OutboundActor;
 use crate::outbound::push_limits::PushLimits;
 use crate::pattern_search::PatternSearches;
+use crate::quotas::Quotas;
 use crate::rounds::Rounds;
 
 /// The shared state of one broker.
@@ -31,6 +32,7 @@ pub(crate) struct Shared {
     pub(crate) scrubbing: tokio::sync::Mutex<()>,
     /// The replicas whose last start has failed for damaged rows, with a text that names the file.
     pub(crate) stopped_by_damage: Mutex<BTreeMap<ShardId, (ReplicaId, String)>>,
+    pub(crate) quotas: Arc<Quotas>,
     pub(crate) rounds: Arc<Rounds>,
     pub(crate) outbound: Arc<OutboundActor>,
     pub(crate) push_limits: PushLimits,

@@ -35,7 +35,7 @@ mod tests;
 
 pub use audit::{AdminGate, DeleteGate, Operator};
 pub use auth::token;
-pub use metrics::{Metrics, RecentRefusals, Refusals, TransportGauges};
+pub use metrics::{Metrics, QuotaRefusals, RecentRefusals, Refusals, TransportGauges};
 pub use outbound::Leaders;
 pub use pattern::PatternStart;
 pub use push::PushTrace;

@@ -1,4 +1,4 @@
-//! Limits per address, per subject, per API key and per node.
+//! Limits per address, per subject, per API key, per tenant and per node.
 //!
 //! A client's address is that of the peer, or the one that a trusted proxy reports.
 
@@ -8,6 +8,7 @@ mod connections;
 mod pressure;
 mod slots;
 mod subjects;
+mod tenants;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,6 +31,7 @@ pub use pressure::Pressure;
 pub(crate) use pressure::no_memory;
 pub(crate) use slots::{Full, Slot, Slots};
 pub(crate) use subjects::{Registrations, Subjects};
+pub(crate) use tenants::TenantRates;
 
 /// Parses an entry of `X-Forwarded-For`. Some proxies add the port.
 fn parse_forwarded(text: &str) -> Option<IpAddr> {

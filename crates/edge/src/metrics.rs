@@ -5,6 +5,8 @@ use std::sync::OnceLock;
 
 use fanfare_core::code::Code;
 use fanfare_core::lasting::{self, Request};
+use fanfare_core::leader::accounting::refusals::limit_of;
+use fanfare_core::quota::Resource;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::{Counter, Gauge, Histogram};
 use parking_lot::Mutex;
@@ -18,6 +20,8 @@ pub struct Metrics {
     pub refusals: Refusals,
     /// Samples of the refusals that are not the fault of the request.
     pub recent_refusals: RecentRefusals,
+    /// The messages and new topics of this node's clients that a quota has refused.
+    pub quota_refusals: QuotaRefusals,
     /// The operations and sessions that were allowed only because of `insecure_open`.
     pub open_requests: Counter,
     pub open_sessions: Gauge,
@@ -129,6 +133,24 @@ impl Refusals {
     pub fn get(&self) -> Vec<(&'static str, u64)> {
         let codes = Code::ALL.iter().map(|code| code.as_str());
         codes.zip(self.0.iter().map(Counter::get)).collect()
+    }
+}
+
+/// One counter for each limit of a quota.
+#[derive(Debug, Default)]
+pub struct QuotaRefusals([Counter; Resource::ALL.len()]);
+
+impl QuotaRefusals {
+    /// Counts a refusal, if it is for a limit of a quota.
+    pub(crate) fn note(&self, refusal: &Refusal) {
+        if let Some(limit) = limit_of(refusal) {
+            self.0[limit as usize].inc();
+        }
+    }
+
+    /// Returns the number of refusals for a limit.
+    pub fn get(&self, limit: Resource) -> u64 {
+        self.0[limit as usize].get()
     }
 }
 

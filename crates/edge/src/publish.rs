@@ -35,7 +35,7 @@ use crate::auth::Access;
 use crate::auth::client::Client;
 use crate::config::{EdgeDeps, PublishLimits};
 use crate::directory::{Directory, no_shards};
-use crate::limits::Subjects;
+use crate::limits::{Subjects, TenantRates};
 use budget::ByteBudget;
 pub use budget::BytePermit;
 use dispatcher::{Inbox, Input};
@@ -59,7 +59,22 @@ struct Shared {
     streams: AtomicU64,
     publishers: Publishers,
     subjects: Subjects,
+    tenants: TenantRates,
     access: Arc<Access>,
+}
+
+impl Shared {
+    /// Applies [`TenantRates::admit`] to the tenant of a topic.
+    fn check_rate(
+        &self,
+        now: Duration,
+        topic: &TopicName,
+        bytes: usize,
+        next_limit: impl FnOnce() -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let tenant = self.deps.view.borrow().quotas.tenant_of(topic);
+        self.tenants.admit(now, tenant, bytes, next_limit)
+    }
 }
 
 impl Publisher {
@@ -79,6 +94,7 @@ impl Publisher {
             directory,
             draining,
             subjects: Subjects::new(&limits),
+            tenants: TenantRates::default(),
             budget: ByteBudget::new(limits.bytes),
             limits,
             inbox,
@@ -111,6 +127,14 @@ impl Publisher {
     /// Returns the recent publishers with their rates.
     pub(crate) fn active(&self) -> Vec<(PublisherId, Pace)> {
         self.shared.publishers.active(self.shared.deps.clock.now())
+    }
+
+    /// Counts an event that an adapter delivers without publishing it, or refuses it for the rate of
+    /// its topic's tenant.
+    pub fn admit_event(&self, topic: &TopicName, bytes: usize) -> Result<(), Refusal> {
+        let (shared, deps) = (&self.shared, &self.shared.deps);
+        let counted = shared.check_rate(deps.clock.now(), topic, bytes, || Ok(()));
+        counted.inspect_err(|refusal| deps.metrics.quota_refusals.note(refusal))
     }
 
     /// Returns the bytes of the messages in flight on this node.
@@ -216,7 +240,10 @@ impl PublishStream {
         self.opened.turns.fetch_add(1, Ordering::Relaxed);
         let turn = self.opened.turn(draft, in_order);
         let admitted = self.opened.holds.lock().admit(topic, turn);
-        admitted.map_err(|refusal| refusal.topic(topic.clone()))?;
+        if let Err(refusal) = admitted {
+            self.shared.deps.metrics.quota_refusals.note(&refusal);
+            return Err(refusal.topic(topic.clone()));
+        }
         let room = async {
             let mut room = self.reserve(topic, draft.cost()).await?;
             self.enter(topic, &mut room).await.map(|()| room)
@@ -328,6 +355,7 @@ impl PublishStream {
         self.opened.hold(&draft.topic, turn, &refusal);
         let metrics = &self.shared.deps.metrics;
         metrics.recent_refusals.note(Request::Publish, &refusal);
+        metrics.quota_refusals.note(&refusal);
         Published::refused(refusal)
     }
 
@@ -373,7 +401,13 @@ impl PublishStream {
             return Err(refuse(Code::Draining, "this node is leaving"));
         }
         let subjects = &self.shared.subjects;
-        let counted = subjects.publish(now, rights.subject.as_ref(), draft.cost());
+        let of_subject = || subjects.publish(now, rights.subject.as_ref(), draft.cost());
+        // Rows are published in one order for all tenants, so a slow one would delay the others.
+        let counted = if draft.outbox_row().is_some() {
+            of_subject()
+        } else {
+            (self.shared).check_rate(now, topic, draft.content.payload.len(), of_subject)
+        };
         counted.map_err(|refusal| refusal.topic(topic.clone()))?;
         if !self.shared.deps.pressure.admit(draft.cost()) {
             return Err(self.overloaded(topic, "this node is low on memory"));
@@ -424,6 +458,14 @@ impl Published {
             State::Ready(result) => result.take(),
             State::Waiting(..) => None,
         }
+    }
+
+    /// Takes the refusal of a message that has not left this node.
+    pub(crate) fn take_refusal(&mut self) -> Option<Refusal> {
+        let State::Ready(result) = &mut self.0 else {
+            return None;
+        };
+        result.take_if(|result| result.is_err())?.err()
     }
 
     /// Returns a result for a message that was refused before it was submitted.

@@ -235,6 +235,9 @@ impl TopicAdmin for Topics {
                 rules,
             };
             let made = topics.one(name.clone(), command).await;
+            if let Err(refusal) = &made {
+                topics.state.deps.metrics.quota_refusals.note(refusal);
+            }
             operator.log_action("topic created", &name, &own, &made);
             made
         })

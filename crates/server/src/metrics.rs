@@ -141,8 +141,8 @@ type Series = (Vec<(&'static str, String)>, u64);
 /// struct, so that a field which is not exported fails to compile. The second takes arbitrary
 /// expressions.
 macro_rules! metric_rows {
-    ($numbers:expr, $of:path { $($field:ident: $kind:ident $name:literal, $help:literal;)* } $(except $other:ident)?) => {{
-        let $of { $($field,)* $($other: _)? } = $numbers;
+    ($numbers:expr, $of:path { $($field:ident: $kind:ident $name:literal, $help:literal;)* } $(except $($other:ident),+)?) => {{
+        let $of { $($field,)* $($($other: _,)+)? } = $numbers;
         metric_rows! { $($field.get() => $kind $name, $help;)* }
     }};
     ($($value:expr => $kind:ident $name:literal, $help:literal;)*) => {

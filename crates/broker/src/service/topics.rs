@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::Code;
+use fanfare_core::code::{self, Code};
+use fanfare_core::leader::accounting::Amount;
+use fanfare_core::leader::accounting::refusals::is_undecided;
 use fanfare_core::leader::refusals::{from_refused, rules_behind};
 use fanfare_core::link::ReadError;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Epoch;
+use fanfare_core::quota::{Resource, Tenant};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_core::shard::{Command, Outcome, Refused, TopicInfo};
@@ -18,11 +21,15 @@ use super::describe::{get, list};
 use super::{change, confirm, not_found, unreadable};
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
+use crate::quotas::Charge;
 
 /// The maximum number of topics in one list response.
 const MAX_LIST: u32 = 1_000;
 /// How long a change to a topic waits for its shard to apply new rules.
 const RULES_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the creation of a topic waits for its tenant to be measured, and how often it checks.
+const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(2);
+const MEASUREMENT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Executes an administrative command on the shard's topics.
 pub(super) async fn execute(
@@ -30,10 +37,13 @@ pub(super) async fn execute(
     view: &View,
     command: TopicCommand,
 ) -> Result<Vec<TopicRow>, ReadError> {
+    // A new topic counts as in flight until the command has ended.
+    let mut _charge = None;
     let (name, command) = match command {
         TopicCommand::Create { name, rules } => {
             check_ranges(&rules, view)?;
             await_rules(&leader.lead, &name, view).await?;
+            _charge = charge_topic(&leader.lead, &name, &rules, view).await?;
             let (topic, own) = (name.clone(), rules);
             (name, Command::Create { topic, own })
         }
@@ -128,6 +138,41 @@ async fn await_rules(lead: &Leadership, name: &TopicName, view: &View) -> Result
     let late = || Err(ReadError::Refused(rules_behind().topic(name.clone())));
     let waited = within(&*lead.clock, RULES_TIMEOUT, wait).await;
     waited.unwrap_or_else(late)
+}
+
+/// Applies the quota of topics to one that is about to be created. Unlike publishers, the callers do
+/// not retry, so this waits for a measurement that is out of date.
+async fn charge_topic(
+    lead: &Leadership,
+    name: &TopicName,
+    own: &RuleLayer,
+    view: &View,
+) -> Result<Option<Charge>, ReadError> {
+    let is_limited = |tenant: &Tenant<'_>| tenant.limits.max(Resource::Topics).is_some();
+    let Some(tenant) = view.quotas.tenant_of(name).filter(is_limited) else {
+        return Ok(None);
+    };
+    let is_new = (lead.replica.read_with(name).await)
+        .map_err(|fault| unreadable(lead, &fault))?
+        .create_adds_topic(name);
+    if !is_new || view.rules.resolve(name, own).class != Class::Durable {
+        return Ok(None);
+    }
+    let (bytes, topics, end) = (0, 1, lead.clock.now() + MEASUREMENT_TIMEOUT);
+    loop {
+        let now = lead.clock.now();
+        match lead.quotas.charge(now, tenant, Amount { bytes, topics }) {
+            Ok(charge) => return Ok(Some(charge)),
+            Err(refusal) if is_undecided(&refusal) && now < end => {}
+            Err(refusal) => {
+                return Err(ReadError::Refused(Refusal {
+                    outcome: code::Outcome::None,
+                    ..refusal
+                }));
+            }
+        }
+        lead.clock.sleep(MEASUREMENT_POLL_INTERVAL).await;
+    }
 }
 
 fn check_ranges(rules: &RuleLayer, view: &View) -> Result<(), ReadError> {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::Hash;
 
 use crate::code::{Code, Outcome};
+use crate::leader::accounting::refusals::quota_field;
 use crate::receipt::Refusal;
 
 /// A draft's place in the sequence of its stream and topic.
@@ -50,6 +51,7 @@ struct Mark {
 struct Refused {
     code: Code,
     retry_after_ms: Option<u64>,
+    quota_field: Option<&'static str>,
 }
 
 impl<K: Hash + Eq + Clone> Default for Holds<K> {
@@ -108,6 +110,7 @@ impl<K: Hash + Eq + Clone> Holds<K> {
                 Outcome::NotPlaced | Outcome::None => refusal.code,
             },
             retry_after_ms: refusal.retry_after_ms,
+            quota_field: quota_field(refusal),
         };
         self.mark(key, turn.number, Some(refused));
     }
@@ -175,6 +178,7 @@ impl Refused {
             "an earlier message of this topic was not stored, and this one must not overtake it";
         Refusal {
             retry_after_ms: self.retry_after_ms,
+            field: self.quota_field.map(str::to_owned),
             ..Refusal::for_publish(self.code, why)
         }
     }

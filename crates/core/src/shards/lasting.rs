@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::code::Code;
 use crate::failures::Outage;
+use crate::leader::accounting::refusals::quota_field;
 use crate::leader::refusals;
 use crate::receipt::Refusal;
 
@@ -38,6 +39,10 @@ impl Request {
 /// Returns what an operator can do about a refusal, or `None` if the request itself is at fault.
 #[must_use]
 pub fn remedy(refusal: &Refusal) -> Option<&'static str> {
+    // A quota that refuses works as intended, and must not let one tenant raise an alarm.
+    if quota_field(refusal).is_some() {
+        return None;
+    }
     Some(match refusal.code {
         Code::LimitExceeded => {
             "The shard has reached its limit of topics: delete some, or let unused ones go sooner \

@@ -191,7 +191,9 @@ impl World {
             let rows = &world.groups[&shard].replicas[&node].rows;
             // Without a share they admit any protected bytes, which the files must survive too.
             let pools = &mut leader::Pools::default();
-            if let Some(decision) = lead.drafts.admit(work, world.now, &standing, rows, pools) {
+            let decision =
+                (lead.drafts).admit(work, world.now, &standing, rows, pools, |_, _| Ok(()));
+            if let Some(decision) = decision {
                 world.carry_out(shard, node, lead, decision);
             }
         });

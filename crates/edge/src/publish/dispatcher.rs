@@ -300,6 +300,7 @@ impl Dispatcher {
         }
         if let Err(refusal) = &result {
             metrics.recent_refusals.note(Request::Publish, refusal);
+            metrics.quota_refusals.note(refusal);
         }
         let mut waiter = self.replies.remove(&ticket);
         if let Some(waiter) = &waiter {

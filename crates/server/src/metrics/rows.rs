@@ -1,8 +1,9 @@
 //! The public name and help text of each metric.
 
-use super::{Metrics, Row, Value, metric_rows};
+use super::{Metrics, Row, Series, Value, metric_rows};
 use crate::gauges::NodeGauges;
 use crate::telemetry;
+use fanfare_core::quota::Resource;
 use fanfare_http::ConnectionMetrics;
 
 fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
@@ -32,6 +33,8 @@ fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
                                                    say";
         deleted: Counter "topics_deleted", "Topics of the shards led here that were deleted, with all their messages";
         topics: Gauge "topic_actors", "Topics of this node that are in use";
+        tenants_full: Gauge "tenants_full",
+            "Tenants that this node has found at their quota of bytes or topics within the last minute";
         members: Gauge "presence_members", "Members of the topics whose `$members` this node leads";
         member_bytes: Gauge "presence_leader_bytes", "Bytes of memory for them";
         member_list_bytes: Gauge "presence_list_bytes", "Bytes of memory for their lists and changes";
@@ -120,7 +123,7 @@ fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
         digest_mismatches: Counter "digest_mismatches",
             "Shards subscribed to again because the leader's checksums did not match, or stopped";
         pages: Counter "pages", "Pages of history read for sessions and polls";
-    } except recent_refusals)
+    } except recent_refusals, quota_refusals)
 }
 
 fn store(metrics: &fanfare_consensus::Metrics) -> Vec<Row> {
@@ -192,7 +195,13 @@ fn connections(counts: &ConnectionMetrics) -> Vec<Row> {
 
 impl Metrics {
     pub(super) fn rows(&self) -> Vec<Row> {
+        let refused = |limit: &Resource| -> Series {
+            let labels = vec![("limit", limit.name().to_owned())];
+            (labels, self.edge.quota_refusals.get(*limit))
+        };
         let rest = metric_rows! {
+            Resource::ALL.iter().map(refused).collect() => Counters "quota_refusals",
+                "Messages and new topics of this node's clients that a quota has refused, by limit";
             self.cleartext.open.get() => Gauge "cleartext_connections",
                 "Connections without TLS at ports that use it";
             self.certificates.get() => ByPort "certificate_left_seconds", "Time until the certificate of a port expires";

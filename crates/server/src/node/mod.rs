@@ -9,6 +9,7 @@ mod edge_node;
 mod grpc_guard;
 mod leave;
 mod listeners;
+mod measurements;
 mod memory;
 mod pauses;
 mod pusher_webhooks;

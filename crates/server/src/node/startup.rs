@@ -23,7 +23,7 @@ use super::early::Public;
 use super::pusher_webhooks::PusherRouter;
 use super::running::RunningNode;
 use super::shared::Shared;
-use super::{Budgets, Mode, leave, readiness};
+use super::{Budgets, Mode, leave, measurements, readiness};
 use crate::admin::{BudgetRemarks, RoleAdmin, alive, report_damage};
 use crate::gauges::{applied, replica_report};
 use crate::health::Condition;
@@ -108,6 +108,7 @@ async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Opti
         ClientServices::build(shared, &shared.config, tokens, &shared.clients, role).await?;
     let (edge, health) = (Arc::clone(&clients.edge), clients.grpc_health.clone());
     shared.started.edge.get_or_init(|| Arc::clone(&edge));
+    shared.run(measurements::run(Arc::clone(&broker), Arc::clone(&edge)));
     let admin_routes = clients.grpc.clone();
     let serve = || clients.serve(public, mode);
     // A node that checks credentials must not serve before it is admitted, because only then does

@@ -19,6 +19,9 @@ use super::Relay;
 use crate::text;
 
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a round repeats the drafts that wait for a measurement, and after how long.
+const MAX_REPEATS: u32 = 40;
+const REPEAT_DELAY: Duration = Duration::from_millis(25);
 const MAX_CA_BYTES: u64 = 4 << 20;
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -82,7 +85,7 @@ impl<'a> Rounds<'a> {
         if count > 0 {
             let confirmed = self.relay.broker.confirmed_term(SHARD).await;
             let (round, drafts) = Round::new(fence, rows, confirmed);
-            let mut settlement = round.settle(publish(&self.relay.publisher, drafts).await);
+            let mut settlement = round.settle(publish_until_decided(self.relay, drafts).await);
             database.settle(&mut settlement).await?;
             self.progress.on_settled(&settlement);
             self.log_rejections(&settlement);
@@ -122,6 +125,24 @@ async fn trusting(relay: &Relay, path: PathBuf) -> anyhow::Result<TlsConnector> 
     let read = move || read_file(&*disk, &path, MAX_CA_BYTES);
     let pem = text::read(&run_blocking(&*relay.disk, read).await??)?;
     Ok(TlsConnector::trusting(Arc::clone(&relay.connector), &pem)?)
+}
+
+/// Publishes drafts in order, and briefly repeats those whose tenants are being measured.
+async fn publish_until_decided(relay: &Relay, drafts: Vec<Draft>) -> Vec<Result<(), Refusal>> {
+    let mut results = publish(&relay.publisher, drafts.clone()).await;
+    for _ in 0..MAX_REPEATS {
+        let undecided = Round::undecided(&results);
+        if undecided.is_empty() {
+            break;
+        }
+        relay.clock.sleep(REPEAT_DELAY).await;
+        let again = Vec::from_iter(undecided.iter().map(|at| drafts[*at].clone()));
+        let repeated = publish(&relay.publisher, again).await;
+        for (at, result) in undecided.into_iter().zip(repeated) {
+            results[at] = result;
+        }
+    }
+    results
 }
 
 /// Publishes drafts in order. It stops at the first for which the node has no room, because each

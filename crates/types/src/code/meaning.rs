@@ -74,9 +74,11 @@ impl Code {
                  elsewhere and publish its address.",
             ),
             Self::LimitExceeded => (
-                "A fixed limit was reached: the topics of one session, or of the cluster.",
+                "A fixed limit was reached: the topics of one session or of the cluster, or a tenant's quota. \
+                 For a quota, `field` is `quota.bytes` or `quota.topics`, and `detail` names the tenant.",
                 "Use another session for more topics. If the cluster has too many, remove unused ones sooner \
-                 (`fanfare topic set 'user.*' --forget-after 1d`), or delete some.",
+                 (`fanfare topic set 'user.*' --forget-after 1d`), or delete some. For a tenant, see what it \
+                 uses with `fanfare usage`, and delete topics or raise its quota with `fanfare quota set`.",
             ),
             Self::ExpectationFailed => (
                 "`expect` was not the topic's head: another client published first. `head` is the \
@@ -132,14 +134,15 @@ impl Code {
             ),
             Self::RateLimited => (
                 "An address, a subject (the `sub` of tokens), an API key or a WebSocket exceeds its limit of \
-                 requests, messages, bytes or frames per second, or of open sessions. `detail` says which.",
+                 requests, messages, bytes or frames per second, or of open sessions. `detail` says which. If \
+                 `field` is `quota.rate`, the topic's tenant exceeds its quota.",
                 "Slow down; keep one stream open instead of polling. The limits are `edge.per_ip`, \
-                 `edge.per_subject` and `edge.per_key`. If all clients seem to come from one proxy, the \
-                 operator can add it to `edge.trusted_proxies`.",
+                 `edge.per_subject`, `edge.per_key`, and the `--rate` of `fanfare quota set`. If all clients \
+                 seem to come from one proxy, the operator can add it to `edge.trusted_proxies`.",
             ),
             Self::Overloaded => (
                 "The node has no room for this now: too many unacknowledged messages, sessions or queued \
-                 requests.",
+                 requests. If `field` is `quota`, the node is checking whether a tenant is still full.",
                 "Retry with random delays. If this continues, add a node, or raise `edge.max_sessions` or \
                  `edge.publish_bytes`.",
             ),

@@ -115,3 +115,11 @@ fn the_oldest_mark_is_dropped_at_the_limit() {
     assert_eq!(holds.admit(&"a", next(9)), Ok(()));
     assert!(holds.admit(&"b", next(9)).is_err() && holds.admit(&"c", next(9)).is_err());
 }
+
+#[test]
+fn a_draft_behind_one_that_a_quota_has_refused_names_the_same_limit() {
+    let (mut holds, limited) = (Holds::new(10), refusal(Code::RateLimited));
+    holds.note(&"news", first(1), &limited.field("quota.rate"));
+    let behind = holds.admit(&"news", next(2)).unwrap_err();
+    assert_eq!(behind.field.as_deref(), Some("quota.rate"));
+}

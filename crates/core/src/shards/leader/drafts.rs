@@ -13,6 +13,7 @@ use crate::id::Term;
 use crate::injected::bug;
 use crate::level::OUTBOUND;
 use crate::link::{Redirect, Verdict};
+use crate::receipt::Refusal;
 use crate::rule::{Class, RuleTable};
 use crate::shard::{Batch, DraftOutcome, Outcome, Shard};
 
@@ -137,6 +138,9 @@ impl<T: Ticket> Drafts<T> {
     }
 
     /// Admits a new or retried draft. Returns `None` if it was queued.
+    ///
+    /// `charge` applies the quota to a durable draft, and is told whether others of its topic are
+    /// ahead of it.
     pub fn admit(
         &mut self,
         mut work: Work<T>,
@@ -144,6 +148,7 @@ impl<T: Ticket> Drafts<T> {
         standing: &Standing,
         shard: &Shard,
         pools: &mut Pools,
+        charge: impl FnOnce(&mut Work<T>, bool) -> Result<(), Refusal>,
     ) -> Option<Decision<T>> {
         // This is normalized here and not on apply, where replicas of older releases must reach the
         // same result.
@@ -196,8 +201,10 @@ impl<T: Ticket> Drafts<T> {
                         drafts: self.len() as u64,
                         of_topic: self.pending.of(topic) as u64,
                     };
-                    let Err(refusal) = pools.admit(&work.draft, ahead, shard) else {
-                        self.pending.add(topic);
+                    let charged = charge(&mut work, ahead.of_topic > 0);
+                    let admitted = charged.and_then(|()| pools.admit(&work.draft, ahead, shard));
+                    let Err(refusal) = admitted else {
+                        self.pending.add(&work.draft.topic);
                         self.queue.push_back(work);
                         return None;
                     };

@@ -4,6 +4,7 @@ use super::row::{Row, RowId};
 use crate::code::Code;
 use crate::fence::Fence;
 use crate::id::Term;
+use crate::leader::accounting::refusals::is_undecided;
 use crate::message::{Draft, Key};
 use crate::receipt::Refusal;
 
@@ -75,6 +76,23 @@ impl Round {
             }
         }
         (round, drafts)
+    }
+
+    /// Returns the drafts to publish again within this round, by their index, in order.
+    ///
+    /// Those are the drafts of full tenants that wait for a measurement. A failed round would delay
+    /// all other rows, and after its backoff the measurement could be too old again. No draft is
+    /// repeated if others must be too, because it could overtake them.
+    pub fn undecided(results: &[Result<(), Refusal>]) -> Vec<usize> {
+        let mut undecided = Vec::new();
+        for (at, result) in results.iter().enumerate() {
+            match result {
+                Err(refusal) if is_undecided(refusal) => undecided.push(at),
+                Err(refusal) if !PERMANENT.contains(&refusal.code) => return Vec::new(),
+                Ok(()) | Err(_) => {}
+            }
+        }
+        undecided
     }
 
     /// Ends the round with the results of its drafts, in order. They may stop after a refusal.

@@ -205,3 +205,14 @@ fn a_slow_count_is_repeated_less_often() {
     progress.on_count(SECOND * 2, SECOND * 4, None);
     assert!(!progress.is_count_due(SECOND * 43) && progress.is_count_due(SECOND * 44));
 }
+
+#[test]
+fn a_round_repeats_what_waits_for_a_measurement_unless_other_rows_must_be_repeated_too() {
+    let refused = |code| Refusal::for_publish(code, "why");
+    let undecided = || Err(refused(Code::Overloaded).field("quota"));
+    let full = Err(refused(Code::LimitExceeded).field("quota.bytes"));
+    let mut results = vec![Ok(()), undecided(), full, undecided()];
+    assert_eq!(Round::undecided(&results), [1, 3]);
+    results[0] = Err(refused(Code::OutcomeUnknown));
+    assert!(Round::undecided(&results).is_empty());
+}

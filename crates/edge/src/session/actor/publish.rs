@@ -7,7 +7,7 @@ use fanfare_core::code::Code;
 use fanfare_core::receipt::{Receipt, Refusal};
 
 use super::{Event, Msg, SessionRef, State};
-use crate::publish::BytePermit;
+use crate::publish::{BytePermit, Published};
 
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -41,18 +41,26 @@ impl State {
             (Ok(room), Some(stream)) => {
                 let rights = self.control.rights();
                 let published = stream.submit(rights, room, draft, PUBLISH_TIMEOUT, in_order);
-                let myself = myself.clone();
-                let tasks = self.common.state.deps.tracker.without_panic_handler();
-                tasks.spawn_with_callback(published, move |result| {
-                    let unknown = |_| Err(Refusal::for_publish(Code::OutcomeUnknown, "it failed"));
-                    let result = result.unwrap_or_else(unknown);
-                    myself.send(Msg::Published { id, result });
-                });
+                self.await_result(myself, id, published);
             }
             (Err(refusal), _) => self.published(id, Err(refusal)),
             (Ok(_), None) => {}
         }
         self.reserve_next(myself);
+    }
+
+    fn await_result(&mut self, myself: &SessionRef, id: u64, mut published: Published) {
+        // A client far above its rate must not cost a task for each refusal.
+        if let Some(refusal) = published.take_refusal() {
+            return self.published(id, Err(refusal));
+        }
+        let myself = myself.clone();
+        let tasks = self.common.state.deps.tracker.without_panic_handler();
+        tasks.spawn_with_callback(published, move |result| {
+            let unknown = |_| Err(Refusal::for_publish(Code::OutcomeUnknown, "it failed"));
+            let result = result.unwrap_or_else(unknown);
+            myself.send(Msg::Published { id, result });
+        });
     }
 
     pub(super) fn published(&mut self, id: u64, result: Result<Receipt, Refusal>) {

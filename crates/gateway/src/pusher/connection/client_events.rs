@@ -82,6 +82,9 @@ impl Connection {
                 "a connection can send at most 10 client events per second",
             );
         }
+        let publisher = link.edge().publisher();
+        let counted = publisher.admit_event(channel.topic(), event.data.len());
+        counted.map_err(|refusal| refusal.topic(channel.topic().clone()))?;
         link.gateway().cluster().broadcast::<ClientEvents>(&event);
         self.app
             .queue_webhook(link.edge().deps(), &event.webhook(&channel));

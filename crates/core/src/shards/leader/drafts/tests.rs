@@ -44,6 +44,10 @@ impl Ticket for Nth {
     fn not_placed(&mut self) {}
 }
 
+fn no_quota(_: &mut Work<Nth>, _: bool) -> Result<(), Refusal> {
+    Ok(())
+}
+
 fn work(nth: u64, bytes: usize, timeout_ms: u32) -> Work<Nth> {
     let mut draft = keyed("news", vec![0; bytes], nth.to_string());
     draft.key_age_ms = 5;
@@ -68,6 +72,7 @@ fn drafts(works: impl IntoIterator<Item = (usize, u32)>) -> Drafts<Nth> {
             &GOOD,
             &world.shard,
             &mut Pools::default(),
+            no_quota,
         );
         assert!(decision.is_none(), "{decision:?}");
     }
@@ -208,6 +213,7 @@ fn drafts_queued_before_the_shard_is_ready_are_admitted_again() {
         &GOOD,
         &world.shard,
         &mut Pools::default(),
+        no_quota,
     );
     assert!(early.is_none() && close(&mut drafts, MS).is_none());
     let waited = drafts.on_shard_ready();
@@ -223,7 +229,14 @@ fn a_topic_that_became_ephemeral_waits_for_its_drafts_in_the_log() {
     let take = |drafts: &mut Drafts<Nth>, topic: &str, shard: &Shard| {
         let mut work = work(1, 1, 9_000);
         work.draft.topic = topic.parse().unwrap();
-        drafts.admit(work, Duration::ZERO, &GOOD, shard, &mut Pools::default())
+        drafts.admit(
+            work,
+            Duration::ZERO,
+            &GOOD,
+            shard,
+            &mut Pools::default(),
+            no_quota,
+        )
     };
     world.rules("s.*", ephemeral());
     world.create("s.score", durable()).unwrap();
@@ -251,6 +264,7 @@ fn a_removed_draft_blocks_no_others() {
             &GOOD,
             shard,
             &mut Pools::default(),
+            no_quota,
         )
     };
     // Drafts that time out before or after their proposal, or are taken back.
@@ -285,6 +299,7 @@ fn a_leader_that_cannot_serve_reports_the_reason() {
             &standing,
             &world.shard,
             &mut Pools::default(),
+            no_quota,
         );
         response_codes(decision)[0].1
     };
@@ -321,7 +336,14 @@ fn a_row_of_the_outbox_never_expires_but_needs_its_level_and_a_durable_topic() {
         let (mut world, mut work) = (World::at_level(level), work(0, 1, 9_000));
         world.rules("typing", ephemeral());
         work.draft = aged(u64::MAX, outbox_row(topic, 1, (1, 1)));
-        response_codes(drafts([]).admit(work, MS, &GOOD, &world.shard, &mut Pools::default()))
+        response_codes(drafts([]).admit(
+            work,
+            MS,
+            &GOOD,
+            &world.shard,
+            &mut Pools::default(),
+            no_quota,
+        ))
     };
     assert_eq!(admit(OUTBOUND, "news"), []);
     assert_eq!(admit(OUTBOUND - 1, "news"), [(0, Some(Code::NotReady))]);
@@ -352,7 +374,8 @@ fn a_draft_whose_rules_have_changed_is_proposed_after_the_new_rules() {
                     MS,
                     &GOOD,
                     &world.shard,
-                    &mut Pools::default()
+                    &mut Pools::default(),
+                    no_quota
                 )
                 .is_none()
         );
@@ -377,7 +400,8 @@ fn a_shard_that_cannot_take_new_rules_refuses_only_the_drafts_that_they_concern(
                 MS,
                 &GOOD,
                 &world.shard,
-                &mut Pools::default()
+                &mut Pools::default(),
+                no_quota
             )
             .is_none()
     );
@@ -386,14 +410,28 @@ fn a_shard_that_cannot_take_new_rules_refuses_only_the_drafts_that_they_concern(
         world.apply(Command::SetRules(table(version, "other", retain(version))));
     }
     let waiting = drafts.check_rules(&GOOD, &world.shard).remove(0);
-    let decision = drafts.admit(waiting, MS, &GOOD, &world.shard, &mut Pools::default());
+    let decision = drafts.admit(
+        waiting,
+        MS,
+        &GOOD,
+        &world.shard,
+        &mut Pools::default(),
+        no_quota,
+    );
     assert_eq!(response_codes(decision), [(0, Some(Code::NotReady))]);
 
     let mut unconcerned = work(1, 1, 9_000);
     unconcerned.draft.topic = crate::testing::topic("weather");
     assert!(
         drafts
-            .admit(unconcerned, MS, &GOOD, &world.shard, &mut Pools::default())
+            .admit(
+                unconcerned,
+                MS,
+                &GOOD,
+                &world.shard,
+                &mut Pools::default(),
+                no_quota
+            )
             .is_none()
     );
     assert!(close(&mut drafts, MS).is_some());
