@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { dirname } from "node:path";
-import { metric, range } from "../support.js";
+import { metric, range, until } from "../support.js";
 import { fanfare, startNode, startWithTables } from "./node.js";
 import { launch } from "./postgres.js";
 import { BLOCKED, blockDeletes, insert, manualExamples, messages, payloads, retainAll, status } from "./shop.js";
@@ -41,6 +41,21 @@ export const stories = {
     assert.equal(await metric(node, "fanfare_outbox_failed"), BAD_ROWS.length);
     assert.match(node.log, /WARN.*rows cannot be published/);
     assert.match(await node.cli("outbox", "status"), /^ok on n1: 0 waiting, \d+ failed\n.*SELECT/);
+  },
+
+  async "rows are exempt from a tenant's rate, and one over its quota fails alone"(t, postgres) {
+    const { database, node } = await startWithTables(t, postgres, "quota");
+    await node.cli("quota", "set", "t.*.>", "--topics=1", "--rate=1");
+    await database.sql(insert("t.a.x", 1, 200));
+    await database.drained();
+    await until("the tenant to be full", async () => (await metric(node, "fanfare_tenants_full")) === 1);
+    await database.sql(insert("t.a.new", 1) + insert("t.a.x", 201) + insert("t.b.x", 1));
+    await database.drained();
+    assert.deepEqual(await payloads(node, "t.a.x"), range(1, 201));
+    assert.deepEqual(await payloads(node, "t.b.x"), [1]);
+    const failed = await database.rows("SELECT error FROM fanfare_outbox");
+    assert.equal(failed.length, 1);
+    assert.match(failed[0].error, /^limit_exceeded: the tenant `t\.a` /);
   },
 
   async "an open transaction delays nothing, and needs only INSERT"(t, postgres) {

@@ -2,6 +2,7 @@
 
 mod access;
 mod all_nodes;
+mod enforcement;
 mod quotas;
 mod rule_changes;
 mod rules;
