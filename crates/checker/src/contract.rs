@@ -1,6 +1,7 @@
 //! The offline checker, which reads observations in time order and reports contract violations. It
 //! keeps a compact record of every message, and runs in linear time.
 
+mod isolation;
 mod patterns;
 mod publishing;
 mod readers;
@@ -20,6 +21,7 @@ use crate::presence::Presence;
 use crate::run::Run;
 use crate::slots::{Slot, Slots};
 use crate::verdict::{Report, Verdict};
+use isolation::Isolation;
 use patterns::{Patterns, is_pattern};
 use readers::Readers;
 
@@ -56,6 +58,7 @@ pub struct ContractChecker {
     presence: Presence,
     patterns: Patterns,
     readers: Readers,
+    isolation: Isolation,
     /// The topics of each session.
     sessions: BTreeMap<String, BTreeSet<TopicId>>,
     /// The nodes that samples and dumps came from.
@@ -98,6 +101,7 @@ impl ContractChecker {
         }
         self.presence.see(line, &mut self.report);
         self.patterns.see(line, &mut self.report);
+        self.isolation.see(line);
         match &line.event {
             Event::Subscribe { topic, .. } if is_pattern(topic) => self.report.sessions += 1,
             Event::Attached { topic, .. } if is_pattern(topic) => {}
@@ -196,6 +200,7 @@ impl ContractChecker {
         let healed = last.saturating_add(self.run.heal());
         self.duplicates();
         self.check_readers();
+        self.check_isolation();
         let ended = self.end;
         let Self {
             run,

@@ -28,6 +28,6 @@ pub use observation::{
 };
 pub use reading::{Finding, SubscriberState};
 pub use roll::{Named, Parting, Roll, Trouble};
-pub use run::{Rule, Run};
-pub use verdict::{PresenceCounts, ReaderCounts, Report, Verdict, Witness};
+pub use run::{Quota, Rule, Run};
+pub use verdict::{IsolationCounts, PresenceCounts, ReaderCounts, Report, Verdict, Witness};
 pub use watch::{OnlineChecker, StreamOrder};

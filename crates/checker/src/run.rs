@@ -1,5 +1,5 @@
 //! The settings of a run, stored in `run.json` next to its observations. They define the majority,
-//! the recovery time, the deduplication window and the retention that the checker expects.
+//! the recovery time, the deduplication window, the retention and the quotas that the checker expects.
 
 use std::io::{self, BufReader};
 use std::path::Path;
@@ -29,6 +29,26 @@ pub struct Run {
     /// The edge nodes, named as in the records of faults. They never lead or vote.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub edge_nodes: Vec<String>,
+    /// The topics whose rules retain everything, and that fit into their shares beside any flood (I1).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub whole: Vec<String>,
+    /// The prefix of the topics that fill a share of the disk, with its final dot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub flood: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quotas: Vec<Quota>,
+}
+
+/// The limits of a tenant throughout the run (I3). Its topics must retain everything.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Quota {
+    /// The prefix of its topics, with the final dot.
+    pub prefix: String,
+    pub bytes: Option<u64>,
+    pub topics: Option<u64>,
+    /// What each of its messages adds to the `bytes` of a topic.
+    pub message_bytes: u64,
 }
 
 /// The minimum that a topic retains (C16).
@@ -50,6 +70,9 @@ impl Default for Run {
             lag_ms: 1_000,
             relink_ms: 5_000,
             edge_nodes: Vec::new(),
+            whole: Vec::new(),
+            flood: None,
+            quotas: Vec::new(),
         }
     }
 }

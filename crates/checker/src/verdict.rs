@@ -103,6 +103,12 @@ verdicts! {
     Undelivered "UNDELIVERED";
     /// H4: presence events do not alternate, or a room that everybody has left was not vacated.
     Unpaired "UNPAIRED";
+    /// I1: a topic that fits into its share, and whose rules retain everything, has lost messages.
+    Evicted "EVICTED";
+    /// I3: a tenant was refused below its quota.
+    RefusedEarly "REFUSED_EARLY";
+    /// I3: without a fault to delay its measurements, a tenant grew too far beyond its quota.
+    OverQuota "OVER_QUOTA";
 }
 
 impl fmt::Display for Verdict {
@@ -201,6 +207,26 @@ impl fmt::Display for ReaderCounts {
     }
 }
 
+/// How far the tenants of a run went. Isolation is only verified where these are above 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct IsolationCounts {
+    /// The topics of the flood that have lost messages.
+    pub trimmed_topics: u64,
+    pub quota_refusals: u64,
+    /// The periods without faults in which a tenant at its limit kept publishing.
+    pub full_periods: u64,
+}
+
+impl fmt::Display for IsolationCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} topics of a flood trimmed; {} refusals for a quota checked, and {} periods at its limit",
+            self.trimmed_topics, self.quota_refusals, self.full_periods
+        )
+    }
+}
+
 /// The event counts and verdicts of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
@@ -220,6 +246,7 @@ pub struct Report {
     pub declared_loss: u64,
     pub presence: PresenceCounts,
     pub readers: ReaderCounts,
+    pub isolation: IsolationCounts,
     pub verdicts: BTreeMap<Verdict, u64>,
     pub first: BTreeMap<Verdict, Witness>,
 }
@@ -270,6 +297,9 @@ impl fmt::Display for Report {
         }
         if self.readers != ReaderCounts::default() {
             writeln!(f, "{}", self.readers)?;
+        }
+        if self.isolation != IsolationCounts::default() {
+            writeln!(f, "{}", self.isolation)?;
         }
         for &verdict in Verdict::ALL {
             writeln!(f, "{verdict:<16} {}", self.count(verdict))?;

@@ -123,6 +123,8 @@ impl ContractChecker {
         }
         if UNAVAILABLE_CODES.contains(&code) {
             self.failed(&attempt, code);
+        } else if code == "limit_exceeded" {
+            self.refused_for_good(&attempt, line.t);
         }
     }
 

@@ -7,6 +7,7 @@ use crate::run::Rule;
 
 mod files;
 pub(crate) mod history;
+mod isolation;
 mod patterns;
 mod readers;
 
@@ -276,10 +277,16 @@ fn fault(fault: &str, target: &str) -> Event {
     }
 }
 
+fn anomalies() -> impl Iterator<Item = &'static Anomaly> {
+    [ANOMALIES, readers::ANOMALIES, isolation::ANOMALIES]
+        .into_iter()
+        .flatten()
+}
+
 #[test]
 fn each_anomaly_gets_exactly_its_verdict() {
     let mut wrong = Vec::new();
-    for (what, verdict, anomaly) in ANOMALIES.iter().chain(readers::ANOMALIES) {
+    for (what, verdict, anomaly) in anomalies() {
         let mut history = History::good();
         anomaly(&mut history);
         let report = history.check();
@@ -288,7 +295,7 @@ fn each_anomaly_gets_exactly_its_verdict() {
             wrong.push(format!("{what}: {named:?}, not {verdict}\n{report}"));
         }
     }
-    let all = ANOMALIES.len() + readers::ANOMALIES.len();
+    let all = anomalies().count();
     let named = all - wrong.len();
     assert!(wrong.is_empty(), "{named} of {all}\n{}", wrong.join("\n"));
     assert!(all >= 20, "{all}");
@@ -297,8 +304,7 @@ fn each_anomaly_gets_exactly_its_verdict() {
 #[test]
 fn every_verdict_has_an_anomaly() {
     let mut given = crate::presence::tests::verdicts_given();
-    given.extend(ANOMALIES.iter().map(|(_, verdict, _)| *verdict));
-    given.extend(readers::ANOMALIES.iter().map(|(_, verdict, _)| *verdict));
+    given.extend(anomalies().map(|(_, verdict, _)| *verdict));
     let all: BTreeSet<Verdict> = Verdict::ALL.iter().copied().collect();
     assert_eq!(given, all);
 }
