@@ -24,6 +24,8 @@ x-environment: &environment
   FANFARE_SEEDS: 172.30.0.11:7070,172.30.0.12:7070,172.30.0.13:7070
   FANFARE_INSECURE_OPEN: "true"
   FANFARE_HISTORY__BUDGET: "${CHAOS_HISTORY_BUDGET:-268435456}"
+  # Only a run with a flood sets this.
+  FANFARE_HISTORY__DISK:
   # A debug build on a busy machine falls silent for longer than the default allows.
   FANFARE_RAFT__ELECTION: ${FANFARE_RAFT__ELECTION:-500ms}
   # The driver acts as the push provider.

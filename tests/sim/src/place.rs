@@ -21,7 +21,7 @@ use crate::history::Activity;
 use crate::net::{SimConnector, SimListener};
 use crate::outbound;
 use crate::peer_proxy::PeerProxy;
-use crate::plan::Plan;
+use crate::plan::{FLOODED_SHARE, Plan};
 
 /// The ports of every node.
 pub const EDGE: u16 = 8080;
@@ -96,6 +96,9 @@ impl Place {
         config.history.scrub_every = plan.scrub_every;
         config.raft.election = plan.election;
         config.shutdown.grace = Duration::from_secs(2);
+        if plan.flood {
+            config.history.disk = FLOODED_SHARE * u64::from(plan.shards);
+        }
         if plan.outbound {
             config.push.fcm.account_file = "/etc/account.json".into();
             config.push.fcm.url = outbound::URL.to_owned();

@@ -13,6 +13,9 @@ pub const MIN_HISTORY_BUDGET: u64 = 64 << 10;
 const OFFERED_PER_BUDGET: u64 = 40;
 /// The largest payload to which a light load is raised.
 const MAX_PAYLOAD: u64 = 16 << 10;
+/// Each shard's share of the disk if the plan has a flood. Everything else that such a plan publishes
+/// stays below 40 % of it (I1), even if that is all in one shard and the run takes two minutes.
+pub const FLOODED_SHARE: u64 = 4 << 20;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,6 +124,10 @@ pub struct Plan {
     pub pattern_readers: usize,
     /// Whether hooks and push devices are among the subscribers.
     pub outbound: bool,
+    /// Whether two tenants keep publishing beyond their quotas.
+    pub quotas: bool,
+    /// Whether a tenant fills a shard's share of the disk. Set it with [`Self::with_flood`].
+    pub flood: bool,
     /// The interval between a publisher's drafts.
     pub pace: Duration,
     pub payload: usize,
@@ -161,6 +168,8 @@ impl Plan {
             subscribers: 6,
             pattern_readers: 0,
             outbound: false,
+            quotas: false,
+            flood: false,
             pace: Duration::from_millis(50),
             payload: 64,
             users: 40,
@@ -214,11 +223,30 @@ impl Plan {
             member_data: [8, 8, 500][rng.random_range(0..3)],
             frozen_time: ms([0, 0, 25_000][rng.random_range(0..3)]),
             scrub_every: ms([5_000, 20_000, 3_600_000][rng.random_range(0..3)]),
+            quotas: seed.is_multiple_of(2),
             ..plan
         };
+        // With more nodes, the shares depend on the placement.
+        if seed.is_multiple_of(5) && plan.nodes <= 3 {
+            return plan.with_flood();
+        }
         match rng.random_bool(0.9) {
             true => plan.with_history_in_files(),
             false => plan,
+        }
+    }
+
+    /// Adds a flood. The other load becomes light, so that a small share holds it, and a small flood
+    /// fills that.
+    pub fn with_flood(self) -> Self {
+        Self {
+            flood: true,
+            retains_all: true,
+            history_budget: 16 * MIN_HISTORY_BUDGET,
+            publishers: self.publishers.min(2),
+            pace: Duration::from_millis(100),
+            payload: 64,
+            ..self
         }
     }
 
@@ -247,6 +275,13 @@ impl Plan {
     pub fn trimmed_topic(&self) -> Option<String> {
         let has_several = self.retains_all && self.topics - self.ephemeral > 2;
         has_several.then(|| self.topic(self.topics - 1))
+    }
+
+    /// Returns the topics that must not lose a message.
+    pub fn whole_topics(&self) -> Vec<String> {
+        let mut whole = Vec::from_iter((self.ephemeral..self.topics).map(|n| self.topic(n)));
+        whole.retain(|topic| self.retains_all && self.trimmed_topic().as_ref() != Some(topic));
+        whole
     }
 
     /// Returns the name of topic `n`.

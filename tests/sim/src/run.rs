@@ -6,23 +6,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_checker::{Event, Line, Report, Run};
+use fanfare_checker::{Report, Run};
 use fanfare_client::Transport;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_workload::outbound::OutboundReaders;
+use fanfare_workload::tenants::{self, FLOOD_PREFIX, Flood};
 use fanfare_workload::{
     Balancer, Environment, PatternReader, Publisher, PublisherOptions, Replicas, Start, Subscriber,
-    SubscriberOptions, verify,
+    SubscriberOptions, shard_of, verify,
 };
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::{try_join_all, try_join3};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{connector, machine, node};
 use crate::clock::true_ms;
 use crate::history::History;
 use crate::outbound::Outbound;
-use crate::plan::Plan;
+use crate::plan::{FLOODED_SHARE, Plan};
 use crate::random_faults;
 use crate::users::{self, ROOMS};
 use crate::world::{Running, World, endpoint};
@@ -41,6 +42,9 @@ const GRACE: Duration = Duration::from_secs(15);
 const FOLLOWERS: usize = 2;
 /// The number of messages that a plan's trimmed topic retains.
 const FEW: u64 = 100;
+/// A flood fills its share in 20 s without faults. Each trim rewrites files, so a faster one would
+/// cost much more.
+const FLOOD_RATE: u64 = FLOODED_SHARE / 20;
 
 /// The result of a run.
 pub struct Outcome {
@@ -98,6 +102,13 @@ fn checker_settings(world: &World, replicas: usize) -> Result<Run> {
         // flight.
         lag_ms: 100 + 4 * u64::try_from(world.latency().as_millis())?,
         relink_ms: RELINK_MS,
+        whole: world.plan.whole_topics(),
+        flood: world.plan.flood.then(|| FLOOD_PREFIX.to_owned()),
+        quotas: if world.plan.quotas {
+            tenants::quotas()
+        } else {
+            Vec::new()
+        },
         ..Run::with_replicas(replicas)
     })
 }
@@ -112,8 +123,11 @@ pub(crate) fn start(plan: Plan) -> Result<(World, Load)> {
 }
 
 impl Load {
-    /// Sets the topic rules and starts the plan's clients.
+    /// Sets the quotas and the topic rules, and starts the plan's clients.
     pub fn begin(world: &mut World) -> Result<Self> {
+        if world.plan.quotas {
+            world.administer(0, async |admin| tenants::put_quotas(&admin).await)?;
+        }
         put_rules(world)?;
         let (stop_publishing, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let outbound = world.plan.outbound.then(|| {
@@ -144,7 +158,6 @@ impl Load {
         let run = checker_settings(&world, replicas)?;
         let lines = world.events.take();
         let report = verify(&lines, run);
-        ensure_untrimmed(&world.plan, &lines)?;
         if report.is_clean() && world.plan.users > 0 {
             let lacks = report.presence.lacks().unwrap_or_default();
             ensure!(lacks.is_empty(), "no {lacks} were verified\n{report}");
@@ -160,13 +173,19 @@ impl Load {
 }
 
 fn put_rules(world: &mut World) -> Result<()> {
+    // No rule may exceed a share.
+    let bytes = if world.plan.flood {
+        FLOODED_SHARE
+    } else {
+        1 << 30
+    };
     let ephemeral = RuleLayer {
         class: Some(Class::Ephemeral),
         ..RuleLayer::default()
     };
     let retain = |count| RuleLayer {
         retain_count: Some(count),
-        retain_bytes: Some(1 << 30),
+        retain_bytes: Some(bytes),
         ..RuleLayer::default()
     };
     let (plan, mut rules) = (&world.plan, Vec::new());
@@ -185,25 +204,6 @@ fn put_rules(world: &mut World) -> Result<()> {
     }
     // Wait until every shard has the rules.
     world.pass(Duration::from_secs(1))
-}
-
-/// Fails if a topic that retains everything has lost its beginning. The checker would accept that,
-/// because a budget may trim any topic.
-fn ensure_untrimmed(plan: &Plan, lines: &[Line]) -> Result<()> {
-    let mut whole: Vec<_> = (plan.ephemeral..plan.topics)
-        .map(|n| plan.topic(n))
-        .collect();
-    whole.retain(|topic| plan.retains_all && plan.trimmed_topic().as_ref() != Some(topic));
-    for line in lines {
-        if let Event::Final {
-            node, topic, start, ..
-        } = &line.event
-            && whole.contains(topic)
-        {
-            ensure!(*start == 1, "{topic} begins at offset {start} on {node}");
-        }
-    }
-    Ok(())
 }
 
 /// Records the state of all nodes once they have converged. Returns the number of replicas per
@@ -265,14 +265,24 @@ fn publishers(world: &mut World, stop: &CancellationToken) -> Running<Result<()>
         stop: stop.clone(),
     };
     let notifier = || OutboundReaders::publisher(environment(world, 47, 0), stop.clone());
+    let flooder = || {
+        let flood = Flood {
+            shard: shard_of(&plan.topic(plan.ephemeral), plan.shards),
+            shards: plan.shards,
+            bytes_per_second: FLOOD_RATE,
+        };
+        flood.publisher(environment(world, 53, 0), stop.clone())
+    };
     let all = (0..plan.publishers)
         .map(publisher)
-        .chain(plan.outbound.then(notifier));
+        .chain(plan.outbound.then(notifier))
+        .chain(plan.flood.then(flooder));
     let all = try_join_all(all.map(Publisher::run));
     world.begin("publishers", async { all.await.map(drop) })
 }
 
-/// Starts the readers and the presence users on one host, because each extra host slows every step.
+/// Starts the readers, the presence users and the tenants with quotas on one host, because each extra
+/// host slows every step.
 fn readers(
     world: &mut World,
     stop: &CancellationToken,
@@ -322,7 +332,10 @@ fn readers(
         env: environment(world, 41, n),
         stop: stop.clone(),
     };
-    let all = try_join(
+    // These tenants stop last, so that they have time to exceed their quotas after the last fault.
+    let limited = || tenants::limited(environment(world, 59, 0), stop.clone()).run();
+    let all = try_join3(
+        try_join_all(plan.quotas.then(limited)),
         try_join_all(readers.map(Subscriber::run)),
         try_join_all((0..plan.pattern_readers).map(|n| pattern_reader(n).run())),
     );

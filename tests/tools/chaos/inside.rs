@@ -132,7 +132,7 @@ async fn execute(
         events.clone(),
         seen.clone(),
     ));
-    let watch = tokio::spawn(screen.clone().watch(events.clone(), traffic::setup()));
+    let watch = tokio::spawn(screen.clone().watch(events.clone(), traffic::setup(plan)));
     let new_binary = old.map(|_| process::binary()).transpose()?;
     let mut runner = Runner {
         injector: Injector::new(plan.seed, scratch, new_binary, events.clone()),
@@ -149,7 +149,7 @@ async fn execute(
     };
     if let Err(why) = runner.execute(steps).await {
         // The observations so far are still useful for debugging.
-        save(dir, &events.take(), &traffic::setup())?;
+        save(dir, &events.take(), &traffic::setup(plan))?;
         return Err(why);
     }
     screen.now("faults over");
@@ -173,17 +173,14 @@ async fn execute(
         runner.violations.push(format!("no final dump: {why:#}"));
     }
     let history = history(plan, &runner.cluster).await;
-    let lines = events.take();
-    // An older binary keeps its history in memory, where the budget may trim it.
-    if old.is_none() {
-        runner.violations.extend(traffic::trimmed_early(&lines));
-    }
+    let mut lines = events.take();
     screen.print_line(&format!("verifying {} observations", lines.len()));
-    save(dir, &lines, &traffic::setup())?;
+    save(dir, &lines, &traffic::setup(plan))?;
     let usage = runner.usage(dir).await?;
     let faults: Vec<Span> = runner.windows.iter().map(|w| (w.from, w.to)).collect();
     let (leader_changes, terms) = seen.counts();
-    let checked = verify(&lines, traffic::setup());
+    let checked = verify(&lines, traffic::setup(plan));
+    lines.retain(|line| !traffic::is_of_tenants(line));
     // An old release may have no presence.
     let verifies_presence = plan.people > 0 && old.is_none();
     if verifies_presence && checked.readers.presence_events == 0 {
@@ -198,6 +195,8 @@ async fn execute(
         length: events.now(),
         planned: planned.collect(),
         verifies_presence,
+        verifies_quotas: old.is_none(),
+        verifies_flood: plan.flooded_share().is_some(),
         attempts: runner.attempts,
         checked,
         figures: Figures::of(&lines, &faults),

@@ -11,6 +11,12 @@ use super::traffic::RETAINED_PER_PUBLISH;
 const DEFAULT_USERS: usize = 48;
 /// The smallest `history.budget` that a node accepts.
 const MIN_HISTORY_BUDGET: u64 = 64 << 10;
+/// The smallest share with a flood, which leaves room for the presence events and the tenants.
+const MIN_FLOODED_SHARE: u64 = 16 << 20;
+/// A volume has no room for larger shares, so a run of much more than an hour has no flood.
+const MAX_FLOODED_SHARE: u64 = 600 << 20;
+/// About how long the load continues after the last fault.
+const AFTER_FAULTS_SECS: u64 = 60;
 
 const EXAMPLES: &str = "Tiers:
   smoke            leader killed twice, a pause, a partition, a power cut of all nodes (4 min)
@@ -154,18 +160,35 @@ impl Plan {
     /// Returns the nodes' memory for history, or `None` if they keep their default because they
     /// start with an older binary.
     pub fn memory_budget(&self) -> Option<u64> {
-        let seconds: u64 = schedule(self)
-            .iter()
-            .map(|step| (step.rest + step.hold).as_secs())
-            .sum();
         // The history must reach ten times the budget, although faults cause publishes to be refused.
         // Each of six nodes has half of it.
         let divisor = if self.has_zones() { 40 } else { 20 };
-        let fitting =
-            (self.rate * seconds * RETAINED_PER_PUBLISH / divisor).max(MIN_HISTORY_BUDGET);
+        let fitting = (self.expected_history() / divisor).max(MIN_HISTORY_BUDGET);
         self.old_binary
             .is_none()
             .then(|| self.history_budget.unwrap_or(fitting))
+    }
+
+    /// Returns the planned length of the faults and the rests between them, in seconds.
+    pub(super) fn seconds(&self) -> u64 {
+        let steps = schedule(self).into_iter();
+        steps.map(|step| (step.rest + step.hold).as_secs()).sum()
+    }
+
+    fn expected_history(&self) -> u64 {
+        self.rate * self.seconds() * RETAINED_PER_PUBLISH
+    }
+
+    /// Returns each shard's share of the disk, if the run has a flood.
+    ///
+    /// The flooded shard has at most two of the seven topics that retain everything. They stay below
+    /// 40 % of this share (I1) even if the run takes twice as long as planned. With zones, each node
+    /// has half of the shards, so the shares would be too large to fill.
+    pub(super) fn flooded_share(&self) -> Option<u64> {
+        let is_long = matches!(self.tier, Tier::Standard(_) | Tier::Soak);
+        let has_flood = is_long && self.old_binary.is_none() && !self.has_zones();
+        let share = self.rate * (self.seconds() + AFTER_FAULTS_SECS) * RETAINED_PER_PUBLISH * 3 / 2;
+        (has_flood && share <= MAX_FLOODED_SHARE).then_some(share.max(MIN_FLOODED_SHARE))
     }
 
     /// The name of the run's directory.

@@ -95,6 +95,8 @@ pub(super) struct Report {
     /// The faults that the run had to inject at least once.
     pub(super) planned: BTreeSet<Fault>,
     pub(super) verifies_presence: bool,
+    pub(super) verifies_quotas: bool,
+    pub(super) verifies_flood: bool,
     pub(super) attempts: BTreeMap<Fault, Attempts>,
     pub(super) checked: CheckerReport,
     pub(super) figures: Figures,
@@ -158,6 +160,12 @@ impl Report {
             lacks.push(format!(
                 "a history of {ratio} times the memory budget, less than {MIN_HISTORY_RATIO}"
             ));
+        }
+        if self.verifies_quotas && self.checked.isolation.full_periods == 0 {
+            lacks.push("no tenant was at its quota after the faults".to_owned());
+        }
+        if self.verifies_flood && self.checked.isolation.trimmed_topics == 0 {
+            lacks.push("the flood was never trimmed".to_owned());
         }
         if self.verifies_presence {
             let presence = self.checked.presence;
@@ -321,7 +329,8 @@ impl Report {
             "{} sessions got {} messages and {} gaps; {} final dumps; {} declared losses",
             checked.sessions, checked.messages, checked.gaps, checked.finals, checked.declared_loss
         )?;
-        writeln!(f, "{}\n{}\n", checked.presence, checked.readers)?;
+        writeln!(f, "{}\n{}", checked.presence, checked.readers)?;
+        writeln!(f, "{}\n", checked.isolation)?;
         for pair in Verdict::ALL.chunks(3) {
             let cells = pair.iter().map(|verdict| {
                 let count = checked.count(*verdict);
@@ -393,6 +402,8 @@ mod tests {
             planned: [Fault::KillLeader].into(),
             attempts: [(Fault::KillLeader, attempts)].into(),
             verifies_presence: true,
+            verifies_quotas: false,
+            verifies_flood: false,
             checked: CheckerReport {
                 presence: PresenceCounts {
                     visits: 500,

@@ -11,6 +11,7 @@ use fanfare_tests::process;
 use fanfare_tests::wait;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::cluster::SHARDS;
 use super::docker::{CGROUP, workspace};
 use super::inside::UNAVAILABLE;
 use super::plan::Plan;
@@ -173,6 +174,10 @@ fn start(plan: &Plan, scratch: &Path, binary: &Path) -> Result<Child> {
     }
     if let Some(bytes) = plan.memory_budget() {
         command.env("CHAOS_HISTORY_BUDGET", bytes.to_string());
+    }
+    if let Some(share) = plan.flooded_share() {
+        let bytes = share * u64::from(SHARDS);
+        command.env("FANFARE_HISTORY__DISK", bytes.to_string());
     }
     if let Some(old) = &plan.old_binary {
         command.arg("--old-binary").arg(std::path::absolute(old)?);

@@ -5,15 +5,17 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fanfare_checker::{Event, Line, Rule, Run};
-use fanfare_client::Machine;
+use fanfare_checker::{Line, Rule, Run};
+use fanfare_client::{Admin, Machine};
 use fanfare_host::TcpListener;
 use fanfare_tests::load::clients::{Clients, ENDLESS};
 use fanfare_tests::load::users::{self, IDLE_TIMEOUT};
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_workload::outbound::{OutboundReaders, ReaderOptions};
-use fanfare_workload::{Node, PublisherOptions, Start};
+use fanfare_workload::tenants::{self, FLOOD_PREFIX, Flood};
+use fanfare_workload::{Node, PublisherOptions, Start, shard_of};
 
+use super::cluster::SHARDS;
 use super::edges::EdgeContainer;
 use super::http_publisher::HttpPublisher;
 use super::plan::Plan;
@@ -50,13 +52,13 @@ pub(super) fn topics() -> Vec<String> {
 }
 
 /// Describes the cluster's configuration for the checker.
-pub(super) fn setup() -> Run {
+pub(super) fn setup(plan: &Plan) -> Run {
     let rule = |topic: String| Rule {
         retain_count: Some(if topic.ends_with(".0") { FEW } else { MANY }),
         topic,
         ..Rule::default()
     };
-    let run = Run {
+    let mut run = Run {
         replicas: 3,
         heal_ms: u64::try_from(HEAL.as_millis()).unwrap_or(u64::MAX),
         rules: topics().into_iter().map(rule).collect(),
@@ -69,6 +71,12 @@ pub(super) fn setup() -> Run {
             .collect(),
         ..Run::default()
     };
+    // An older binary has no quotas, and keeps its history in memory, where the budget may trim it.
+    if plan.old_binary.is_none() {
+        run.whole = topics()[1..DURABLE].to_vec();
+        run.flood = plan.flooded_share().map(|_| FLOOD_PREFIX.to_owned());
+        run.quotas = tenants::quotas();
+    }
     // The containers inherit this variable.
     match std::env::var_os("FANFARE_RAFT__ELECTION") {
         Some(_) => users::with_slow_nodes(run),
@@ -76,21 +84,38 @@ pub(super) fn setup() -> Run {
     }
 }
 
-/// Describes the replicas that have lost the beginning of a topic that retains everything. The
-/// checker would accept that, because a budget may trim any topic.
-pub(super) fn trimmed_early(lines: &[Line]) -> Vec<String> {
-    let whole = &topics()[1..DURABLE];
-    let describe = |line: &Line| {
-        let Event::Final {
-            node, topic, start, ..
-        } = &line.event
-        else {
-            return None;
+/// Returns true for what the tenants have observed. Their refusals and large messages are intended,
+/// and would distort the figures of the other clients.
+pub(super) fn is_of_tenants(line: &Line) -> bool {
+    [tenants::FLOODER, tenants::LIMITED].contains(&line.by.as_str())
+}
+
+/// Returns the shard that has the fewest of the topics that retain everything, but at least one.
+fn flooded_shard() -> u32 {
+    let whole = topics().into_iter().take(DURABLE).skip(1);
+    let shards = Vec::from_iter(whole.map(|topic| shard_of(&topic, SHARDS)));
+    let topics_in = |shard: &u32| shards.iter().filter(|other| *other == shard).count();
+    shards.iter().copied().min_by_key(topics_in).unwrap_or(0)
+}
+
+/// Starts the tenants that exceed their quotas, and the flood if the plan has one.
+async fn start_tenants(plan: &Plan, node: &Node, clients: &mut Clients) -> Result<()> {
+    let (env, stop) = (clients.env.clone(), clients.stop_publishing.clone());
+    let admin = Admin::new(env.machine.clone(), &node.endpoints("http"));
+    tenants::put_quotas(&admin).await?;
+    let limited = tenants::limited(env.clone(), stop.clone());
+    clients.publishers.spawn(limited.run());
+    if let Some(share) = plan.flooded_share() {
+        tenants::put_flood_rule(&admin, share).await?;
+        let flood = Flood {
+            shard: flooded_shard(),
+            shards: SHARDS,
+            // Without faults, it would fill the share in half of the run.
+            bytes_per_second: 2 * share / plan.seconds().max(60),
         };
-        (*start > 1 && whole.contains(topic))
-            .then(|| format!("{topic} begins at offset {start} on {node}"))
-    };
-    lines.iter().filter_map(describe).collect()
+        clients.publishers.spawn(flood.publisher(env, stop).run());
+    }
+    Ok(())
 }
 
 /// Sets the topic rules and starts the clients. `accepted_invalid` counts the drafts that were
@@ -100,7 +125,8 @@ pub(super) async fn start(
     nodes: &[Node],
     accepted_invalid: &Arc<AtomicU64>,
 ) -> Result<Clients> {
-    let address = &nodes.first().context("no node")?.grpc;
+    let first = nodes.first().context("no node")?;
+    let durable_bytes = BYTES.min(plan.flooded_share().unwrap_or(BYTES));
     for (pattern, class, count) in [
         ("chaos.news.>", pb::Class::Durable, MANY),
         ("chaos.news.0", pb::Class::Durable, FEW),
@@ -110,9 +136,9 @@ pub(super) async fn start(
         // A rule may not exceed a shard's share, which is small for topics in memory.
         let bytes = match plan.old_binary {
             Some(_) => Some(BYTES_IN_MEMORY),
-            None => (class == pb::Class::Durable).then_some(BYTES),
+            None => (class == pb::Class::Durable).then_some(durable_bytes),
         };
-        grpc::retain(address, pattern, class, count, bytes).await?;
+        grpc::retain(&first.grpc, pattern, class, count, bytes).await?;
     }
     let mut clients = Clients::new(Machine::real(), nodes, ENDLESS, SETTLE);
     let topics = Arc::new(topics());
@@ -129,6 +155,7 @@ pub(super) async fn start(
         let listener = TcpListener::bind(ENDPOINT).await?;
         clients.outbound = Some(OutboundReaders::start(env, listener, options, stop).await?);
         clients.publishers.spawn(publisher.run());
+        Box::pin(start_tenants(plan, first, &mut clients)).await?;
     }
     let interval = |publishers: usize| {
         let rate = plan.rate as f64 / 2.0 / publishers as f64;

@@ -15,6 +15,7 @@ pub mod peer_calls;
 mod publisher;
 mod replicas;
 mod subscriber;
+pub mod tenants;
 mod user;
 pub mod wire;
 

@@ -279,8 +279,12 @@ impl Publisher {
             self.record(Event::Unknown { op, why });
             return false;
         };
-        let outcome = "not_placed".to_owned();
+        let (outcome, is_final) = ("not_placed".to_owned(), code == "limit_exceeded");
         self.record(Event::Refused { op, code, outcome });
+        if is_final {
+            pending.remove(at);
+            return true;
+        }
         if self.options.abandon_refused && self.env.machine.chance.below(2) == 0 {
             pending.remove(at);
         }
