@@ -17,6 +17,7 @@ mod members;
 mod patterns;
 mod returns;
 mod stalled;
+mod tenants;
 mod testbed;
 
 use std::io::Write as _;
@@ -39,6 +40,7 @@ use members::{MembersPlan, members};
 use patterns::{PatternsPlan, patterns};
 use returns::{ReturnsPlan, returns};
 use stalled::{StalledPlan, stalled};
+use tenants::{NoisyTenantPlan, TenantsPlan, UsagePlan, noisy_tenant, tenants, usage};
 
 /// Measure performance on this machine. Build it with --profile dist for meaningful figures.
 ///
@@ -61,6 +63,9 @@ enum Command {
     Acks(AckPlan),
     Patterns(PatternsPlan),
     IdlePatterns(IdlePatternsPlan),
+    Tenants(TenantsPlan),
+    Usage(UsagePlan),
+    NoisyTenant(NoisyTenantPlan),
     Dialects(DialectsPlan),
     IdleCluster(IdleClusterPlan),
     Members(MembersPlan),
@@ -83,6 +88,9 @@ fn main() -> anyhow::Result<()> {
         Command::Acks(plan) => runtime.block_on(acks(&plan))?,
         Command::Patterns(plan) => runtime.block_on(patterns(&plan))?,
         Command::IdlePatterns(plan) => runtime.block_on(idle_patterns(&plan))?,
+        Command::Tenants(plan) => runtime.block_on(tenants(&plan))?,
+        Command::Usage(plan) => runtime.block_on(usage(&plan))?,
+        Command::NoisyTenant(plan) => runtime.block_on(noisy_tenant(&plan))?,
         Command::Dialects(plan) => runtime.block_on(dialects(&plan))?,
         Command::IdleCluster(plan) => runtime.block_on(idle_cluster(&plan))?,
         Command::Members(plan) => runtime.block_on(members(&plan))?,
