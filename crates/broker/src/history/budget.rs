@@ -9,6 +9,7 @@ use fanfare_core::budget;
 use fanfare_core::budget::disk::{Action, Plan, Trim};
 use fanfare_core::fair::{Pool, Tenants};
 use fanfare_core::id::ShardId;
+use fanfare_core::injected::bug;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::shard::{Command, Unreadable};
 
@@ -72,6 +73,17 @@ pub(super) async fn enforce(
         let (tenants, protected) = (pools.tenants().clone(), &pools.protected);
         (tenants, protected.wants_count(), protected.admitted())
     });
+    // Injected bug: after a restart, a node trims as if the topics had no prefixes.
+    let has_restarted = || {
+        let (view, node) = (shared.deps.view(), shared.deps.node);
+        let own = view.nodes.get(&node);
+        own.is_some_and(|own| own.generation.0 > 1)
+    };
+    let tenants = if bug("B43") && has_restarted() {
+        Tenants::each_topic()
+    } else {
+        tenants
+    };
     if bytes() > share || wants_count {
         let (until, limit) = schedule.pause;
         if began < until && bytes() <= limit {

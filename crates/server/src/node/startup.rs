@@ -11,6 +11,7 @@ use fanfare_cluster::{ClusterHandle, InitError, PeerState};
 use fanfare_consensus::barrier::Barrier;
 use fanfare_core::checksums::Reports;
 use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::injected::bug;
 use fanfare_core::placement::meta_voters;
 use fanfare_core::view::{Command, Outcome};
 use fanfare_edge::Edge;
@@ -108,7 +109,10 @@ async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Opti
         ClientServices::build(shared, &shared.config, tokens, &shared.clients, role).await?;
     let (edge, health) = (Arc::clone(&clients.edge), clients.grpc_health.clone());
     shared.started.edge.get_or_init(|| Arc::clone(&edge));
-    shared.run(measurements::run(Arc::clone(&broker), Arc::clone(&edge)));
+    // Injected bug: after a restart, a node measures no tenant.
+    if !(bug("B44") && own.generation.0 > 1) {
+        shared.run(measurements::run(Arc::clone(&broker), Arc::clone(&edge)));
+    }
     let admin_routes = clients.grpc.clone();
     let serve = || clients.serve(public, mode);
     // A node that checks credentials must not serve before it is admitted, because only then does
