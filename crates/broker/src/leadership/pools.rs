@@ -1,4 +1,5 @@
-//! Keeps the pools of a leadership current: their shares, and who holds the shard's topics.
+//! Keeps the pools of a leadership current: their shares, the declared tenants, and who holds the
+//! shard's topics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use fanfare_core::budget;
 use fanfare_core::fair::Usage;
 use fanfare_core::leader::Bytes;
 use fanfare_core::name::TopicName;
+use fanfare_core::quota::QuotaTable;
 use fanfare_host::within;
 
 use super::Leadership;
@@ -19,8 +21,14 @@ impl Leadership {
     pub(crate) async fn run_pools(self: Arc<Self>) {
         let updates = async {
             let (mut version, mut views) = (None, self.deps.view.clone());
+            let mut quotas = Arc::<QuotaTable>::default();
             loop {
                 let view = self.deps.view();
+                if quotas != view.quotas {
+                    let tenants = self.quotas.tenants();
+                    self.pools.lock().set_tenants(tenants);
+                }
+                quotas = Arc::clone(&view.quotas);
                 if version.replace(view.version) != Some(view.version) {
                     let default = self.deps.options.history_budget;
                     self.pools.lock().set_shares(Bytes {
