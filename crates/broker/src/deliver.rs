@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use fanfare_core::attach::{LinkId, SendQueue};
 use fanfare_core::coalescing::Coalescing;
-use fanfare_core::fair::{Pool, PrefixLimit, Usage};
+use fanfare_core::fair::{Pool, PrefixLimit, Tenants, Usage};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{Attach, AttachId, EdgeMessage, Ended, LeaderMessage};
 use fanfare_core::name::TopicName;
@@ -104,6 +104,7 @@ impl DeliveryLink {
         self: Arc<Self>,
         mut messages: mpsc::Receiver<EdgeMessage>,
         shards: Arc<dyn Shards>,
+        tenants: impl Fn() -> Tenants + Send,
     ) {
         let mut attachments = Attachments::default();
         let mut waiting = VecDeque::new();
@@ -137,6 +138,7 @@ impl DeliveryLink {
                     waiting.retain(|request: &Attach| attachments.rows.contains_key(&request.id));
                 }
                 Some(EdgeMessage::Attach(requests)) => {
+                    attachments.limit.set_tenants(&tenants());
                     let Some(taken) = self.register(&mut attachments, requests) else {
                         break;
                     };

@@ -14,6 +14,7 @@ use crate::leadership::Leadership;
 use crate::messages::{Msg, ShardRef};
 use crate::pending::Pending;
 use crate::publish::Work;
+use crate::quotas::Quotas;
 
 /// A leadership, its actor, and the limits on requests to it.
 #[derive(Clone)]
@@ -42,13 +43,16 @@ impl DraftBytes {
         }
     }
 
-    fn take(&self, draft: &Draft) -> Option<OwnedSemaphorePermit> {
+    fn take(&self, draft: &Draft, quotas: &Quotas) -> Option<OwnedSemaphorePermit> {
         let (cost, mut traffic) = (draft.cost(), self.traffic.lock());
         traffic.note(&draft.topic, cost);
         let used = Reserve::ceiling(self.limit) - self.permits.available_permits() as u64;
         let excess = (used + cost).saturating_sub(self.limit);
-        if excess > 0 && excess > traffic.headroom(&draft.topic, self.limit) {
-            return None;
+        if excess > 0 {
+            traffic.set_tenants(quotas.tenants());
+            if excess > traffic.headroom(&draft.topic, self.limit) {
+                return None;
+            }
         }
         let cost = u32::try_from(cost).ok()?;
         Arc::clone(&self.permits).try_acquire_many_owned(cost).ok()
@@ -76,7 +80,7 @@ impl LeaderHandle {
     /// Forwards drafts to the actor. Each must first acquire permits for its bytes.
     pub(crate) fn publish(&self, mut works: Vec<Work>) {
         let excess = works.extract_if(.., |work| {
-            work.ticket.byte_permits = self.bytes.take(&work.draft);
+            work.ticket.byte_permits = self.bytes.take(&work.draft, &self.lead.quotas);
             work.ticket.byte_permits.is_none()
         });
         for work in excess {

@@ -1,6 +1,6 @@
 //! The pools that all shards led by this node share.
 
-use fanfare_core::fair::{NodePool, Pool, Usage};
+use fanfare_core::fair::{NodePool, Pool, Tenants, Usage};
 use fanfare_core::presence::RoomPools;
 
 use crate::options::BrokerOptions;
@@ -18,6 +18,12 @@ impl NodePools {
             rooms: RoomPools::new(options.presence_bytes),
             ephemeral_topics: NodePool::new(options.ephemeral_topics),
         }
+    }
+
+    pub(crate) fn set_tenants(&self, tenants: &Tenants) {
+        self.rooms.members.set_tenants(tenants);
+        self.rooms.streams.set_tenants(tenants);
+        self.ephemeral_topics.set_tenants(tenants);
     }
 
     pub(crate) fn usage(&self) -> Vec<Usage> {

@@ -84,8 +84,7 @@ impl Quotas {
         // The same `Arc` compares as equal at once.
         if declared.0 != table {
             self.accounts.lock().on_new_quotas(&table);
-            let rows = table.rows();
-            declared.1 = Tenants::new(rows.iter().map(|row| row.pattern.topics()));
+            declared.1 = Tenants::of(&table);
         }
         declared.0 = table;
     }

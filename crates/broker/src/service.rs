@@ -116,7 +116,8 @@ impl Peer for Service {
         let reading = Arc::clone(&link);
         self.shared.deps.tasks().spawn(async move {
             let _open = GaugeGuard::new(&shared.deps.metrics.delivery_links);
-            reading.read(messages, shards).await;
+            let tenants = || shared.quotas.tenants();
+            reading.read(messages, shards, tenants).await;
         });
         let clock = Arc::clone(&self.shared.deps.groups.clock);
         self.shared.deps.tasks().spawn(link.write(to_edge, clock));

@@ -49,7 +49,7 @@ use std::time::Duration;
 use fanfare_core::bookmark::Bookmark;
 use fanfare_core::code::Code;
 use fanfare_core::credential::check_subject;
-use fanfare_core::fair::Usage;
+use fanfare_core::fair::{Tenants, Usage};
 use fanfare_core::grant::Act;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
@@ -353,6 +353,14 @@ impl Edge {
     /// Returns the number of open sessions.
     pub fn sessions(&self) -> usize {
         self.sessions.count()
+    }
+
+    /// Tells the pools which tenants are declared. Call it regularly, because the pool of patterns
+    /// exists only while some are in use.
+    pub fn set_tenants(&self, tenants: &Tenants) {
+        self.state().presence.set_tenants(tenants);
+        self.sessions.common().patterns.set_tenants(tenants);
+        self.publisher().set_tenants(tenants);
     }
 
     /// Describes the pools that the clients of this node share. Each is listed once.

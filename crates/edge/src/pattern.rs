@@ -16,7 +16,7 @@ use fanfare_core::code::Code;
 use fanfare_core::credential::is_api_key;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::cursor::PatternPlace;
-use fanfare_core::fair::Usage;
+use fanfare_core::fair::{Tenants, Usage};
 use fanfare_core::gap::Gap;
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::link::Run;
@@ -374,6 +374,12 @@ impl PatternRelays {
             id: subscribers.next_lease(),
             poll_turn: None,
         })
+    }
+
+    pub(crate) fn set_tenants(&self, tenants: &Tenants) {
+        if let Some((relay, _)) = &*self.running.lock() {
+            relay.leases.lock().set_tenants(tenants);
+        }
     }
 
     /// Describes the limits on patterns for the operator.

@@ -9,7 +9,7 @@ mod memberships;
 use std::sync::Arc;
 
 use fanfare_core::code::Code;
-use fanfare_core::fair::{Crowded, Usage};
+use fanfare_core::fair::{Crowded, Tenants, Usage};
 use fanfare_core::level::PRESENCE;
 use fanfare_core::millis;
 use fanfare_core::name::TopicName;
@@ -55,6 +55,10 @@ impl Presence {
         let result = then(&mut local, now);
         self.deps.metrics.joined_bytes.set(local.bytes());
         result
+    }
+
+    pub(crate) fn set_tenants(&self, tenants: &Tenants) {
+        self.local.lock().set_tenants(tenants);
     }
 
     pub(crate) fn usage(&self) -> Usage {

@@ -28,7 +28,10 @@ async fn stalled_attach_requests_do_not_block_other_messages() {
     let link = Arc::new(DeliveryLink::new(LinkId(1), NodeId(2), closed.clone()));
     let shards = Arc::new(StalledShards::default());
     let (edge, messages) = mpsc::channel(4);
-    tasks.spawn(link.clone().read(messages, shards.clone()));
+    tasks.spawn(
+        link.clone()
+            .read(messages, shards.clone(), Tenants::default),
+    );
     let requests = (0..=MAX_REQUESTS as u64).map(|id| Attach {
         id: AttachId(id),
         shard: ShardId(0),

@@ -24,8 +24,9 @@ impl Leadership {
             let mut quotas = Arc::<QuotaTable>::default();
             loop {
                 let view = self.deps.view();
+                let tenants = self.quotas.tenants();
+                self.node_pools.set_tenants(&tenants);
                 if quotas != view.quotas {
-                    let tenants = self.quotas.tenants();
                     self.pools.lock().set_tenants(tenants);
                 }
                 quotas = Arc::clone(&view.quotas);

@@ -353,6 +353,7 @@ impl ActiveTopics {
         {
             self.end_all_attachments();
         }
+        self.limits.set_tenants(self.lead.pools.lock().tenants());
         *self.lead.feed_pools.lock() = self.limits.usage(&self.value, self.names.len());
         let (late, can_resume_stream) = self.value.on_tick(now);
         for late in late {

@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 use super::link::{Claim, Claimant, Claims, MemberClaim};
 use super::{GRACE_MS, MemberData, Who, set_at};
-use crate::fair::{Crowded, Pool, PrefixLimit, Usage};
+use crate::fair::{Crowded, Pool, PrefixLimit, Tenants, Usage};
 use crate::id::{NodeId, ShardId};
 use crate::name::TopicName;
 
@@ -110,6 +110,10 @@ impl Local {
     /// Returns the memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    pub fn set_tenants(&mut self, tenants: &Tenants) {
+        self.limit.set_tenants(tenants);
     }
 
     /// Describes the memory for the operator.

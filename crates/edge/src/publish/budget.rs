@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use fanfare_core::fair::{Reserve, Traffic};
+use fanfare_core::fair::{Reserve, Tenants, Traffic};
 use fanfare_core::id::ShardId;
 use fanfare_core::name::TopicName;
 use parking_lot::Mutex;
@@ -183,6 +183,13 @@ impl ByteBudget {
     /// Marks a shard as stalled, so that further messages fail without waiting.
     pub(super) fn mark_stalled(&self, shard: ShardId) {
         self.share(shard).stalled.store(true, Ordering::Relaxed);
+    }
+}
+
+impl super::Publisher {
+    pub(crate) fn set_tenants(&self, tenants: &Tenants) {
+        let traffic = &self.shared.budget.traffic;
+        traffic.lock().set_tenants(tenants.clone());
     }
 }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use axum::Router;
+use fanfare_core::fair::Tenants;
+use fanfare_core::quota::QuotaTable;
 use fanfare_edge::Edge;
 use fanfare_edge::config::{EdgeDeps, Tokens};
 use fanfare_gateway::pusher::WebhookNode;
@@ -119,9 +121,16 @@ impl ClientServices {
     }
 }
 
-/// Reports the pools of the edge until the node stops.
+/// Tells the pools of the edge which tenants are declared, and reports them, until the node stops.
 async fn report_pools(edge: Arc<Edge>, metrics: Arc<Metrics>) {
+    let (mut known, mut tenants) = (Arc::<QuotaTable>::default(), Tenants::default());
     loop {
+        let quotas = Arc::clone(&edge.deps().view.borrow().quotas);
+        if quotas != known {
+            tenants = Tenants::of(&quotas);
+        }
+        known = quotas;
+        edge.set_tenants(&tenants);
         metrics.pools.update_node(&edge.pools(), &metrics.remarks);
         edge.deps().clock.sleep(POOLS_INTERVAL).await;
     }

@@ -1,7 +1,7 @@
 //! The limits on the topics of a shard that are in use. `actors` is the number of feeds that have an
 //! actor, and the other feeds are those of absent topics.
 
-use fanfare_core::fair::{Crowded, Holding, NodePool, Pool, PrefixLimit, Usage};
+use fanfare_core::fair::{Crowded, Holding, NodePool, Pool, PrefixLimit, Tenants, Usage};
 use fanfare_core::leader;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::Class;
@@ -25,6 +25,11 @@ impl Limits {
             absent: PrefixLimit::new(lead.deps.options.absent_topics),
             ephemeral: lead.node_pools.ephemeral_topics.clone(),
         }
+    }
+
+    pub(super) fn set_tenants(&mut self, tenants: &Tenants) {
+        self.active.set_tenants(tenants);
+        self.absent.set_tenants(tenants);
     }
 
     pub(super) fn admit_actor(

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::code::Code;
-use crate::fair::{Pool, PrefixLimit, Usage};
+use crate::fair::{Pool, PrefixLimit, Tenants, Usage};
 use crate::name::TopicPattern;
 use crate::receipt::Refusal;
 use crate::relay::LINGER;
@@ -79,6 +79,11 @@ impl Leases {
             plentiful: PrefixLimit::new(max as u64 / 2),
             ..Self::default()
         }
+    }
+
+    pub fn set_tenants(&mut self, tenants: &Tenants) {
+        self.limit.set_tenants(tenants);
+        self.plentiful.set_tenants(tenants);
     }
 
     /// Returns the number of patterns that the node follows, including unused ones.

@@ -13,14 +13,23 @@ const SAMPLES: u64 = 4_096;
 pub struct PrefixLimit {
     pub(super) limit: u64,
     reserve: Reserve,
+    tenants: Tenants,
 }
 
 impl PrefixLimit {
     pub fn new(limit: u64) -> Self {
         Self {
             limit,
-            reserve: Reserve::default(),
+            ..Self::default()
         }
+    }
+
+    /// Sets the declared tenants. It costs next to nothing with a clone of the previous ones.
+    pub fn set_tenants(&mut self, tenants: &Tenants) {
+        if self.tenants != *tenants {
+            self.reserve.invalidate();
+        }
+        self.tenants = tenants.clone();
     }
 
     /// Decides whether `name` may add `amount`, which `used` does not include yet.
@@ -60,7 +69,7 @@ impl PrefixLimit {
                 carried += held;
                 (carried > limit / SAMPLES).then(|| (name, std::mem::take(&mut carried)))
             });
-            self.reserve.refresh(fill, &Tenants::default(), || sample);
+            self.reserve.refresh(fill, &self.tenants, || sample);
         }
         fill
     }

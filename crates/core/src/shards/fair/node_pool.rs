@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::limit::PrefixLimit;
 use super::reserve::Crowded;
+use super::tenants::Tenants;
 use super::usage::{Fill, Pool, Usage};
 use crate::name::TopicName;
 
@@ -77,6 +78,10 @@ impl NodePool {
 
     pub fn set_limit(&self, limit: u64) {
         self.lock().limit.limit = limit;
+    }
+
+    pub fn set_tenants(&self, tenants: &Tenants) {
+        self.lock().limit.set_tenants(tenants);
     }
 
     pub fn fill(&self) -> Fill {

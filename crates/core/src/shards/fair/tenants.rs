@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::name::TopicPattern;
+use crate::quota::QuotaTable;
 
 #[cfg(test)]
 mod tests;
@@ -16,14 +17,14 @@ const DERIVED: [&str; 2] = ["$events.", "$members."];
 
 /// The prefixes that compete directly with each other, however long they are. By default there are
 /// none. It is cheap to clone.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tenants {
     patterns: Arc<Segments>,
     is_flat: bool,
 }
 
 /// Patterns by their segments, each with its dot.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 struct Segments {
     next: BTreeMap<String, Self>,
     ends_pattern: bool,
@@ -59,6 +60,12 @@ impl Tenants {
             patterns: Arc::new(root),
             is_flat: false,
         }
+    }
+
+    /// Returns the tenants that these quotas declare.
+    pub fn of(quotas: &QuotaTable) -> Self {
+        let rows = quotas.rows();
+        Self::new(rows.iter().map(|row| row.pattern.topics()))
     }
 
     /// Makes every topic a child of the root, for a shard that cannot trim by prefix.

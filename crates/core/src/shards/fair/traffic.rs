@@ -28,10 +28,16 @@ pub struct Traffic {
     samples: VecDeque<TopicName>,
     unsampled: u64,
     heavy: Heavy,
+    tenants: Tenants,
     new_samples: usize,
 }
 
 impl Traffic {
+    /// Sets the declared tenants, which count from the next search for heavy branches.
+    pub fn set_tenants(&mut self, tenants: Tenants) {
+        self.tenants = tenants;
+    }
+
     /// Records a message, whether or not it is admitted.
     pub fn note(&mut self, topic: &TopicName, bytes: u64) {
         self.unsampled += bytes;
@@ -51,7 +57,7 @@ impl Traffic {
         if self.new_samples >= REFRESH_SAMPLES {
             let holders = self.samples.iter().map(|name| (name.as_str(), 1));
             let scale = self.samples.len() as u64 * HEAVY_QUARTERS;
-            self.heavy = Heavy::find(holders, scale, &Tenants::default());
+            self.heavy = Heavy::find(holders, scale, &self.tenants);
             self.new_samples = 0;
         }
         let depth = self.heavy.above(topic.as_str()).count();

@@ -1,4 +1,5 @@
 use super::*;
+use crate::fair::testing::declared;
 use crate::testing::topic;
 
 /// Holds topics under a prefix until one is refused.
@@ -35,4 +36,13 @@ fn what_a_refused_prefix_grows_by_takes_no_room_from_the_others() {
         pool.resize(&one.topic, 3, 1);
     }
     assert!(pool.check(&topic("t.noisy.more")).is_err());
+}
+
+#[test]
+fn a_declared_tenant_with_a_long_prefix_leaves_room_for_its_neighbour() {
+    let pool = NodePool::new(80);
+    pool.set_tenants(&declared(&["a.b.c.d.*.>"]));
+    let noisy = flood(&pool, "a.b.c.d.noisy");
+    assert_eq!(noisy.len(), 110);
+    assert_eq!(flood(&pool, "a.b.c.d.quiet").len(), 10);
 }
