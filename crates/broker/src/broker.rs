@@ -108,7 +108,7 @@ impl Broker {
             scrubbing: Default::default(),
             stopped_by_damage: Default::default(),
             push_limits: Default::default(),
-            pools: NodePools::new(&deps.options),
+            pools: NodePools::new(&deps),
             delivery_links: Default::default(),
             outbound: Arc::new(OutboundActor::new(&deps, &directory, &stop)),
             directory,

@@ -3,7 +3,7 @@
 use fanfare_core::fair::{NodePool, Pool, Tenants, Usage};
 use fanfare_core::presence::RoomPools;
 
-use crate::options::BrokerOptions;
+use crate::options::BrokerDeps;
 
 /// Clones share the pools.
 #[derive(Clone)]
@@ -13,10 +13,10 @@ pub(crate) struct NodePools {
 }
 
 impl NodePools {
-    pub(crate) fn new(options: &BrokerOptions) -> Self {
+    pub(crate) fn new(deps: &BrokerDeps) -> Self {
         Self {
-            rooms: RoomPools::new(options.presence_bytes),
-            ephemeral_topics: NodePool::new(options.ephemeral_topics),
+            rooms: RoomPools::new(deps.options.presence_bytes),
+            ephemeral_topics: deps.ephemeral_topics.clone(),
         }
     }
 

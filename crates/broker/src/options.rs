@@ -8,6 +8,7 @@ use fanfare_consensus::barrier::{Barrier, Barriers};
 use fanfare_consensus::{GroupConfig, GroupDeps};
 use fanfare_core::checksums::Reports;
 use fanfare_core::dedup::Dedup;
+use fanfare_core::fair::NodePool;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::presence;
 use fanfare_core::view::{Command, View};
@@ -38,6 +39,9 @@ pub struct BrokerDeps {
     pub reports: watch::Receiver<Arc<Reports>>,
     /// Returns the edge nodes that may have presence members.
     pub edge_nodes: Arc<dyn Fn() -> BTreeSet<NodeId> + Send + Sync>,
+    /// The ephemeral topics that have an actor, in all shards that this node leads. The node sets
+    /// their limit.
+    pub ephemeral_topics: NodePool,
     /// Reaches webhooks and push providers.
     pub sender: Arc<dyn Sender>,
     /// Hooks at which tests pause a replica move.
@@ -90,9 +94,6 @@ pub struct BrokerOptions {
     pub active_topics: u64,
     /// The number of topics in a shard that may have listeners without existing. Default: 1,000,000.
     pub absent_topics: u64,
-    /// The number of ephemeral topics that may have an actor, in all shards that this node leads.
-    /// Default: no limit.
-    pub ephemeral_topics: u64,
     /// The memory limit for the devices of all replicas on this node. Default: 1 GiB.
     pub push_bytes: u64,
     /// The part of that memory that the devices of one subject may use. Default: 1 MiB.
@@ -123,7 +124,6 @@ impl Default for BrokerOptions {
             presence_bytes: presence::DEFAULT_BYTES,
             active_topics: 100_000,
             absent_topics: 1_000_000,
-            ephemeral_topics: u64::MAX,
             push_bytes: 1 << 30,
             push_subject_bytes: 1 << 20,
             is_open: false,

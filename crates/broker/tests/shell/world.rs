@@ -13,6 +13,7 @@ use fanfare_consensus::{
     GroupDeps, RaftServer, Reserve, Route, StoreOptions, TransportError, loopback,
 };
 use fanfare_core::checksums::{RULES, Reports};
+use fanfare_core::fair::NodePool;
 use fanfare_core::hook::HookChange;
 use fanfare_core::id::{ClusterId, NodeId, ReplicaId, ShardId};
 use fanfare_core::rule::{RuleLayer, RuleTable};
@@ -330,6 +331,7 @@ impl World {
             });
         };
         let deps = BrokerDeps {
+            ephemeral_topics: NodePool::new(u64::MAX),
             edge_nodes: Arc::new(std::collections::BTreeSet::new),
             node,
             groups: groups.clone(),

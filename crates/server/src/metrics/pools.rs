@@ -152,7 +152,7 @@ fn remark(pool: Pool, prefixes: &[Option<String>]) -> String {
              Find the subscriber with `fanfare clients`"
         ),
         Pool::EphemeralTopics => format!(
-            "ephemeral topics{under} fill their part of its memory. It refuses further ones with \
+            "ephemeral topics{under} take much of its memory, which is nearly full. It refuses further ones with \
              `overloaded`, those of the fullest prefix first. Lower their `retain_age`, give the \
              node more memory, or find the publisher with `fanfare clients`"
         ),

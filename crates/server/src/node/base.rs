@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::fair::NodePool;
 use fanfare_core::pause::Backlog;
 use fanfare_edge::limits::Pressure;
 use fanfare_host::{Clock, Panicked, PowerLost, Rng, Tasks, TlsConnector};
@@ -47,6 +48,8 @@ pub(crate) struct NodeContext {
     pub(crate) inspection: Inspection,
     /// Whether the node is short of memory.
     pub(crate) pressure: Arc<Pressure>,
+    /// The ephemeral topics that the node leads. They have a limit only while memory is tight.
+    pub(crate) ephemeral_topics: NodePool,
     /// The average delay that process pauses cause, or `None` if the process has never paused.
     pub(crate) pause_delay: watch::Sender<Option<Duration>>,
 }
@@ -95,6 +98,7 @@ impl NodeContext {
             backlog: Arc::default(),
             inspection: Inspection::default(),
             pressure: Arc::default(),
+            ephemeral_topics: NodePool::new(u64::MAX),
             pause_delay: watch::Sender::new(None),
         }
     }

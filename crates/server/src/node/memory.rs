@@ -27,10 +27,17 @@ pub(super) async fn watch(node: NodeContext, config: Config, cluster: Option<Clu
     }
     let mut budget = config.history.budget;
     let mut guard = Guard::new(budget);
-    let mut warned = false;
+    let (mut warned, mut tight) = (false, false);
     loop {
         let decision = guard.measured(node.clock.now(), memory);
         apply(&node, memory, decision);
+        if !decision.tight {
+            node.ephemeral_topics.set_limit(u64::MAX);
+        } else if !tight {
+            let least = budgets::least_ephemeral_topics(memory.most);
+            node.ephemeral_topics.stop_growth(least);
+        }
+        tight = decision.tight;
         warned = report(warned, decision.high, memory);
         if let Some(cluster) = cluster
             .as_ref()

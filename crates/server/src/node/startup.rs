@@ -24,7 +24,7 @@ use super::early::Public;
 use super::pusher_webhooks::PusherRouter;
 use super::running::RunningNode;
 use super::shared::Shared;
-use super::{Budgets, Mode, leave, measurements, readiness};
+use super::{Mode, leave, measurements, readiness};
 use crate::admin::{BudgetRemarks, RoleAdmin, alive, report_damage};
 use crate::gauges::{applied, replica_report};
 use crate::health::Condition;
@@ -370,6 +370,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle, public: &Public) -
         full: shared.full.subscribe(),
         reports: shared.reports.subscribe(),
         edge_nodes: Arc::new(move || edges.edge_nodes_with_members()),
+        ephemeral_topics: shared.ephemeral_topics.clone(),
         barriers: shared.barriers.clone(),
         metrics: Arc::clone(&shared.metrics.broker),
         options: BrokerOptions {
@@ -384,7 +385,6 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle, public: &Public) -
             shard_keys: shared.shard_keys.unwrap_or(defaults.shard_keys),
             active_topics: shared.shard_feeds.unwrap_or(defaults.active_topics),
             absent_topics: shared.shard_feeds.unwrap_or(defaults.absent_topics),
-            ephemeral_topics: Budgets::here(1).ephemeral_topics(),
             ..defaults
         },
     };

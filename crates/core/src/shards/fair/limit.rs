@@ -56,6 +56,17 @@ impl PrefixLimit {
         self.reserve.usage(pool, fill)
     }
 
+    /// Sets the limit with which the prefix that fills the pool can add nothing, but at least `least`.
+    pub(super) fn stop_at<'a, I>(&mut self, used: u64, least: u64, holders: impl FnOnce() -> I)
+    where
+        I: IntoIterator<Item = (&'a str, u64)>,
+    {
+        self.limit = used;
+        self.reserve.invalidate();
+        self.refresh(used, holders);
+        self.limit = self.reserve.limit_that_stops_at(used).max(least);
+    }
+
     fn refresh<'a, I>(&mut self, used: u64, holders: impl FnOnce() -> I) -> Fill
     where
         I: IntoIterator<Item = (&'a str, u64)>,

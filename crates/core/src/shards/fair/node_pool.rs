@@ -80,6 +80,14 @@ impl NodePool {
         self.lock().limit.limit = limit;
     }
 
+    /// Sets a limit of at least `least` that stops the prefix which fills the pool where it is now.
+    /// Its neighbours have their reserve from here on.
+    pub fn stop_growth(&self, least: u64) {
+        let state = &mut *self.lock();
+        let (used, topics) = (state.total.amount - state.total.overdraft, &state.topics);
+        state.limit.stop_at(used, least, || holders(topics));
+    }
+
     pub fn set_tenants(&self, tenants: &Tenants) {
         self.lock().limit.set_tenants(tenants);
     }

@@ -67,6 +67,12 @@ impl Reserve {
         limit.saturating_add(limit / PART_DIVISOR * PARTS.saturating_sub(depth as u64))
     }
 
+    /// Returns the limit with which the deepest of the heavy branches is refused from `used` on.
+    pub(super) fn limit_that_stops_at(&self, used: u64) -> u64 {
+        let parts = PARTS.saturating_sub(self.heavy.depth() as u64);
+        used.saturating_mul(PART_DIVISOR) / (PART_DIVISOR + parts)
+    }
+
     /// Returns true if [`Self::refresh`] would ask for the holders.
     pub fn is_outdated(&self, fill: Fill) -> bool {
         let has_changed = |then: Fill| {

@@ -52,12 +52,6 @@ impl Budgets {
         config.trace.buffer = config.trace.buffer.min(self.share(64));
     }
 
-    /// Returns the number of ephemeral topics that take two fifths of the limit. The limits of the
-    /// shards alone would let a flood of them use up the memory of most nodes.
-    pub(crate) fn ephemeral_topics(self) -> u64 {
-        self.limit / 5 * 2 / EPHEMERAL_TOPIC_BYTES
-    }
-
     /// Lowers the size of the log's cache of recent entries to its share of the limit.
     pub(crate) fn log_cache(self, usual: usize) -> usize {
         self.at_most(usual, 32)
@@ -87,6 +81,12 @@ fn configured(config: &Config) -> [(&'static str, u64); 7] {
         ("push.bytes", config.push.bytes),
         ("trace.buffer", config.trace.buffer),
     ]
+}
+
+/// Returns the number of ephemeral topics that take a fifth of the limit. Fewer are never refused,
+/// because they are not the cause of a shortage.
+pub(super) fn least_ephemeral_topics(limit: u64) -> u64 {
+    limit / 5 / EPHEMERAL_TOPIC_BYTES
 }
 
 /// Returns a warning if the configured budgets add up to more than the limit.

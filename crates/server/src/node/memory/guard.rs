@@ -11,6 +11,10 @@ use fanfare_host::MemoryUse;
 
 /// Above this percentage of the limit, new sessions are refused and the history budget shrinks.
 const HIGH_PERCENT: u64 = 90;
+/// From this percentage, the prefix with the most ephemeral topics gets no further ones, so that it
+/// does not take the node to [`HIGH_PERCENT`]. That lasts until the use is below the next percentage.
+const TIGHT_PERCENT: u64 = 85;
+const RELAXED_PERCENT: u64 = 80;
 /// Above this percentage, a history budget that exceeds the limit is replaced by the default. This
 /// happens early, because the allocator reuses what a trim frees but returns little of it to the
 /// system.
@@ -33,6 +37,8 @@ const GROW_EVERY: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Decision {
     pub(super) high: bool,
+    /// True while ephemeral topics have a limit.
+    pub(super) tight: bool,
     /// Bytes that may be published through this node, or `None` for no limit.
     pub(super) allowance: Option<u64>,
     pub(super) history_budget: u64,
@@ -44,6 +50,7 @@ pub(super) struct Guard {
     budget: u64,
     /// When the budget last changed.
     changed: Option<Duration>,
+    tight: bool,
 }
 
 impl Guard {
@@ -52,6 +59,7 @@ impl Guard {
             configured: history_budget,
             budget: history_budget,
             changed: None,
+            tight: false,
         }
     }
 
@@ -62,10 +70,12 @@ impl Guard {
         if budget != self.budget {
             (self.budget, self.changed) = (budget, Some(now));
         }
+        self.tight = percent >= TIGHT_PERCENT || (self.tight && percent >= RELAXED_PERCENT);
         let headroom = (most / 100 * CEILING_PERCENT).saturating_sub(resident);
         let near = headroom < NEAR_BYTES;
         Decision {
             high: percent >= HIGH_PERCENT,
+            tight: self.tight,
             // One message always passes, because the allocator may keep freed memory until it is
             // used again.
             allowance: near.then_some((headroom / COPIES).max(1)),

@@ -46,3 +46,15 @@ fn a_declared_tenant_with_a_long_prefix_leaves_room_for_its_neighbour() {
     assert_eq!(noisy.len(), 110);
     assert_eq!(flood(&pool, "a.b.c.d.quiet").len(), 10);
 }
+
+#[test]
+fn stopping_the_growth_refuses_the_flood_at_once_and_its_neighbour_later() {
+    let pool = NodePool::new(u64::MAX);
+    let hold = |n: u64| pool.hold(&topic(&format!("t.noisy.{n}")));
+    let _noisy: Vec<Holding> = (0..1_000).map(hold).collect();
+    pool.stop_growth(2_000);
+    assert!(pool.check(&topic("t.noisy.more")).is_ok());
+    pool.stop_growth(10);
+    assert!(pool.check(&topic("t.noisy.more")).is_err());
+    assert_eq!(flood(&pool, "t.quiet").len(), 100);
+}

@@ -57,3 +57,10 @@ fn a_default_budget_is_never_lowered() {
         assert_eq!(at(&mut guard, second, 399).history_budget, 100 * MIB);
     }
 }
+
+#[test]
+fn memory_is_tight_from_85_percent_until_it_is_below_80() {
+    let mut guard = Guard::new(100 * MIB);
+    let seen = [336, 340, 324, 316, 336].map(|mib| at(&mut guard, 0, mib).tight);
+    assert_eq!(seen, [false, true, true, false, false]);
+}
