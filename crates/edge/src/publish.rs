@@ -7,6 +7,7 @@ mod dispatcher;
 mod in_flight;
 mod payload_limit;
 pub(crate) mod publishers;
+mod rate_limit;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -63,20 +64,6 @@ struct Shared {
     access: Arc<Access>,
 }
 
-impl Shared {
-    /// Applies [`TenantRates::admit`] to the tenant of a topic.
-    fn check_rate(
-        &self,
-        now: Duration,
-        topic: &TopicName,
-        bytes: usize,
-        next_limit: impl FnOnce() -> Result<(), Refusal>,
-    ) -> Result<(), Refusal> {
-        let tenant = self.deps.view.borrow().quotas.tenant_of(topic);
-        self.tenants.admit(now, tenant, bytes, next_limit)
-    }
-}
-
 impl Publisher {
     /// Starts the dispatcher on the node's tracker.
     pub(crate) fn start(
@@ -127,14 +114,6 @@ impl Publisher {
     /// Returns the recent publishers with their rates.
     pub(crate) fn active(&self) -> Vec<(PublisherId, Pace)> {
         self.shared.publishers.active(self.shared.deps.clock.now())
-    }
-
-    /// Counts an event that an adapter delivers without publishing it, or refuses it for the rate of
-    /// its topic's tenant.
-    pub fn admit_event(&self, topic: &TopicName, bytes: usize) -> Result<(), Refusal> {
-        let (shared, deps) = (&self.shared, &self.shared.deps);
-        let counted = shared.check_rate(deps.clock.now(), topic, bytes, || Ok(()));
-        counted.inspect_err(|refusal| deps.metrics.quota_refusals.note(refusal))
     }
 
     /// Returns the bytes of the messages in flight on this node.
