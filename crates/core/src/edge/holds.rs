@@ -47,11 +47,18 @@ struct Mark {
 }
 
 /// The refusal that later drafts receive.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Refused {
     code: Code,
     retry_after_ms: Option<u64>,
-    quota_field: Option<&'static str>,
+    quota: Option<Box<QuotaCause>>,
+}
+
+/// What a quota's refusal says. It names the tenant, and is as true of the drafts behind it.
+#[derive(Debug)]
+struct QuotaCause {
+    field: &'static str,
+    detail: String,
 }
 
 impl<K: Hash + Eq + Clone> Default for Holds<K> {
@@ -83,7 +90,7 @@ impl<K: Hash + Eq + Clone> Holds<K> {
             let before = count_below(marks, turn.number);
             marks.get(before.checked_sub(1)?)
         });
-        let Some(refused) = last.and_then(|mark| mark.refused) else {
+        let Some(refused) = last.and_then(|mark| mark.refused.as_ref()) else {
             return Ok(());
         };
         if turn.in_order {
@@ -110,7 +117,10 @@ impl<K: Hash + Eq + Clone> Holds<K> {
                 Outcome::NotPlaced | Outcome::None => refusal.code,
             },
             retry_after_ms: refusal.retry_after_ms,
-            quota_field: quota_field(refusal),
+            quota: quota_field(refusal).map(|field| {
+                let detail = refusal.detail.clone();
+                Box::new(QuotaCause { field, detail })
+            }),
         };
         self.mark(key, turn.number, Some(refused));
     }
@@ -173,12 +183,14 @@ fn count_below(marks: &VecDeque<Mark>, number: u64) -> usize {
 }
 
 impl Refused {
-    fn behind(self) -> Refusal {
+    fn behind(&self) -> Refusal {
         let why =
             "an earlier message of this topic was not stored, and this one must not overtake it";
+        let quota = self.quota.as_deref();
+        let why = quota.map_or(why, |quota| quota.detail.as_str());
         Refusal {
             retry_after_ms: self.retry_after_ms,
-            field: self.quota_field.map(str::to_owned),
+            field: quota.map(|quota| quota.field.to_owned()),
             ..Refusal::for_publish(self.code, why)
         }
     }

@@ -117,9 +117,9 @@ fn the_oldest_mark_is_dropped_at_the_limit() {
 }
 
 #[test]
-fn a_draft_behind_one_that_a_quota_has_refused_names_the_same_limit() {
-    let (mut holds, limited) = (Holds::new(10), refusal(Code::RateLimited));
-    holds.note(&"news", first(1), &limited.field("quota.rate"));
-    let behind = holds.admit(&"news", next(2)).unwrap_err();
-    assert_eq!(behind.field.as_deref(), Some("quota.rate"));
+fn a_draft_behind_one_that_a_quota_has_refused_names_the_same_limit_and_tenant() {
+    let limited = Refusal::for_publish(Code::RateLimited, "`t.acme` is too fast");
+    let (mut holds, limited) = (Holds::new(10), limited.field("quota.rate"));
+    holds.note(&"news", first(1), &limited);
+    assert_eq!(holds.admit(&"news", next(2)), Err(limited));
 }
