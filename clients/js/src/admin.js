@@ -4,6 +4,8 @@ import { failure } from "./failure.js";
 
 /** How long a node works on one request to erase a tenant. */
 const ERASE_TIME = 25e3;
+/** The same for a page of usage. */
+const USAGE_TIME = 5e3;
 
 /**
  * Returns an id as text. A missing one is an error, because it would address the user "undefined", or widen a request to everyone.
@@ -29,8 +31,8 @@ function ruleQuery(pattern, options) {
 
 /** @type {typeof import("../types/admin.js").admin} */
 export function admin(client) {
-  /** @param {string} route @param {string} field @param {object} [query] */
-  const get = (route, field, query = {}) => client._call(route, undefined, Object.entries(query).filter(([, value]) => value !== undefined && value !== null), field);
+  /** @param {string} route @param {string} field @param {object} [query] @param {number} [extra] */
+  const get = (route, field, query = {}, extra) => client._call(route, undefined, Object.entries(query).filter(([, value]) => value !== undefined && value !== null), field, undefined, undefined, extra);
 
   return {
     topics: (query) => get("topics", "topics", query),
@@ -41,7 +43,7 @@ export function admin(client) {
     quotas: () => get("quotas", "quotas"),
     setQuota: async (pattern, limits) => client._call("quotas", undefined, { pattern: required(pattern, "pattern") }, "pattern", "PUT", limits),
     deleteQuota: async (pattern) => client._call("quotas", undefined, { pattern: required(pattern, "pattern") }, "deleted", "DELETE"),
-    usage: async (query = {}) => get("usage", "usage", typeof query === "string" ? { pattern: query } : query),
+    usage: async (query = {}) => get("usage", "usage", typeof query === "string" ? { pattern: query } : query, USAGE_TIME),
     sessions: async (query = {}) => get("sessions", "sessions", "subject" in query ? { ...query, subject: required(query.subject, "subject") } : query),
     async disconnect(target) {
       const ids = Object.entries(typeof target === "object" ? target : { subject: target }).map(([field, value]) => [field, required(value, field)]);

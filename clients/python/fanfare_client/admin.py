@@ -20,6 +20,8 @@ Rules = Mapping[str, str | int | timedelta | None]
 _Result = TypeVar("_Result")
 # How long a node works on one request to erase a tenant, in seconds.
 _ERASE_TIME = 25
+# The same for a page of usage.
+_USAGE_TIME = 5
 
 
 @dataclass(frozen=True)
@@ -103,10 +105,10 @@ class Admin(Generic[_Result]):
     def usage(self, pattern: str = "*.>", *, after: str | None = None, limit: int = 100) -> _Result:
         """Lists the `usage` of a pattern's tenants by name. While `more` is true, pass the last as `after`.
 
-        A `partial` result takes 5 s, so it needs a client with a longer timeout.
+        The node measures for up to 5 s, which are added to the client's timeout.
         """
         params = _query(pattern=pattern, after=after, limit=limit)
-        return self._send(AdminRequest("GET", "/v1/usage", "usage", params))
+        return self._send(AdminRequest("GET", "/v1/usage", "usage", params, extra_time=_USAGE_TIME))
 
     def sessions(
         self,
