@@ -39,6 +39,7 @@ export function admin(client) {
     createTopic: async (topic, rules = {}) => client._call("topics", undefined, { topic: required(topic, "topic") }, "topic", "PUT", rules),
     rules: () => get("rules", "rules"),
     setRule: async (pattern, rules, options) => client._call("rules", undefined, ruleQuery(pattern, options), "pattern", "PUT", rules),
+    /** @param {string} pattern @param {import("../types/admin.js").RuleOptions} [options] */
     deleteRule: async (pattern, options) => client._call("rules", undefined, ruleQuery(pattern, options), "deleted", "DELETE"),
     quotas: () => get("quotas", "quotas"),
     setQuota: async (pattern, limits) => client._call("quotas", undefined, { pattern: required(pattern, "pattern") }, "pattern", "PUT", limits),
