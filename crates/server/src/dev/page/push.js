@@ -28,7 +28,7 @@ export function offerPush(urls) {
   onClick("push-send", async () => {
     // The prompt must come directly after the click, before the rule is set.
     const permission = await globalThis.Notification?.requestPermission();
-    if (permission === "granted") await admin(client).setRule(TOPIC, { push_after: "5s" });
+    if (permission === "granted") await admin(client).setRule(TOPIC, { push_after: "5s" }, { mayDrop: false });
     const state = await enablePush(client, [TOPIC], { ask: false });
     at("push-off").hidden = state !== "enabled";
     if (state === "enabled") await client.publish(TOPIC, { notification: { title: "Your food has arrived", body: "Sent by the fanfare demo" } });
