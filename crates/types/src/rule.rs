@@ -224,6 +224,15 @@ impl PatternRules {
             return (self.clone().normalized(), None);
         };
         let mut whole = before.clone();
+        // A new pattern that must not inherit needs a copy of what the wider one inherits too.
+        if own.is_none() && self.inherit == Some(false) {
+            let covering = configured.iter().filter(|(have, _)| have.covers(pattern));
+            for (_, below) in covering.rev().skip(1) {
+                if whole.inherits() {
+                    whole = whole.with(below);
+                }
+            }
+        }
         for (rule, value) in Definition::set_in(self) {
             rule.set(&mut whole, value);
         }

@@ -92,3 +92,17 @@ fn a_new_pattern_hides_a_less_specific_one_that_applies_to_only_some_of_its_topi
         assert_eq!(hidden(harmless), None, "{harmless}");
     }
 }
+
+#[test]
+fn a_new_pattern_that_must_not_inherit_copies_what_the_wider_one_inherits() {
+    let table = table([
+        ("t.>", retain(9).into()),
+        ("t.big.>", inheriting(RuleLayer::default())),
+    ]);
+    let typed = PatternRules {
+        inherit: Some(false),
+        ..PatternRules::default()
+    };
+    let (rules, _) = typed.merged(&"t.big.chat".parse().unwrap(), table.rows());
+    assert_eq!(rules, PatternRules::from(retain(9)));
+}
