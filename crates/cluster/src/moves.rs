@@ -50,9 +50,17 @@ pub(crate) fn fitting(
     let usual = members.map(|node| budget.of(node)).max().unwrap_or(0) / 8 * 7;
     let leaders = leaders(reports);
     let mut held = budget::replica_counts(view);
+    let bytes_of = |shard: ShardId| leaders.get(&shard).map_or(0, |leader| leader.bytes);
+    let disk_shares = budget::disk_shares(view);
+    // Protected bytes can keep a shard above its share, and an equal share trims no more.
+    let needed_share = |shard: ShardId| match disk_shares.get(shard.0 as usize) {
+        Some(share) if budget == Budget::Disk => bytes_of(shard).min(*share),
+        _ => bytes_of(shard),
+    };
+    // The shard on each node that needs the largest share, which may not be the largest shard.
     let mut largest: BTreeMap<NodeId, (u64, ShardId)> = BTreeMap::new();
     let add = |largest: &mut BTreeMap<_, _>, node: NodeId, shard: ShardId| {
-        let size = (leaders.get(&shard).map_or(0, |leader| leader.bytes), shard);
+        let size = (needed_share(shard), shard);
         let known = largest.entry(node).or_insert(size);
         *known = size.max(*known);
     };
@@ -80,15 +88,11 @@ pub(crate) fn fitting(
                 0 => u64::MAX,
                 bytes => bytes / replicas,
             };
-            let own = (leader.bytes, row.id);
+            let own = (needed_share(row.id), row.id);
             let spares_others = has_all_copies || budget.of(node) < usual;
             let other = largest.get(&node.id).filter(|_| spares_others);
             let mut sizes = std::iter::once(&own).chain(other);
-            // Protected bytes can keep a shard above its share, and an equal share trims no more.
-            let is_lower =
-                |shard| budget != Budget::Disk || share < budget::disk_share(view, shard);
-            let would_trim = |(bytes, shard): &&(u64, ShardId)| share < *bytes && is_lower(*shard);
-            if let Some((bytes, shard)) = sizes.find(would_trim) {
+            if let Some((_, shard)) = sizes.find(|(needed, _)| share < *needed) {
                 warning.get_or_insert_with(|| {
                     format!(
                         "shard {} cannot move to {}: shard {shard} has {} MiB of history, and its \
@@ -96,7 +100,7 @@ pub(crate) fn fitting(
                          retain less",
                         row.id,
                         node.name,
-                        bytes.div_ceil(1 << 20),
+                        bytes_of(*shard).div_ceil(1 << 20),
                         share >> 20,
                         budget.setting(),
                     )

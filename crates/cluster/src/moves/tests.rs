@@ -183,6 +183,29 @@ fn a_shard_above_its_share_moves_where_that_share_does_not_fall() {
 }
 
 #[test]
+fn a_shard_above_its_share_does_not_hide_a_smaller_one_that_would_be_trimmed() {
+    let mut view = cluster(4, 4);
+    let (new, _) = join(&mut view, "new");
+    view.nodes.get_mut(&NodeId(1)).unwrap().history_disk = 24 << 20;
+    view.nodes.get_mut(&new).unwrap().history_disk = 30 << 20;
+    // The three shards on node 1 have a share of 8 MiB. The other one moves first.
+    let mut rows = view.shards.clone();
+    rows.sort_by_key(|row| row.replica_on(NodeId(1)).is_some());
+    let mut reports = settled(&view);
+    (reports.iter_mut()).for_each(|report| report.bytes = 14 << 20);
+    reports[rows[0].id.0 as usize].bytes = 12 << 20;
+    let to_new = |row: &ShardRow| Placement {
+        shard: row.id,
+        nodes: vec![row.replicas[0].node, row.replicas[1].node, new],
+        preferred: None,
+    };
+    let (allowed, warning) = fitting(&view, rows.iter().map(to_new).collect(), &reports, &NONE);
+    assert_eq!(allowed.len(), 2);
+    let why = "has 12 MiB of history, and its share there would be 10 MiB";
+    assert!(warning.unwrap().contains(why));
+}
+
+#[test]
 fn below_level_9_a_node_gets_only_as_many_shards_as_its_memory_holds() {
     let mut view = cluster(3, 8);
     join(&mut view, "new");
