@@ -234,9 +234,10 @@ impl TopicAdmin for Topics {
                 name: name.clone(),
                 rules,
             };
+            let state = Arc::clone(&topics.state);
             let made = topics.one(name.clone(), command).await;
             if let Err(refusal) = &made {
-                topics.state.deps.metrics.quota_refusals.note(refusal);
+                state.deps.metrics.quota_refusals.note(refusal);
             }
             operator.log_action("topic created", &name, &own, &made);
             made
