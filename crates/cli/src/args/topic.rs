@@ -225,8 +225,8 @@ Examples:
   fanfare restore all.jsonl
   zcat orders.jsonl.gz | fanfare restore
   fanfare restore all.jsonl --topic orders.eu --append
-  fanfare restore all.jsonl --except-by anna --except-by ben    # erased users
-  fanfare restore all.jsonl --except-tenant t.acme              # an erased tenant
+  fanfare restore all.jsonl --except-by anna --except-by ben  # erased users
+  fanfare restore all.jsonl --except-tenant t.acme            # an erased tenant
 
 Messages get new positions, which are printed for each topic. Messages that already exist are \
 skipped, so you can rerun an interrupted restore.
