@@ -6,8 +6,8 @@ use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::testing::{
-    add_node_in, begin_all, bootstrap, depart, done, finish_moves, running_cluster, set_zone,
-    set_zones,
+    add_node_in, begin_all, bootstrap, depart, done, finish_moves, place_on, running_cluster,
+    set_zone, set_zones,
 };
 use crate::view::{Command, ShardRow};
 
@@ -204,10 +204,15 @@ fn a_repaired_shard_is_copied_to_the_other_zones() {
 #[test]
 fn a_zone_whose_nodes_restart_keeps_its_replicas_and_gets_no_more() {
     let mut view = running_cluster(6, 16);
+    // This shard lacks zone b, so it can improve without the silent zone c.
+    let place = place_on(&view, 0, &[1, 2, 5]);
+    done(&mut view, &place);
+    finish_moves(&mut view);
     set_zones(&mut view, &PAIRS);
     let silent = BTreeSet::from([NodeId(5), NodeId(6)]);
     let rows = plan_around(&view, &NONE, &silent);
-    assert!(!rows.is_empty());
+    let improved = rows.iter().find(|row| row.shard == ShardId(0)).unwrap();
+    assert_eq!(zone_count(&view, &improved.nodes, &NONE), REPLICAS);
     for row in rows {
         let old = view.shard(row.shard).unwrap();
         for id in &silent {
