@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_checker::{Event, Line};
 use fanfare_core::name::TopicName;
 use fanfare_core::view::{Command, Outcome};
 use fanfare_server::dev::{Act, Times};
@@ -13,13 +14,20 @@ use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use futures_util::future::try_join_all;
 
-use crate::support::{TIMEOUT, contains, load_plan, status_with, succeeds, verify_load};
+use crate::support::{TIMEOUT, contains, load_plan, status_with, succeeds};
 
 /// Neighbours share a zone, so the first three nodes must not be the metadata voters.
 const ZONES: [&str; 6] = ["a", "a", "b", "b", "c", "c"];
 const SHARDS: u32 = 8;
 /// The simulated time within which every shard serves again after the loss of a zone.
 const FAILOVER: Duration = Duration::from_secs(5);
+const PROBE_PREFIX: &str = "probe.";
+
+/// An acknowledged message that showed that a shard serves.
+struct Probe {
+    topic: String,
+    position: String,
+}
 
 fn setup(nodes: usize, zones: &[&'static str]) -> Setup {
     Setup {
@@ -63,17 +71,18 @@ async fn until_exposed(cluster: &Cluster, at: usize, shards: u32) -> Result<()> 
 
 /// Kills these nodes. Through node `at`, every shard must soon acknowledge a message, and the
 /// metadata must accept a command.
-async fn kill_zone(cluster: &Cluster, nodes: &[usize], at: usize) -> Result<()> {
+async fn kill_zone(cluster: &Cluster, nodes: &[usize], at: usize) -> Result<Vec<Probe>> {
     for node in nodes {
         cluster.kill(*node).await?;
     }
     let publish = |shard: u32| async move {
-        let mut names = (0..1_000).map(|n| format!("probe.{n}"));
+        let mut names = (0..1_000).map(|n| format!("{PROBE_PREFIX}{n}"));
         let is_in_shard = |name: TopicName| name.shard(SHARDS).0 == shard;
         let topic = names.find(|name| name.parse::<TopicName>().is_ok_and(is_in_shard));
         let topic = topic.context("no topic in the shard")?;
         let attempt = || http::publish(&cluster.node(at).edge, &topic, "up");
-        wait::until(&format!("an ack of shard {shard}"), FAILOVER, attempt).await
+        let position = wait::until(&format!("an ack of shard {shard}"), FAILOVER, attempt).await?;
+        anyhow::Ok(Probe { topic, position })
     };
     let propose = wait::until("the metadata to serve", FAILOVER, || async {
         // This changes nothing, but it needs a majority.
@@ -84,7 +93,25 @@ async fn kill_zone(cluster: &Cluster, nodes: &[usize], at: usize) -> Result<()> 
         Ok(())
     });
     let (acks, proposed) = tokio::join!(try_join_all((0..SHARDS).map(publish)), propose);
-    acks.and(proposed)
+    proposed.and(acks)
+}
+
+/// Stops the load, and verifies that neither it nor the probes lost anything.
+async fn verify(cluster: &Cluster, traffic: Traffic, probes: &[Probe]) -> Result<()> {
+    // The checker has not seen the probes being published, so they are read back below instead.
+    let is_of_load = |line: &Line| match &line.event {
+        Event::Final { topic, .. } => !topic.starts_with(PROBE_PREFIX),
+        _ => true,
+    };
+    let (outcome, _) = traffic.finish_with(is_of_load).await?;
+    ensure!(outcome.is_clean() && outcome.report.gaps == 0, "{outcome}");
+    for Probe { topic, position } in probes {
+        let path = format!("/v1/history?topic={topic}");
+        let page = http::get(&cluster.node(0).edge, &path).await?.text();
+        let field = format!(r#""position":"{position}""#);
+        ensure!(page.contains(&field), "{topic} lacks {position}: {page}");
+    }
+    Ok(())
 }
 
 #[test]
@@ -96,15 +123,16 @@ fn every_shard_serves_again_soon_after_any_zone_is_killed() -> Result<()> {
         let moved = rows.find(|row| row.replicas.iter().any(|replica| replica.id > last_id));
         ensure!(moved.is_none(), "init ignored the zones: {moved:?}");
         let traffic = start_load(cluster).await?;
+        let mut probes = Vec::new();
         for zone in [[0, 1], [2, 3], [4, 5]] {
             let other = (zone[1] + 1) % ZONES.len();
             until_spread(cluster, other, &traffic).await?;
-            kill_zone(cluster, &zone, other).await?;
+            probes.extend(kill_zone(cluster, &zone, other).await?);
             traffic.acks(20, TIMEOUT).await?;
             try_join_all(zone.map(|at| cluster.start_node(at))).await?;
         }
         until_spread(cluster, 0, &traffic).await?;
-        verify_load(traffic).await.map(drop)
+        verify(cluster, traffic, &probes).await
     })
 }
 
@@ -120,10 +148,10 @@ fn setting_zones_on_a_running_cluster_causes_no_gap() -> Result<()> {
         }
         until_spread(cluster, 0, &traffic).await?;
         until_exposed(cluster, 5, 0).await?;
-        kill_zone(cluster, &[0, 1], 2).await?;
+        let probes = kill_zone(cluster, &[0, 1], 2).await?;
         try_join_all([0, 1].map(|at| cluster.start_node(at))).await?;
         until_spread(cluster, 0, &traffic).await?;
-        verify_load(traffic).await.map(drop)
+        verify(cluster, traffic, &probes).await
     })
 }
 
@@ -140,7 +168,7 @@ fn replicas_are_rebuilt_while_a_zone_stays_away_and_return_with_it() -> Result<(
     };
     Cluster::run_with(setup, async |cluster| {
         let traffic = start_load(cluster).await?;
-        kill_zone(cluster, &[3], 0).await?;
+        let probes = kill_zone(cluster, &[3], 0).await?;
         until_exposed(cluster, 2, SHARDS).await?;
         let warning = "zone a holds a majority of 8 of 8 shards and of the metadata";
         status_with(cluster.node(0), &["ZONE", warning]).await?;
@@ -148,7 +176,7 @@ fn replicas_are_rebuilt_while_a_zone_stays_away_and_return_with_it() -> Result<(
         cluster.start_node(3).await?;
         until_spread(cluster, 0, &traffic).await?;
         until_exposed(cluster, 2, 0).await?;
-        verify_load(traffic).await.map(drop)
+        verify(cluster, traffic, &probes).await
     })
 }
 
