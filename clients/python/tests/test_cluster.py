@@ -217,8 +217,11 @@ def test_200_cuts_lose_double_and_reorder_nothing(nodes: Cluster) -> None:
             await asyncio.gather(*(reader.ready() for reader in readers))
             publishing = asyncio.create_task(publish_on(clients[0]))
             reading = [asyncio.create_task(numbers(reader, "over")) for reader in readers]
-            for cuts in range(200):
-                if cuts % 10 == 9:
+            cuts = 0
+            # On a fast machine 200 cuts are over before 400 messages are sent.
+            while cuts < 200 or len(sent) <= 400:
+                cuts += 1
+                if cuts % 10 == 0:
                     # On a slow machine each cut comes before the acks, which would fill the queue.
                     await sent[-1]
                 await asyncio.gather(*(reaches(push, "live") for push in clients))
