@@ -1,6 +1,9 @@
 //! `fanfare quota`: sets, lists and deletes quotas.
 
-use fanfare_client::{Admin, AdminError, Quota, QuotaChange, QuotaLimits, Resource};
+use fanfare_client::{
+    Admin, AdminError, Quota, QuotaChange, QuotaLimits, Resource, UsageQuery, UsageRow,
+};
+use fanfare_core::quota::QuotaTable;
 use fanfare_server::admin_json;
 use serde_json::json;
 
@@ -9,6 +12,9 @@ use crate::connection::run_admin;
 use crate::failure::Failure;
 use crate::output;
 use crate::table::or_dash;
+
+/// How many tenants or patterns a note names.
+const MAX_NAMED: usize = 3;
 
 pub fn run(command: QuotaCommand) -> Result<(), Failure> {
     match command {
@@ -26,8 +32,17 @@ pub fn run(command: QuotaCommand) -> Result<(), Failure> {
             change.merge = !replace;
             run_admin(&common.connection, async |_, admin| {
                 let quota = admin.put_quota(&change).await?;
-                let text = format!("{}: {}", quota.pattern, quota.limits);
-                output::result(common.json, admin_json::quota(&quota), text)
+                let text = format!("{}: {}", quota.pattern, describe(&quota.limits));
+                output::result(common.json, admin_json::quota(&quota), text)?;
+                if quota.pattern.as_str().contains(['{', '}']) {
+                    output::note(&format!(
+                        "warning: braces in a quota are taken literally. For every tenant, write `*`, \
+                         as in 't.*.>', and run `fanfare quota delete '{}'`",
+                        quota.pattern
+                    ));
+                }
+                warn_of_excess(&admin, &quota, &limits).await;
+                Ok(())
             })
         }
         QuotaCommand::List { common } => run_admin(&common.connection, async |_, admin| {
@@ -46,6 +61,54 @@ pub fn run(command: QuotaCommand) -> Result<(), Failure> {
             })
         }
     }
+}
+
+/// Names the tenants that already exceed one of the limits that have just been `set` in a quota. It
+/// measures only the first page of them.
+async fn warn_of_excess(admin: &Admin, quota: &Quota, set: &QuotaLimits) {
+    if set.max(Resource::Bytes).is_none() && set.max(Resource::Topics).is_none() {
+        return;
+    }
+    let mut query = UsageQuery::new(quota.pattern.clone());
+    query.limit = UsageQuery::MAX_LIMIT;
+    let (Ok(page), Ok(quotas)) = (admin.usage(&query).await, admin.quotas().await) else {
+        return;
+    };
+    // The node that responds may not have seen the change yet.
+    let table = QuotaTable::from_iter(quotas.into_iter().chain([quota.clone()]));
+    let is_over = |row: &&UsageRow| {
+        let in_force = table.limits_of(&row.tenant).unwrap_or_default();
+        let exceeds = |resource: Resource, used: u64| {
+            let max = set.max(resource);
+            max == in_force.max(resource) && max.is_some_and(|max| used > max)
+        };
+        exceeds(Resource::Bytes, row.bytes) || exceeds(Resource::Topics, row.topics)
+    };
+    let over = Vec::from_iter(page.usage.iter().filter(is_over).map(|row| &row.tenant));
+    if !over.is_empty() {
+        output::note(&format!(
+            "warning: already over this quota: {}. Nothing is dropped, but what would add to the \
+             excess is refused. `fanfare usage '{}'` marks all full tenants",
+            first_few(&over),
+            quota.pattern
+        ));
+    }
+}
+
+/// Formats limits like `bytes 1 GiB, topics 9`, without the unit in `bytes 1000000 bytes`.
+pub fn describe(limits: &QuotaLimits) -> String {
+    limits.to_string().replace(" bytes", "")
+}
+
+/// Joins the first few names, and says if there are more.
+pub fn first_few(names: &[impl ToString]) -> String {
+    let shown = Vec::from_iter(names.iter().take(MAX_NAMED).map(ToString::to_string));
+    let rest = if names.len() > MAX_NAMED {
+        " and others"
+    } else {
+        ""
+    };
+    format!("{}{rest}", shown.join(", "))
 }
 
 /// Returns the cluster's quotas. A release that lacks the call has none.

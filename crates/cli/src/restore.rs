@@ -4,6 +4,7 @@
 mod batch;
 mod lookup;
 mod policy;
+mod preflight;
 mod quotas;
 mod report;
 mod rules;
@@ -96,6 +97,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             batch: Batch::default(),
             pending: VecDeque::new(),
         };
+        preflight::check(&run.client, args, &run.only).await?;
         let read = if args.file == "-" {
             run.read(Lines::text(tokio::io::stdin())).await
         } else {

@@ -26,7 +26,7 @@ use crate::paint::{Painter, Style};
 use crate::table::escape_for_terminal;
 use crate::{connection, environment, output, runtime, text, token_file};
 
-pub use revocations::warn_of_tenant_keys;
+pub use revocations::{warn_of_empty_tenant, warn_of_tenant_keys};
 
 pub fn run(command: TokenCommand) -> Result<(), Failure> {
     match command {

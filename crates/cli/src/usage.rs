@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use fanfare_client::{UsageQuery, UsageRow};
+use fanfare_client::{Admin, Resource, TenantPattern, UsageQuery, UsageRow};
 use fanfare_server::admin_json;
 
 use crate::args::Usage;
@@ -10,7 +10,7 @@ use crate::ask::count;
 use crate::failure::Failure;
 use crate::progress::Progress;
 use crate::table::{bytes, or_dash};
-use crate::{connection, output};
+use crate::{connection, output, quota};
 
 pub fn run(args: &Usage) -> Result<(), Failure> {
     connection::run_admin(&args.common.connection, async |machine, admin| {
@@ -36,8 +36,37 @@ pub fn run(args: &Usage) -> Result<(), Failure> {
                  than 5 s. Check `fanfare cluster status`, or use a longer pattern",
             );
         }
+        if args.pattern.as_str() == "*.>" && !args.common.json {
+            suggest_declared(&admin).await;
+        }
         Ok(())
     })
+}
+
+/// Names the commands for the tenants that are longer than the one segment of the default pattern.
+async fn suggest_declared(admin: &Admin) {
+    let quotas = admin.quotas().await.unwrap_or_default();
+    let mut widest = Vec::<&TenantPattern>::new();
+    // A wider pattern is listed before its exceptions.
+    for pattern in quotas.iter().map(|quota| &quota.pattern) {
+        let is_covered = widest
+            .iter()
+            .any(|wide| wide.topics().covers(pattern.topics()));
+        if !is_covered && pattern.as_str().split('.').count() > 2 {
+            widest.push(pattern);
+        }
+    }
+    let commands = Vec::from_iter(
+        widest
+            .iter()
+            .map(|wide| format!("`fanfare usage '{wide}'`")),
+    );
+    if !commands.is_empty() {
+        let commands = quota::first_few(&commands);
+        output::note(&format!(
+            "for the tenants that quotas declare, run {commands}"
+        ));
+    }
 }
 
 fn print(rows: &[UsageRow], args: &Usage) -> Result<(), Failure> {
@@ -54,10 +83,18 @@ fn print(rows: &[UsageRow], args: &Usage) -> Result<(), Failure> {
 
 fn cells(row: &UsageRow) -> [String; 4] {
     let at_least = if row.partial { "at least " } else { "" };
+    let has_reached = |resource: Resource, used: u64| {
+        let max = row.quota.and_then(|limits| limits.max(resource));
+        max.is_some_and(|max| used >= max)
+    };
+    let mut limits = or_dash(row.quota.as_ref().map(quota::describe));
+    if has_reached(Resource::Bytes, row.bytes) || has_reached(Resource::Topics, row.topics) {
+        limits.push_str(" (full)");
+    }
     [
         row.tenant.to_string(),
         format!("{at_least}{}", bytes(row.bytes)),
         format!("{at_least}{}", row.topics),
-        or_dash(row.quota),
+        limits,
     ]
 }

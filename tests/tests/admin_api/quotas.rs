@@ -99,7 +99,10 @@ fn a_restore_adds_the_quotas_that_are_missing_and_keeps_the_others() -> Result<(
         let restored = piped(node, &["restore", &file.path().to_string_lossy()]).await?;
         contains(
             &restored.done()?.stderr,
-            &["t.*.>: keeps its current quota"],
+            &[
+                "t.*.>: keeps its current quota",
+                "has quotas of bytes or topics",
+            ],
         )?;
         let rows = quotas(node).await?;
         ensure!(rows[0] == json!({ "pattern": "t.*.>", "topics": 8 }));

@@ -6,7 +6,7 @@ use fanfare_tests::wait::until;
 use serde_json::{Value, json};
 
 use super::{call, column};
-use crate::support::{TIMEOUT, succeeds};
+use crate::support::{TIMEOUT, contains, piped, succeeds};
 
 const TENANTS: &str = "GET /v1/usage?pattern=t.*.%3E";
 
@@ -75,5 +75,25 @@ fn usage_sums_the_listed_topics_of_each_tenant_also_after_a_failover() -> Result
             Ok(())
         })
         .await
+    })
+}
+
+#[test]
+fn the_commands_point_out_full_tenants_and_misleading_patterns() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        for topic in ["t.a.x", "t.a.y"] {
+            cluster.publish(0, topic, 1..=1).await?;
+        }
+        let lower = ["quota", "set", "t.*.>", "--topics=1", "--bytes=1GB"];
+        let set = piped(node, &lower).await?.done()?;
+        contains(&set.stdout, &["bytes 1000000000, topics 1"])?;
+        contains(&set.stderr, &["already over this quota: t.a."])?;
+        let table = succeeds(node, &["usage", "t.*.>"]).await?;
+        contains(&table, &["topics 1 (full)"])?;
+        let default = piped(node, &["usage"]).await?.done()?;
+        contains(&default.stderr, &["`fanfare usage 't.*.>'`"])?;
+        let braces = piped(node, &["quota", "set", "t.{tenant}.>"]).await?;
+        contains(&braces.done()?.stderr, &["write `*`"])
     })
 }

@@ -11,8 +11,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{allowed, ask, denied, invalid_field, operate, published, setup};
 use crate::support::{
-    TIMEOUT, contains, expect_status, hello, issued_at, now, open_stream, post_batch, round_trip,
-    signed,
+    TIMEOUT, contains, expect_status, hello, issued_at, now, open_stream, piped_with, post_batch,
+    round_trip, signed,
 };
 
 const ACME: &str = r#"{"tenant":"t.acme"}"#;
@@ -243,6 +243,15 @@ fn an_erasure_is_not_done_while_a_departure_would_store_a_name_again() -> Result
     })
 }
 
+/// Runs a command as the operator, and verifies its exit code and a part of its standard error.
+async fn notes(cluster: &Cluster, line: &str, code: i32, part: &str) -> Result<()> {
+    let args: Vec<&str> = line.split(' ').collect();
+    let env = [("FANFARE_TOKEN", cluster.operator().unwrap_or_default())];
+    let output = piped_with(cluster.node(0), &args, &env).await?;
+    ensure!(output.code == Some(code), "{line}: {}", output.stderr);
+    contains(&output.stderr, &[part])
+}
+
 #[test]
 fn the_commands_revoke_lift_and_erase_a_tenant_and_keep_it_out_of_a_restore() -> Result<()> {
     Cluster::run_with(with_tenants(1, 0), async |cluster| {
@@ -263,6 +272,13 @@ fn the_commands_revoke_lift_and_erase_a_tenant_and_keep_it_out_of_a_restore() ->
             operate(cluster, 0, "erase --tenant t.acme").await.is_err(),
             "it must ask"
         );
+        notes(
+            cluster,
+            "erase --tenant t.acmee",
+            2,
+            "t.acmee has no topics",
+        )
+        .await?;
         let printed = operate(cluster, 0, "erase --tenant t.acme --yes --no-scrub --json").await?;
         let erased: Value = printed.parse()?;
         ensure!(
@@ -271,8 +287,22 @@ fn the_commands_revoke_lift_and_erase_a_tenant_and_keep_it_out_of_a_restore() ->
         );
         denied(cluster, CHAT, Some(&anna), "unauthenticated").await?;
 
-        let restore = format!("restore {} --except-tenant t.acme", backup.path().display());
-        operate(cluster, 0, &restore).await?;
+        let restore = format!("restore {} --except-tenant", backup.path().display());
+        notes(cluster, &format!("{restore} acme"), 2, "whole prefix").await?;
+        notes(
+            cluster,
+            "token revoke --tenant t.Acme",
+            0,
+            "t.Acme has no topics",
+        )
+        .await?;
+        notes(
+            cluster,
+            &format!("{restore} t.acme"),
+            0,
+            "revoked tenants t.Acme.",
+        )
+        .await?;
         ensure!(topics(cluster, "t.").await? == ["t.beta.chat"]);
         Ok(())
     })

@@ -250,7 +250,8 @@ pub struct Restore {
     /// commas. Can be repeated.
     #[arg(long, value_name = "SUBJECT")]
     pub except_by: Vec<String>,
-    /// Leave out the topics of these tenants, separated by commas. Can be repeated.
+    /// Leave out the topics of these tenants, separated by commas. Can be repeated. A prefix that
+    /// seems mistyped is refused before anything is restored.
     #[arg(long, value_delimiter = ',', value_name = "PREFIX")]
     pub except_tenant: Vec<TenantName>,
     /// Print JSON, one line per topic.

@@ -23,6 +23,9 @@ pub fn run(tenant: &TenantName, args: &Erase) -> Result<(), Failure> {
         // This request is not retried, so that a wrong address is reported at once.
         let quotas = QuotaTable::from_iter(admin.quotas().await?);
         let client = &scan::client(machine, admin);
+        if quotas.limits_of(tenant.name()).is_some() {
+            token::warn_of_empty_tenant(&client.admin, tenant).await;
+        }
         if !args.yes {
             confirm(client, tenant, &quotas).await?;
         }

@@ -54,9 +54,24 @@ pub fn revoke_tenant(request: &TenantRevocation, common: &CommonArgs) -> Result<
             common.json,
         )
         .await?;
+        warn_of_empty_tenant(&admin, tenant).await;
         warn_of_tenant_keys(&admin, tenant).await;
         check_end(revocation, request.duration)
     })
+}
+
+/// Warns if a tenant has no topics, because a quota such as `t.*.>` also declares misspelled ones.
+pub async fn warn_of_empty_tenant(admin: &Admin, tenant: &TenantName) {
+    let mut next = Some(String::new());
+    while let Some(token) = next {
+        match admin.topic_rows(Some(tenant.topics()), &token).await {
+            Ok((rows, following)) if rows.is_empty() => next = following,
+            Ok(_) | Err(_) => return,
+        }
+    }
+    output::note(&format!(
+        "warning: {tenant} has no topics. Check its spelling and case with `fanfare usage`"
+    ));
 }
 
 /// Names the API keys with a grant below a tenant, which its revocation does not end.
