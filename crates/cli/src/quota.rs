@@ -32,7 +32,7 @@ pub fn run(command: QuotaCommand) -> Result<(), Failure> {
             change.merge = !replace;
             run_admin(&common.connection, async |_, admin| {
                 let quota = admin.put_quota(&change).await?;
-                let text = format!("{}: {}", quota.pattern, describe(&quota.limits));
+                let text = format!("{}: {}", quota.pattern, quota.limits);
                 output::result(common.json, admin_json::quota(&quota), text)?;
                 if quota.pattern.as_str().contains(['{', '}']) {
                     output::note(&format!(
@@ -93,11 +93,6 @@ async fn warn_of_excess(admin: &Admin, quota: &Quota, set: &QuotaLimits) {
             quota.pattern
         ));
     }
-}
-
-/// Formats limits like `bytes 1 GiB, topics 9`, without the unit in `bytes 1000000 bytes`.
-pub fn describe(limits: &QuotaLimits) -> String {
-    limits.to_string().replace(" bytes", "")
 }
 
 /// Joins the first few names, and says if there are more.

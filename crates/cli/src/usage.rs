@@ -87,7 +87,7 @@ fn cells(row: &UsageRow) -> [String; 4] {
         let max = row.quota.and_then(|limits| limits.max(resource));
         max.is_some_and(|max| used >= max)
     };
-    let mut limits = or_dash(row.quota.as_ref().map(quota::describe));
+    let mut limits = or_dash(row.quota.as_ref().map(ToString::to_string));
     if has_reached(Resource::Bytes, row.bytes) || has_reached(Resource::Topics, row.topics) {
         limits.push_str(" (full)");
     }

@@ -216,7 +216,13 @@ impl fmt::Display for QuotaLimits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
         for (resource, limit) in self.iter() {
-            parts.push(format!("{} {}", resource.name(), resource.show(limit)));
+            // The name already says the unit of a plain number of bytes.
+            let shown = resource.show(limit);
+            parts.push(format!(
+                "{} {}",
+                resource.name(),
+                shown.trim_end_matches(" bytes")
+            ));
         }
         if parts.is_empty() {
             return f.write_str("no limits");

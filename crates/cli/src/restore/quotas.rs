@@ -34,7 +34,6 @@ pub async fn restore(client: &RetryingAdmin, saved: &QuotaTable) -> Result<(), F
     for Quota { pattern, limits } in saved.into_iter().rev() {
         if let Some(own) = current.get(&pattern) {
             if own != limits {
-                let own = quota::describe(&own);
                 output::note(&format!("{pattern}: keeps its current quota: {own}"));
             }
             continue;
@@ -47,8 +46,7 @@ pub async fn restore(client: &RetryingAdmin, saved: &QuotaTable) -> Result<(), F
             Ok(_) => {}
             Err(AdminError::Refused(why)) => output::note(&format!(
                 "{}: its quota ({}) is not restored: {why}",
-                change.pattern,
-                quota::describe(&limits)
+                change.pattern, limits
             )),
             Err(error) => return Err(error.into()),
         }

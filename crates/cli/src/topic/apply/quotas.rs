@@ -8,8 +8,6 @@ use fanfare_server::admin_json;
 use fanfare_server::rules_file::{Mistake, RulesFile};
 use serde_json::{Value, json};
 
-use crate::quota::describe;
-
 #[derive(Default)]
 pub struct QuotaPlan {
     /// In the order in which they are made.
@@ -114,7 +112,7 @@ impl QuotaStep {
             (_, None) => '-',
             (Some(_), Some(_)) => '~',
         };
-        let sides = self.old.iter().chain(&self.new).map(describe);
+        let sides = self.old.iter().chain(&self.new).map(ToString::to_string);
         let limits = Vec::from_iter(sides).join(" -> ");
         format!("{sign} quota {}: {limits}", self.pattern)
     }
