@@ -116,6 +116,27 @@ test("each poll of a join tells the age of its data, unless the node does not kn
   assert.deepEqual(requests.map(({ url }) => url.searchParams.get("data_age_ms")), [null, "2000", null, null, null]);
 });
 
+for (const via of ["sse", "poll"]) {
+  /** Joins, lets time pass, and has an update refused. */
+  async function afterRefusedUpdate(time) {
+    const { client, requests } = scripted({ transports: [via] });
+    const me = join(client, "chat", { member: "anna", data: "old" });
+    const answer = () => serve(requests, ({ url }) => (url.searchParams.get("data") === '"bad"' ? [{ code: "invalid_argument", advice: "give_up", field: "data" }, 400] : undefined));
+    await answer();
+    await pass(time);
+    const refused = assert.rejects(me.update("bad"), { code: "invalid_argument" });
+    await answer();
+    await refused;
+    return requests;
+  }
+  const ageOf = ({ url }) => Number(url.searchParams.get("data_age_ms"));
+
+  test(`over ${via}, a refused update does not make the previous data look new`, async () => {
+    const requests = await afterRefusedUpdate(10_000);
+    assert.equal(ageOf(requests.at(-1)), 10_000);
+  });
+}
+
 test("a join survives a proxy that refuses event streams, also if its refusal comes before that of the topics", async () => {
   const { client, requests } = scripted({ transports: ["sse", "poll"] }), seen = [];
   client.subscribe("news", () => {});

@@ -265,3 +265,16 @@ test("a member list that is not JSON is an error, not an empty list", async () =
   assert.equal(shown.mock.callCount(), 0);
   await assert.rejects(list.done, { code: "bad_response" });
 });
+
+test("after a refused update, a rejoin has the age of the data that was accepted", async () => {
+  const { socket, sockets, handle } = await joined();
+  await pass(2000);
+  const refused = assert.rejects(handle.update(1), { code: "invalid_argument" });
+  await settle();
+  await socket.refuse("join", { code: "invalid_argument", advice: "give_up", field: "data" });
+  await refused;
+  await socket.drop();
+  await pass(600);
+  await sockets[1].accept("7-0", { features: ["presence", "data_age"] });
+  assert.deepEqual(sockets[1].take("join").map(({ data, data_age_ms }) => [data, data_age_ms]), [[0, 2600]]);
+});

@@ -15,14 +15,14 @@ import { withJoins } from "./requests.js";
  * is the last data that a node accepted. `waiting` maps each pending promise to its version, and `handles` holds the function
  * that ends each membership. `at` is the time of the next attempt, `changed` is when the application set the data, and
  * `sentVersion` is the last version sent on any connection.
- * @typedef {{ topic: string, member?: string, guest?: boolean, text?: string, version: number, accepted?: { text?: string },
+ * @typedef {{ topic: string, member?: string, guest?: boolean, text?: string, version: number, accepted?: { text?: string, changed: number },
  *   waiting: Map<Deferred, number>, handles: Set<(why?: unknown) => void>, at: number, changed: number, sentVersion?: number,
  *   access: import("../credentials.js").Access }} Join
  *
  * The last frame sent for a topic on a connection. `id` is non-zero until its response, and `joined` means that the node has the
  * member.
  * @typedef {{ join: Join, version: number, text?: string, id: number, sent: number, joined?: boolean, leaving?: boolean,
- *   token: import("../credentials.js").Token }} SentJoin
+ *   changed: number, token: import("../credentials.js").Token }} SentJoin
  *
  * `free` is the time when the node's rate limit for these frames will be fully replenished.
  * @typedef {{ byTopic: Map<string, SentJoin>, free: number }} SentJoins
@@ -111,7 +111,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
     // Only the new data is at fault.
     console.error(why);
     settle(join, request.version, why);
-    if (join.version === request.version) join.text = accepted.text;
+    if (join.version === request.version) Object.assign(join, { text: accepted.text, changed: accepted.changed });
   }
 
   /**
@@ -154,7 +154,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
       if (request && (request.join !== join || request.id || request.version === version)) continue;
       const id = tokens.allows(join.access, token) && send(join, { type: "join", member, guest, data: text && JSON.parse(text), ...dataAge(join, line) });
       if (!id) continue;
-      all.set(topic, { join, version, text, id, token, sent: clock(), joined: request?.joined });
+      all.set(topic, { join, version, text, changed: join.changed, id, token, sent: clock(), joined: request?.joined });
       join.sentVersion = version;
     }
   }
@@ -222,7 +222,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
       request.id = 0;
       if (type === "joined") {
         request.joined = true;
-        request.join.accepted = { text: request.text };
+        request.join.accepted = { text: request.text, changed: request.changed };
         settle(request.join, request.version);
       } else if (type === "left") {
         requests.byTopic.delete(request.join.topic);

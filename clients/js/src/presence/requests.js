@@ -12,8 +12,9 @@ import { clock, sleep } from "../wake.js";
  *
  * One joined topic. `me` holds the parameters that identify the member, and `good` the last ones that a node accepted. `ids`
  * lists the frames without a response. `streams` means that polls cannot hold this join, `changed` is when its data was set, and
- * `fresh` means that no node has that data yet.
- * @typedef {{ topic: string, me: Json, good?: Json, ids: number[], streams?: boolean, changed: number, fresh?: boolean }} HttpJoin
+ * `fresh` means that no node has that data yet. `goodChanged` is when the data in `good` was set.
+ * @typedef {{ topic: string, me: Json, good?: Json, ids: number[], streams?: boolean, changed: number, goodChanged?: number,
+ *   fresh?: boolean }} HttpJoin
  */
 
 /**
@@ -104,6 +105,7 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: fetchFn, onF
       for (const entry of scheduled ? [] : group) {
         if (groups.accept(entry.topic, joins.keys()) || entry.fresh) reconcile();
         entry.good = entry.me;
+        entry.goodChanged = entry.changed;
         entry.fresh = undefined;
         for (const id of entry.ids.splice(0)) onFrame({ type: "joined", id, topic: entry.topic });
       }
@@ -154,7 +156,7 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: fetchFn, onF
   function refuse(entry, why) {
     const { topic, good, me } = entry, ids = entry.ids.splice(0);
     // If an update is refused, the previous join stays in effect.
-    if (good && good !== me) Object.assign(entry, { me: good, fresh: undefined });
+    if (good && good !== me) Object.assign(entry, { me: good, changed: entry.goodChanged, fresh: undefined });
     else joins.delete(topic);
     for (const id of ids) onFrame({ ...why, type: "error", id, topic });
     if (good === me) onFrame({ ...why, type: "left", topic });
