@@ -29,7 +29,7 @@ pub struct Run {
     /// The edge nodes, named as in the records of faults. They never lead or vote.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub edge_nodes: Vec<String>,
-    /// The topics whose rules retain everything, and that fit into their shares beside any flood (I1).
+    /// The topics whose rules retain everything, and that fit into their shares despite any flood (I1).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub whole: Vec<String>,
     /// The prefix of the topics that fill a share of the disk, with its final dot.

@@ -1,5 +1,5 @@
 //! Wrong usage of the binary. Because this package has an integration test, `cargo test --workspace`
-//! builds `fanfare` before any test runs, and no compiler runs beside the tests that need it.
+//! builds `fanfare` before any test runs, and no compiler runs during the tests that need it.
 
 use std::net::TcpListener;
 use std::process::Command;

@@ -24,7 +24,7 @@ pub(super) struct Isolation {
     /// The faults that have not ended.
     troubles: BTreeSet<(String, Trouble)>,
     /// The periods without faults that have ended, and the time of the last change of faults.
-    calm: Vec<Range<u64>>,
+    fault_free: Vec<Range<u64>>,
     changed_at: u64,
     refusals: Vec<Refusal>,
 }
@@ -43,7 +43,7 @@ impl Isolation {
             return;
         }
         if self.troubles.is_empty() {
-            self.calm.push(self.changed_at..line.t);
+            self.fault_free.push(self.changed_at..line.t);
         }
         self.changed_at = line.t;
         if let Event::Trouble { node, what, over } = &line.event {
@@ -59,8 +59,8 @@ impl Isolation {
     /// Returns the periods without faults, each from `recovery` after its start.
     fn healthy_periods(&self, recovery: u64) -> Vec<Range<u64>> {
         let last = (self.troubles.is_empty()).then_some(self.changed_at..u64::MAX);
-        let all = self.calm.iter().cloned().chain(last);
-        let all = all.map(|calm| calm.start.saturating_add(recovery)..calm.end);
+        let all = self.fault_free.iter().cloned().chain(last);
+        let all = all.map(|period| period.start.saturating_add(recovery)..period.end);
         all.filter(|period| !period.is_empty()).collect()
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct ByteBudget {
     /// counted here.
     entered: Arc<AtomicU64>,
     shards: Mutex<BTreeMap<ShardId, Arc<Share>>>,
-    /// The bytes beside the limit and the shares, for the neighbours of a prefix that fills them.
+    /// The bytes beyond the limit and the shares, for the neighbours of a prefix that fills them.
     reserve: Arc<Semaphore>,
     reserve_bytes: u32,
     traffic: Mutex<Traffic>,

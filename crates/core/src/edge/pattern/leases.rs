@@ -174,7 +174,7 @@ impl Leases {
         self.patterns.len() - self.unused.len()
     }
 
-    /// Returns the number of patterns that API keys have beside the limit, so that users cannot take them.
+    /// Returns the number of patterns that API keys have beyond the limit, so that users cannot take them.
     fn for_keys(&self) -> usize {
         self.max.div_ceil(4)
     }
