@@ -50,7 +50,8 @@ export function closeCodes(cluster) {
 
   it("an oversized message is 3501 before it has ended", async (t) => {
     const raw = await login(t, n3);
-    raw.socket.send(" ".repeat(300_000), { fin: false });
+    // Another test's `max_payload` rule can raise this client's limit, but never above 2 MiB.
+    raw.socket.send(" ".repeat(2 ** 21 + 1), { fin: false });
     assert.equal(await raw.closed(), 3501);
   });
 
