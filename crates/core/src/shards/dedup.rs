@@ -141,6 +141,8 @@ struct Queue {
 const SAMPLED_ROWS: usize = 8_192;
 /// With fewer sampled rows, nothing is concluded about the rows that a snapshot has restored.
 const MIN_SAMPLED_ROWS: usize = 64;
+/// Rows of one window that take at most 1/N of the limit are a burst, however fast they arrive.
+const BURST_DIVISOR: usize = 8;
 
 /// The table of keys. Its owner refuses keyed drafts while it is full.
 #[derive(Debug)]
@@ -224,7 +226,21 @@ impl Dedup {
         }
     }
 
-    /// Returns the topics of the sample, each with the number of rows that it stands for.
+    /// Returns true if the rows of one window arrive fast enough to reach the limit before they expire.
+    /// The rate is that of their newer half, so a few old rows do not hide a flood.
+    pub(crate) fn is_filling(&self, now_ms: u64) -> bool {
+        self.queues.iter().any(|(window, queue)| {
+            let count = queue.rows.len();
+            let is_fast = |middle: &KeyRow| {
+                let age_ms = now_ms.saturating_sub(middle.time_ms);
+                (count as u64 / 2).saturating_mul(u64::from(*window))
+                    >= (self.limit as u64).saturating_mul(age_ms)
+            };
+            count > self.limit / BURST_DIVISOR && queue.rows.get(count / 2).is_some_and(is_fast)
+        })
+    }
+
+    /// Returns the topics of the sample in random order, each with the number of rows that it stands for.
     pub(crate) fn holders(&self) -> impl Iterator<Item = (&str, u64)> {
         let rows = if self.topics.len() >= MIN_SAMPLED_ROWS {
             ((self.len() + self.topics.len() / 2) / self.topics.len()) as u64

@@ -64,6 +64,8 @@ impl PoolGauges {
         let mut ratios: BTreeMap<Pool, f64> = BTreeMap::new();
         // For each pool, the prefix of each shard that is reported.
         let mut reported: BTreeMap<Pool, Vec<Option<String>>> = BTreeMap::new();
+        // The prefix of each shard whose keys are on their way to the limit.
+        let mut filling: Vec<Option<String>> = Vec::new();
         let (mut trims, mut full_shards) = (self.trims.lock(), 0);
         for (shard, pools) in shards {
             for usage in pools {
@@ -78,6 +80,8 @@ impl PoolGauges {
                         .entry(usage.pool)
                         .or_default()
                         .push(usage.prefix.clone());
+                } else if usage.pool == Pool::Keys && usage.prefix.is_some() {
+                    filling.push(usage.prefix.clone());
                 }
             }
         }
@@ -91,7 +95,11 @@ impl PoolGauges {
         let keyed = |(pool, prefixes): (&Pool, &Vec<Option<String>>)| {
             (pool.as_str().to_owned(), remark(*pool, prefixes))
         };
-        for remark in remarks.replace_all("pool ", reported.iter().map(keyed).collect()) {
+        let mut all: BTreeMap<String, String> = reported.iter().map(keyed).collect();
+        if !filling.is_empty() {
+            all.insert("keys filling".to_owned(), filling_keys_remark(&filling));
+        }
+        for remark in remarks.replace_all("pool ", all) {
             tracing::warn!("{remark}");
         }
         self.full_shards.set(full_shards);
@@ -108,6 +116,16 @@ impl PoolGauges {
                 "Shards led here whose topics and messages under `retain_last` exceed their share";
         }
     }
+}
+
+/// Describes keys that have not reached their limit yet. `prefixes` has an item for each such shard.
+fn filling_keys_remark(prefixes: &[Option<String>]) -> String {
+    let (shards, under) = (prefixes.len(), mostly_under(prefixes));
+    format!(
+        "in {shards} of its shards, the latest idempotency keys have arrived at a rate{under} that \
+         reaches their limit before they expire. New ones would then be refused with `overloaded`. \
+         Lower `dedup_age`, or find the publisher with `fanfare clients`"
+    )
 }
 
 /// Describes a pool that is full. `prefixes` has an item for each such shard, or one for the node.

@@ -92,13 +92,28 @@ impl Fill {
 pub struct Usage {
     pub pool: Pool,
     pub fill: Fill,
-    /// The prefix that fills the pool while it is at its limit, or that did at its last trim.
+    /// The prefix that fills the pool while it is at its limit, or that did at its last trim. For
+    /// keys, it is also set while they arrive fast enough to reach the limit.
     pub prefix: Option<String>,
     /// The time since its last trim.
     pub trimmed_ago: Option<Duration>,
 }
 
 impl Usage {
+    /// Describes a pool that is on its way to the limit. `sample` is a random one of its holders, and
+    /// a prefix is named only if it has most of them.
+    pub(crate) fn filling(pool: Pool, fill: Fill, sample: &[&str], tenants: &Tenants) -> Self {
+        let holders = sample.iter().map(|name| (*name, 1));
+        // A heavy branch holds over a quarter of this, which is half of the sample.
+        let scale = 2 * sample.len() as u64;
+        Self {
+            pool,
+            fill,
+            prefix: Heavy::find(holders, scale, tenants).heaviest(),
+            trimmed_ago: None,
+        }
+    }
+
     /// Describes a limit for each user. `names` are those of the users that have reached it, if any.
     pub(crate) fn of_users(pool: Pool, names: &[&str]) -> Self {
         let used = names.len() as u64;

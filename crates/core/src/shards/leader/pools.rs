@@ -18,6 +18,8 @@ mod tests;
 
 /// A shard at its limit of topics is judged by about this many of them.
 const SAMPLED_TOPICS: u64 = 4_096;
+/// Below their limit, the prefix that has most keys is found among this many of them.
+const SAMPLED_KEYS: usize = 256;
 
 /// The drafts that are admitted and not yet answered.
 #[derive(Clone, Copy, Debug)]
@@ -137,9 +139,7 @@ impl Pools {
 
     /// Describes all pools. `stored` is what those that trim hold now.
     pub fn usage(&mut self, now: Duration, shard: &Shard, stored: Bytes) -> Vec<Usage> {
-        let keys = shard.key_fill();
-        self.keys
-            .refresh(keys, &self.tenants, || shard.key_holders());
+        let keys = self.key_usage(shard);
         let protected = self.protected.usage(&self.tenants);
         let trimming = |pool: Pool, used: u64, limit: u64| {
             let last = self.trims.get(&pool);
@@ -156,7 +156,20 @@ impl Pools {
             trimming(Pool::Ephemeral, stored.ephemeral, ephemeral_share),
             protected,
             self.topics.usage(Pool::Topics, shard.topic_fill()),
-            self.keys.usage(Pool::Keys, keys),
+            keys,
         ]
+    }
+
+    /// Keys cannot be deleted once they fill the pool, so their prefix is named before that.
+    fn key_usage(&mut self, shard: &Shard) -> Usage {
+        let fill = shard.key_fill();
+        if !fill.is_at_limit() && shard.keys_are_filling() {
+            let holders = shard.key_holders().take(SAMPLED_KEYS);
+            let sample: Vec<&str> = holders.map(|(name, _)| name).collect();
+            return Usage::filling(Pool::Keys, fill, &sample, &self.tenants);
+        }
+        self.keys
+            .refresh(fill, &self.tenants, || shard.key_holders());
+        self.keys.usage(Pool::Keys, fill)
     }
 }

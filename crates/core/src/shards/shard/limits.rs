@@ -72,6 +72,11 @@ impl Shard {
         self.dedup.holders()
     }
 
+    /// Returns true if keys arrive fast enough to reach their limit before they expire.
+    pub(crate) fn keys_are_filling(&self) -> bool {
+        self.dedup.is_filling(self.row.running_ms)
+    }
+
     /// Returns true if the draft's key is stored, so that the draft would add nothing.
     pub(crate) fn has_key(&self, draft: &Draft) -> bool {
         if let Some((key, _)) = draft.outbox_row() {

@@ -42,6 +42,24 @@ fn a_full_pool_is_reported_with_its_prefixes_until_it_has_room() {
 }
 
 #[test]
+fn keys_on_their_way_to_the_limit_are_reported_until_they_reach_it_or_slow_down() {
+    let metrics = Metrics::default();
+    let keys = |used| usage(Pool::Keys, used, "t.noisy");
+    let remark = report(&metrics, 0, &[keys(20)]);
+    assert!(
+        remark.contains("rate (above all under `t.noisy`)"),
+        "{remark}"
+    );
+    let remark = report(&metrics, 1, &[keys(100)]);
+    assert!(remark.contains("have reached") && !remark.contains("a rate"));
+    let slow = Usage {
+        prefix: None,
+        ..keys(90)
+    };
+    assert_eq!(report(&metrics, 2, &[slow]), "");
+}
+
+#[test]
 fn a_trim_is_reported_for_an_hour_even_if_its_shard_is_led_elsewhere() {
     let metrics = Metrics::default();
     let trimmed = Usage {

@@ -109,6 +109,27 @@ fn a_flood_of_keys_is_refused_before_its_neighbour_and_its_retries_are_not() {
 }
 
 #[test]
+fn a_prefix_is_named_below_the_limit_only_while_its_keys_arrive_fast_enough_to_reach_it() {
+    let mut leader = Leader::with_keys(16_384, FAIR_POOLS);
+    let publish = |leader: &mut Leader, all: std::ops::Range<u64>, pause_ms: u64| {
+        for n in all {
+            leader.world.later(pause_ms);
+            let draft = keyed(&format!("t.noisy.{}", n % 50), "x", n.to_string());
+            leader.publish(draft).unwrap();
+        }
+        leader.named(Pool::Keys)
+    };
+    // A burst of less than an eighth of the limit says nothing.
+    assert_eq!(publish(&mut leader, 0..1_000, 0), None);
+    // At this rate, the window of two minutes holds 3,000 keys.
+    assert_eq!(publish(&mut leader, 1_000..4_000, 40), None);
+    let named = publish(&mut leader, 4_000..8_000, 1);
+    assert_eq!(named.as_deref(), Some("t.noisy"));
+    leader.world.later(60_000).apply(Command::Tick);
+    assert_eq!(leader.named(Pool::Keys), None);
+}
+
+#[test]
 fn below_level_11_keys_have_no_reserve() {
     let mut leader = Leader::with_keys(80, FAIR_POOLS - 1);
     let (stored, _) = leader.flood(|n| keyed("t.noisy.log", "x", n.to_string()));
