@@ -54,7 +54,7 @@ const RULES: [&str; 5] = [
 /// Twenty quiet tenants on three processes, while one token floods its own prefix.
 ///
 /// Each flood gets a new cluster without quotas. The flood of ephemeral topics makes each shard take
-/// about 1.4 GB of memory, and that of keys must store 2 million of them to be named.
+/// about 1.4 GB of memory, and that of keys must store 250,000 of them to be named.
 #[derive(Clone, Debug, clap::Args)]
 pub struct FloodsPlan {
     /// Duration of each flood.
@@ -113,6 +113,9 @@ async fn run(plan: &FloodsPlan, flood: Flood) -> Result<String> {
     let end = Instant::now() + Duration::from_secs(plan.seconds);
     let rounds = try_join_all(tenants.iter_mut().map(|tenant| tenant.run_until(end)));
     let (_, named) = tokio::try_join!(rounds, watch_status(&cluster.nodes[0], end))?;
+    // The first remark may be about refusals only. The last ones show which pools were reached.
+    let last_status = fanfare(&cluster.nodes[0], "cluster status").await;
+    let last_status = last_status.unwrap_or_default();
     let memory = cluster.resident()?.into_iter().max().unwrap_or(0);
     let verified = try_join_all(tenants.iter_mut().map(Quiet::verify)).await?;
     senders.shutdown().await;
@@ -131,7 +134,11 @@ async fn run(plan: &FloodsPlan, flood: Flood) -> Result<String> {
     let named = named.with_context(|| {
         format!("`cluster status` never named the flood, which may need longer to reach a limit; {figures}")
     })?;
-    Ok(format!("{figures}\n  {named}"))
+    let mut report = format!("{figures}\n  {named}");
+    for line in last_status.lines().filter(|line| line.contains("t.noisy")) {
+        write!(report, "\n  in the end: {line}")?;
+    }
+    Ok(report)
 }
 
 async fn start(dir: &Path, shards: u32, push_host: &str) -> Result<Processes> {
