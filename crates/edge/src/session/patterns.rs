@@ -86,8 +86,7 @@ impl Patterns {
     /// Moves the cursor past entries without matches, for which relays wake no session.
     pub(super) fn skip_unmatched(&mut self, cursor: &mut Cursor) {
         for sub in &mut self.subs {
-            sub.reader
-                .drain(cursor, &sub.lease.followed(), |_, _| false);
+            sub.reader.skip_unmatched(cursor, &sub.lease.followed());
         }
     }
 

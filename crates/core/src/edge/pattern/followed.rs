@@ -32,6 +32,8 @@ struct Head {
 pub struct FollowedPatterns<T> {
     links: Links,
     heads: Vec<Head>,
+    /// How often any head has moved.
+    moves: u64,
     tails: BTreeMap<u64, Tail<T>>,
     /// The patterns whose tails have matches, and the size of those.
     cached: BTreeSet<u64>,
@@ -50,6 +52,7 @@ impl<T> FollowedPatterns<T> {
         Self {
             links: Links::new(shards),
             heads: vec![Head::default(); shards],
+            moves: 0,
             tails: BTreeMap::new(),
             cached: BTreeSet::new(),
             bytes: 0,
@@ -75,6 +78,10 @@ impl<T> FollowedPatterns<T> {
 
     pub(super) fn head(&self, shard: usize) -> ShardPlace {
         self.heads[shard].place.unwrap_or_default()
+    }
+
+    pub(super) fn moves(&self) -> u64 {
+        self.moves
     }
 
     /// Iterates over the parts of a pattern's tail, in the order of the shards.
@@ -248,6 +255,7 @@ impl<T: From<Matched> + Clone> FollowedPatterns<T> {
 
     fn on_start(&mut self, shard: usize, at: ShardPlace) {
         if self.heads[shard].place.replace(at) != Some(at) {
+            self.moves += 1;
             for number in Vec::from_iter(self.tails.keys().copied()) {
                 self.restart(number, shard, at);
             }
@@ -286,6 +294,7 @@ impl<T: From<Matched> + Clone> FollowedPatterns<T> {
                 tail.floors[shard] = run.through.index;
             }
         }
+        self.moves += u64::from(self.heads[shard].place != Some(run.through));
         self.heads[shard] = Head {
             place: Some(run.through),
             newest: included.max(run.newest),

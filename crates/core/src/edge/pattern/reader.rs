@@ -61,6 +61,8 @@ pub struct Reader<T> {
     turn: usize,
     /// The number of pages requested.
     pages: u64,
+    /// How often the heads had moved at the last [`Self::skip_unmatched`].
+    seen_moves: u64,
 }
 
 impl<T: From<Matched>> Reader<T> {
@@ -83,6 +85,7 @@ impl<T: From<Matched>> Reader<T> {
             page: None,
             turn,
             pages: 0,
+            seen_moves: 0,
         }
     }
 
@@ -113,6 +116,15 @@ impl<T: From<Matched>> Reader<T> {
         self.check_origin(cursor, &mut sink)
             && self.drain_page(cursor, followed, &mut sink)
             && self.drain_tail(cursor, followed, &mut sink)
+    }
+
+    /// Moves the cursor past entries without matches. Every session calls this each second, so it
+    /// visits the shards only if a head has moved.
+    pub fn skip_unmatched(&mut self, cursor: &mut Cursor, followed: &FollowedPatterns<T>) {
+        if self.seen_moves != followed.moves() {
+            self.seen_moves = followed.moves();
+            self.drain(cursor, followed, |_, _| false);
+        }
     }
 
     /// Restarts a cursor of another cluster, after a gap.

@@ -249,6 +249,21 @@ fn idle_patterns_take_no_room_from_the_tail_of_a_busy_one() {
 }
 
 #[test]
+fn an_idle_reader_visits_the_shards_only_after_a_head_has_moved() {
+    let (mut world, pattern) = (World::new(origin()), TopicPattern::all());
+    let mut visits = 0;
+    for through in [3, 3, 3, 5, 5] {
+        let progress = Followed::Run(run(ShardId(0), Vec::new(), through));
+        world.followed.receive(LEADER, progress, NOW);
+        // Each visit moves a cursor from the origin to the head.
+        world.cursor.set_pattern(&pattern, origin());
+        (world.reader).skip_unmatched(&mut world.cursor, &world.followed);
+        visits += usize::from(world.cursor.marks_mut(&pattern)[0].place == place(through));
+    }
+    assert_eq!(visits, 2);
+}
+
+#[test]
 fn a_reader_stays_with_a_shard_unless_it_fails() {
     for (fails, expected) in [(false, [0, 0, 1, 1]), (true, [0, 1, 1, 0])] {
         let mut world = World::new(origin());
