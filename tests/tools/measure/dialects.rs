@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use clap::ValueEnum as _;
 
-use super::testbed::ensure_descriptors;
+use super::testbed::{ensure_descriptors, median};
 use client::Protocol;
 use cluster::{Audience, Cluster};
 
@@ -143,12 +143,6 @@ fn report(cases: &[Case]) -> Result<String> {
         }
     }
     Ok(text)
-}
-
-fn median(values: &[f64]) -> f64 {
-    let mut values = values.to_vec();
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }
 
 impl Case {

@@ -89,3 +89,9 @@ pub(super) fn mib(bytes: u64) -> f64 {
 pub(super) fn ms(micros: u64) -> f64 {
     micros as f64 / 1_000.0
 }
+
+pub(super) fn median(values: &[f64]) -> f64 {
+    let mut values = values.to_vec();
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}

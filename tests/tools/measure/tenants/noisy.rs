@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use fanfare_bench as bench;
+use fanfare_tests::load::print_progress;
 use fanfare_tests::process::Processes;
 use futures_util::future::try_join_all;
 use serde_json::json;
 
 use super::{Stream, put_quota, start};
-use crate::testbed::{bench_plan, ms, run_bench};
+use crate::testbed::{bench_plan, median, ms, run_bench};
 
-/// What the noisy tenant offers in each phase, in multiples of its rate. The last phase shows how
-/// much the machine has drifted.
-const FACTORS: [u32; 4] = [0, 1, 10, 0];
+/// What the noisy tenant offers in each phase, in multiples of its rate.
+const FACTORS: [u32; 3] = [0, 1, 10];
 const TICK: Duration = Duration::from_millis(2);
 
 /// Latency of other tenants on three processes, while one offers ten times its rate to every node.
@@ -28,8 +28,11 @@ pub struct NoisyTenantPlan {
     #[arg(long, default_value_t = 500)]
     pub others: u32,
     /// Seconds of each phase.
-    #[arg(long, default_value_t = 30)]
+    #[arg(long, default_value_t = 5)]
     pub seconds: u64,
+    /// Rounds of the phases. The medians are reported, because one stall of the disk decides a p99.
+    #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..))]
+    pub rounds: u8,
 }
 
 /// The responses to the noisy tenant.
@@ -39,6 +42,14 @@ struct Counts {
     refused: Cell<u64>,
 }
 
+/// The others' p99 in one phase, and the noisy tenant's responses a second.
+struct Phase {
+    ack_ms: f64,
+    delivery_ms: f64,
+    acked: f64,
+    refused: f64,
+}
+
 /// Runs the measurement and returns its report.
 pub async fn noisy_tenant(plan: &NoisyTenantPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
@@ -46,39 +57,58 @@ pub async fn noisy_tenant(plan: &NoisyTenantPlan) -> Result<String> {
     let ample = json!({ "bytes": "10GiB", "topics": 10_000, "rate": 10 * plan.others + 1 });
     put_quota(&cluster, "*.*.>", &ample).await?;
     put_quota(&cluster, "t.noisy.>", &json!({ "rate": plan.rate })).await?;
+    let mut phases = FACTORS.map(|_| Vec::new());
+    for _ in 0..plan.rounds {
+        for (factor, rounds) in FACTORS.into_iter().zip(&mut phases) {
+            rounds.push(Box::pin(measure(plan, &cluster, factor)).await?);
+        }
+    }
     let mut text =
         "goal: at 10 times its rate, the others' p99 is at most 1.5 times as high".to_owned();
-    let mut alone = None;
-    for factor in FACTORS {
-        let (counts, began) = (Counts::default(), Instant::now());
-        let load = bench::Plan {
-            subscribers: 20,
-            ..bench_plan(&cluster.nodes, plan.others.into(), plan.seconds)
-        };
-        let outcome = tokio::select! {
-            outcome = run_bench(load, |_| {}) => outcome?,
-            ended = Box::pin(offer_to_all(&cluster, factor * plan.rate, &counts)) => {
-                bail!("the noisy tenant has ended: {ended:?}")
-            }
-        };
-        let (ack, delivery) = (
-            outcome.published.acked.latency,
-            outcome.delivered.all.latency,
-        );
-        let (ack, delivery) = (ms(ack.p99), ms(delivery.p99));
-        let (ack_alone, delivery_alone) = *alone.get_or_insert((ack, delivery));
-        let per_second = |count: &Cell<u64>| count.get() as f64 / began.elapsed().as_secs_f64();
+    let of = |rounds: &[Phase], figure: fn(&Phase) -> f64| {
+        median(&Vec::from_iter(rounds.iter().map(figure)))
+    };
+    for (factor, rounds) in FACTORS.into_iter().zip(&phases) {
+        let ack = of(rounds, |phase| phase.ack_ms);
+        let delivery = of(rounds, |phase| phase.delivery_ms);
         write!(
             text,
             "\n{factor} times its rate ({:.0} acked and {:.0} refused a second): p99 of an ack {ack:.1} ms \
              ({:.2} times), of a delivery {delivery:.1} ms ({:.2} times)",
-            per_second(&counts.acked),
-            per_second(&counts.refused),
-            ack / ack_alone,
-            delivery / delivery_alone,
+            of(rounds, |phase| phase.acked),
+            of(rounds, |phase| phase.refused),
+            ack / of(&phases[0], |phase| phase.ack_ms),
+            delivery / of(&phases[0], |phase| phase.delivery_ms),
         )?;
     }
     Ok(text)
+}
+
+async fn measure(plan: &NoisyTenantPlan, cluster: &Processes, factor: u32) -> Result<Phase> {
+    let (counts, began, cpu) = (Counts::default(), Instant::now(), cluster.cpu()?);
+    let load = bench::Plan {
+        subscribers: 20,
+        ..bench_plan(&cluster.nodes, plan.others.into(), plan.seconds)
+    };
+    let outcome = tokio::select! {
+        outcome = run_bench(load, |_| {}) => outcome?,
+        ended = Box::pin(offer_to_all(cluster, factor * plan.rate, &counts)) => {
+            bail!("the noisy tenant has ended: {ended:?}")
+        }
+    };
+    let seconds = began.elapsed().as_secs_f64();
+    let phase = Phase {
+        ack_ms: ms(outcome.published.acked.latency.p99),
+        delivery_ms: ms(outcome.delivered.all.latency.p99),
+        acked: counts.acked.get() as f64 / seconds,
+        refused: counts.refused.get() as f64 / seconds,
+    };
+    let cores = cluster.cpu()?.saturating_sub(cpu).as_secs_f64() / seconds;
+    print_progress(format!(
+        "{factor} times its rate: p99 of an ack {:.1} ms; the nodes use {cores:.2} cores",
+        phase.ack_ms
+    ));
+    Ok(phase)
 }
 
 async fn offer_to_all(cluster: &Processes, rate: u32, counts: &Counts) -> Result<()> {

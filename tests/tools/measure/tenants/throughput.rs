@@ -6,9 +6,12 @@ use std::time::Instant;
 
 use anyhow::Result;
 use fanfare_tests::load::print_progress;
+use fanfare_tests::process::Processes;
+use futures_util::future::try_join_all;
 use serde_json::json;
 
 use super::{publish_all, put_quota, start};
+use crate::testbed::median;
 
 /// A prime above any number of tenants. Its multiples visit them all, and not in the order of names.
 const STRIDE: u64 = 2_147_483_647;
@@ -19,7 +22,7 @@ pub struct TenantsPlan {
     /// Each gets a message that creates its topic, and then a second one.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..STRIDE))]
     pub tenants: u64,
-    /// Runs of each kind, which take turns. The medians are reported.
+    /// Rounds, each with new clusters. The medians are reported.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     pub rounds: u8,
     /// Also measure this `fanfare` binary, and compare the others with it.
@@ -27,23 +30,24 @@ pub struct TenantsPlan {
     pub old_binary: Option<PathBuf>,
 }
 
-/// One kind of run, and its figures so far.
+/// One kind of cluster, and its figures so far.
 struct Variant<'a> {
     name: &'static str,
     binary: Option<&'a PathBuf>,
     has_quotas: bool,
-    /// Acks a second, and the nodes' CPU time for each in µs.
-    rates: Vec<f64>,
+    /// The nodes' CPU time for each ack in µs, by round.
     costs: Vec<f64>,
 }
 
 /// Runs the measurement and returns its report.
+///
+/// The speed of a virtual machine drifts by far more than the goals allow. The clusters therefore run
+/// at the same time, and are compared by their acks for each second of CPU time.
 pub async fn tenants(plan: &TenantsPlan) -> Result<String> {
     let variant = |name, binary, has_quotas| Variant {
         name,
         binary,
         has_quotas,
-        rates: Vec::new(),
         costs: Vec::new(),
     };
     let old = plan.old_binary.as_ref();
@@ -51,50 +55,55 @@ pub async fn tenants(plan: &TenantsPlan) -> Result<String> {
     variants.push(variant("without quotas", None, false));
     variants.push(variant("with quotas", None, true));
     for _ in 0..plan.rounds {
-        for variant in &mut variants {
-            Box::pin(measure(plan.tenants, variant)).await?;
-        }
+        Box::pin(measure_round(plan.tenants, &mut variants)).await?;
     }
     let mut text = format!(
-        "{} tenants with two messages each (goal: 0.99 times the old binary without quotas, and 0.95 \
-         with them)",
+        "{} tenants with two messages each (goal: 0.99 times the throughput of the old binary without \
+         quotas, and 0.95 with them)",
         plan.tenants
     );
-    let baseline = median(&mut variants[0].rates);
-    for variant in &mut variants {
-        let (rate, cost) = (median(&mut variant.rates), median(&mut variant.costs));
-        let (name, ratio) = (variant.name, rate / baseline);
+    for variant in &variants {
+        let rounds = variants[0].costs.iter().zip(&variant.costs);
+        let ratios: Vec<f64> = rounds.map(|(baseline, cost)| baseline / cost).collect();
         write!(
             text,
-            "\n{name}: {rate:.0} acks a second ({ratio:.3} times, all runs {:.0?}), {cost:.1} µs of CPU each",
-            variant.rates
+            "\n{}: {:.1} µs of CPU for an ack; {:.3} times the throughput (rounds: {ratios:.3?})",
+            variant.name,
+            median(&variant.costs),
+            median(&ratios),
         )?;
     }
     Ok(text)
 }
 
-async fn measure(tenants: u64, variant: &mut Variant<'_>) -> Result<()> {
+async fn measure_round(tenants: u64, variants: &mut [Variant<'_>]) -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let cluster = start(dir.path(), variant.binary).await?;
-    if variant.has_quotas {
-        let limits = json!({ "bytes": "1GiB", "topics": 10_000, "rate": 200 });
-        put_quota(&cluster, "t.*.>", &limits).await?;
+    let mut clusters = Vec::new();
+    for (number, variant) in variants.iter().enumerate() {
+        let dir = dir.path().join(number.to_string());
+        std::fs::create_dir(&dir)?;
+        let cluster = start(&dir, variant.binary).await?;
+        if variant.has_quotas {
+            let limits = json!({ "bytes": "1GiB", "topics": 10_000, "rate": 200 });
+            put_quota(&cluster, "t.*.>", &limits).await?;
+        }
+        clusters.push(cluster);
     }
+    let runs = clusters.iter().zip(variants);
+    try_join_all(runs.map(|(cluster, variant)| measure(tenants, cluster, variant))).await?;
+    Ok(())
+}
+
+async fn measure(tenants: u64, cluster: &Processes, variant: &mut Variant<'_>) -> Result<()> {
     let (count, cpu, began) = (2 * tenants, cluster.cpu()?, Instant::now());
     let topic = |number: u64| format!("t.{}.chat", number * STRIDE % tenants);
-    let resent = publish_all(&cluster, count, topic).await?;
+    let resent = publish_all(cluster, count, topic).await?;
     let rate = count as f64 / began.elapsed().as_secs_f64();
     let cost = cluster.cpu()?.saturating_sub(cpu).as_secs_f64() * 1e6 / count as f64;
     let name = variant.name;
     print_progress(format!(
-        "{name}: {rate:.0} acks a second, {resent} sent again"
+        "{name}: {rate:.0} acks a second, {cost:.1} µs of CPU each, {resent} sent again"
     ));
-    variant.rates.push(rate);
     variant.costs.push(cost);
     Ok(())
-}
-
-fn median(values: &mut [f64]) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }
