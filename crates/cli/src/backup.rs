@@ -31,8 +31,8 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
         export.defaults()?;
         if pattern.is_none() {
             export.policy()?;
-            export.all_rules()?;
         }
+        export.all_rules(pattern.as_ref())?;
         let mut progress = Progress::start(&client.clock);
         let mut topics = Topics::new(&client, pattern.as_ref());
         while let Some(rows) = topics.next_page().await? {
@@ -118,8 +118,10 @@ impl Export {
         output::line(&line.to_string())
     }
 
-    fn all_rules(&mut self) -> Result<(), Failure> {
+    /// Writes the rules that overlap `only`. Those without a stored topic decide the class of new ones.
+    fn all_rules(&mut self, only: Option<&TopicPattern>) -> Result<(), Failure> {
         let patterns = self.table.patterns().map(|(pattern, _)| pattern.clone());
+        let patterns = patterns.filter(|pattern| only.is_none_or(|only| only.overlaps(pattern)));
         let patterns: Vec<TopicPattern> = patterns.collect();
         patterns.iter().try_for_each(|pattern| self.rules(pattern))
     }

@@ -243,3 +243,17 @@ fn a_restore_leaves_out_erased_authors_and_stops_at_a_line_that_is_not_utf_8() -
         Ok(())
     })
 }
+
+#[test]
+fn a_backup_of_a_pattern_has_the_overlapping_rules_even_without_their_topics() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        for pattern in ["t.*.typing", "t.beta.cursor"] {
+            succeeds(node, &["topic", "set", pattern, "--class", "ephemeral"]).await?;
+        }
+        let backup = succeeds(node, &["backup", "t.acme.>"]).await?;
+        contains(&backup, &["t.*.typing", "ephemeral"])?;
+        ensure!(!backup.contains("t.beta"), "{backup}");
+        Ok(())
+    })
+}
