@@ -14,7 +14,7 @@ use fanfare_tests::wait;
 use fanfare_tests::wire::http;
 use futures_util::future::try_join_all;
 
-use crate::support::{TIMEOUT, contains, load_plan, status_with, succeeds};
+use crate::support::{TIMEOUT, contains, load_plan, piped, status_with, succeeds};
 
 /// Neighbours share a zone, so the first three nodes must not be the metadata voters.
 const ZONES: [&str; 6] = ["a", "a", "b", "b", "c", "c"];
@@ -171,7 +171,8 @@ fn replicas_are_rebuilt_while_a_zone_stays_away_and_return_with_it() -> Result<(
         let probes = kill_zone(cluster, &[3], 0).await?;
         until_exposed(cluster, 2, SHARDS).await?;
         let warning = "zone a holds a majority of 8 of 8 shards and of the metadata";
-        status_with(cluster.node(0), &["ZONE", warning]).await?;
+        let silent = "all nodes of zone c are silent";
+        status_with(cluster.node(0), &["ZONE", warning, silent]).await?;
 
         cluster.start_node(3).await?;
         until_spread(cluster, 0, &traffic).await?;
@@ -187,6 +188,12 @@ fn a_cluster_in_two_zones_is_healthy_and_its_status_names_the_larger_one() -> Re
         let warning = "zone a holds a majority of 8 of 8 shards and of the metadata";
         contains(&shown, &[warning, "run storage nodes in three zones"])?;
         ensure!(!shown.contains("zone b"), "{shown}");
-        Ok(())
+
+        // The warning comes before the request, which a cluster of three refuses.
+        let zones = cluster.view().await?.zones;
+        let last = zones.last().context("no zones")?.nodes[0].to_string();
+        let remove = ["cluster", "remove", &last, "--yes", "--no-wait"];
+        let removal = piped(cluster.node(0), &remove).await?;
+        contains(&removal.stderr, &["is the last node of zone b"])
     })
 }

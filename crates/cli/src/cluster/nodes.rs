@@ -10,6 +10,7 @@ use fanfare_core::id::{NodeId, ShardId};
 use serde_json::json;
 
 use super::show::{shards_json, shards_text};
+use super::zones::removal_warning;
 use crate::args::{Drain, Remove, Replace, Shards, Transfer, Wait};
 use crate::failure::{Failure, is_refusal};
 use crate::node::{current_nodes, name_of};
@@ -181,6 +182,14 @@ fn apply_and_wait(
     progress: impl Fn(&Overview, NodeId) -> Progress,
 ) -> Result<(), Failure> {
     connection::run_admin(&wait.connection, async |machine, admin| {
+        // A survey that fails must not prevent the removal.
+        if let ClusterChange::Remove { node } | ClusterChange::RemoveNow { node } = change
+            && let Ok(survey) = admin.survey().await
+            && let Ok(leaver) = find(&survey.overview, node)
+            && let Some(warning) = removal_warning(&survey, leaver)
+        {
+            output::note(&warning);
+        }
         if let Some((node, consequence)) = confirmation.filter(|_| ask::is_interactive(false)) {
             let text = format!(
                 "{}: {consequence}",
