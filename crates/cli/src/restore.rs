@@ -97,7 +97,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             batch: Batch::default(),
             pending: VecDeque::new(),
         };
-        preflight::check(&run.client, args, &run.only).await?;
+        run.report.unrevoked = preflight::check(&run.client, args, &run.only).await?;
         let read = if args.file == "-" {
             run.read(Lines::text(tokio::io::stdin())).await
         } else {

@@ -304,6 +304,8 @@ fn the_commands_revoke_lift_and_erase_a_tenant_and_keep_it_out_of_a_restore() ->
         )
         .await?;
         ensure!(topics(cluster, "t.").await? == ["t.beta.chat"]);
-        Ok(())
+        // No line about the tokens of t.acme comes between these two, because they are revoked.
+        let ending = "1 message of t.beta\nwarning: the old tokens of t.beta are not revoked";
+        notes(cluster, &format!("{restore} t.acme,t.beta"), 0, ending).await
     })
 }

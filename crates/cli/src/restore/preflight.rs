@@ -12,16 +12,17 @@ use crate::text::{self, Lines};
 use crate::{output, quota};
 
 /// Refuses a mistyped `--except-tenant`, and warns of revoked tenants and of quotas. `only` has the
-/// patterns of `--topic`.
+/// patterns of `--topic`. Returns the tenants of `--except-tenant` that the cluster has not revoked.
 pub async fn check(
     client: &RetryingAdmin,
     args: &Restore,
     only: &[TopicPattern],
-) -> Result<(), Failure> {
+) -> Result<Vec<TenantName>, Failure> {
     let mut revoked = revoked_tenants(&client.admin).await;
     // A revoked tenant is spelled correctly, even if this backup has nothing of it.
     let mut unknown = BTreeSet::from_iter(&args.except_tenant);
     unknown.retain(|tenant| !revoked.contains(tenant));
+    let unrevoked: Vec<TenantName> = unknown.iter().copied().cloned().collect();
     if !unknown.is_empty() {
         if can_read_twice(&args.file).await {
             require_in_file(&args.file, unknown).await?;
@@ -53,7 +54,7 @@ pub async fn check(
              set`, and run this again",
         );
     }
-    Ok(())
+    Ok(unrevoked)
 }
 
 /// Returns the first page of revoked tenants, or none if they cannot be listed.

@@ -47,6 +47,8 @@ pub struct Report {
     pub excepted: BTreeMap<String, u64>,
     /// The same for each tenant of `--except-tenant`.
     pub excepted_tenants: BTreeMap<TenantName, u64>,
+    /// Those of these tenants that the cluster has not revoked.
+    pub unrevoked: Vec<TenantName>,
 }
 
 impl Report {
@@ -117,6 +119,12 @@ impl Report {
                 ),
                 messages => format!("left out {} of {tenant}", count(messages, "message")),
             });
+        }
+        for tenant in &self.unrevoked {
+            output::note(&format!(
+                "warning: the old tokens of {tenant} are not revoked in this cluster, because a \
+                 backup has no revocations. To revoke them, run `fanfare token revoke --tenant {tenant}`"
+            ));
         }
         let why = match (self.left, self.failed, self.mixed) {
             (0, 0, 0) => return Ok(()),
