@@ -279,6 +279,11 @@ fn the_commands_revoke_lift_and_erase_a_tenant_and_keep_it_out_of_a_restore() ->
             "t.acmee has no topics",
         )
         .await?;
+        let env = [("FANFARE_TOKEN", cluster.operator().unwrap_or_default())];
+        let slip = ["erase", "--tenant", "acme", "--yes"];
+        let refusal = piped_with(cluster.node(0), &slip, &env).await?.stderr;
+        contains(&refusal, &["no quota declares"])?;
+        ensure!(!refusal.contains("erasing"), "{refusal}");
         let printed = operate(cluster, 0, "erase --tenant t.acme --yes --no-scrub --json").await?;
         let erased: Value = printed.parse()?;
         ensure!(

@@ -23,13 +23,17 @@ pub fn run(tenant: &TenantName, args: &Erase) -> Result<(), Failure> {
         // This request is not retried, so that a wrong address is reported at once.
         let quotas = QuotaTable::from_iter(admin.quotas().await?);
         let client = &scan::client(machine, admin);
-        if quotas.limits_of(tenant.name()).is_some() {
+        let is_declared = quotas.limits_of(tenant.name()).is_some();
+        if is_declared {
             token::warn_of_empty_tenant(&client.admin, tenant).await;
         }
         if !args.yes {
             confirm(client, tenant, &quotas).await?;
         }
-        output::note(&format!("erasing {tenant}, which takes at least 5 s"));
+        // The node refuses any other name at once.
+        if is_declared {
+            output::note(&format!("erasing {tenant}, which takes at least 5 s"));
+        }
         let erasure = erase(client, tenant).await?;
         let text = format!(
             "revoked the tokens of {tenant}, and deleted {}",
