@@ -19,7 +19,7 @@ use crate::topic::{default_layer, defaults, rules_json};
 use crate::{connection, output, quota};
 
 pub fn run(args: &Backup) -> Result<(), Failure> {
-    let pattern = args.pattern.as_deref().map(str::parse::<TopicPattern>);
+    let pattern = args.pattern.as_deref().map(crate::pattern::parse);
     let pattern = or_usage_error("PATTERN", pattern.transpose())?;
     connection::run_admin(&args.connection, async |machine, admin| {
         let client = scan::client(machine, admin);

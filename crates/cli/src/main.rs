@@ -31,6 +31,7 @@ mod node;
 mod outbox;
 mod output;
 mod paint;
+mod pattern;
 mod port;
 mod progress;
 mod publish;

@@ -139,7 +139,7 @@ pub fn name(raw: &str) -> Result<TopicName, Failure> {
 }
 
 pub fn pattern(raw: &str) -> Result<TopicPattern, Failure> {
-    or_usage_error(&format!("PATTERN `{raw}`"), raw.parse())
+    or_usage_error(&format!("PATTERN `{raw}`"), crate::pattern::parse(raw))
 }
 
 /// Calls `visit` with each topic that matches the pattern, in the order of their names.

@@ -4,6 +4,7 @@ use clap::{Args as Group, Subcommand};
 use fanfare_core::quota::{QuotaLimit, TenantPattern};
 
 use super::CommonArgs;
+use crate::pattern::parse_tenants;
 
 /// Declare tenants, and limit what each of them may use.
 #[derive(Debug, Subcommand)]
@@ -22,6 +23,7 @@ length.
 Only the limits that you name change, and no message is dropped.")]
     Set {
         /// One or more names or `*`, and then `>`, in quotes.
+        #[arg(value_parser = parse_tenants)]
         pattern: TenantPattern,
         /// Maximum retained size of a tenant's durable topics, from 64KiB, or `off`.
         #[arg(long, value_name = "SIZE", value_parser = size_limit)]
@@ -56,6 +58,7 @@ Examples:
   fanfare quota delete 't.big.>'")]
     Delete {
         /// The pattern, as `fanfare quota list` shows it.
+        #[arg(value_parser = parse_tenants)]
         pattern: TenantPattern,
         #[command(flatten)]
         common: CommonArgs,
@@ -73,7 +76,7 @@ Examples:
 It counts durable topics, and works without quotas.")]
 pub struct Usage {
     /// One or more names or `*`, and then `>`, in quotes. Each matching prefix is a tenant.
-    #[arg(default_value = "*.>")]
+    #[arg(default_value = "*.>", value_parser = parse_tenants)]
     pub pattern: TenantPattern,
     #[command(flatten)]
     pub common: CommonArgs,
