@@ -135,12 +135,12 @@ fn remark(pool: Pool, prefixes: &[Option<String>]) -> String {
         Pool::Disk => format!(
             "in {shards} of its shards, messages{under} have filled the share of `history.disk`, \
              and caused a trim within the last hour. If that is a flood, find its publisher with \
-             `fanfare clients`"
+             `fanfare clients --sort bytes`"
         ),
         Pool::Ephemeral => format!(
             "in {shards} of its shards, ephemeral messages{under} have filled the share of \
              `history.budget`, and caused a trim within the last hour. If that is a flood, find its \
-             publisher with `fanfare clients`"
+             publisher with `fanfare clients --sort bytes`"
         ),
         Pool::Protected => format!(
             "in {shards} of its shards, topics and what `retain_last` keeps{under} exceed the share \
@@ -161,13 +161,13 @@ fn remark(pool: Pool, prefixes: &[Option<String>]) -> String {
         Pool::ActiveTopics => format!(
             "in {shards} of its shards, topics that are ephemeral or have subscribers{under} have \
              reached their limit. Such a shard does not serve further ones, those of the fullest \
-             prefix first. Lower the `retain_age` of ephemeral topics, or find the client with \
-             `fanfare clients`"
+             prefix first. Lower the `retain_age` of ephemeral topics, or find a publisher with \
+             `fanfare clients` and a subscriber with `fanfare clients --sort sessions`"
         ),
         Pool::AbsentTopics => format!(
             "in {shards} of its shards, subscriptions to topics that do not exist{under} have \
              reached their limit. Further ones get no messages, those of the fullest prefix first. \
-             Find the subscriber with `fanfare clients`"
+             Find the subscriber with `fanfare clients --sort sessions`"
         ),
         Pool::EphemeralTopics => format!(
             "ephemeral topics{under} take much of its memory, which is nearly full. It refuses further ones with \
@@ -177,36 +177,37 @@ fn remark(pool: Pool, prefixes: &[Option<String>]) -> String {
         Pool::Attachments => format!(
             "the topics that one node follows here{under} have reached their limit. Further ones \
              get no messages, those of the fullest prefix first. Find the subscriber with `fanfare \
-             clients`, or spread the subscribers over more nodes"
+             clients --sort sessions`, or spread the subscribers over more nodes"
         ),
         Pool::Joins => format!(
             "the members that are connected to it{under} fill `presence.bytes`. It refuses further \
              joins with `overloaded`, those of the fullest prefix first. Raise it, or find the \
-             client with `fanfare clients`"
+             client with `fanfare clients --sort sessions`"
         ),
         Pool::Members => format!(
             "the members of the shards that it leads{under} fill `presence.bytes`. It omits further \
              ones from lists, those of the fullest prefix first. Raise it, or find the client with \
-             `fanfare clients`"
+             `fanfare clients --sort sessions`"
         ),
         Pool::MemberLists => format!(
             "the member lists of the shards that it leads{under} fill `presence.bytes`. It refuses \
              further ones with `overloaded`, those of the fullest prefix first. Raise it, or find \
-             the subscriber with `fanfare clients`"
+             the subscriber with `fanfare clients --sort sessions`"
         ),
         Pool::Patterns => format!(
             "the patterns of its subscribers{under} have reached `edge.max_patterns`. It refuses \
              further ones with `overloaded`, those of the fullest prefix first. Raise it, or find \
-             the subscriber with `fanfare clients`"
+             the subscriber with `fanfare clients --sort sessions`"
         ),
         Pool::UserPatterns => format!(
             "one user has started so many patterns{under} that it is refused further ones with \
-             `rate_limited`. Find it with `fanfare clients`, or raise `edge.max_patterns`"
+             `rate_limited`. Find it with `fanfare clients --by subject --sort sessions`, or raise \
+             `edge.max_patterns`"
         ),
         Pool::UserDevices => format!(
             "users keep registering more push devices{under} than one user may have, so their \
-             oldest are removed or the new ones refused. Find them with `fanfare push devices`, and \
-             limit their rate with `edge.per_subject.publishes`"
+             oldest are removed or the new ones refused. Find them with `fanfare push devices \
+             --topic '>'`, and limit their rate with `edge.per_subject.publishes`"
         ),
     }
 }

@@ -87,3 +87,25 @@ fn the_pools_of_the_node_are_reported_beside_each_other_and_those_of_shards() {
     update(usage(Pool::Members, 99, "t.rooms"));
     assert!(!report(&metrics, 0, &[]).contains("`t.rooms`"));
 }
+
+#[test]
+fn a_remark_sorts_the_clients_by_what_fills_its_pool() {
+    for (pool, flags) in [
+        (Pool::Disk, "--sort bytes"),
+        (Pool::Ephemeral, "--sort bytes"),
+        (Pool::ActiveTopics, "--sort sessions"),
+        (Pool::AbsentTopics, "--sort sessions"),
+        (Pool::Attachments, "--sort sessions"),
+        (Pool::Joins, "--sort sessions"),
+        (Pool::Members, "--sort sessions"),
+        (Pool::MemberLists, "--sort sessions"),
+        (Pool::Patterns, "--sort sessions"),
+        (Pool::UserPatterns, "--by subject --sort sessions"),
+    ] {
+        let text = remark(pool, &[None]);
+        let command = format!("`fanfare clients {flags}`");
+        assert!(text.contains(&command), "{text}");
+    }
+    let devices = remark(Pool::UserDevices, &[None]);
+    assert!(devices.contains("push devices --topic '>'`"), "{devices}");
+}
