@@ -50,6 +50,8 @@ pub(super) async fn leave(cluster: &mut Cluster) -> Result<()> {
 
 /// Erases a node's data. The node must refuse to start on the empty disk.
 pub(super) async fn wipe(cluster: &mut Cluster, at: usize) -> Result<()> {
+    // A replica that an earlier fault has destroyed must be rebuilt first, or its shard loses two.
+    cluster.until_healthy(COMMAND_LIMIT).await?;
     life::kill(cluster, &[at]).await?;
     let node = &cluster.nodes[at];
     node.disk.empty().await?;

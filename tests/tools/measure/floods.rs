@@ -105,6 +105,7 @@ async fn run(plan: &FloodsPlan, flood: Flood) -> Result<String> {
     // The first round leaves history that is older than all of the flood.
     try_join_all(tenants.iter_mut().map(Quiet::round)).await?;
 
+    let before = status::until_stable(&cluster, TIMEOUT).await?;
     let (noisy, counts) = (client("noisy", 0)?, Arc::new(Counts::default()));
     let mut senders = JoinSet::new();
     for node in cluster.nodes.iter().cycle().take(plan.connections) {
@@ -117,13 +118,20 @@ async fn run(plan: &FloodsPlan, flood: Flood) -> Result<String> {
     let last_status = fanfare(&cluster.nodes[0], "cluster status").await;
     let last_status = last_status.unwrap_or_default();
     let memory = cluster.resident()?.into_iter().max().unwrap_or(0);
-    let verified = try_join_all(tenants.iter_mut().map(Quiet::verify)).await?;
+    let verified = try_join_all(tenants.iter_mut().map(Quiet::verify)).await;
     senders.shutdown().await;
+    // A new leader loses the ephemeral messages, so it explains a failure.
+    let after = status::until_stable(&cluster, TIMEOUT).await?;
+    let elections = format!(
+        "{} shards had an election",
+        after.reelected_since(&before).len()
+    );
+    let verified = verified.context(elections.clone())?;
 
     let slowest = tenants.iter().map(|tenant| tenant.slowest).max();
     let figures = format!(
         "the flood had {} accepted and {} refused; the others read all their {} messages, repeated {} \
-         requests, and waited at most {:.1?}; at most {:.0} MiB on a node in the end",
+         requests, and waited at most {:.1?}; at most {:.0} MiB on a node in the end; {elections}",
         counts.accepted.load(Ordering::Relaxed),
         counts.refused.load(Ordering::Relaxed),
         verified.iter().sum::<usize>(),
