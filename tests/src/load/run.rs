@@ -5,7 +5,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use fanfare_checker::Trouble;
 use fanfare_workload::save;
-use tokio::time::Instant;
 
 use super::clients::ENDLESS;
 use super::operate::Operator;
@@ -18,9 +17,6 @@ use super::{print_progress, status};
 use crate::process::{Process, Processes};
 use crate::wait;
 use crate::wire::session::Node;
-
-/// A cluster begins to balance its leaders after 30 s without changes, so it is done after this.
-const BALANCED_AFTER: Duration = Duration::from_secs(35);
 
 /// Runs the plan on a new cluster and checks the result. Progress goes to stderr.
 pub async fn run(plan: &Plan) -> Result<Outcome> {
@@ -40,7 +36,12 @@ pub async fn run_on(
     let mut edges = cluster.start_edges(plan.edges).await?;
     if plan.balanced {
         let limit = Duration::from_secs(plan.patience);
-        wait::within("balanced leaders", limit, until_balanced(&cluster, limit)).await??;
+        wait::within(
+            "balanced leaders",
+            limit,
+            status::until_balanced(&cluster, limit),
+        )
+        .await??;
     }
     let serving = if edges.is_empty() {
         &cluster.nodes
@@ -73,23 +74,6 @@ pub async fn run_on(
         )?;
     }
     Ok(outcome)
-}
-
-/// Waits until no shard has changed its leader for [`BALANCED_AFTER`].
-async fn until_balanced(cluster: &Processes, limit: Duration) -> Result<()> {
-    print_progress("waiting for the cluster to balance its leaders");
-    let stable = || status::until_stable(cluster, limit);
-    let (mut before, mut since) = (stable().await?, Instant::now());
-    let mut tick = tokio::time::interval(Duration::from_secs(1));
-    while tick.tick().await < since + BALANCED_AFTER {
-        let now = stable().await?;
-        let shards = now.reelected_since(&before);
-        if !shards.is_empty() {
-            print_progress(format!("new leaders in shards {shards:?}"));
-            (before, since) = (now, Instant::now());
-        }
-    }
-    Ok(())
 }
 
 /// Removes the time limit from a plan whose operations determine when it ends.

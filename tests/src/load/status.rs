@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use tokio::time::Instant;
 
+use super::print_progress;
 use crate::process::Processes;
 use crate::wait;
 use crate::wire::grpc::{self, pb};
@@ -14,6 +16,8 @@ const MAX_LAG: u64 = 500;
 /// Replicas per shard, if there are enough nodes.
 const REPLICAS: usize = 3;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// A cluster begins to balance its leaders after 30 s without changes, so it is done after this.
+const BALANCED_AFTER: Duration = Duration::from_secs(35);
 
 /// A combined view that has, for each shard, the leader of the highest term that any node knows.
 #[derive(Clone, Debug)]
@@ -51,6 +55,23 @@ pub async fn until<T>(
 pub async fn until_stable(cluster: &Processes, limit: Duration) -> Result<ClusterStatus> {
     let check = |status: &ClusterStatus| status.ensure_stable().map(|()| status.clone());
     until("a stable cluster", limit, &endpoints(cluster), check).await
+}
+
+/// Waits until no shard has changed its leader for [`BALANCED_AFTER`].
+pub async fn until_balanced(cluster: &Processes, limit: Duration) -> Result<ClusterStatus> {
+    print_progress("waiting for the cluster to balance its leaders");
+    let stable = || until_stable(cluster, limit);
+    let (mut before, mut since) = (stable().await?, Instant::now());
+    let mut tick = tokio::time::interval(Duration::from_secs(1));
+    while tick.tick().await < since + BALANCED_AFTER {
+        let now = stable().await?;
+        let shards = now.reelected_since(&before);
+        if !shards.is_empty() {
+            print_progress(format!("new leaders in shards {shards:?}"));
+            (before, since) = (now, Instant::now());
+        }
+    }
+    Ok(before)
 }
 
 impl ClusterStatus {

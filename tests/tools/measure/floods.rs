@@ -102,10 +102,11 @@ async fn run(plan: &FloodsPlan, flood: Flood) -> Result<String> {
     };
     let tenants = (0..QUIET_TENANTS).map(|n| client(&format!("quiet{n}"), n).map(Quiet::new));
     let mut tenants = tenants.collect::<Result<Vec<_>>>()?;
+    // Balancing moves the leaders, which would lose the ephemeral messages.
+    let before = status::until_balanced(&cluster, TIMEOUT).await?;
     // The first round leaves history that is older than all of the flood.
     try_join_all(tenants.iter_mut().map(Quiet::round)).await?;
 
-    let before = status::until_stable(&cluster, TIMEOUT).await?;
     let (noisy, counts) = (client("noisy", 0)?, Arc::new(Counts::default()));
     let mut senders = JoinSet::new();
     for node in cluster.nodes.iter().cycle().take(plan.connections) {
