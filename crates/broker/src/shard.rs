@@ -189,6 +189,8 @@ impl State {
         }
         let view = self.lead.deps.view();
         self.drafts.want_rules(&view.rules);
+        let bytes = self.lead.replica.archive.tables().bytes();
+        self.lead.pools.lock().overrun.set_bytes(bytes);
         let mut conditions = None;
         for work in works {
             if self.handover.is_under_way() && !work.ticket.must_reroute() {

@@ -73,6 +73,12 @@ pub(super) async fn enforce(
         let (tenants, protected) = (pools.tenants().clone(), &pools.protected);
         (tenants, protected.wants_count(), protected.admitted())
     });
+    let is_overrun = lead.is_some_and(|lead| {
+        let (bytes, buffer) = (bytes(), shared.storage.buffer_limit());
+        let overrun = &mut lead.pools.lock().overrun;
+        overrun.begin_round(share, bytes, buffer);
+        overrun.excess() > 0
+    });
     // Injected bug: after a restart, a node trims as if the topics had no prefixes.
     let has_restarted = || {
         let (view, node) = (shared.deps.view(), shared.deps.node);
@@ -86,7 +92,7 @@ pub(super) async fn enforce(
     };
     if bytes() > share || wants_count {
         let (until, limit) = schedule.pause;
-        if began < until && bytes() <= limit {
+        if began < until && bytes() <= limit && !is_overrun {
             return Ok(());
         }
         reclaim(local, share).await?;
@@ -117,7 +123,13 @@ pub(super) async fn enforce(
         schedule.recounts = 0;
         if let Some(lead) = lead {
             lead.set_history_full(plan == Plan::Full);
+            let kept = if plan == Plan::Full {
+                bytes()
+            } else {
+                counted.contents.capacity
+            };
             let mut pools = lead.pools.lock();
+            pools.overrun.set_kept(kept);
             pools.protected.record_count(&counted.contents, admitted);
         }
         busy = shared.deps.now().saturating_sub(began);

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::overrun::Overrun;
 use super::protected::Protected;
 use super::refusals;
 use crate::fair::{Crowded, Fill, Pool, Reserve, Tenants, Usage};
@@ -40,6 +41,7 @@ pub struct Bytes {
 #[derive(Debug, Default)]
 pub struct Pools {
     pub protected: Protected,
+    pub overrun: Overrun,
     tenants: Tenants,
     topics: Reserve,
     keys: Reserve,
@@ -54,6 +56,7 @@ impl Pools {
     }
 
     pub fn set_tenants(&mut self, tenants: Tenants) {
+        self.overrun.set_tenants(tenants.clone());
         self.tenants = tenants;
         self.protected.invalidate();
         self.topics.invalidate();
@@ -81,6 +84,9 @@ impl Pools {
     }
 
     fn take_room(&mut self, draft: &Draft, ahead: Ahead, shard: &Shard) -> Result<(), Refusal> {
+        if !self.overrun.admit(&draft.topic, draft.cost()) {
+            return Err(refusals::trims_behind());
+        }
         let adds_key = draft.key.is_some() && draft.outbox_row().is_none();
         let (topic, topics, mut keys) = (&draft.topic, shard.topic_fill(), shard.key_fill());
         keys.used += ahead.drafts;

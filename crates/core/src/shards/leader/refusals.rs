@@ -73,6 +73,13 @@ pub fn buffers_full() -> Refusal {
     Refusal::for_publish(Code::Overloaded, detail).retry_after(100)
 }
 
+/// The shard's files have reached their ceiling above its share.
+pub(super) fn trims_behind() -> Refusal {
+    let detail =
+        "messages arrive faster than the topic's shard is trimmed to its share of `history.disk`";
+    Refusal::for_publish(Code::Overloaded, detail).retry_after(1_000)
+}
+
 /// The topic's row could not be read in time.
 pub fn row_unreadable() -> Refusal {
     let detail = "the topic's leader could not read the topic from its disk";

@@ -1,0 +1,77 @@
+//! Slows down durable messages that arrive faster than the disk budget frees space.
+//!
+//! A round of the budget takes time in proportion to the files. Without a ceiling, each round would
+//! find more than the last, until the disk is full for everybody.
+
+use crate::fair::{Tenants, Traffic};
+use crate::name::TopicName;
+
+#[cfg(test)]
+mod tests;
+
+/// The files may grow by 1/N of the share while they are trimmed, and at least by the next amount.
+const ALLOWANCE_DIVISOR: u64 = 4;
+const MIN_ALLOWANCE: u64 = 64 << 20;
+
+/// The size of a shard's files, and the ceiling at which its leader stops adding to them.
+#[derive(Debug, Default)]
+pub struct Overrun {
+    share: Option<u64>,
+    bytes: u64,
+    allowance: u64,
+    /// The smallest size under this share. A lowered share must not stop a shard until it is trimmed.
+    smallest: u64,
+    /// What no trim will free, as of the last count.
+    kept: u64,
+    traffic: Traffic,
+}
+
+impl Overrun {
+    /// Takes the state at the start of a round. One flush adds up to about `buffer` bytes at once.
+    pub fn begin_round(&mut self, share: u64, bytes: u64, buffer: u64) {
+        if self.share.replace(share) != Some(share) {
+            (self.smallest, self.kept) = (bytes, 0);
+        }
+        self.allowance = (share / ALLOWANCE_DIVISOR)
+            .max(buffer.saturating_mul(2))
+            .max(MIN_ALLOWANCE);
+        (self.bytes, self.smallest) = (bytes, self.smallest.min(bytes));
+    }
+
+    pub fn set_bytes(&mut self, bytes: u64) {
+        self.bytes = bytes;
+    }
+
+    /// Records the size below which the budget will not trim.
+    pub fn set_kept(&mut self, kept: u64) {
+        self.kept = kept;
+    }
+
+    pub(super) fn set_tenants(&mut self, tenants: Tenants) {
+        self.traffic.set_tenants(tenants);
+    }
+
+    /// Returns the size to which the budget is expected to return the files.
+    fn target(&self) -> u64 {
+        let share = self.share.unwrap_or(u64::MAX);
+        share.max(self.smallest).max(self.kept)
+    }
+
+    /// Returns the bytes above the ceiling. While there are any, messages are refused.
+    pub fn excess(&self) -> u64 {
+        let ceiling = self.target().saturating_add(self.allowance);
+        self.bytes.saturating_sub(ceiling)
+    }
+
+    /// Decides whether a message may be stored. The neighbours of a flood may exceed the ceiling.
+    pub(super) fn admit(&mut self, topic: &TopicName, cost: u64) -> bool {
+        if self.bytes <= self.target() {
+            return true;
+        }
+        self.traffic.note(topic, cost);
+        // What the flood has in write buffers still reaches the files, so each eighth of the
+        // reserve is a whole allowance.
+        let (excess, scale) = (self.excess(), self.allowance.saturating_mul(8));
+        excess == 0 || excess <= self.traffic.headroom(topic, scale)
+    }
+}
