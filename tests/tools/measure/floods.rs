@@ -18,6 +18,7 @@ use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::ValueEnum as _;
+use fanfare_tests::files;
 use fanfare_tests::load::status;
 use fanfare_tests::operator::run_with_timeout;
 use fanfare_tests::process::{Process, Processes, binary};
@@ -41,6 +42,9 @@ const SMALL: [(&str, &str); 4] = [
     ("FANFARE_PRESENCE__BYTES", "16MiB"),
     ("FANFARE_EDGE__MAX_PATTERNS", "1024"),
 ];
+
+/// History files may exceed the `history.disk` above while they are trimmed, but never by this much.
+const MAX_HISTORY_BYTES: u64 = 1 << 30;
 
 /// The arguments of `fanfare topic set`. They are the same for all tenants.
 const RULES: [&str; 5] = [
@@ -119,6 +123,14 @@ async fn run(plan: &FloodsPlan, flood: Flood) -> Result<String> {
     let last_status = fanfare(&cluster.nodes[0], "cluster status").await;
     let last_status = last_status.unwrap_or_default();
     let memory = cluster.resident()?.into_iter().max().unwrap_or(0);
+    for node in &cluster.nodes {
+        let bytes = files::size(&files::with_extensions(&node.data(), &["msgs", "rows"])?)?;
+        ensure!(
+            bytes <= MAX_HISTORY_BYTES,
+            "a node has {:.0} MiB of history files",
+            mib(bytes)
+        );
+    }
     let verified = try_join_all(tenants.iter_mut().map(Quiet::verify)).await;
     senders.shutdown().await;
     // A new leader loses the ephemeral messages, so it explains a failure.
