@@ -189,7 +189,10 @@ impl DirLock {
 
     /// Releases the lock for all clones.
     pub fn release(&self) {
-        drop(self.0.lock().take());
+        if let Some(file) = self.0.lock().take() {
+            // Closing alone keeps the lock while a process that is being spawned has a copy of the file.
+            file.unlock().ok();
+        }
     }
 }
 
