@@ -123,7 +123,10 @@ pub(super) async fn enforce(
         schedule.recounts = 0;
         if let Some(lead) = lead {
             lead.set_history_full(plan == Plan::Full);
-            let kept = if plan == Plan::Full {
+            // A damaged file cannot be rewritten, so nobody knows how small the files can become.
+            let kept = if !local.replica.archive.damaged_messages().is_empty() {
+                u64::MAX
+            } else if plan == Plan::Full {
                 bytes()
             } else {
                 counted.contents.capacity

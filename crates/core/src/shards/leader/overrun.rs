@@ -9,7 +9,7 @@ use crate::name::TopicName;
 #[cfg(test)]
 mod tests;
 
-/// The files may grow by 1/N of the share while they are trimmed, and at least by the next amount.
+/// The files may grow by 1/N of their target while they are trimmed, and at least by the next amount.
 const ALLOWANCE_DIVISOR: u64 = 4;
 const MIN_ALLOWANCE: u64 = 64 << 20;
 
@@ -18,8 +18,8 @@ const MIN_ALLOWANCE: u64 = 64 << 20;
 pub struct Overrun {
     share: Option<u64>,
     bytes: u64,
-    allowance: u64,
-    /// The smallest size under this share. A lowered share must not stop a shard until it is trimmed.
+    min_allowance: u64,
+    /// The smallest size since the share last fell. A lowered share must not stop a shard until it is trimmed.
     smallest: u64,
     /// What no trim will free, as of the last count.
     kept: u64,
@@ -29,13 +29,16 @@ pub struct Overrun {
 impl Overrun {
     /// Takes the state at the start of a round. One flush adds up to about `buffer` bytes at once.
     pub fn begin_round(&mut self, share: u64, bytes: u64, buffer: u64) {
-        if self.share.replace(share) != Some(share) {
+        if self.share.replace(share).is_none_or(|old| share < old) {
             (self.smallest, self.kept) = (bytes, 0);
         }
-        self.allowance = (share / ALLOWANCE_DIVISOR)
-            .max(buffer.saturating_mul(2))
-            .max(MIN_ALLOWANCE);
+        self.min_allowance = buffer.saturating_mul(2).max(MIN_ALLOWANCE);
         (self.bytes, self.smallest) = (bytes, self.smallest.min(bytes));
+    }
+
+    /// Applies a higher share at once, because the next round may be minutes away.
+    pub(super) fn raise_share(&mut self, share: u64) {
+        self.share = self.share.map(|old| old.max(share));
     }
 
     pub fn set_bytes(&mut self, bytes: u64) {
@@ -57,9 +60,13 @@ impl Overrun {
         share.max(self.smallest).max(self.kept)
     }
 
+    fn allowance(&self) -> u64 {
+        (self.target() / ALLOWANCE_DIVISOR).max(self.min_allowance)
+    }
+
     /// Returns the bytes above the ceiling. While there are any, messages are refused.
     pub fn excess(&self) -> u64 {
-        let ceiling = self.target().saturating_add(self.allowance);
+        let ceiling = self.target().saturating_add(self.allowance());
         self.bytes.saturating_sub(ceiling)
     }
 
@@ -68,10 +75,15 @@ impl Overrun {
         if self.bytes <= self.target() {
             return true;
         }
-        self.traffic.note(topic, cost);
+        let excess = self.excess();
+        if excess == 0 {
+            // The sample ends at the ceiling, so it still shows a flood that has backed off.
+            self.traffic.note(topic, cost);
+            return true;
+        }
         // What the flood has in write buffers still reaches the files, so each eighth of the
         // reserve is a whole allowance.
-        let (excess, scale) = (self.excess(), self.allowance.saturating_mul(8));
-        excess == 0 || excess <= self.traffic.headroom(topic, scale)
+        let scale = self.allowance().saturating_mul(8);
+        excess <= self.traffic.headroom(topic, scale)
     }
 }

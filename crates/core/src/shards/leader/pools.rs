@@ -65,6 +65,7 @@ impl Pools {
 
     pub fn set_shares(&mut self, shares: Bytes) {
         self.protected.set_share(shares.disk);
+        self.overrun.raise_share(shares.disk);
         self.ephemeral_share = Some(shares.ephemeral);
     }
 

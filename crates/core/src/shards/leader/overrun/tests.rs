@@ -21,7 +21,9 @@ fn a_flood_stops_at_the_ceiling_before_its_neighbours_and_continues_after_the_tr
         assert!(admits(&mut overrun, bytes, &format!("t.noisy.{bytes}")));
     }
     assert!(!admits(&mut overrun, 1_251, "t.noisy.1"));
-    assert!(admits(&mut overrun, 1_500, "t.quiet.chat"));
+    for _ in 0..200 {
+        assert!(admits(&mut overrun, 1_500, "t.quiet.chat"));
+    }
     assert!(!admits(&mut overrun, 1_501, "t.quiet.chat"));
     // A round that begins late does not raise the ceiling.
     overrun.begin_round(1_000 * MIB, 1_400 * MIB, MIB);
@@ -33,10 +35,12 @@ fn a_flood_stops_at_the_ceiling_before_its_neighbours_and_continues_after_the_tr
 fn after_a_lowered_share_the_ceiling_follows_the_files_down() {
     let mut overrun = with(10_000, 9_000);
     overrun.begin_round(1_000 * MIB, 9_000 * MIB, MIB);
-    assert!(admits(&mut overrun, 9_250, "news"));
-    assert!(!admits(&mut overrun, 9_251, "news"));
+    assert!(admits(&mut overrun, 11_250, "news"));
+    assert!(!admits(&mut overrun, 11_251, "news"));
     overrun.begin_round(1_000 * MIB, 900 * MIB, MIB);
     assert!(!admits(&mut overrun, 1_251, "news"));
+    overrun.raise_share(2_000 * MIB);
+    assert!(admits(&mut overrun, 2_500, "news"));
 }
 
 #[test]
