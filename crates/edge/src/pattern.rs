@@ -301,8 +301,8 @@ impl PatternRelays {
         lease.apply_deletions();
         let view = deps.view.borrow().clone();
         let shards = view.shards.len();
-        let place = place.unwrap_or_else(|| PatternPlace::new(view.cluster, &heads));
-        let origin = PatternPlace::new(view.cluster, &vec![ShardPlace::default(); shards]);
+        let place = place.unwrap_or_else(|| PatternPlace::new(view.lineage(), &heads));
+        let origin = PatternPlace::new(view.lineage(), &vec![ShardPlace::default(); shards]);
         let turn = deps.rng.below(shards as u64) as usize;
         let mut reader = Reader::new(
             pattern.clone(),

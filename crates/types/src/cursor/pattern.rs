@@ -80,16 +80,16 @@ impl Mark {
 /// How far a subscriber has read a pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PatternPlace {
-    /// A checksum of the cluster's id, because the indexes of another cluster would look valid.
+    /// A checksum of the cluster's lineage, because the indexes of other logs would look valid.
     cluster: u32,
     pub marks: Vec<Mark>,
 }
 
 impl PatternPlace {
     /// Creates a place from that of each shard.
-    pub fn new(cluster: ClusterId, shards: &[ShardPlace]) -> Self {
+    pub fn new(lineage: ClusterId, shards: &[ShardPlace]) -> Self {
         Self {
-            cluster: crc32c::crc32c(&cluster.0.to_be_bytes()),
+            cluster: crc32c::crc32c(&lineage.0.to_be_bytes()),
             marks: shards.iter().map(|place| Mark::new(*place, None)).collect(),
         }
     }

@@ -40,6 +40,8 @@ pub struct View {
     /// Increases with every change. It is 0 before the bootstrap.
     pub version: u64,
     pub cluster: ClusterId,
+    /// The value of [`Self::lineage`], if it differs from `cluster`.
+    pub lineage: Option<ClusterId>,
     /// The feature level, which every binary in the cluster supports.
     pub level: u32,
     pub nodes: BTreeMap<NodeId, Node>,
@@ -133,6 +135,7 @@ impl View {
         Self {
             version: 0,
             cluster: ClusterId(0),
+            lineage: None,
             level: 0,
             nodes: BTreeMap::new(),
             departing: BTreeMap::new(),
@@ -153,6 +156,12 @@ impl View {
     /// Returns true once the bootstrap is applied.
     pub fn is_bootstrapped(&self) -> bool {
         self.version > 0
+    }
+
+    /// Returns the ID of the cluster that began the shards' logs. A restored cluster has a new ID,
+    /// but continues the logs of its snapshot, and so inherits this one.
+    pub fn lineage(&self) -> ClusterId {
+        self.lineage.unwrap_or(self.cluster)
     }
 
     /// Iterates in ID order over the nodes that have not been removed, including those that are

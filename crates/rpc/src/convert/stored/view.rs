@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fanfare_core::id::{NodeId, ShardId};
+use bytes::Bytes;
+use fanfare_core::id::{ClusterId, NodeId, ShardId};
 use fanfare_core::quota::{Quota, QuotaTable};
 use fanfare_core::view::{
     Addresses, Node, NodeState, Repaired, Replica, ShardRow, StoreState, View,
@@ -16,7 +17,7 @@ use crate::pb::stored as pb;
 wire! {
     View = pb::View {
         version, nodes, cluster, level, departing, missed, given_up, meta, shards, rules in Required, credentials, payload_limit,
-        next_node, next_replica, hooks, quotas
+        next_node, next_replica, hooks, quotas, lineage
     }
     (NodeId, Option<NodeId>) as (node, successor) = pb::Departing { node, successor }
     (ShardId, Vec<Replica>) as (shard, replicas) = pb::GivenUp { shard, replicas }
@@ -35,6 +36,18 @@ wire_names! {
 }
 
 wire_inner! { default: Addresses = pb::Addresses }
+
+impl Wire<Bytes> for Option<ClusterId> {
+    fn to_wire(&self) -> Bytes {
+        self.map_or_else(Bytes::new, |id| id.to_wire())
+    }
+
+    fn from_wire(raw: Bytes) -> Result<Self, Malformed> {
+        (!raw.is_empty())
+            .then(|| ClusterId::from_wire(raw))
+            .transpose()
+    }
+}
 
 impl Wire<Vec<pb::Node>> for BTreeMap<NodeId, Node> {
     fn to_wire(&self) -> Vec<pb::Node> {

@@ -279,6 +279,7 @@ pub(crate) fn view() -> impl Strategy<Value = View> {
     made!(View {
         version: number(),
         cluster: id(ClusterId),
+        lineage: option::of(id(ClusterId)),
         level: any::<u32>(),
         nodes: nodes.prop_map(|nodes| nodes
             .into_iter()
