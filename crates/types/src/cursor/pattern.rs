@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{BadCursor, Cursor, ShardPlace, put_leb128, take, take_leb128};
 use crate::id::ClusterId;
 use crate::name::TopicPattern;
-use crate::position::Position;
+use crate::position::{Offset, Position};
 
 /// The entry, topic hash and position of an item, which order the matches of a shard.
 pub type ItemKey = (u64, u64, Position);
@@ -26,7 +26,27 @@ impl Mark {
     }
 
     pub fn has_passed(&self, key: ItemKey) -> bool {
-        key.0 <= self.place.index || self.inside.is_some_and(|inside| key <= inside)
+        let (entry, topic, at) = key;
+        let is_inside = self.inside.is_some_and(|inside| {
+            // A repair changes the epoch of a topic's messages. Only a topic's end has no offset.
+            let (last, is_same_topic) = (inside.2, (entry, topic) == (inside.0, inside.1));
+            if is_same_topic && at.offset.min(last.offset) > Offset(0) {
+                at.offset <= last.offset
+            } else {
+                key <= inside
+            }
+        });
+        entry <= self.place.index || is_inside
+    }
+
+    /// Returns this mark in the log of a repair, in which the reader continues after `place`.
+    ///
+    /// The items of a lost entry do not come back. If its index is that of the next entry, that is
+    /// the repair, which has none.
+    #[must_use]
+    pub fn after_repair(self, place: ShardPlace) -> Self {
+        let is_next = |(entry, ..): &ItemKey| *entry == place.index.saturating_add(1);
+        Self::new(place, self.inside.filter(is_next))
     }
 
     /// Appends the index, whose lowest bit says whether the rarely used fields follow.

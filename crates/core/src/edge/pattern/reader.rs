@@ -42,6 +42,8 @@ struct ShardState {
     failed: bool,
     /// The last pattern gap, and the shard's head when it was sent, if no match has followed.
     reported: Option<(GapReason, u64)>,
+    /// Where the reader continues in the log of a repair, once the client has received the gap.
+    after_repair: Option<Mark>,
 }
 
 /// The state of one subscription, apart from its place, which is in the session's cursor.
@@ -113,9 +115,54 @@ impl<T: From<Matched>> Reader<T> {
         followed: &FollowedPatterns<T>,
         mut sink: impl FnMut(&mut Cursor, Output<&T>) -> bool,
     ) -> bool {
-        self.check_origin(cursor, &mut sink)
-            && self.drain_page(cursor, followed, &mut sink)
-            && self.drain_tail(cursor, followed, &mut sink)
+        if !self.check_origin(cursor, &mut sink) || !self.drain_page(cursor, followed, &mut sink) {
+            return false;
+        }
+        if self.has_unreported_repair() {
+            // A restore repairs all shards, but the client needs to reload only once.
+            let is_pending = |(shard, mark): (usize, Mark)| self.awaits_seam(shard, mark, followed);
+            if self.behind(cursor, followed).any(is_pending) {
+                return true;
+            }
+            if !self.report_repairs(cursor, &mut sink) {
+                return false;
+            }
+        }
+        self.drain_tail(cursor, followed, &mut sink)
+    }
+
+    fn has_unreported_repair(&self) -> bool {
+        self.shards.iter().any(|state| state.after_repair.is_some())
+    }
+
+    /// Returns true if a shard was repaired after `mark`, and can be asked where its log continues.
+    fn awaits_seam(&self, shard: usize, mark: Mark, followed: &FollowedPatterns<T>) -> bool {
+        !self.shards[shard].failed && mark.place.repaired < self.head(shard, followed).repaired
+    }
+
+    /// Sends one gap, whose cursor is past the repairs of all shards that have reported one.
+    fn report_repairs(
+        &mut self,
+        cursor: &mut Cursor,
+        sink: &mut impl FnMut(&mut Cursor, Output<&T>) -> bool,
+    ) -> bool {
+        let mut moved = cursor.clone();
+        for (mark, state) in moved.marks_mut(&self.pattern).iter_mut().zip(&self.shards) {
+            *mark = state.after_repair.unwrap_or(*mark);
+        }
+        if !sink(&mut moved, Output::Gap(GapReason::DataLoss)) {
+            return false;
+        }
+        *cursor = moved;
+        for state in &mut self.shards {
+            state.after_repair = None;
+        }
+        true
+    }
+
+    /// Returns the place that the reader has to reach in a shard.
+    fn head(&self, shard: usize, followed: &FollowedPatterns<T>) -> ShardPlace {
+        (self.goal.as_ref()).map_or(followed.head(shard), |goal| goal[shard])
     }
 
     /// Moves the cursor past entries without matches. Every session calls this each second, so it
@@ -246,6 +293,9 @@ impl<T: From<Matched>> Reader<T> {
     }
 
     fn needs_page(&self, shard: usize, mark: &Mark, tail: &ShardTail<'_, T>) -> bool {
+        if self.shards[shard].after_repair.is_some() {
+            return false;
+        }
         let at = mark.place.order();
         let (lowest, highest) = match &self.goal {
             Some(goal) => (goal[shard], goal[shard]),
@@ -276,7 +326,7 @@ impl<T: From<Matched>> Reader<T> {
     /// Returns true if the reader needs no page.
     pub fn has_caught_up(&self, cursor: &Cursor, followed: &FollowedPatterns<T>) -> bool {
         let is_busy = self.origin.is_some() || self.reading.is_some() || self.page.is_some();
-        !is_busy && self.behind(cursor, followed).next().is_none()
+        !is_busy && !self.has_unreported_repair() && self.behind(cursor, followed).next().is_none()
     }
 
     /// Returns true if the reader needs pages, and has failed to read each of them.
@@ -319,16 +369,14 @@ impl<T: From<Matched>> Reader<T> {
             let must_wait = self.shards[*shard].failed != is_retry_due;
             (
                 must_wait,
+                !self.awaits_seam(*shard, *mark, followed),
                 !is_urgent,
                 (shard + count - self.turn % count) % count,
             )
         })?;
         (self.reading, self.turn) = (Some(shard), shard + 1);
         self.pages += 1;
-        let head = self
-            .goal
-            .as_ref()
-            .map_or(followed.head(shard), |goal| goal[shard]);
+        let head = self.head(shard, followed);
         let request = MatchRequest {
             shard: ShardId(shard as u32),
             pattern: self.pattern.clone(),
@@ -363,10 +411,14 @@ impl<T: From<Matched>> Reader<T> {
         if matches.more && (is_searching || !self.pages.is_multiple_of(PAGES_PER_TURN)) {
             self.turn = shard;
         }
-        // In these cases, the entry that the reader was in no longer exists. A damaged record is
-        // also reported as `data_loss`, but leaves the log as it is.
-        let is_reset = matches.gap == Some(GapReason::PositionAhead)
-            || matches.through.repaired != mark.place.repaired;
+        // A damaged record is also reported as `data_loss`, but leaves the log as it is.
+        let is_other_log = matches.through.repaired != mark.place.repaired;
+        if is_other_log && matches.gap == Some(GapReason::DataLoss) {
+            state.after_repair = Some(mark.after_repair(matches.through));
+            return;
+        }
+        // The entry that the reader was in does not exist then.
+        let is_reset = is_other_log || matches.gap == Some(GapReason::PositionAhead);
         let end = Mark::new(matches.through, mark.inside.filter(|_| !is_reset));
         // After a long absence every shard has a gap, but the client needs to reload only once.
         let is_new = |reason: &GapReason| {
@@ -386,7 +438,7 @@ impl<T: From<Matched>> Reader<T> {
             .chain([matches.through]);
         for (matched, next) in matches.items.into_iter().zip(places) {
             let key = matched.order();
-            if mark.inside.is_none_or(|inside| key > inside) {
+            if !mark.has_passed(key) {
                 outputs.push_back((Output::Match(matched.into()), mark_after(key, next)));
             }
         }

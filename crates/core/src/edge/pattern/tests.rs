@@ -283,33 +283,86 @@ fn a_reader_stays_with_a_shard_unless_it_fails() {
     }
 }
 
-#[test]
-fn a_data_loss_repeats_a_partly_delivered_entry_only_if_the_log_was_repaired() {
-    for (repaired, keeps_its_item) in [(0, true), (1, false)] {
-        let mut world = World::new(origin());
-        world.publish(0, 3, true);
-        world.read(1);
-        world.reconnect();
-        let World {
-            reader,
-            cursor,
-            followed,
-            ..
-        } = &mut world;
-        reader.drain(cursor, followed, |_, _| true);
-        let (request, _) = reader.next_request(cursor, followed).unwrap();
-        let through = ShardPlace {
-            repaired,
-            ..request.after
-        };
-        reader.on_page(
-            cursor,
-            Some(Matches::pattern_gap(GapReason::DataLoss, through, 2)),
-        );
-        reader.drain(cursor, followed, |_, _| true);
-        let mark = cursor.pattern(&TopicPattern::all()).unwrap().marks[0];
-        assert_eq!(mark.inside.is_some(), keeps_its_item);
+/// Moves the logs of both shards to a new number and their messages to a new epoch, as a restore
+/// does. Returns what a returning reader receives.
+fn read_after_restore(world: &mut World, failing_shard: Option<u32>) -> Vec<Output<Matched>> {
+    let restored = |index| ShardPlace {
+        repaired: 9,
+        ..place(index)
+    };
+    for one in world.logs.iter_mut().flatten() {
+        let position = Position::new(2, one.position().offset.0);
+        one.item = MatchedItem::Message(message(position, "x"));
     }
+    for (shard, log) in (0..).map(ShardId).zip(&world.logs) {
+        let run = PatternRun {
+            skipped: vec![1],
+            through: restored(log.last().map_or(0, |last| last.entry)),
+            ..run(shard, Vec::new(), 0)
+        };
+        world.followed.receive(LEADER, Followed::Run(run), NOW);
+    }
+    world.reconnect();
+    let mut received = Vec::new();
+    for _ in 0..8 {
+        let (cursor, followed) = (&mut world.cursor, &world.followed);
+        world.reader.drain(cursor, followed, |_, output| {
+            received.push(match output {
+                Output::Match(item) => Output::Match(item.clone()),
+                Output::Gap(reason) => Output::Gap(reason),
+            });
+            true
+        });
+        let Some((request, _)) = world.reader.next_request(cursor, followed) else {
+            break;
+        };
+        let mut page = world.page(&request);
+        page.through = restored(page.through.index);
+        if request.after.repaired == 0 {
+            page = Matches::pattern_gap(GapReason::DataLoss, restored(request.after.index), 2);
+        }
+        let page = Some(page).filter(|_| failing_shard != Some(request.shard.0));
+        world.reader.on_page(&world.cursor, page);
+    }
+    received
+}
+
+#[test]
+fn a_restore_gives_one_gap_for_all_shards_and_repeats_no_part_of_an_entry() {
+    let mut world = World::new(origin());
+    world.publish(0, 4, true);
+    world.read(1);
+    world.publish(1, 1, true);
+    let received = read_after_restore(&mut world, None);
+    assert_eq!(received[0], Output::Gap(GapReason::DataLoss));
+    let lacked = world.logs[0][1..].iter().chain(&world.logs[1]);
+    let lacked = Vec::from_iter(lacked.cloned().map(Output::Match));
+    assert_eq!(received[1..], lacked);
+}
+
+#[test]
+fn a_shard_that_fails_does_not_hold_back_the_gap_of_another() {
+    let mut world = World::new(origin());
+    world.publish(0, 1, true);
+    let received = read_after_restore(&mut world, Some(1));
+    let message = Output::Match(world.logs[0][0].clone());
+    assert_eq!(received, [Output::Gap(GapReason::DataLoss), message]);
+}
+
+#[test]
+fn a_damaged_record_repeats_no_part_of_an_entry() {
+    let mut world = World::new(origin());
+    world.publish(0, 3, true);
+    world.read(1);
+    world.reconnect();
+    let (reader, cursor, followed) = (&mut world.reader, &mut world.cursor, &world.followed);
+    reader.drain(cursor, followed, |_, _| true);
+    let (request, _) = reader.next_request(cursor, followed).unwrap();
+    let gap = Matches::pattern_gap(GapReason::DataLoss, request.after, 2);
+    reader.on_page(cursor, Some(gap));
+    reader.drain(cursor, followed, |_, _| true);
+    let mark = cursor.pattern(&TopicPattern::all()).unwrap().marks[0];
+    assert!(mark.inside.is_some());
 }
 
 proptest! {
