@@ -166,7 +166,9 @@ pub(crate) async fn accept_damage(local: &LocalReplica, view: &View) -> Result<u
         let why = "a file of rows is damaged, and only the checkpoint of a sound replica heals it";
         let leader = leader.ok_or_else(|| Fault::Unavailable(why.to_owned()))?;
         // The new epochs come first, so that no rebuilt head is ever served under an old one.
-        propose(&leader.lead, Command::Repair).await?;
+        let wall_ms = leader.lead.clock.wall_ms();
+        let repair = local.replica.read().next_repair(wall_ms);
+        propose(&leader.lead, repair).await?;
         let replica = Arc::clone(&local.replica);
         let salvage = move || (replica.archive).salvage_rows(&|name| replica.read().ended(name));
         let done = run_blocking(archive.storage.disk(), salvage).await;

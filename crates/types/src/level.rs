@@ -15,7 +15,7 @@
 //! | 8 | presence, and API keys that allow it |
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
-//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants |
+//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
@@ -115,3 +115,6 @@ pub const SHRINKS_BY_OFFSET: u32 = 11;
 /// From this level, the disk budget trims by prefix, and a shard has reserves above its limits of
 /// protected bytes, topics and idempotency keys (I1, I2).
 pub const FAIR_POOLS: u32 = 11;
+
+/// From this level, a repair records where its copy ended, and takes its epochs from the time (R2).
+pub const SEAMS: u32 = 11;

@@ -237,6 +237,7 @@ fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
         head,
         chain: chain_step(filed.chain, filed.offset, hash),
         continues: None,
+        seams: Vec::new(),
         used_ms: filed.stamp.time_ms.max(1),
         window: Default::default(),
         extent: Extent {
@@ -255,6 +256,7 @@ fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
 fn continued(mut row: Row, older: Option<Row>) -> Row {
     if let Some(older) = older.filter(|older| older.extent.stream == row.extent.stream) {
         (row.own, row.head.epoch, row.continues) = (older.own, older.head.epoch, older.continues);
+        row.seams = older.seams;
         row.extent.deletions = older.extent.deletions;
         row.extent.last_deletion = older.extent.last_deletion;
         // No rule may be left that would trim these messages again.

@@ -33,7 +33,8 @@ fn explain(refused: Refused) -> Refusal {
     const DETAILS: [(Code, &str); 4] = [
         (
             Code::ExpectationFailed,
-            "the topic has no such position: it is above the head, or in another epoch",
+            "the topic has no such position: it is above the head, in another epoch, or was lost \
+             in a repair",
         ),
         (
             Code::InvalidArgument,

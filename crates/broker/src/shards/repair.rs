@@ -13,7 +13,7 @@ use fanfare_consensus::{
 use fanfare_core::failures::Outage;
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::level;
-use fanfare_core::shard::{Command, Entry};
+use fanfare_core::shard::Entry;
 use fanfare_core::view::{Repaired, View};
 
 use super::{Msg, ShardsRef, State};
@@ -45,12 +45,14 @@ pub(super) async fn create_repaired_replica(
     }
     let keys = shared.deps.options.shard_keys;
     let replica = Arc::new(Replica::new(shards, keys, &shared.storage));
-    let machine = ShardMachine::new(&shared.deps.barriers, (shard, to), replica);
+    let machine = ShardMachine::new(&shared.deps.barriers, (shard, to), Arc::clone(&replica));
+    let wall_ms = shared.deps.groups.clock.wall_ms();
     // This is the new group's first entry, so that subscribers are notified of the loss.
     let repair = move |machine: &mut ShardMachine, at: LogPosition| {
+        let command = replica.read().next_repair(wall_ms);
         let entry = Entry {
             running_ms: 0,
-            command: Command::Repair,
+            command,
         };
         machine.salvage_rows()?;
         machine.apply(at, Some(&entry));

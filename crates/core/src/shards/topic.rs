@@ -8,9 +8,10 @@ use std::sync::Arc;
 use crate::budget::Rank;
 use crate::dedup::{Narrower, Window};
 use crate::history::{History, Limits};
+use crate::injected::bug;
 use crate::message::{Content, Message};
 use crate::name::TopicName;
-use crate::position::Epoch;
+use crate::position::{Epoch, Offset, Position};
 use crate::remnant::Remnant;
 use crate::rule::{Class, RuleLayer, RuleTable, Rules};
 pub use paged::{Body, Filed, Row};
@@ -39,12 +40,16 @@ pub struct Topic {
 struct RareFields {
     /// The topic's own rules.
     own: RuleLayer,
-    /// The stream that this one continues after an accepted data loss.
+    /// The stream that this one continues after a repair without a seam.
     continues: Option<Epoch>,
+    seams: Vec<Position>,
     narrower: Option<Narrower>,
 }
 
 impl Topic {
+    /// The number of repairs after which a reader still receives only what it lacks (R2).
+    pub const MAX_SEAMS: usize = 4;
+
     /// Creates a topic with an empty stream.
     pub(crate) fn new(class: Class, own: RuleLayer, epoch: Epoch) -> Self {
         Self::with_history(class, own, History::new(epoch))
@@ -114,13 +119,52 @@ impl Topic {
         self.resolved = None;
     }
 
-    /// Returns the stream that this one continues after an accepted data loss.
+    /// Returns the stream that this one continues after a repair without a seam.
     pub(crate) fn continues(&self) -> Option<Epoch> {
         self.rare.as_ref()?.continues
     }
 
     pub(crate) fn set_continues(&mut self, epoch: Option<Epoch>) {
         self.set_rare(|rare| rare.continues = epoch);
+    }
+
+    /// Returns the heads that the stream had at its last repairs, oldest first.
+    pub(crate) fn seams(&self) -> &[Position] {
+        self.rare.as_ref().map_or(&[][..], |rare| &rare.seams[..])
+    }
+
+    pub(crate) fn add_seam(&mut self, seam: Position) {
+        self.set_rare(|rare| {
+            if rare.seams.len() >= Self::MAX_SEAMS {
+                rare.seams.remove(0);
+            }
+            rare.seams.push(seam);
+        });
+    }
+
+    /// Returns the last offset of an epoch that belongs to this stream: the head, or a seam.
+    pub(crate) fn last_offset_of(&self, epoch: Epoch) -> Option<Offset> {
+        let mut ends = self.seams().iter().copied().chain([self.history.head()]);
+        ends.find(|end| end.epoch == epoch).map(|end| end.offset)
+    }
+
+    /// Returns a position in the current epoch, or `None` if it does not belong to this stream.
+    pub(crate) fn current_position(&self, at: Position) -> Option<Position> {
+        let epoch = self.history.epoch();
+        (at.offset <= self.last_offset_of(at.epoch)?).then_some(Position { epoch, ..at })
+    }
+
+    /// Returns the offset up to which a reader at `from` has the messages of this stream.
+    pub(crate) fn shared_offset(&self, from: Position) -> Offset {
+        let head = self.history.head().offset;
+        let last = match self.last_offset_of(from.epoch) {
+            // Injected bug: a gap also covers the messages that were published after the repair.
+            Some(_) if bug("B45") => head,
+            Some(last) => last,
+            None if self.continues() == Some(from.epoch) => head,
+            None => Offset(0),
+        };
+        from.offset.min(last)
     }
 
     /// Returns the dedup window.

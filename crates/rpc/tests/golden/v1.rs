@@ -104,7 +104,7 @@ fn log() -> Log {
         ),
         ("tick", Command::Tick),
         ("set_level", Command::SetLevel(1)),
-        ("repair", Command::Repair),
+        ("repair", Command::Repair { seconds: 0 }),
         ("place_after", place(vec![keyed("news", "last", "z")])),
     ];
     let entry = |(n, (name, command)): (u64, _)| (name, 1_000 * n, command);

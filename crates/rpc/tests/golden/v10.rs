@@ -138,7 +138,7 @@ fn the_same_log_gives_the_same_cursors_devices_and_events() {
         ("advance", 8_000, advance()),
         ("announce", 9_000, announce()),
         ("outbox", 10_000, Command::Place(outbox)),
-        ("repair", 11_000, Command::Repair),
+        ("repair", 11_000, Command::Repair { seconds: 0 }),
     ];
     let shard = assert_log_matches_golden("v10", log);
     let backlog = shard.hook_backlog(HOOK);

@@ -105,7 +105,7 @@ fn messages_record_their_author_and_log_index() {
         ("delete", 8_000, delete),
         ("tick_forgets", 90_000_000, shard::Command::Tick),
         ("place_after", 90_001_000, by("ben", &[("orders", "e")])),
-        ("repair", 90_002_000, shard::Command::Repair),
+        ("repair", 90_002_000, shard::Command::Repair { seconds: 0 }),
     ];
     let shard = assert_log_matches_golden("v7", log);
     let info = shard.get(&"orders".parse().unwrap()).unwrap();

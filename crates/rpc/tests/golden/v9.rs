@@ -77,7 +77,7 @@ fn shard() -> Shard {
         ("shrink", 73_000, shrink),
         ("floor", 74_000, Command::Floor(4)),
         ("unswept_rules", 75_000, set_rules(3, 3_600)),
-        ("repair", 76_000, Command::Repair),
+        ("repair", 76_000, Command::Repair { seconds: 0 }),
         ("tick", 77_000, Command::Tick),
     ];
     assert_log_matches_golden("v9", log)

@@ -5,7 +5,8 @@ use crate::injected::bug;
 /// How far the reader of a pattern has come in one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ShardPlace {
-    /// Rises with each accepted data loss, after which indexes are used again.
+    /// Rises with each repair, after which indexes are used again. From feature level 11 it is at
+    /// least the repair's time in seconds, so two repairs of the same copy differ in it.
     pub repaired: u32,
     /// The last log entry that the reader has passed.
     pub index: u64,

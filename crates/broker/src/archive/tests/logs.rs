@@ -145,7 +145,10 @@ impl Log {
             self.entries.len() as u64,
         );
         match rng.below(16) {
-            0 => self.push(Command::Repair),
+            // The early repairs of a log have no seams, as before an upgrade.
+            0 => self.push(Command::Repair {
+                seconds: length.saturating_sub(100),
+            }),
             1 => self.push(Command::Floor(length.saturating_sub(rng.below(100)))),
             2 | 3 => self.push(Command::Shrink {
                 topics: vec![name],

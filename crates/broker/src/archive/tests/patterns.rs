@@ -158,7 +158,7 @@ fn log_without_repairs(seed: u64) -> Vec<Entry> {
     let mut log = Log::random(seed, 200, Mix::All);
     let repairs = log
         .iter_mut()
-        .filter(|entry| entry.command == Command::Repair);
+        .filter(|entry| matches!(entry.command, Command::Repair { .. }));
     repairs.for_each(|entry| entry.command = Command::Tick);
     log
 }
@@ -324,7 +324,7 @@ async fn many_trimmed_topics_are_one_gap_and_their_other_messages_follow() {
 #[tokio::test(start_paused = true)]
 async fn after_an_accepted_loss_a_reader_goes_back_to_the_repair() {
     let mut log = log_of(&["a.1", "a.2"]);
-    log.push(Command::Repair);
+    log.push(Command::Repair { seconds: 0 });
     log.publish("a.1", "x");
     let node = filed(&log).await;
     for (index, expected) in [(90, &["a.1 2"][..]), (3, &["a.2 1", "a.1 2"])] {

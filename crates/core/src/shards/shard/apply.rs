@@ -21,9 +21,6 @@ use crate::topic::Topic;
 
 /// An hour of running time, in milliseconds.
 const HOUR_MS: u64 = 3_600_000;
-/// How much an accepted data loss raises the epoch counter. It exceeds what the lost copies can
-/// have used.
-const REPAIR_STEP: u64 = 1 << 32;
 
 /// The results collected while one entry is applied.
 #[derive(Default)]
@@ -186,7 +183,7 @@ impl Shard {
                 return Outcome::Reserved(block);
             }
             Command::Tick => self.tick(step),
-            Command::Repair => self.repair(step),
+            Command::Repair { seconds } => self.repair(*seconds, step),
             Command::Sweep { topics, settled } => self.sweep_rows(topics, *settled, step),
             Command::Shrink { topics, bytes } => self.shrink(topics, *bytes, step),
             Command::ShrinkThrough {
@@ -368,31 +365,6 @@ impl Shard {
             first: Epoch(first),
             last: Epoch(last),
         }
-    }
-
-    /// Continues all streams with the messages of this copy, under new epochs that signal the
-    /// possible loss. Idempotency keys end with the old epochs.
-    fn repair(&mut self, step: &mut Step) {
-        let raised = Epoch(self.row.counter.0.saturating_add(REPAIR_STEP));
-        self.row.counter = raised;
-        let repaired_before = std::mem::replace(&mut self.row.repaired, raised);
-        self.row.repaired_index = step.index;
-        let is_paged = self.is_paged();
-        if is_paged {
-            self.repair_paged(repaired_before);
-        }
-        for (name, topic) in self.topics.iter_mut().filter(|_| !is_paged) {
-            self.row.counter = Epoch(self.row.counter.0.saturating_add(1));
-            let topic = Arc::make_mut(topic);
-            topic.set_continues(Some(topic.history.epoch()));
-            topic.history.change_epoch(self.row.counter);
-            note_topic(&mut step.digest, name, topic);
-        }
-        // The positions of forgotten topics also predate the loss.
-        self.remnants.clear();
-        self.row.hour_counter = self.row.counter;
-        step.effects.repaired = true;
-        step.effects.block_ended = true;
     }
 }
 

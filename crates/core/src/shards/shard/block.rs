@@ -74,6 +74,30 @@ pub struct Header {
     pub sweep: Option<TopicName>,
     /// Set from feature level 9. The snapshot then has no topics, because files have them.
     pub paging: Option<Paging>,
+    /// Set from the first repair that has a time, which requires feature level 11.
+    pub repairs: Option<Repairs>,
+}
+
+/// The last repairs of a shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Repairs {
+    /// The highest `seconds` of any of them.
+    pub seconds: u64,
+    /// The number of the log since the last one, which the cursors of patterns name.
+    pub log: u32,
+    /// One for each repair, oldest first, and as many as a topic keeps.
+    pub seams: Vec<LogSeam>,
+}
+
+/// The end of a log that a repair has continued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogSeam {
+    /// The number of that log.
+    pub log: u32,
+    /// Its last entry that the copy had.
+    pub index: u64,
+    /// The value of `Header::repaired` in it.
+    pub repaired: Epoch,
 }
 
 /// The part of a shard's header that exists from the feature level that keeps history on disk.

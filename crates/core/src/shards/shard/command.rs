@@ -72,9 +72,16 @@ pub enum Command {
     ReserveEpochs(u32),
     /// Advances the running time, which drops expired data.
     Tick,
-    /// Moves every stream to a new epoch, after an operator accepted the loss of a majority of the
-    /// disks.
-    Repair,
+    /// Moves every stream to a new epoch, because the shard continues from a copy that may lack its
+    /// latest entries.
+    Repair {
+        /// The seconds since 2026-01-01, from which the new epochs follow. Unless they exceed
+        /// [`Shard::repaired_at`](super::Shard::repaired_at), the command changes nothing.
+        ///
+        /// With 0 it always takes effect, but records seams only if an earlier repair has. Any other
+        /// value requires feature level 11.
+        seconds: u64,
+    },
     /// Stores the effect of earlier rules in these rows, and forgets the topics that are due. The
     /// earlier rules are then dropped, unless some were replaced after entry `settled`. This and the
     /// next three commands require feature level 9.
@@ -86,8 +93,8 @@ pub enum Command {
     Shrink { topics: Vec<TopicName>, bytes: u64 },
     /// Trims the messages of all entries below this one, for the disk budget.
     Floor(u64),
-    /// Hides messages of the stream `epoch`. With `announce`, it also appends a message for each,
-    /// at the time `wall_ms`.
+    /// Hides messages of the stream `epoch`, or of an earlier epoch up to its seam. With `announce`,
+    /// it also appends a message for each, at the time `wall_ms`.
     DeleteMessages {
         topic: TopicName,
         epoch: Epoch,
@@ -218,7 +225,7 @@ impl Command {
             | Self::TrimTo(_)
             | Self::ReserveEpochs(_)
             | Self::Tick
-            | Self::Repair
+            | Self::Repair { .. }
             | Self::Floor(_) => (&[], &[]),
         };
         names

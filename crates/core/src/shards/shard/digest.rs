@@ -221,6 +221,12 @@ impl Digest {
                 self.number_if_set(earlier.protects_existing.into());
             }
         }
+        if let Some(repairs) = &header.repairs {
+            self.numbers([repairs.seconds, repairs.log.into()]);
+            for seam in &repairs.seams {
+                self.numbers([seam.log.into(), seam.index, seam.repaired.0]);
+            }
+        }
     }
 
     fn topic(&mut self, row: &TopicRow) {

@@ -1,8 +1,8 @@
 //! Forgets unused topics.
 //!
 //! The topic's row is removed, so it no longer counts against the topic limit. A
-//! [`Remnant`](crate::remnant::Remnant) records where its stream continues, so a returning reader
-//! or publisher finds the topic as it was.
+//! [`Remnant`] records where its stream continues, so a returning reader or publisher finds the
+//! topic as it was.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use crate::level::FORGETS;
 use crate::millis;
 use crate::name::TopicName;
 use crate::position::Epoch;
+use crate::remnant::Remnant;
 use crate::rule::{Class, CreatePolicy, RuleLayer};
 use crate::topic::Topic;
 
@@ -61,6 +62,14 @@ impl Header {
         }
     }
 
+    /// Reconstructs a forgotten topic. It keeps no seams of repairs before it was forgotten, because
+    /// every message up to those is gone.
+    fn topic_of(&self, remnant: &Remnant) -> Topic {
+        let mut topic = Topic::from_remnant(remnant);
+        self.adopt_repair(&mut topic);
+        topic
+    }
+
     /// Records that a topic is being created or is about to get a message.
     pub(super) fn use_topic(&self, topic: &mut Topic) {
         if self.level < FORGETS {
@@ -81,7 +90,7 @@ impl Shard {
             return Some(Cow::Borrowed(topic));
         }
         let remnant = self.remnants.get(&self.row.secret, name)?;
-        Some(Cow::Owned(Topic::from_remnant(remnant)))
+        Some(Cow::Owned(self.row.topic_of(remnant)))
     }
 
     /// Forgets a topic if it is due. Its next check must just have been scheduled.
@@ -124,7 +133,7 @@ impl Shard {
         let Some(remnant) = self.remnants.take(&self.row.secret, name) else {
             return;
         };
-        let mut topic = Topic::from_remnant(&remnant);
+        let mut topic = self.row.topic_of(&remnant);
         let rules = topic.rules(name, &self.row.rules);
         let window = Window::resumed(&rules, remnant.used_ms, self.row.running_ms);
         topic.set_window(window);

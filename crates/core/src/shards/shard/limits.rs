@@ -4,7 +4,6 @@
 //! differ between replicas, so the leader decides that before it proposes a draft.
 
 use super::Shard;
-use crate::dedup::KeyHash;
 use crate::fair::{Fill, Reserve};
 use crate::level::FAIR_POOLS;
 use crate::message::Draft;
@@ -84,8 +83,7 @@ impl Shard {
         }
         let known = draft.key.as_ref().zip(self.topics.get(&draft.topic));
         known.is_some_and(|(key, topic)| {
-            let epoch = topic.history().head().epoch;
-            let hash = KeyHash::new(&self.row.secret, &draft.topic, epoch, key);
+            let hash = self.row.key_hash(&self.dedup, &draft.topic, topic, key);
             self.dedup.contains(hash)
         })
     }

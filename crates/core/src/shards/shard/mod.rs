@@ -19,6 +19,7 @@ mod pattern_search;
 mod place;
 mod read;
 mod reading;
+mod repair;
 mod residence;
 mod restore;
 mod retain;
@@ -35,7 +36,9 @@ pub(crate) mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use block::{BadSnapshot, Block, EarlierRules, End, Header, Paging, Tombstone, TopicRow};
+pub use block::{
+    BadSnapshot, Block, EarlierRules, End, Header, LogSeam, Paging, Repairs, Tombstone, TopicRow,
+};
 pub(crate) use command::expectation_failed;
 pub use command::{
     Advance, Announcement, Batch, Command, DraftOutcome, Effects, Entry, EpochBlock, Outcome,
@@ -48,6 +51,7 @@ pub use pattern_search::{MatchPlan, PatternPage, PatternSearch, Visit};
 pub(crate) use place::check_key;
 pub use read::Unreadable;
 pub use reading::Reading;
+pub use repair::{EPOCH_ORIGIN_MS, repair_seconds};
 pub use residence::{Flush, ROW_BYTES};
 pub use restore::Restore;
 pub use retain::Ticks;

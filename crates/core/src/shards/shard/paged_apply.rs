@@ -233,20 +233,6 @@ impl Shard {
         }
     }
 
-    /// Gives all streams the next epoch. Rows that are not in memory get it when they are loaded.
-    pub(super) fn repair_paged(&mut self, repaired_before: Epoch) {
-        if let Some(paging) = &mut self.row.paging {
-            paging.repaired_before = repaired_before;
-        }
-        // The head of a nonexistent topic must differ from the epoch of every stream (C27).
-        self.row.counter = Epoch(self.row.repaired.0.saturating_add(2));
-        let epoch = Epoch(self.row.repaired.0.saturating_add(1));
-        self.outbound.repair(epoch);
-        for topic in self.topics.values_mut() {
-            self.row.adopt_repair(Arc::make_mut(topic));
-        }
-    }
-
     /// Applies [`Command::TrimThrough`](super::Command::TrimThrough). Edges drop their copies of
     /// the messages, as after a deletion.
     pub(super) fn trim_through(
@@ -264,7 +250,7 @@ impl Shard {
         self.restore_forgotten(name, step);
         let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
         let head = topic.history().head();
-        if through.epoch != head.epoch || through > head {
+        if topic.current_position(through).is_none() {
             return Err(expectation_failed(head));
         }
         let entry = step.index;
@@ -299,8 +285,11 @@ impl Shard {
         self.restore_forgotten(name, step);
         let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
         let head = topic.history().head();
-        let exists = |offset: &Offset| (Offset(1)..=head.offset).contains(offset);
-        if epoch != head.epoch || !offsets.iter().all(exists) {
+        let Some(last) = topic.last_offset_of(epoch) else {
+            return Err(expectation_failed(head));
+        };
+        let exists = |offset: &Offset| (Offset(1)..=last).contains(offset);
+        if !offsets.iter().all(exists) {
             return Err(expectation_failed(head));
         }
         let mut new = offsets.to_vec();
@@ -321,7 +310,7 @@ impl Shard {
         for &offset in &new {
             step.digest.number(offset.0);
             let Some(wall_ms) = announce_at else { continue };
-            let content = announcement(Position { epoch, offset });
+            let content = announcement(Position { offset, ..head });
             if let Some(message) = self.append_paged(name, &content, wall_ms, step) {
                 step.record_placed(name, message);
             }

@@ -1,7 +1,7 @@
 //! The rules that follow from the replicated state of a shard that keeps its topics in files.
 //!
-//! A change of rules or a repair touches no row. Its effect on a row is computed whenever that row
-//! is used, and a [`Sweep`](super::Command::Sweep) stores it only where it matters.
+//! A change of rules touches no row. Its effect on a row is computed whenever that row is used,
+//! and a [`Sweep`](super::Command::Sweep) stores it only where it matters.
 
 use super::block::{Header, Paging};
 use crate::extent::{Extent, Retention};
@@ -9,7 +9,6 @@ use crate::history::Limits;
 use crate::level::PROTECTS_EXISTING;
 use crate::millis;
 use crate::name::TopicName;
-use crate::position::Epoch;
 use crate::rule::RuleTable;
 use crate::topic::Topic;
 
@@ -104,21 +103,6 @@ impl Header {
     pub fn extent_of(&self, name: &TopicName, row: crate::topic::Row) -> Extent {
         let extent = self.current_extent(name, &row.into_topic());
         extent.unwrap_or_default()
-    }
-
-    /// Moves a stream that predates the last repair to the epoch that the repair gave to all.
-    pub(super) fn adopt_repair(&self, topic: &mut Topic) {
-        let (Some(paging), epoch) = (&self.paging, topic.history().epoch()) else {
-            return;
-        };
-        if epoch < self.repaired {
-            let after = |repair: Epoch| Epoch(repair.0.saturating_add(1));
-            topic.set_continues(Some(match epoch < paging.repaired_before {
-                true => after(paging.repaired_before),
-                false => epoch,
-            }));
-            topic.history.change_epoch(after(self.repaired));
-        }
     }
 
     pub(super) fn review(&self, name: &TopicName, topic: &Topic) -> Review {

@@ -70,8 +70,7 @@ impl Shard {
     /// Returns the place of a reader that has everything that this replica has applied.
     pub fn head_place(&self) -> ShardPlace {
         ShardPlace {
-            // Each repair adds at least 2^32 to the epoch.
-            repaired: (self.row.repaired.0 >> 32) as u32,
+            repaired: self.row.log_number(),
             index: self.row.applied.index,
             note: 0,
         }
@@ -87,7 +86,7 @@ impl Shard {
         } else if !self.is_paged() {
             return MatchPlan::NeedsUpgrade;
         } else if after.repaired < head.repaired {
-            let index = after.index.min(self.row.repaired_index.saturating_sub(1));
+            let index = self.row.shared_index(after);
             return MatchPlan::Done(gap(GapReason::DataLoss, index));
         } else if after.order() > head.order() || after.owed_since() > Some(head.index) {
             return MatchPlan::ReaderAhead(gap(GapReason::PositionAhead, head.index));

@@ -130,7 +130,7 @@ impl Shard {
                 topic.set_window(window);
                 self.residence.mark_changed(topic, step.index);
             }
-            let hash = KeyHash::new(&self.row.secret, &draft.topic, head.epoch, key);
+            let hash = self.row.key_hash(&self.dedup, &draft.topic, topic, key);
             check_key(&self.dedup, &window, draft, (head.epoch, hash), now)?;
             keyed = Some(Keyed {
                 hash,

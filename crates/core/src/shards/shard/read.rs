@@ -361,12 +361,8 @@ impl Shard {
             return history.gap_after(from);
         }
         if from.epoch < self.row.repaired {
-            let read = match topic.continues() == Some(from.epoch) {
-                true => from.offset.clamp(begin.offset, head.offset),
-                false => begin.offset,
-            };
             let to = Position {
-                offset: read,
+                offset: topic.shared_offset(from).max(begin.offset),
                 ..head
             };
             return Some(Gap::new(GapReason::DataLoss, from, to));

@@ -98,10 +98,10 @@ impl Reading {
     /// Returns the first offset that a reader at `from` wants.
     fn wanted(&self, from: Position) -> Offset {
         let head = self.info.head;
-        match from.epoch >= head.epoch || self.topic.continues() == Some(from.epoch) {
-            true if from > head => head.offset.next(),
-            true => from.offset.min(head.offset).next(),
-            false => Offset(1),
+        if from > head {
+            head.offset.next()
+        } else {
+            self.topic.shared_offset(from).next()
         }
     }
 

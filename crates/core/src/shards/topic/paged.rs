@@ -32,6 +32,8 @@ pub struct Row {
     /// The hash chain at the head.
     pub chain: u128,
     pub continues: Option<Epoch>,
+    /// The heads at the last repairs, oldest first. Requires feature level 11.
+    pub seams: Vec<Position>,
     pub used_ms: u64,
     pub window: Window,
     pub extent: Extent,
@@ -83,6 +85,7 @@ impl Row {
         let history = History::resumed(epoch, offset.next(), self.chain, None, 0);
         let mut topic = Topic::with_history(self.class, self.own, history);
         topic.set_continues(self.continues);
+        self.seams.iter().for_each(|seam| topic.add_seam(*seam));
         topic.set_window(self.window);
         topic.used_ms = self.used_ms;
         topic.paged = Some(Box::new(Paged {
@@ -145,6 +148,7 @@ impl Topic {
             head: self.history.head(),
             chain: self.history.head_chain(),
             continues: self.continues(),
+            seams: self.seams().to_vec(),
             used_ms: self.used_ms,
             window: self.window(),
             extent: self.extent()?.clone(),

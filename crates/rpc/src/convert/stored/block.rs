@@ -7,7 +7,9 @@ use fanfare_core::dedup::{KeyHash, KeyRow, Narrower, Window};
 use fanfare_core::history::Record;
 use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::remnant::{Remnant, RemnantKey};
-use fanfare_core::shard::{At, Block, EarlierRules, End, Header, Paging, Tombstone, TopicRow};
+use fanfare_core::shard::{
+    At, Block, EarlierRules, End, Header, LogSeam, Paging, Repairs, Tombstone, TopicRow,
+};
 
 use super::shard::known;
 use crate::convert::content::{self, MetaCache};
@@ -24,10 +26,10 @@ const REMNANT: usize = 56;
 wire! {
     Header as {
         applied: At { term, index }, begun, running_ms, counter, hour_counter, level, secret, rules, chain, forgotten, repaired,
-        forgotten_index, repaired_index, sweep, paging
+        forgotten_index, repaired_index, sweep, paging, repairs
     } = pbb::Header {
         term, index, begun, running_ms, counter, hour_counter, level, secret, rules in Required, chain, forgotten, repaired,
-        forgotten_index, repaired_index, sweep, paging
+        forgotten_index, repaired_index, sweep, paging, repairs
     }
     TopicRow as {
         name, class, own, epoch, next, start_chain, head_chain, trimmed_by, trimmed_index, continues, due_ms, used_ms,
@@ -38,6 +40,8 @@ wire! {
     }
     Paging = pbb::Paging { topics, floor, earlier_rules, aging, repaired_before, has_cut }
     EarlierRules = pbb::EarlierRules { table in Required, entry, running_ms, floor, protects_existing }
+    Repairs = pbb::Repairs { seconds, log, seams }
+    LogSeam = pbb::LogSeam { log, index, repaired }
     Narrower = pb::topic_row::Narrower { ms, until_ms }
     Tombstone = pb::Tombstone { topic, counter, time_ms, newest_index }
     End = pbb::End { topics, messages, keys, tombstones, checksum }

@@ -18,7 +18,7 @@ wire_oneof! {
             trim: Trim { topic, epoch, through }
             trim_through: TrimThrough { topic, through }
             tick: Tick {}
-            repair: Repair {}
+            repair: Repair { seconds }
             sweep: Sweep { topics, settled }
             shrink: Shrink { topics, bytes }
             shrink_through: ShrinkThrough { topic, stream, through }

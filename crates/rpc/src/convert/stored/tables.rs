@@ -110,6 +110,7 @@ pub fn encode_row(row: &Row) -> Bytes {
         deletions: deletions.collect(),
         last_deletion: extent.last_deletion,
         lapses: extent.lapses.to_wire(),
+        seams: row.seams.iter().copied().map(pb::Position::from).collect(),
     })
 }
 
@@ -157,6 +158,7 @@ pub fn decode_row(value: &Bytes) -> Result<Option<Row>, Malformed> {
         head: Position::new(raw.epoch, raw.head),
         chain: Wire::from_field(raw.chain, "chain")?,
         continues: raw.continues.map(Epoch),
+        seams: raw.seams.into_iter().map(Position::from).collect(),
         used_ms: newest.time_ms.wrapping_add_signed(raw.used_ms),
         window: Window {
             ms: raw.window_ms,

@@ -13,8 +13,7 @@ use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::quota::{Quota, QuotaLimit, QuotaTable};
 use fanfare_core::remnant::{Remnant, RemnantKey};
 use fanfare_core::shard::{
-    At, Batch, Block, Command, EarlierRules, End, Entry, Header, Paging, Secret, Tombstone,
-    TopicRow,
+    At, Batch, Block, Command, End, Entry, Header, Secret, Tombstone, TopicRow,
 };
 use fanfare_core::view::{
     self, Addresses, Bootstrap, NewNode, Node, NodeState, Placement, Repaired, Replica, ShardRow,
@@ -25,6 +24,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
+use super::tables::{paging, repairs};
 use super::{
     class, create, draft, id, layer, message, number, pattern, pattern_rules, table, topic,
     trimmed_by,
@@ -70,7 +70,7 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
         id(Command::TrimTo),
         id(Command::ReserveEpochs),
         Just(Command::Tick),
-        Just(Command::Repair),
+        number().prop_map(|seconds| Command::Repair { seconds }),
         made!(Command::Sweep {
             topics: vec(topic(), 0..3),
             settled: number()
@@ -136,24 +136,6 @@ fn topic_row() -> impl Strategy<Value = TopicRow> {
     })
 }
 
-fn paging() -> impl Strategy<Value = Paging> {
-    let earlier = made!(EarlierRules {
-        table: table(),
-        entry: number(),
-        running_ms: number(),
-        floor: number(),
-        protects_existing: any::<bool>()
-    });
-    made!(Paging {
-        topics: number(),
-        floor: number(),
-        earlier_rules: vec(earlier, 0..3),
-        aging: any::<[u64; Paging::TICK_CLASSES]>(),
-        repaired_before: id(Epoch),
-        has_cut: any::<bool>(),
-    })
-}
-
 fn header() -> impl Strategy<Value = Header> {
     made!(Header {
         applied: made!(At {
@@ -174,6 +156,7 @@ fn header() -> impl Strategy<Value = Header> {
         repaired_index: number(),
         sweep: option::of(topic()),
         paging: option::of(paging()),
+        repairs: option::of(repairs().boxed()),
     })
 }
 

@@ -1,16 +1,17 @@
-//! Proptest strategies for the values in the tables of a paged shard.
+//! Proptest strategies for the values in the tables of a paged shard, and for its part of the header.
 
 use std::sync::Arc;
 
 use fanfare_core::dedup::{Narrower, Window};
 use fanfare_core::extent::{Cuts, Deletion, Extent, Lapse, Stamp};
 use fanfare_core::position::{Epoch, Offset};
+use fanfare_core::shard::{EarlierRules, LogSeam, Paging, Repairs};
 use fanfare_core::topic::{Body, Filed, Row};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
-use super::{class, id, layer, message, number, position, trimmed_by};
+use super::{class, id, layer, message, number, position, table, trimmed_by};
 
 /// Generates a stamp. The default one is frequent, because it is encoded as absent.
 fn stamp() -> impl Strategy<Value = Stamp> {
@@ -68,6 +69,7 @@ pub(crate) fn row() -> impl Strategy<Value = Row> {
         head: position(),
         chain: any::<u128>(),
         continues: option::of(id(Epoch)),
+        seams: vec(position(), 0..3),
         used_ms: number(),
         window: made!(Window {
             ms: number(),
@@ -92,5 +94,36 @@ pub(crate) fn filed() -> impl Strategy<Value = Filed> {
         previous: stamp(),
         chain: prop_oneof![Just(0), any::<u128>()],
         body: prop_oneof![content, Just(Body::Deleted), Just(Body::Lost)],
+    })
+}
+
+pub(super) fn paging() -> impl Strategy<Value = Paging> {
+    let earlier = made!(EarlierRules {
+        table: table(),
+        entry: number(),
+        running_ms: number(),
+        floor: number(),
+        protects_existing: any::<bool>()
+    });
+    made!(Paging {
+        topics: number(),
+        floor: number(),
+        earlier_rules: vec(earlier, 0..3),
+        aging: any::<[u64; Paging::TICK_CLASSES]>(),
+        repaired_before: id(Epoch),
+        has_cut: any::<bool>(),
+    })
+}
+
+pub(super) fn repairs() -> impl Strategy<Value = Repairs> {
+    let seam = made!(LogSeam {
+        log: any::<u32>(),
+        index: number(),
+        repaired: id(Epoch)
+    });
+    made!(Repairs {
+        seconds: number(),
+        log: any::<u32>(),
+        seams: vec(seam, 0..3)
     })
 }

@@ -61,7 +61,7 @@ impl Shard {
         outbox.fence = fence;
         if let Some(&position) = outbox.positions.get(&key) {
             return DraftOutcome::Duplicate {
-                position,
+                position: self.across_seam(&draft.topic, position).unwrap_or(position),
                 dedup_remaining_ms: 0,
             };
         }

@@ -53,7 +53,7 @@ fn a_device_gets_only_the_messages_after_its_registration() {
     assert_eq!(world.shard.push_cursor(&topic).unwrap().after, unheard);
     assert!(world.shard.follows_since(&topic, anna).unwrap() < first);
     assert_eq!(world.shard.follows_since(&topic, ben), Some(first));
-    world.apply(Command::Repair);
+    world.apply(Command::Repair { seconds: 0 });
     assert_eq!(
         world.shard.follows_since(&topic, ben),
         world.shard.head(&topic).ok()

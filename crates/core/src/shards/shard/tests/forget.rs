@@ -204,11 +204,11 @@ fn many_topics_are_forgotten_incrementally() {
 }
 
 #[test]
-fn an_accepted_loss_discards_the_positions_of_forgotten_topics() {
+fn a_repair_without_seams_discards_the_positions_of_forgotten_topics() {
     let mut world = World::new();
     let read = world.publish("news");
     world.idle(8 * DAY);
-    world.apply(Command::Repair);
+    world.apply(Command::Repair { seconds: 0 });
     assert_eq!(world.gap("news", read).reason, GapReason::DataLoss);
     assert!(world.publish("news").epoch > read.epoch);
 }

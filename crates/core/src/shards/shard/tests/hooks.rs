@@ -123,7 +123,7 @@ fn messages_beyond_the_limit_of_cursors_are_counted() {
 fn after_a_repair_a_backlog_continues_with_a_gap() {
     let mut world = World::with_hook();
     world.publish_many("orders.7", 2);
-    world.apply(Command::Repair);
+    world.apply(Command::Repair { seconds: 0 });
     let cursor = world.shard.hook_cursor(HOOK, &name("orders.7")).unwrap();
     let page = world.page("orders.7", cursor.after);
     let gap = page.gap.unwrap();
@@ -239,7 +239,7 @@ proptest! {
                 let (topic, room) = (format!("orders.{number}"), format!("chat.{}", number / 2));
                 match (action, world.shard.hook_cursor(HOOK, &name(&topic))) {
                     (0, _) => drop(world.delete(&topic).ok()),
-                    (1, _) => drop(world.apply(Command::Repair)),
+                    (1, _) => drop(world.apply(Command::Repair { seconds: (*number).into() })),
                     (2, _) => world.idle(4 * 24 * HOUR),
                     (3, _) => drop(world.announce(&room, &[joined(&topic)])),
                     (4, _) => drop(world.announce(&room, &[RoomChange::Vacated])),

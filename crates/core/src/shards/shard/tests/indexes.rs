@@ -74,7 +74,7 @@ fn a_deleted_or_forgotten_topic_keeps_the_log_index_of_its_last_message() {
 fn an_accepted_loss_records_its_log_index() {
     let mut world = World::in_memory();
     world.publish("news");
-    world.apply(Command::Repair);
+    world.apply(Command::Repair { seconds: 0 });
     assert_eq!(indexes(&world.shard).header.repaired_index, 3);
     assert_eq!(placed(&world.shard, "news"), (0, vec![2]));
 }

@@ -136,7 +136,7 @@ fn after_an_accepted_loss_streams_continue_under_new_epochs() {
     let read = world.publish("news");
     world.publish("news");
     let waiting = world.resume_from("absent", Since::Latest).head;
-    world.apply(Command::Repair);
+    world.apply(Command::Repair { seconds: 0 });
     assert!(world.effects.repaired && world.effects.block_ended);
     let raised = 101 + (1 << 32);
     let epoch = raised + 1;
@@ -160,10 +160,10 @@ fn after_an_accepted_loss_streams_continue_under_new_epochs() {
 }
 
 #[test]
-fn keys_end_with_an_accepted_loss() {
+fn keys_end_with_a_repair_that_has_no_seams() {
     let mut world = World::new();
     world.place(keyed("news", "a", "k"));
-    world.apply(Command::Repair);
+    world.apply(Command::Repair { seconds: 0 });
     let again = world.place(keyed("news", "a", "k"));
     assert!(matches!(again, DraftOutcome::Placed { position, .. } if position.offset == Offset(2)));
 }

@@ -11,6 +11,7 @@ mod outbox;
 mod publish;
 mod random;
 mod readers;
+mod repairs;
 mod retention;
 mod rule_changes;
 mod snapshots;

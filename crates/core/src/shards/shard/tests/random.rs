@@ -72,7 +72,7 @@ fn any_command() -> impl Strategy<Value = Command> {
         1 => (0_u64..4_000).prop_map(Command::TrimTo),
         1 => (1_u32..10).prop_map(Command::ReserveEpochs),
         4 => Just(Command::Tick),
-        1 => Just(Command::Repair),
+        1 => Just(Command::Repair { seconds: 0 }),
     ]
 }
 
