@@ -279,6 +279,12 @@ impl ActiveTopics {
         for (topic, feed) in self.value.on_changed(&changes.changed) {
             self.end(&topic, feed, &Ended::StreamEnded);
         }
+        if changes.repaired {
+            let ended = self.value.on_repair(&self.lead.replica.read());
+            for (topic, feed) in ended {
+                self.end(&topic, feed, &Ended::StreamEnded);
+            }
+        }
         if changes.rules_changed {
             self.on_rules();
         }

@@ -249,6 +249,15 @@ impl<T, R: Request> ActiveTopics<T, R> {
         feeds.collect()
     }
 
+    /// Removes and returns the feeds of all ephemeral topics after a repair with seams. Their epochs
+    /// were reserved in the copy's log, so its lost entries may have reserved them too.
+    pub fn on_repair(&mut self, shard: &Shard) -> Vec<(TopicName, T)> {
+        let has_seams = shard.repaired_at() > 0;
+        let ends = |_: &TopicName, row: &mut Row<T>| has_seams && row.class == Class::Ephemeral;
+        let ended = self.rows.extract_if(.., ends);
+        ended.map(|(topic, row)| (topic, row.feed)).collect()
+    }
+
     /// Removes and returns the feeds of topics whose class changed with the rules. `usable_as`
     /// looks up the new class in the shard.
     pub fn on_rules(

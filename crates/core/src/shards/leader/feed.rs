@@ -146,7 +146,11 @@ impl Feed {
             return FeedUpdate::default();
         };
         let mut update = FeedUpdate::default();
-        let placed = following(placed, *at, *epoch);
+        let mut placed = following(placed, *at, *epoch);
+        // A listener that has waited for the topic since before a repair must get its gap first.
+        if epoch.is_none() && at.epoch < shard.repaired() {
+            placed.clear();
+        }
         if let Some(last) = placed.last() {
             (*at, *epoch) = (last.position, Some(last.position.epoch));
             update.notices = self.listeners.offer(&placed);

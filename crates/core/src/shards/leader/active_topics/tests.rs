@@ -111,3 +111,16 @@ fn a_stream_ends_when_its_topic_is_created_deleted_or_changes_class() {
     let left: Vec<_> = topics.iter().map(|(topic, _)| topic.clone()).collect();
     assert_eq!(left, [name("d"), name("e.c")]);
 }
+
+#[test]
+fn a_repair_with_seams_ends_the_ephemeral_streams() {
+    let mut both = world();
+    assert_eq!(serve(&mut both, "e.a", Use::Publish, Some(7)), Ok(()));
+    assert_eq!(serve(&mut both, "d", Use::Listen, None), Ok(()));
+    let (mut world, mut topics) = both;
+    for (seconds, expected) in [(0, vec![]), (9, vec![name("e.a")])] {
+        world.apply(Command::Repair { seconds });
+        let ended = topics.on_repair(&world.shard).into_iter();
+        assert_eq!(Vec::from_iter(ended.map(|(topic, _)| topic)), expected);
+    }
+}

@@ -113,3 +113,12 @@ fn the_feed_holds_the_messages_of_an_ephemeral_topic() {
     let mut durable = follow(&world, "news");
     assert!(durable.publish(&draft("news", "x"), 0, 0).is_none());
 }
+
+#[test]
+fn a_listener_that_waits_for_a_topic_must_attach_again_after_a_repair() {
+    let mut world = World::new();
+    let mut feed = follow(&world, "score");
+    world.apply(crate::shard::Command::Repair { seconds: 9 });
+    let placed = place_all(&mut world, "score", 1);
+    assert_eq!(offer(&mut feed, &world, placed), (vec![], true));
+}

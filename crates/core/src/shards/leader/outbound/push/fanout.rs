@@ -86,14 +86,18 @@ impl Step<'_, '_> {
         let now = self.scope.now;
         if let Some(round) = &mut self.topic.round {
             round.read_at = now;
-            round.is_exhausted |= page.gap.is_some() && !round.note.is_trimmed();
+            // The gap of a repair covers no message of a backlog.
+            let is_gone = (page.gap).is_some_and(|gap| gap.to.offset > from.after.offset);
+            round.is_exhausted |= is_gone && !round.note.is_trimmed();
             return self.visit();
         }
         let Some(note) = notes(&page, cursor.head, self.common.parse).next() else {
             self.advance(page_end(&page).unwrap_or(from.head), None);
             return self.schedule(Duration::ZERO);
         };
-        self.advance(note.position.before(), None);
+        // After a repair the message has a new epoch, but the same devices have been served.
+        let is_next = note.position.offset == cursor.after.offset.next();
+        self.advance(note.position.before(), cursor.served.filter(|_| is_next));
         let age = Duration::from_millis(self.scope.wall_ms.saturating_sub(note.wall_ms));
         let wait = self.topic.commits.wait(note.position, age, now, delay);
         let visited = self.cursor().and_then(|cursor| cursor.served);

@@ -210,8 +210,27 @@ fn a_repair_keeps_the_backlog_of_a_retried_device() {
     node.publish("a", "!");
     node.run_push(500, |_| Some(failure()));
     node.publish("a", "!");
-    node.apply(SHARD, Command::Repair);
+    node.apply(SHARD, Command::Repair { seconds: 0 });
     assert_eq!(node.accept_pushes(5_000), [1, 2]);
+    node.assert_idle();
+}
+
+#[test]
+fn a_repair_repeats_no_notification_that_a_device_has_received() {
+    let (mut node, anna) = Node::with_device("1s");
+    let ben = node.register(device("ben", 1, &["a"]));
+    let position = node.publish("a", "!");
+    let served = Advance::Push {
+        topic: topic("a"),
+        to: position.before(),
+        served: Some(anna.min(ben)),
+    };
+    node.apply(SHARD, Command::Advance(vec![served]));
+    for seconds in [8, 9] {
+        node.apply(SHARD, Command::Repair { seconds });
+    }
+    let sent = node.run_push(5_000, |_| Some(OK));
+    assert!(matches!(&sent[..], [(_, one)] if one.address.id() == anna.max(ben)));
     node.assert_idle();
 }
 
