@@ -68,6 +68,17 @@ impl Refusal {
         }
     }
 
+    /// Creates the refusal of a position that is beyond the seam of a repair.
+    #[doc(hidden)]
+    pub fn lost_position(head: Position) -> Self {
+        let detail = "this position was lost when the shard was repaired or restored: resume from \
+                      it, and use the end of the `data_loss` gap instead";
+        Self {
+            head: Some(head),
+            ..Self::new(Code::ExpectationFailed, detail)
+        }
+    }
+
     /// Sets the invalid field.
     #[must_use]
     pub fn field(mut self, field: impl Into<String>) -> Self {

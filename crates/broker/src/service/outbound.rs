@@ -5,9 +5,10 @@ use fanfare_core::credential::Revoked;
 use fanfare_core::id::ShardId;
 use fanfare_core::level::{DEVICE_REMOVAL, OUTBOUND};
 use fanfare_core::link::ReadError;
-use fanfare_core::name::TopicPattern;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::outbound::call::{Call, DeviceStatus, Reply};
 use fanfare_core::outbound::stamps::Stamps;
+use fanfare_core::position::Position;
 use fanfare_core::push::device::{Device, DeviceChange, DeviceId};
 use fanfare_core::receipt::Refusal;
 use fanfare_host::within;
@@ -73,14 +74,9 @@ pub(super) async fn execute(
             topic,
             position,
         } => {
-            let head = lead
-                .replica
-                .read_with(&topic)
-                .await
-                .map(|state| state.head(&topic));
-            if let Ok(head) = head.map_err(|fault| unreadable(lead, &fault))? {
-                let receipt = (&topic, position.min(head));
-                (shared.outbound).with(|all, cx| all.on_seen(cx, shard, subject, receipt));
+            if let Some(through) = seen_through(lead, &topic, position).await? {
+                (shared.outbound)
+                    .with(|all, cx| all.on_seen(cx, shard, subject, (&topic, through)));
             }
         }
         Call::Devices(subject) => reply.devices = describe(shared, devices_of(lead, &subject)),
@@ -90,6 +86,25 @@ pub(super) async fn execute(
         }
     }
     Ok(reply)
+}
+
+/// Returns the position up to which a receipt counts, or `None` if the shard does not store the topic.
+async fn seen_through(
+    lead: &Leadership,
+    topic: &TopicName,
+    position: Position,
+) -> Result<Option<Position>, ReadError> {
+    let shard = lead.replica.read_with(topic).await;
+    let shard = shard.map_err(|fault| unreadable(lead, &fault))?;
+    let Ok(head) = shard.head(topic) else {
+        return Ok(None);
+    };
+    match shard.across_seam(topic, position) {
+        Ok(position) => Ok(Some(position.min(head))),
+        Err(_) => Err(ReadError::Refused(
+            Refusal::lost_position(head).topic(topic.clone()),
+        )),
+    }
 }
 
 /// Returns false if the leader lacks a change of the view that the call relies on. The caller then

@@ -7,9 +7,10 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::ends_stream;
-use crate::gap::{GapReason, Page, Resumed};
+use crate::gap::{Answer, GapReason, Page, Resumed};
 use crate::message::Message;
-use crate::position::{Epoch, Position};
+use crate::position::{Epoch, Offset, Position};
+use crate::rule::Class;
 
 /// A page of history that was read backwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +50,25 @@ impl BackwardSearch {
     /// No window is begun after this many reads. Each deleted message takes one. Abandoned windows
     /// halve the width, so they take fewer in total, and every search completes a window.
     const MAX_READS: u32 = 256;
+
+    /// Returns the position to resume from, if a repair may have moved the messages before `before`
+    /// to the topic's current epoch. The response is for [`Self::across_seam`].
+    pub fn seam_probe(topic: &Resumed, before: Position) -> Option<Position> {
+        let is_earlier = before.epoch < topic.head.epoch && before.offset > Offset(1);
+        (is_earlier && topic.policy.class == Class::Durable).then(|| before.before())
+    }
+
+    /// Returns `before` in the epoch that a repair has given its topic, or `None` if it is beyond
+    /// the seam. Without a repair, it is returned as it is.
+    pub fn across_seam(before: Position, probed: &Resumed) -> Option<Position> {
+        match probed.answer {
+            Answer::Gap(gap) if gap.reason == GapReason::DataLoss => {
+                let epoch = gap.to.epoch;
+                (before.offset <= gap.to.offset.next()).then_some(Position { epoch, ..before })
+            }
+            Answer::Gap(_) | Answer::Recovered(_) | Answer::Latest => Some(before),
+        }
+    }
 
     /// Starts a search for up to `limit` messages before a position. `topic` is the leader's
     /// current response for the topic.

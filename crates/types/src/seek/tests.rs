@@ -250,3 +250,18 @@ fn a_search_stops_when_its_stream_ends() {
     let page = backward.finish();
     assert!(page.messages.is_empty() && !page.more);
 }
+
+#[test]
+fn a_page_may_end_at_a_position_from_before_a_repair_up_to_its_seam() {
+    let (topic, old) = (resumed(Answer::Latest, at(9)), |n| Position::new(3, n));
+    assert_eq!(BackwardSearch::seam_probe(&topic, at(5)), None);
+    let moved = |before: Position, reason| {
+        let from = BackwardSearch::seam_probe(&topic, before).unwrap();
+        let gap = Gap::new(reason, from, at(from.offset.0.min(3)));
+        BackwardSearch::across_seam(before, &resumed(Answer::Gap(gap), at(9)))
+    };
+    assert_eq!(moved(old(2), GapReason::DataLoss), Some(at(2)));
+    assert_eq!(moved(old(4), GapReason::DataLoss), Some(at(4)));
+    assert_eq!(moved(old(5), GapReason::DataLoss), None);
+    assert_eq!(moved(old(5), GapReason::EpochChanged), Some(old(5)));
+}

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::gap::{Answer, Page, Resumed, Since};
+use fanfare_core::level::SEAMS;
 use fanfare_core::link::ResumeRequest;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
+use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::Class;
 use fanfare_core::seek::{BackwardPage, BackwardSearch, Before, TimeSearch};
 
@@ -48,7 +50,7 @@ impl Reading {
     ) -> Read<BackwardPage> {
         let before = match before {
             Before::End => state.head.next(),
-            Before::Position(position) => position,
+            Before::Position(position) => self.across_seam(topic, state, position).await?,
             Before::Time(time_ms) => self.find_time(topic, state, time_ms).await?.end(),
         };
         let mut search = BackwardSearch::new(state, before, limit);
@@ -57,6 +59,28 @@ impl Reading {
             search.on_page(self.page_below_head(topic, state, after, size).await?);
         }
         Ok(search.finish())
+    }
+
+    /// Returns the current position for one from before a repair, and fails if that was lost.
+    async fn across_seam(
+        self: &Arc<Self>,
+        topic: &TopicName,
+        state: &Resumed,
+        before: Position,
+    ) -> Read<Position> {
+        let has_seams = self.state.deps.view.borrow().level >= SEAMS;
+        let Some(from) = BackwardSearch::seam_probe(state, before).filter(|_| has_seams) else {
+            return Ok(before);
+        };
+        let request = ResumeRequest {
+            topic: topic.clone(),
+            since: Since::After(from),
+            poll: true,
+            min_position: None,
+        };
+        let probed = self.resume_from(request, Duration::ZERO).await?;
+        let moved = BackwardSearch::across_seam(before, &probed);
+        moved.ok_or_else(|| Refusal::lost_position(probed.head).topic(topic.clone()))
     }
 
     async fn find_time(
