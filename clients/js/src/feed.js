@@ -7,6 +7,7 @@ import { deletedPosition, remember } from "./deletions.js";
 import { patternFeed } from "./wildcards.js";
 import { above, distance, positionAfter } from "./position.js";
 import { isPattern } from "./progress.js";
+import { acrossSeam, isSeam, newLookup } from "./seams.js";
 import { coalesced, later, LINGER } from "./timing.js";
 
 export { coalesced, later, LINGER };
@@ -66,6 +67,8 @@ class Feed {
   /** @type {Failure | undefined} */
   #why;
   #reader;
+  /** Finds what a position from before a repair is now. @type {((position: Position) => Position) | undefined} */
+  #lookup;
   /** Returns whether to send receipts. A feed stays subscribed for a moment after its last listener has left. */
   #isWatched;
   /** After a logout the rows are hidden until a node accepts the topic again. */
@@ -226,6 +229,7 @@ class Feed {
     this.#more = this.#oldest = this.#received = this.#head = this.#firstHead = undefined;
     this.#delivered = 0;
     this.#skipped = new Set();
+    this.#lookup = undefined;
   }
 
   /** @param {Position} [position] */
@@ -291,7 +295,26 @@ class Feed {
       this.#skipped = new Set([...this.#skipped].filter((position) => !above(position, gap.to)));
       this.#head = gap.to;
     }
+    if (isSeam(gap)) this.#moveRows(gap);
     this.#insert({ ...gap, id: `${gap.from} to ${gap.to}` });
+  }
+
+  /** Gives the rows the positions that deletions name after a repair, and drops the lost ones. @param {import("../types/index.js").Gap} gap */
+  #moveRows(gap) {
+    this.#rows = this.#rows.flatMap((row) => {
+      const position = acrossSeam(end(row), gap);
+      return position ? [/** @type {Row} */ ({ ...row, [row.type === "gap" ? "to" : "position"]: position })] : [];
+    });
+    this.#skipped = new Set([...this.#skipped].flatMap((position) => acrossSeam(position, gap) ?? []));
+    this.#oldest &&= acrossSeam(this.#oldest, gap) ?? gap.to;
+    this.#lookup = undefined;
+  }
+
+  /** Returns the position from which unread messages count. @param {Position | undefined} seen */
+  #current(seen) {
+    const head = this.#state === "live" ? this.#head : undefined;
+    if (!seen || !head || !above(head, seen) || distance(seen, head) !== null) return seen;
+    return (this.#lookup ??= newLookup(this.client, this.topic, this.#changed))(seen);
   }
 
   async #load() {
@@ -406,7 +429,10 @@ class Feed {
       head,
       state: this.#state,
       why: this.#why,
-      unread: (seen) => Math.max(0, (seen && head && countUnloaded(seen, head)) ?? count(seen)),
+      unread: (given) => {
+        const seen = this.#current(given);
+        return Math.max(0, (seen && head && countUnloaded(seen, head)) ?? count(seen));
+      },
       more: this.#hasOlder(),
       older: this.older,
       send: this.send,

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { feed } from "../src/feed.js";
 import { connect } from "../src/index.js";
 import { fakeServer } from "../src/testing.js";
+import { Log } from "../src/testing/log.js";
 
 /** A client, a list that somebody listens to, and all its views. */
 async function open(t, { server = fakeServer(), topic = "chat.7", ...options } = {}) {
@@ -113,6 +114,45 @@ test("unread counts what was not loaded, and only forwards", async (t) => {
   const { list } = await open(t, { server, last: 10 });
   const { unread } = list.get();
   assert.deepEqual([unread("7-20"), unread("7-200"), unread("7-300"), unread(), unread("3-1")], [180, 0, 0, 10, 10]);
+});
+
+/** Restarts the node from a copy that ends at `seam`, in the epoch 9, with two new messages. */
+async function repair(t, server, seam) {
+  server.stop();
+  const append = t.mock.method(Log.prototype, "append");
+  server.publish("chat.7", "lost");
+  const log = append.mock.calls[0].this, read = log.read.bind(log);
+  const kept = log.kept.slice(0, seam).map((message, index) => ({ ...message, position: `9-${index + 1}` }));
+  Object.assign(log, { epoch: 9, head: seam, kept });
+  log.read = (from) => {
+    if (!from.startsWith("7-")) return read(from);
+    const to = `9-${Math.min(from.slice(2), seam)}`, { subscribed, items } = read(to);
+    return { subscribed: { ...subscribed, answer: "gap", from }, items: [{ type: "gap", topic: "chat.7", reason: "data_loss", from, to, missed: null }, ...items] };
+  };
+  for (const data of ["a", "b"]) server.publish("chat.7", data);
+  server.start();
+}
+
+test("after a repair the lost rows are gone, and a deletion finds the others", async (t) => {
+  const server = fakeServer();
+  fill(server, 5);
+  const { list, rows } = await open(t, { server });
+  await repair(t, server, 3);
+  await until(list, ({ latest }) => latest === "b");
+  assert.deepEqual(rows(), ["1", "2", "3", "data_loss gap", "a", "b"]);
+  server.deleteMessage("chat.7", "9-2", { announce: true });
+  await server.settled();
+  assert.deepEqual(rows(), ["1", "3", "data_loss gap", "a", "b"]);
+});
+
+test("unread counts from a position that predates a repair, even if that was lost", async (t) => {
+  const server = fakeServer();
+  fill(server, 5);
+  await repair(t, server, 3);
+  const { list, rows } = await open(t, { server });
+  await until(list, ({ unread }) => unread("7-1") === 4);
+  await until(list, ({ unread }) => unread("7-5") === 2);
+  assert.deepEqual(rows(), ["1", "2", "3", "a", "b"]);
 });
 
 test("a gap is a row between two messages, and none before the first", async (t) => {

@@ -32,7 +32,7 @@ export interface Feed<T = any> {
 export interface View<T = any> {
   /**
    * The rows in topic order. Messages that have not been acknowledged yet come last. A deleted message has no row, and an
-   * announced deletion removes its row.
+   * announced deletion removes its row. A gap `data_loss` removes the rows that are lost, and gives the others their new positions.
    */
   rows: Row<T>[];
   /** The data of the last message, even while that message is being sent. */
@@ -48,7 +48,8 @@ export interface View<T = any> {
   why?: Failure;
   /**
    * Returns the number of messages after `seen`, loaded or not, without the deletions that the feed has seen. Without `seen`, it
-   * returns the number of loaded messages.
+   * returns the number of loaded messages. If `seen` is from before a repair or a restore, the feed asks a node about it, and
+   * the next view has the right count.
    */
   unread(seen?: Position): number;
   /** Whether `older()` can load more messages. */
