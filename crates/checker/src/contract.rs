@@ -5,6 +5,7 @@ mod isolation;
 mod patterns;
 mod publishing;
 mod readers;
+mod repairs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,6 +25,7 @@ use crate::verdict::{Report, Verdict};
 use isolation::Isolation;
 use patterns::{Patterns, is_pattern};
 use readers::Readers;
+use repairs::{Crossing, Repairs};
 
 /// Everything that is known about one topic.
 #[derive(Debug, Default)]
@@ -58,6 +60,7 @@ pub struct ContractChecker {
     presence: Presence,
     patterns: Patterns,
     readers: Readers,
+    repairs: Repairs,
     isolation: Isolation,
     /// The topics of each session.
     sessions: BTreeMap<String, BTreeSet<TopicId>>,
@@ -151,13 +154,7 @@ impl ContractChecker {
             Event::Fault { fault, target, .. } => {
                 self.report.faults += 1;
                 self.fault = self.fault.max(Some(line.t));
-                match (fault.as_str(), target.as_str()) {
-                    ("accept_data_loss", "" | "*") => self.accepted = true,
-                    ("accept_data_loss" | "delete_topic", topic) => {
-                        self.topic(topic).0.loss_allowed = true;
-                    }
-                    _ => {}
-                }
+                self.note_loss(line.t, fault, target);
             }
             Event::Final { .. } => self.dump(line),
             Event::Follows { topic, may_skip } => self.follows(&line.by, topic, *may_skip),
@@ -200,6 +197,7 @@ impl ContractChecker {
         let healed = last.saturating_add(self.run.heal());
         self.duplicates();
         self.check_readers();
+        self.check_repairs();
         self.check_isolation();
         let ended = self.end;
         let Self {
@@ -254,6 +252,21 @@ impl ContractChecker {
             .check(&self.topics, &self.drafts, until, &mut self.report);
         self.presence.check(&self.run, ended, &mut self.report);
         self.report
+    }
+
+    /// Records a fault that allows messages to be gone.
+    fn note_loss(&mut self, t: u64, fault: &str, target: &str) {
+        let is_older = fault == "accept_older_copy";
+        let is_repair = is_older || fault == "accept_data_loss";
+        let topic = Some(target).filter(|target| !matches!(*target, "" | "*"));
+        if is_repair {
+            self.repairs.accept(t, topic, is_older);
+        }
+        if is_repair && topic.is_none() {
+            self.accepted = true;
+        } else if is_repair || fault == "delete_topic" {
+            self.topic(target).0.loss_allowed = true;
+        }
     }
 
     fn subscribe(&mut self, line: &Line) {
@@ -314,6 +327,17 @@ impl ContractChecker {
             return;
         };
         self.report.gaps += 1;
+        if reason == "data_loss" && from.epoch < to.epoch {
+            let crossing = Crossing {
+                reader: session.clone(),
+                topic: topic.clone(),
+                t: line.t,
+                from: *from,
+                to: *to,
+                may_repeat: false,
+            };
+            self.repairs.gap(crossing, &mut self.report);
+        }
         let accepted = self.accepted;
         let (topic, report) = self.topic(topic);
         match reason.as_str() {

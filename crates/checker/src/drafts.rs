@@ -40,7 +40,7 @@ pub(crate) struct Draft {
     refused: u32,
     /// The position in its first ack.
     pub(crate) acked: Option<Position>,
-    /// Where it was first seen.
+    /// Where it was first seen in the newest epoch that has it.
     placed: Option<(TopicId, Position)>,
 }
 
@@ -124,6 +124,9 @@ impl Drafts {
         };
         let (known, first) = *draft.placed.get_or_insert((topic, at));
         if known == topic && first != at {
+            if at.epoch > first.epoch {
+                draft.placed = Some((topic, at));
+            }
             self.duplicates.push(Duplicate {
                 draft: id,
                 topic,

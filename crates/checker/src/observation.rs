@@ -215,7 +215,7 @@ pub enum PostedItem {
         draft: String,
         hash: String,
     },
-    /// A gap caused by retention, which ends at the line's position.
+    /// A gap caused by retention or a repair, which ends at the line's position.
     Gap {
         from: Position,
         trimmed_by: Option<String>,

@@ -60,6 +60,11 @@ impl Slots {
         *first = (*first).min(t);
     }
 
+    /// Returns when a client first saw an epoch.
+    pub(crate) fn first_seen(&self, epoch: u64) -> Option<u64> {
+        self.epoch_first_seen.get(&epoch).copied()
+    }
+
     pub(crate) fn get(&self, at: Position) -> Option<&Slot> {
         self.slots.get(&at)
     }

@@ -52,13 +52,13 @@ verdicts! {
     KeyMismatch "KEY_MISMATCH";
     /// C2: a session skipped a slot.
     Skip "SKIP";
-    /// C2, C24: a session received a slot twice, or went backwards.
+    /// C2, C24, R2: a session received a message twice, or went backwards.
     Repeated "REPEATED";
     /// C13, C15: a subscriber missed slots between sessions without receiving a gap.
     GapUnsignalled "GAP_UNSIGNALLED";
     /// C18: a subscriber went backwards, in position or in epoch.
     Stale "STALE";
-    /// C15, C16: a gap covers messages that were delivered, or could have been.
+    /// C15, C16, R2: a gap covers messages that were delivered, or could have been.
     FalseGap "FALSE_GAP";
     /// C17: a `position_ahead` gap occurred without an accepted data loss.
     Ahead "AHEAD";

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Topic;
+use super::repairs::Crossing;
 use crate::drafts::Drafts;
 use crate::observation::{Event, Line, Position};
 use crate::verdict::{Report, Verdict};
@@ -40,6 +41,9 @@ struct Reader {
     /// For each topic, the last position and the session that received it.
     reached: BTreeMap<String, (Position, u64)>,
     jumps: BTreeMap<String, Vec<Jump>>,
+    /// True once it got a gap `data_loss` of the whole pattern.
+    has_lost: bool,
+    crossings: Vec<Crossing>,
 }
 
 /// Positions between which a subscriber received nothing.
@@ -89,16 +93,29 @@ impl Patterns {
             && let Some(reader) = self.reader(session)
         {
             let range = [offset.saturating_sub(1), *offset].map(|at| Position::new(*epoch, at));
+            let last = reader.reached.get(topic).map(|(at, _)| *at);
+            if let Some(from) = last.filter(|last| reader.has_lost && last.epoch < *epoch) {
+                reader.crossings.push(Crossing {
+                    reader: session.clone(),
+                    topic: topic.clone(),
+                    t: *t,
+                    from,
+                    to: range[0],
+                    may_repeat: false,
+                });
+            }
             reader.advance((session, topic), range, Verdict::Repeated, report);
         } else if let Event::Gap {
             session,
             topic,
+            reason,
             from,
             to,
             ..
         } = event
             && let Some(reader) = self.reader(session)
         {
+            reader.has_lost |= is_pattern(topic) && reason == "data_loss";
             match is_pattern(topic) {
                 true => reader.excused = Some(*t),
                 false => reader.advance((session, topic), [*from, *to], Verdict::FalseGap, report),
@@ -113,6 +130,11 @@ impl Patterns {
 
     fn reader(&mut self, session: &str) -> Option<&mut Reader> {
         self.readers.get_mut(self.sessions.get(session)?)
+    }
+
+    /// Returns where subscribers have continued in a new epoch of a topic, after a loss.
+    pub(super) fn crossings(&self) -> impl Iterator<Item = &Crossing> {
+        self.readers.values().flat_map(|reader| &reader.crossings)
     }
 
     /// Reports missing messages and needless gaps. Open sessions must have what was acked by `until`.

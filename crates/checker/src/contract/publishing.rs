@@ -152,9 +152,11 @@ impl ContractChecker {
             let within = |window| draft.last - draft.first < window;
             let keyed = draft.keyed && self.run.dedup().is_some_and(within);
             let same = duplicate.first.epoch == duplicate.second.epoch;
-            // Deduplication does not extend across epochs.
+            // Across epochs, a draft may have been moved by a repair, or lost and then retried.
+            let is_moved = duplicate.first.offset == duplicate.second.offset
+                && (self.repairs).has_moved(&self.topics[duplicate.topic.0 as usize].name);
             let once = draft.attempts == 1 && (same || !draft.keyed);
-            if once || (keyed && same) {
+            if (once && !is_moved) || (keyed && same) {
                 let (topic, report) = self.split(duplicate.topic);
                 report.record_violation(Verdict::Duplicated, &topic.name, || {
                     format!(

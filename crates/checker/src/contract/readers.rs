@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::repairs::Crossing;
 use super::{ContractChecker, Topic};
 use crate::drafts::{TopicId, number};
 use crate::observation::{Event, Line, Position, PostedItem};
@@ -14,6 +15,8 @@ const KEPT_FOR_RETRY: u64 = 10;
 /// What one reader has accepted from one topic.
 #[derive(Debug, Default)]
 struct Progress {
+    /// The newest epoch that it was sent.
+    epoch: u64,
     offset: u64,
     may_skip: bool,
     /// The last offset that a gap covered.
@@ -65,13 +68,36 @@ impl ContractChecker {
             }
             PostedItem::Gap { from, trimmed_by } => {
                 previous = from.offset;
-                let gaps = &mut self.split(id).0.gaps;
-                gaps.trimmed(line.t, *position, trimmed_by.as_deref(), reader);
+                if from.epoch == position.epoch || !self.repairs.has_moved(topic) {
+                    let gaps = &mut self.split(id).0.gaps;
+                    gaps.trimmed(line.t, *position, trimmed_by.as_deref(), reader);
+                }
             }
             PostedItem::Notification | PostedItem::Presence { .. } => {}
         }
         let report = &mut self.report;
         let progress = self.readers.0.entry((id, reader.clone())).or_default();
+        let has_moved = self.repairs.has_moved(topic);
+        if has_moved && position.epoch < progress.epoch {
+            return;
+        }
+        if has_moved && position.epoch > progress.epoch {
+            if matches!(item, PostedItem::Notification) {
+                // A restore drops the notifications that were pending.
+                progress.offset = previous;
+            } else {
+                self.repairs.crossings.push(Crossing {
+                    reader: reader.clone(),
+                    topic: topic.clone(),
+                    t: line.t,
+                    from: Position::new(progress.epoch, progress.offset),
+                    to: Position::new(position.epoch, previous),
+                    may_repeat: true,
+                });
+                progress.offset = progress.offset.min(previous);
+            }
+        }
+        progress.epoch = position.epoch;
         if previous > progress.offset {
             if progress.may_skip {
                 report.readers.superseded += previous - progress.offset;
@@ -132,7 +158,11 @@ impl ContractChecker {
 
 fn check_end(topic: &Topic, reader: &str, progress: &Progress, report: &mut Report) {
     let (offset, trimmed) = (progress.offset, progress.trimmed);
-    if let Some(acked) = topic.acked.filter(|acked| acked.offset > offset) {
+    let is_lost = |acked: &Position| {
+        let mut dumps = topic.finals.dumps.iter();
+        dumps.any(|dump| dump.epoch > acked.epoch && dump.head <= offset)
+    };
+    if let Some(acked) = (topic.acked).filter(|acked| acked.offset > offset && !is_lost(acked)) {
         report.record_violation(Verdict::Undelivered, &topic.name, || {
             format!("{acked} was acked, but {reader} accepted only {offset} messages")
         });

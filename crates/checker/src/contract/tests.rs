@@ -10,6 +10,7 @@ pub(crate) mod history;
 mod isolation;
 mod patterns;
 mod readers;
+mod repairs;
 
 use history::{
     History, acked, at, attached, chat, closed, delivered, gap, message, publish, subscribe,

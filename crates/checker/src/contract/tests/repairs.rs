@@ -1,0 +1,149 @@
+//! Tests for the verdicts on readers that continue after an accepted data loss.
+
+use super::*;
+use crate::observation::PostedItem;
+
+/// The drafts of the new epoch. The copy had three of the five that were acked in the old one.
+const CONTINUED: [&str; 6] = ["d1", "d2", "d3", "n4", "n5", "n6"];
+
+fn new(offset: u64) -> Position {
+    Position::new(9, offset)
+}
+
+/// Returns a run in which `news` was repaired at second 6, after these faults.
+fn repaired(faults: &[&str]) -> History {
+    let mut history = History {
+        run: Run::default(),
+        lines: Vec::new(),
+    };
+    let old = (1..=5).map(|offset| (offset, format!("d{offset}"), at(offset)));
+    let later = (4..=6).map(|offset| (offset + 3, format!("n{offset}"), new(offset)));
+    for (op, draft, position) in old.chain(later) {
+        history.add_ms(op * 1_000, publish(op, &draft, "news", "s"));
+        let ack = acked(op, "news", position, Reached::Durable);
+        history.add_ms(op * 1_000 + 100, ack);
+    }
+    for name in faults {
+        history.add_ms(6_000, fault(name, "*"));
+    }
+    for node in ["n1", "n2", "n3"] {
+        let row = |(offset, draft): (u64, &str)| Row {
+            offset,
+            hash: format!("h-{draft}"),
+            draft: draft.to_owned(),
+        };
+        let dump = Event::Final {
+            node: node.to_owned(),
+            topic: "news".to_owned(),
+            class: "durable".to_owned(),
+            epoch: 9,
+            start: 1,
+            head: 6,
+            chain: format!("{:032x}", 0),
+            rows: (1..).zip(CONTINUED).map(row).collect(),
+        };
+        history.add_ms(20_000, dump);
+    }
+    history
+}
+
+/// Delivers the messages of the new epoch after an offset.
+fn deliver(history: &mut History, session: &str, after: u64) {
+    for (offset, draft) in (1..).zip(CONTINUED).filter(|(offset, _)| *offset > after) {
+        let event = delivered(session, "news", new(offset), draft);
+        history.add_ms(11_000 + offset, event);
+    }
+}
+
+/// Adds a subscriber that had all five messages, and whose gap ends at an offset.
+fn resume(history: &mut History, to: u64) {
+    history.add_ms(10_000, subscribe("ann", "a1", "news", "7-5"));
+    history.add_ms(10_100, attached("a1", "news", "gap", at(5), new(6)));
+    history.add_ms(10_200, gap("a1", "news", at(5), new(to), "data_loss"));
+    deliver(history, "a1", to);
+}
+
+/// Adds a subscriber of a pattern that gets all five messages, and then those after an offset.
+fn follow(history: &mut History, to: u64) {
+    history.add_ms(100, subscribe("pat", "p1", "*", "latest"));
+    history.add_ms(200, attached("p1", "*", "latest", at(0), at(0)));
+    (1..=5).for_each(|offset| history.add_ms(5_500 + offset, message("p1", offset)));
+    history.add_ms(10_200, gap("p1", "*", at(0), at(0), "data_loss"));
+    deliver(history, "p1", to);
+}
+
+/// Adds a hook that accepts all five messages, and then those after an offset.
+fn post(history: &mut History, to: u64) {
+    let old = (1..=5).map(|offset| (5_500, at(offset), format!("d{offset}")));
+    let later = (1..).zip(CONTINUED).filter(|(offset, _)| *offset > to);
+    let later = later.map(|(offset, draft)| (11_000, new(offset), draft.to_owned()));
+    for (ms, position, draft) in old.chain(later) {
+        let hash = format!("h-{draft}");
+        let event = Event::Posted {
+            topic: "news".to_owned(),
+            position,
+            item: PostedItem::Message { draft, hash },
+            accepted: true,
+        };
+        history.add_ms(ms + position.offset, event);
+    }
+}
+
+fn verdicts(faults: &[&str], read: fn(&mut History, u64), to: u64) -> Vec<Verdict> {
+    let mut history = repaired(faults);
+    read(&mut history, to);
+    history.check().verdicts.into_keys().collect()
+}
+
+const ONE_LOSS: &[&str] = &["accept_data_loss"];
+
+#[test]
+fn a_reader_must_continue_at_the_seam() {
+    for read in [resume, follow] {
+        assert_eq!(verdicts(ONE_LOSS, read, 3), []);
+        assert_eq!(verdicts(ONE_LOSS, read, 5), [Verdict::FalseGap]);
+        assert_eq!(verdicts(ONE_LOSS, read, 2), [Verdict::Repeated]);
+    }
+}
+
+#[test]
+fn a_hook_may_get_repeats_but_must_get_every_new_message() {
+    assert_eq!(verdicts(ONE_LOSS, post, 3), []);
+    assert_eq!(verdicts(ONE_LOSS, post, 1), []);
+    assert_eq!(verdicts(ONE_LOSS, post, 5), [Verdict::FalseGap]);
+}
+
+#[test]
+fn a_reader_whose_seam_is_unknown_may_get_everything_again() {
+    assert_eq!(
+        verdicts(&["accept_data_loss"; 4], resume, 0),
+        [Verdict::Repeated]
+    );
+    for faults in [&["accept_data_loss"; 5][..], &["accept_older_copy"]] {
+        assert_eq!(verdicts(faults, resume, 0), []);
+        assert_eq!(verdicts(faults, resume, 5), [Verdict::FalseGap]);
+    }
+}
+
+#[test]
+fn one_loss_explains_only_one_gap() {
+    let twice = |history: &mut History, to: u64| {
+        resume(history, to);
+        let again = gap("a1", "news", new(6), Position::new(10, 6), "data_loss");
+        history.add_ms(12_000, again);
+    };
+    assert_eq!(verdicts(ONE_LOSS, twice, 3), [Verdict::FalseGap]);
+}
+
+#[test]
+fn a_draft_that_survives_must_not_be_stored_again() {
+    let mut history = repaired(ONE_LOSS);
+    history.edit(|event| {
+        if let Event::Publish { key, draft, .. } = event {
+            *key = Some(draft.clone());
+        }
+    });
+    history.add_ms(15_000, publish(20, "d3", "news", "again"));
+    history.add_ms(15_100, acked(20, "news", new(7), Reached::Durable));
+    assert!(history.check().count(Verdict::Duplicated) > 0);
+}
