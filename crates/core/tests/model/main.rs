@@ -18,6 +18,7 @@ mod plan;
 mod publish;
 mod reads;
 mod relay;
+mod repairs;
 mod retention;
 mod rng;
 mod rules;
