@@ -197,7 +197,8 @@ fn show_gap(gap: &ReceivedGap, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 /// Returns the number of messages after `from`, up to and including `to`. Returns `None` if the
 /// topic began a new epoch in between. A user's unread count is `distance(seen, head)`.
 ///
-/// The head of a topic without messages counts as the start of any later epoch.
+/// The head of a topic without messages counts as the start of any later epoch. After a repair,
+/// resume from `seen`: the `to` of the `data_loss` gap is its place in the new epoch.
 pub fn distance(from: Position, to: Position) -> Option<u64> {
     let is_from_start = from.offset.0 == 0 && (from.epoch < to.epoch || to.offset.0 == 0);
     let is_countable = from.epoch == to.epoch || is_from_start;
