@@ -7,7 +7,7 @@ use fanfare_consensus::ProposeError;
 use fanfare_core::budget::{self, memory};
 use fanfare_core::fair::Pool;
 use fanfare_core::leader::{self, Due, Wanted};
-use fanfare_core::shard::{Entry, Outcome, Secret};
+use fanfare_core::shard::{EPOCH_ORIGIN_MS, Entry, Outcome, Secret};
 use fanfare_core::view::{Command, View};
 use fanfare_host::Rng;
 
@@ -20,8 +20,6 @@ const EPOCH_BLOCK_SIZE: u32 = 1_000;
 const MAX_TRIMMED_STREAMS: usize = 4_096;
 /// The timeout for a proposal.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// 2026-01-01 in ms since 1970: the origin of epoch counters.
-const EPOCH_ORIGIN_MS: u64 = 1_767_225_600_000;
 
 #[derive(Default)]
 pub(super) struct Maintenance {
