@@ -11,6 +11,7 @@ mod outbox;
 mod presence;
 mod quota;
 mod rules;
+mod snapshot;
 mod token;
 mod topic;
 
@@ -33,6 +34,7 @@ pub use outbox::*;
 pub use presence::*;
 pub use quota::*;
 pub use rules::*;
+pub use snapshot::*;
 pub use token::*;
 pub use topic::*;
 
@@ -75,6 +77,8 @@ pub enum Command {
     #[command(subcommand)]
     Push(PushCommand),
     Outbox(Outbox),
+    #[command(subcommand)]
+    Snapshot(SnapshotCommand),
     Backup(Backup),
     Restore(Restore),
     Sessions(Sessions),

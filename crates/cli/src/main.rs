@@ -42,6 +42,7 @@ mod runtime;
 mod scan;
 mod serve;
 mod sessions;
+mod snapshot;
 mod subscribe;
 mod table;
 #[cfg(test)]
@@ -97,6 +98,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Hook(command) => hook::run(&command),
         Command::Push(command) => push::run(&command),
         Command::Outbox(args) => outbox::run(&args.command),
+        Command::Snapshot(command) => snapshot::run(&command),
         Command::Backup(args) => backup::run(&args),
         Command::Restore(args) => restore::run(&args),
         Command::Sessions(args) => sessions::list(&args),

@@ -1,0 +1,113 @@
+//! Arguments of `fanfare snapshot`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{ArgGroup, Args as Group, Subcommand};
+
+use super::{CommonArgs, duration};
+
+/// Back up the whole cluster to a directory or to S3.
+#[derive(Debug, Subcommand)]
+pub enum SnapshotCommand {
+    Create(SnapshotCreate),
+    List(SnapshotList),
+    Verify(SnapshotVerify),
+    Prune(SnapshotPrune),
+}
+
+/// Where the snapshots are kept.
+#[derive(Debug, Group)]
+pub struct RepositoryArgs {
+    /// The repository: a directory, or `s3://BUCKET/PREFIX`.
+    #[arg(value_name = "REPO")]
+    pub location: PathBuf,
+    /// Without S3 credentials in the environment, ask the metadata service of this machine or
+    /// container for those of its role.
+    #[arg(long)]
+    pub instance_role: bool,
+}
+
+/// Take a snapshot of the running cluster.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  fanfare snapshot create /backups/fanfare
+  fanfare snapshot create s3://backups/fanfare --instance-role
+  fanfare snapshot create /backups/fanfare --full    # heals damaged tables
+
+The snapshot has everything that was acknowledged before the command started. Only the tables that \
+the repository lacks are uploaded. A directory is created if it does not exist.
+
+S3 is configured by AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION. Other servers than \
+Amazon's also need AWS_ENDPOINT_URL, and AWS_ALLOW_HTTP=true if they have no TLS.
+
+A snapshot is not encrypted, and has messages, the secrets of hooks and the keys of devices.")]
+pub struct SnapshotCreate {
+    #[command(flatten)]
+    pub repository: RepositoryArgs,
+    /// Upload every table, even if the repository has it.
+    #[arg(long)]
+    pub full: bool,
+    #[command(flatten)]
+    pub common: CommonArgs,
+}
+
+/// List the snapshots of a repository, the oldest first.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  fanfare snapshot list /backups/fanfare
+  fanfare snapshot list s3://backups/fanfare --json | jq -r .id
+
+Snapshots share their tables, so the repository is smaller than the sum of their sizes.")]
+pub struct SnapshotList {
+    #[command(flatten)]
+    pub repository: RepositoryArgs,
+    /// Print JSON, one line per snapshot.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Read every file of the snapshots, and name those that are damaged or missing.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  fanfare snapshot verify /backups/fanfare
+  fanfare snapshot verify /backups/fanfare --id 1794625200123-5e1f09ac
+
+The exit code is 1 if a file is bad, or if there is no snapshot.")]
+pub struct SnapshotVerify {
+    #[command(flatten)]
+    pub repository: RepositoryArgs,
+    /// Verify only this snapshot. Default: all of them.
+    #[arg(long)]
+    pub id: Option<fanfare_snapshot::SnapshotId>,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Delete old snapshots, and the files that no other snapshot needs.
+#[derive(Debug, Group)]
+#[command(group(ArgGroup::new("keep").required(true).multiple(true)))]
+#[command(after_help = "\
+Examples:
+  fanfare snapshot prune /backups/fanfare --keep-last 7
+  fanfare snapshot prune /backups/fanfare --keep-last 3 --keep-within 30d
+
+A snapshot stays if either flag selects it, and the newest one always stays. While `fanfare \
+snapshot create` runs, nothing is deleted and the exit code is 1.")]
+pub struct SnapshotPrune {
+    #[command(flatten)]
+    pub repository: RepositoryArgs,
+    /// Keep this many of the newest snapshots.
+    #[arg(long, value_name = "N", group = "keep")]
+    pub keep_last: Option<usize>,
+    /// Keep the snapshots that are at most this old, such as `30d`.
+    #[arg(long, value_name = "TIME", group = "keep", value_parser = duration)]
+    pub keep_within: Option<Duration>,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
+}

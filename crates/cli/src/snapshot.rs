@@ -1,0 +1,20 @@
+//! `fanfare snapshot`: runs the subcommand.
+
+mod create;
+mod list;
+mod prune;
+mod repository;
+mod s3;
+mod verify;
+
+use crate::args::SnapshotCommand;
+use crate::failure::Failure;
+
+pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
+    match command {
+        SnapshotCommand::Create(args) => create::run(args),
+        SnapshotCommand::List(args) => list::run(args),
+        SnapshotCommand::Verify(args) => verify::run(args),
+        SnapshotCommand::Prune(args) => prune::run(args),
+    }
+}
