@@ -15,7 +15,7 @@
 //! | 8 | presence, and API keys that allow it |
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
-//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs |
+//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
@@ -97,6 +97,10 @@ pub const PROTECTS_EXISTING: u32 = 11;
 
 /// From this level, a pattern can inherit the rules that it omits from less specific patterns.
 pub const INHERITS: u32 = 11;
+
+/// From this level, replicas pin their checkpoints for a snapshot of the cluster, and the view has
+/// the time of the last one.
+pub const CLUSTER_SNAPSHOTS: u32 = 11;
 
 /// From this level, the view has quotas.
 pub const QUOTAS: u32 = 11;

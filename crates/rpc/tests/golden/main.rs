@@ -13,6 +13,7 @@ mod v11_inherit;
 mod v11_quotas;
 mod v11_retain_last;
 mod v11_seams;
+mod v11_snapshots;
 mod v11_tenants;
 mod v11_transfers;
 mod v11_trim;

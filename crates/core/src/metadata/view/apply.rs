@@ -93,6 +93,10 @@ impl View {
             Command::DeleteKey { name } => self.delete_key(name),
             Command::Revoke { subject, row } => self.revoke(subject, *row),
             Command::LiftRevocation { subject } => Ok(self.lift_revocation(subject)),
+            Command::RecordSnapshot { started_ms, now_ms } => {
+                Ok(self.record_snapshot(*started_ms, *now_ms))
+            }
+            Command::Barrier => Ok(self.version),
             Command::CreateHook { hook } => self.create_hook(hook),
             Command::ChangeHook { id, change } => self.change_hook(*id, change),
             Command::DeleteHook { id } => self.delete_hook(*id),

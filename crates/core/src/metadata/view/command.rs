@@ -181,6 +181,14 @@ pub enum Command {
     DeleteHook {
         id: HookId,
     },
+    /// Records the start of a finished snapshot. `now_ms` is the wall time of the proposing node.
+    /// This and the next command require feature level 11.
+    RecordSnapshot {
+        started_ms: u64,
+        now_ms: u64,
+    },
+    /// Changes nothing. Its outcome is a version that has every change from before its proposal.
+    Barrier,
     /// Adds or replaces a quota. With `merge`, the limits that it does not set stay as they are.
     /// This and the next command require feature level 11.
     PutQuota {
@@ -373,6 +381,7 @@ impl Command {
             Self::SetDiskBudget { .. } => crate::level::ON_DISK,
             Self::PutPattern { rules, .. } => rules.level().max(5),
             Self::SetDefaults { .. } => crate::level::ON_DISK,
+            Self::RecordSnapshot { .. } | Self::Barrier => crate::level::CLUSTER_SNAPSHOTS,
             Self::LiftRevocation { .. } => ACCESS_RECORDS,
             Self::Revoke { row, .. } if row.ends_ms.or(row.other_ms).is_some() => ACCESS_RECORDS,
             Self::PutKey { key, .. } if key.made_by.is_some() => ACCESS_RECORDS,

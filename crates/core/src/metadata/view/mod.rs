@@ -16,6 +16,7 @@ mod level_tests;
 mod losses;
 mod quotas;
 mod repair;
+mod snapshots;
 #[cfg(test)]
 mod tests;
 mod zones;
@@ -66,6 +67,8 @@ pub struct View {
     pub credentials: Arc<Credentials>,
     pub hooks: Arc<Hooks>,
     pub quotas: Arc<QuotaTable>,
+    /// When the newest finished snapshot of the cluster started, in Unix milliseconds, or 0.
+    pub last_snapshot_ms: u64,
     /// The maximum payload size, in bytes.
     pub payload_limit: u64,
     /// The next IDs to assign. IDs are never reused.
@@ -147,6 +150,7 @@ impl View {
             credentials: Arc::default(),
             hooks: Arc::default(),
             quotas: Arc::default(),
+            last_snapshot_ms: 0,
             payload_limit: 0,
             next_node: 1,
             next_replica: 1,

@@ -16,6 +16,7 @@ use crate::pb::stored as pb;
 
 wire! {
     View = pb::View {
+        last_snapshot_ms,
         version, nodes, cluster, level, departing, missed, given_up, meta, shards, rules in Required, credentials, payload_limit,
         next_node, next_replica, hooks, quotas, lineage
     }

@@ -88,6 +88,8 @@ commands! {
         SetDiskBudget { node, generation, bytes }
         DeleteKey { name }
         LiftRevocation { subject }
+        RecordSnapshot { started_ms, now_ms }
+        Barrier {}
         CreateHook { hook }
         ChangeHook { id, change }
         DeleteHook { id }

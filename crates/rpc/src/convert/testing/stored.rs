@@ -277,6 +277,7 @@ pub(crate) fn view() -> impl Strategy<Value = View> {
         credentials: credentials().prop_map(Arc::new),
         hooks: Just(Arc::default()),
         quotas: vec(quota(), 0..4).prop_map(|rows| Arc::new(QuotaTable::from_iter(rows))),
+        last_snapshot_ms: number(),
         payload_limit: number(),
         next_node: number(),
         next_replica: number(),
