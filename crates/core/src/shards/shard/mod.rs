@@ -7,6 +7,7 @@
 
 mod apply;
 mod block;
+mod block_check;
 mod classes;
 mod command;
 mod digest;
@@ -39,6 +40,7 @@ use std::sync::Arc;
 pub use block::{
     BadSnapshot, Block, EarlierRules, End, Header, LogSeam, Paging, Repairs, Tombstone, TopicRow,
 };
+pub use block_check::BlockCheck;
 pub(crate) use command::expectation_failed;
 pub use command::{
     Advance, Announcement, Batch, Command, DraftOutcome, Effects, Entry, EpochBlock, Outcome,

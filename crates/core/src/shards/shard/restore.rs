@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::Shard;
-use super::block::{BadSnapshot, Block, End, Header, TopicRow};
-use super::digest::Digest;
+use super::block::{BadSnapshot, Block, Header, TopicRow};
+use super::block_check::BlockCheck;
 use crate::history::{History, Record};
 use crate::name::TopicName;
 use crate::position::Offset;
@@ -14,30 +14,9 @@ use crate::topic::Topic;
 #[derive(Debug)]
 pub struct Restore {
     shard: Shard,
-    stage: Stage,
+    check: BlockCheck,
     /// The last topic, for which more records may follow.
     open: Option<Open>,
-    digest: Digest,
-    counted: End,
-}
-
-/// The number and name of a section of the snapshot. Sections must arrive in ascending order.
-type Stage = (u8, &'static str);
-
-const NOTHING: Stage = (0, "nothing");
-const HEADER: Stage = (1, "its header");
-const END: Stage = (7, "its end");
-
-fn stage(block: &Block) -> Stage {
-    match block {
-        Block::Header(_) => HEADER,
-        Block::Topics(_) | Block::History(_) => (2, "topics"),
-        Block::Keys { .. } => (3, "keys"),
-        Block::Tombstones(_) => (4, "tombstones"),
-        Block::Remnants(_) => (5, "traces"),
-        Block::Outbound(_) => (6, "cursors and devices"),
-        Block::End(_) => END,
-    }
 }
 
 #[derive(Debug)]
@@ -55,25 +34,14 @@ impl Restore {
     pub fn new(shard: Shard) -> Self {
         Self {
             shard,
-            stage: NOTHING,
+            check: BlockCheck::default(),
             open: None,
-            digest: Digest::default(),
-            counted: End::default(),
         }
     }
 
     /// Adds the next block. After an error, the whole restore must be discarded.
     pub fn take(&mut self, block: &Block) -> Result<(), BadSnapshot> {
-        let next = stage(block);
-        let first = self.stage == NOTHING;
-        let single = next == HEADER || next == END;
-        if first != (next == HEADER) || next < self.stage || (single && next == self.stage) {
-            let (_, expected) = if first { HEADER } else { self.stage };
-            let (_, found) = next;
-            return Err(BadSnapshot::Order { expected, found });
-        }
-        self.stage = next;
-        self.counted.count(block);
+        self.check.take(block)?;
         match block {
             Block::Header(header) => self.shard.row = Header::clone(header),
             Block::Topics(rows) => {
@@ -108,28 +76,15 @@ impl Restore {
                     return Err(BadSnapshot::Unsorted("cursors and devices"));
                 }
             }
-            Block::End(end) => {
-                let checksum = self.digest.finish();
-                let counted = End {
-                    checksum,
-                    ..self.counted
-                };
-                if *end != counted {
-                    return Err(BadSnapshot::Checksum);
-                }
-            }
+            Block::End(_) => {}
         }
-        self.digest.block(block);
         Ok(())
     }
 
     /// Returns the shard. Fails if the `End` block has not arrived.
     pub fn finish(mut self) -> Result<Shard, BadSnapshot> {
         self.close()?;
-        if self.stage != END {
-            let (expected, found) = (END.1, NOTHING.1);
-            return Err(BadSnapshot::Order { expected, found });
-        }
+        self.check.finish()?;
         let shard = &mut self.shard;
         shard.residence.written = shard.is_paged().then_some(shard.row.applied.index);
         Ok(self.shard)
