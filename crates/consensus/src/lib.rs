@@ -46,8 +46,8 @@ mod wire;
 pub use codec::{Codec, Malformed};
 pub use files::{Flush, OtherReplica, StateFiles};
 pub use group::{
-    ChangeError, Due, Group, GroupConfig, GroupDeps, HandOverError, InitializeError, Proposal,
-    SnapshotError, StartError,
+    ChangeError, Checkpoint, Due, Group, GroupConfig, GroupDeps, HandOverError, InitializeError,
+    Proposal, SnapshotError, StartError,
 };
 pub use identity::{Identity, IdentityError};
 pub use ids::{GroupId, LogPosition};
@@ -59,6 +59,7 @@ pub use rebootstrap::{RebootstrapError, Rebootstrapped, rebootstrap};
 pub use replicated::{FrozenState, StateMachine};
 pub use role::{ConfirmError, ProposeError, Role, Status};
 pub use server::RaftServer;
+pub use snapshot::SnapshotDecoder;
 pub use store::Store;
 pub use volume::{OnPoison, Reserve, Volume};
 pub use wal::{Log, OpenError};

@@ -106,6 +106,14 @@ impl Table {
         Ok(())
     }
 
+    /// Reads up to `max_bytes` of the file from `offset` on, without verifying them. This blocks.
+    pub fn read_raw(&self, offset: u64, max_bytes: u64) -> Result<Bytes, Error> {
+        let offset = offset.min(self.listing.length);
+        let len = max_bytes.min(self.listing.length - offset);
+        let bytes = self.read(offset, len as usize, &KeyRange::default())?;
+        Ok(bytes.into())
+    }
+
     /// Returns the upper level of the index.
     pub(crate) fn root(&self, access: Access) -> Result<Bytes, Error> {
         let (all, listing) = (KeyRange::default(), &self.listing);

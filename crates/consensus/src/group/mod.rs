@@ -1,8 +1,9 @@
 //! One replica of one Raft group: its configuration, startup and shutdown.
 //!
-//! Its operations are in `propose`, `members`, `compact`, `hand_over` and `restore`, and its status
-//! queries are in `watch`.
+//! Its operations are in `propose`, `members`, `compact`, `checkpoint`, `hand_over` and `restore`, and
+//! its status queries are in `watch`.
 
+mod checkpoint;
 mod compact;
 mod hand_over;
 mod heartbeat;
@@ -33,6 +34,7 @@ use crate::server::{RaftHandler, ReplicaHandler as _};
 use crate::snapshot::{Receiver, Responder, Sender, Snapshots, Transfers};
 use crate::storage::{Damage, LogStore};
 use crate::{Codec, GroupId, Log, OtherReplica, RaftServer, Role, StateMachine, Store, Transport};
+pub use checkpoint::Checkpoint;
 pub use compact::{Due, SnapshotError};
 pub use hand_over::HandOverError;
 pub use members::{ChangeError, InitializeError};

@@ -13,8 +13,8 @@ use crate::context::StoreContext;
 use crate::raft_types::SnapshotMeta;
 use crate::{StateMachine, format};
 
-const MAGIC: &[u8; 8] = b"FANFSNP\0";
-const FORMAT: u32 = 1;
+pub(super) const MAGIC: &[u8; 8] = b"FANFSNP\0";
+pub(super) const FORMAT: u32 = 1;
 /// The number of bytes written between syncs, which pace the writing.
 const SYNC_EVERY: u64 = 4 << 20;
 /// The longest pause after a sync.

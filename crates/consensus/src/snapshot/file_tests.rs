@@ -48,6 +48,32 @@ fn a_snapshot_with_a_flipped_or_missing_byte_is_refused_and_stays() {
     assert_eq!(names(&disk), [path]);
 }
 
+fn decode(bytes: &[u8], chunk_len: usize) -> io::Result<Vec<Bytes>> {
+    let (mut decoder, mut blocks) = (SnapshotDecoder::default(), Vec::new());
+    for chunk in bytes.chunks(chunk_len) {
+        decoder.push(chunk);
+        while let Some(block) = decoder.next_block()? {
+            blocks.push(block);
+        }
+    }
+    decoder.finish().map(|()| blocks)
+}
+
+#[test]
+fn a_snapshot_in_chunks_has_the_same_blocks_and_is_checked_as_strictly() {
+    let written = write(&open(&MemDisk::new()).unwrap(), 9).unwrap();
+    let blocks: Vec<_> = written.blocks().unwrap().map(Result::unwrap).collect();
+    let good = written.read(0, u64::MAX).unwrap().to_vec();
+    for byte in 0..good.len() {
+        assert_eq!(decode(&good, byte + 1).unwrap(), blocks);
+        let mut bad = good.clone();
+        bad[byte] ^= 0x40;
+        assert!(decode(&bad, 7).is_err(), "byte {byte} flipped");
+        assert!(decode(&good[..byte], 7).is_err(), "cut at {byte}");
+    }
+    assert!(decode(&[&good[..], &[0]].concat(), 7).is_err());
+}
+
 #[test]
 fn only_the_latest_snapshot_is_kept_and_an_older_one_cannot_replace_it() {
     let disk = MemDisk::new();

@@ -3,6 +3,7 @@
 //! A snapshot is one file. It is written or received under a temporary name, synced, and then
 //! renamed. Only after that may the log be purged.
 
+mod decoder;
 mod file;
 mod receive;
 mod send;
@@ -22,6 +23,7 @@ use crate::disk::create_dir;
 use crate::raft_types::{LogId, SnapshotMeta};
 use crate::stall::Stall;
 use crate::{FrozenState, StateFiles};
+pub use decoder::SnapshotDecoder;
 pub(crate) use file::{SnapshotFile, WriteSpeed};
 pub(crate) use receive::Receiver;
 pub(crate) use send::{Responder, Sender, Transfers};
