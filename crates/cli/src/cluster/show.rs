@@ -9,7 +9,7 @@ use fanfare_core::clocks;
 use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
-use super::storage::{usage_json, usage_text};
+use super::storage::{snapshot_age, usage_json, usage_text};
 use super::zones::{zones_json, zones_text};
 use crate::node::{name_of, reports_draining, role, state};
 use crate::table::{age, or_dash, table};
@@ -78,6 +78,9 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
                 "the clock of {name} is {off} {side} the others: is NTP running there?\n"
             ));
         }
+    }
+    if let Some(time) = snapshot_age(survey) {
+        text.push_str(&format!("the last snapshot started {} ago\n", age(time)));
     }
     text.push_str(&zones_text(survey));
     text.push_str(&format!(
@@ -199,6 +202,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
     json!({
         "version": overview.version,
         "nodes": overview.nodes.iter().map(node).collect::<Vec<_>>(),
+        "snapshot_age_ms": snapshot_age(survey).map(fanfare_core::millis),
         "shards": shards_json(overview, |_| true),
         "zones": zones_json(survey),
     })

@@ -1,5 +1,7 @@
 //! Formats what the nodes report about their history: disk use, budgets and scrubs.
 
+use std::time::Duration;
+
 use fanfare_client::{NodeStorage, Survey};
 use fanfare_core::level::ON_DISK;
 use fanfare_core::millis;
@@ -40,6 +42,12 @@ pub(super) fn usage_text(survey: &Survey) -> String {
     format!("\n\n{}", table(head, &rows).join("\n"))
 }
 
+/// Returns the age of the cluster's last snapshot. A node that is behind may know only an earlier one.
+pub(super) fn snapshot_age(survey: &Survey) -> Option<Duration> {
+    let ages = survey.storage.values();
+    ages.filter_map(|storage| storage.snapshot_age).min()
+}
+
 /// Returns a node's history files as JSON, or `None` below level 9.
 pub(super) fn usage_json(storage: &NodeStorage) -> Option<Value> {
     let damage = storage.damage.iter();
@@ -76,8 +84,6 @@ pub(super) fn upgrade_plan(survey: &Survey) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use fanfare_core::id::{NodeId, ShardId};
 
     use super::*;

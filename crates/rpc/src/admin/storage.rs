@@ -48,6 +48,8 @@ pub struct NodeStorage {
     pub unconfirmed_budget_bytes: u64,
     /// A text that says what that budget would trim.
     pub unconfirmed_budget_loss: String,
+    /// The time since the newest finished snapshot of the cluster started, if there is one.
+    pub snapshot_age: Option<Duration>,
 }
 
 /// The progress of the scrubs that operators have requested from one node.
@@ -71,10 +73,10 @@ pub struct ScrubStatus {
 wire! {
     NodeStorage as {
         level, disk_bytes, disk_budget_bytes, memory_bytes, free_bytes, scrub_age: scrub_age_ms, damage,
-        unconfirmed_budget_bytes, unconfirmed_budget_loss
+        unconfirmed_budget_bytes, unconfirmed_budget_loss, snapshot_age: snapshot_age_ms
     } = pb::NodeStorage {
         level, disk_bytes, disk_budget_bytes, memory_bytes, free_bytes, scrub_age_ms in Millis, damage,
-        unconfirmed_budget_bytes, unconfirmed_budget_loss
+        unconfirmed_budget_bytes, unconfirmed_budget_loss, snapshot_age_ms in Millis
     }
     (ShardId, String) as (shard, detail) = pb::Damage { shard, detail }
     ScrubStatus = pb::ScrubStatus { generation, requested, finished, replicas, scrubbed, problems }

@@ -182,6 +182,7 @@ impl StorageAdmin {
         storage.memory_bytes = held.iter().map(|row| row.bytes).sum();
         storage.free_bytes = self.store.free_bytes();
         storage.scrub_age = scrub_age(&held, self.clock.wall_ms());
+        storage.snapshot_age = view.snapshot_age(self.clock.wall_ms());
         let damage = held.into_iter().map(|row| Some((row.shard, row.damage?)));
         storage.damage = damage.flatten().collect();
         storage

@@ -44,6 +44,8 @@ pub(super) struct Overview {
     problems: Vec<Problem>,
     nodes: Vec<NodeRow>,
     zones: Vec<ZoneRow>,
+    /// The time since the newest finished snapshot started, if there is one.
+    snapshot_age_ms: Option<u128>,
 }
 
 /// A zone, and how much would stop with it. That is no problem of the cluster's health, because it
@@ -75,6 +77,8 @@ pub(super) async fn get(State(console): State<Arc<ConsoleState>>) -> Json<Overvi
         cluster = status.view.is_bootstrapped().then_some((status, reports));
     }
     let zones = cluster.as_ref().map(|(status, _)| zone_rows(status));
+    let now_ms = console.clock.wall_ms();
+    let snapshot_age = (cluster.as_ref()).and_then(|(status, _)| status.view.snapshot_age(now_ms));
     let (shards, problems, nodes) = match cluster {
         Some((status, reports)) => (
             status.view.shards.len(),
@@ -97,6 +101,7 @@ pub(super) async fn get(State(console): State<Arc<ConsoleState>>) -> Json<Overvi
         problems,
         nodes,
         zones: zones.unwrap_or_default(),
+        snapshot_age_ms: snapshot_age.map(|age| age.as_millis()),
     })
 }
 

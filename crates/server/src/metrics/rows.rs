@@ -169,6 +169,8 @@ fn node(gauges: &NodeGauges) -> Vec<Row> {
         replicas: Gauge "replicas", "Replicas of shards on this node";
         shards_led: Gauge "shards_led", "Of these, those that lead and can reach a majority";
         replica_lag: Gauge "replica_lag_entries", "Largest number of entries that a replica of a shard led here is missing";
+        last_snapshot: Gauge "snapshot_last_timestamp_seconds",
+            "Unix time at which the newest finished snapshot of the cluster started; 0 if there is none";
         clock_off: Gauge "clock_off_milliseconds", "How far this node's clock is from those of most nodes";
         shards_halted: Gauge "shards_halted",
             "Shards led here that have halted, because no majority of replicas has the state of their leader";

@@ -16,6 +16,7 @@ pub(super) fn node_storage() -> NodeStorage {
         damage: vec![(ShardId(6), "7.msgs has a bad block".to_owned())],
         unconfirmed_budget_bytes: 8,
         unconfirmed_budget_loss: "it would trim 9 bytes".to_owned(),
+        snapshot_age: Some(Duration::from_secs(10)),
     }
 }
 

@@ -2,7 +2,7 @@
 
 import { chart } from "./chart.js";
 import { badge, card, code, h, heading, notice, prose, table, update } from "./dom.js";
-import { bytes, count, latency, plural, short } from "./format.js";
+import { age, bytes, count, latency, plural, short } from "./format.js";
 import { monitor } from "./monitor.js";
 import { historyBytes, total } from "./samples.js";
 
@@ -31,9 +31,10 @@ function health({ problems, node }) {
 }
 
 /** @param {Overview} overview */
-function describe({ nodes, shards, node, open }) {
+function describe({ nodes, shards, node, open, snapshot_age_ms }) {
   const size = `${plural(nodes.length, "node")}, ${plural(shards, "shard")} and ${plural(total(nodes, "topics_led"), "topic")}`;
-  return `${size}, as seen from ${node}.${open ? " Authentication is off." : ""}`;
+  const snapshot = typeof snapshot_age_ms === "number" ? ` The last snapshot started ${age(snapshot_age_ms)} ago.` : "";
+  return `${size}, as seen from ${node}.${snapshot}${open ? " Authentication is off." : ""}`;
 }
 
 /** Lists the transports that have sessions, with their numbers. @param {NodeRow} node */

@@ -31,6 +31,7 @@ interface Overview {
   node: string;
   open: boolean;
   shards: number;
+  snapshot_age_ms: number | null;
   problems: { outage: boolean; title: string; detail: string }[];
   nodes: NodeRow[];
   zones: { name: string; majority_of_shards: number; majority_of_metadata: boolean }[];
