@@ -10,7 +10,7 @@ use prost::Message as _;
 type Fallible = Result<(), Box<dyn std::error::Error>>;
 
 const ROOT: &str = "../../proto";
-const PUBLIC: [&str; 9] = [
+const PUBLIC: [&str; 10] = [
     "fanfare/v1/message.proto",
     "fanfare/v1/publisher.proto",
     "fanfare/v1/subscriber.proto",
@@ -20,6 +20,7 @@ const PUBLIC: [&str; 9] = [
     "fanfare/v1/cluster_admin.proto",
     "fanfare/v1/hook_admin.proto",
     "fanfare/v1/quota_admin.proto",
+    "fanfare/v1/snapshot_admin.proto",
 ];
 
 fn main() -> Fallible {

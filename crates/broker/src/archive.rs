@@ -11,6 +11,7 @@ mod flush;
 mod heal;
 mod job;
 mod merge;
+mod pinned;
 mod prune;
 mod read;
 mod respond;
@@ -35,6 +36,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 pub(crate) use fault::{Damage, Fault};
+pub(crate) use pinned::PinnedFiles;
 pub(crate) use read::Reader;
 pub(crate) use storage::Storage;
 pub(crate) use tables::Tables;

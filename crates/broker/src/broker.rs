@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use fanfare_consensus::Status;
 use fanfare_core::checksums::StateChecksums;
 use fanfare_core::fair::Usage;
@@ -12,7 +13,9 @@ use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::outbound::call::OutboundStatus;
 use fanfare_core::repair::{Copies, Copy};
 use fanfare_core::shard::{At, TopicDump};
+use fanfare_rpc::inspect::ShardCommit;
 use fanfare_rpc::peer::Peer;
+use fanfare_rpc::snapshots::{PinRequest, PinStatus, ReadRequest, ReleaseRequest};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use ractor::ACTIVE_STATES;
@@ -21,11 +24,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::archive::Storage;
 use crate::directory::Directory;
+use crate::history::pinning;
 use crate::messages;
 use crate::metrics::Metrics;
 use crate::node_pools::NodePools;
 use crate::options::BrokerDeps;
 use crate::outbound::OutboundActor;
+use crate::pins::PinError;
 use crate::quotas::Quotas;
 use crate::rounds::Rounds;
 use crate::service::Service;
@@ -104,6 +109,7 @@ impl Broker {
         let shared = Arc::new(Shared {
             storage: Arc::new(Storage::new(volume, host, metrics, &deps.options)),
             searches: Default::default(),
+            pins: Default::default(),
             pattern_feed: Default::default(),
             scrubbing: Default::default(),
             stopped_by_damage: Default::default(),
@@ -126,6 +132,7 @@ impl Broker {
         shared.spawn(history::heal_when_damaged(Arc::clone(&shared)));
         shared.spawn(history::free_when_full(Arc::clone(&shared)));
         shared.spawn(history::scrub_when_due(Arc::clone(&shared)));
+        shared.spawn(pinning::expire(Arc::clone(&shared)));
         let args = Arc::clone(&shared);
         let spawned = ractor::Actor::spawn(None, ShardSupervisor, args).await;
         let (supervisor, running) = spawned.map_err(BuildError::Supervisor)?;
@@ -340,6 +347,26 @@ impl Broker {
     /// deleted or trimmed before the call. Returns the shards for which that failed, with the reasons.
     pub fn scrub(&self) -> BoxFuture<'_, Vec<(ShardId, String)>> {
         Box::pin(history::scrub_all(&self.shared))
+    }
+
+    /// Returns what a snapshot of a shard must have, if a majority confirms that this node leads it.
+    pub fn confirm_commit(&self, shard: ShardId) -> BoxFuture<'_, Option<ShardCommit>> {
+        Box::pin(pinning::confirm(&self.shared, shard))
+    }
+
+    /// Keeps a checkpoint of a local replica for a snapshot. Repeat the call until it has a length.
+    pub fn pin(&self, request: PinRequest) -> BoxFuture<'_, Result<PinStatus, PinError>> {
+        Box::pin(pinning::pin(&self.shared, request))
+    }
+
+    /// Reads a chunk of a pinned checkpoint, or of one of its tables.
+    pub fn read_pin(&self, request: ReadRequest) -> BoxFuture<'_, Result<Bytes, PinError>> {
+        Box::pin(pinning::read(&self.shared, request))
+    }
+
+    /// Ends a pin, if it exists.
+    pub fn release_pin(&self, request: ReleaseRequest) {
+        pinning::release(&self.shared, request);
     }
 
     /// Gives up the messages of a shard that no replica can read, so that readers get a `data_loss`

@@ -17,6 +17,7 @@ use crate::options::BrokerDeps;
 use crate::outbound::OutboundActor;
 use crate::outbound::push_limits::PushLimits;
 use crate::pattern_search::PatternSearches;
+use crate::pins::NodePins;
 use crate::quotas::Quotas;
 use crate::rounds::Rounds;
 
@@ -26,6 +27,7 @@ pub(crate) struct Shared {
     pub(crate) directory: Arc<Directory>,
     pub(crate) storage: Arc<Storage>,
     pub(crate) searches: PatternSearches,
+    pub(crate) pins: NodePins,
     /// Its lock is taken after a shard's.
     pub(crate) pattern_feed: Arc<Mutex<PatternFeed>>,
     /// Held during a scrub.

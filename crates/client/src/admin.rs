@@ -4,6 +4,7 @@ mod hooks;
 mod patterns;
 mod quotas;
 mod revocations;
+mod snapshots;
 mod tenants;
 
 use std::collections::BTreeSet;

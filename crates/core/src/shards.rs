@@ -21,6 +21,7 @@ pub mod membership;
 pub mod outbox;
 pub mod pattern_feed;
 pub mod pattern_link;
+pub mod pins;
 pub mod remnant;
 pub(crate) mod ring;
 pub mod shard;

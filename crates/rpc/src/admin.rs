@@ -30,6 +30,7 @@ pub mod keys;
 pub mod outbox;
 pub mod quotas;
 pub mod roster;
+pub mod snapshots;
 pub mod storage;
 pub mod tenants;
 pub mod topics;

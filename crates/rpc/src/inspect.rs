@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use fanfare_core::activity::TracePage;
-use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use futures_util::future::BoxFuture;
 
 use crate::caller::{Caller, Reply};
@@ -13,6 +14,7 @@ use crate::outbox::OutboxReport;
 use crate::roster::{
     NodeCounts, SessionFilter, SessionInfo, SessionsPage, SessionsRequest, Target, Unresponsive,
 };
+use crate::snapshots::{PinRequest, PinStatus, ReadRequest, ReleaseRequest};
 use crate::trace::TraceAdmin;
 
 /// The number of requests that a storage node may have pending at one edge node.
@@ -103,6 +105,11 @@ pub enum NodeRequest {
     AwaitRules(u64),
     /// These run in order. The response is that of the last one.
     Adapters(Vec<AdapterRequest>),
+    /// Fails unless a majority confirms that the node leads the shard.
+    ConfirmShard(ShardId),
+    Pin(PinRequest),
+    ReadPin(ReadRequest),
+    ReleasePin(ReleaseRequest),
 }
 
 /// The response of one node.
@@ -116,6 +123,11 @@ pub enum NodeResponse {
     Rules(AppliedRules),
     /// The JSON with which a protocol adapter has responded.
     Adapter(String),
+    Commit(ShardCommit),
+    Pinned(PinStatus),
+    Chunk(Bytes),
+    /// Why a pin is of no use, however often the request is repeated.
+    PinFailed(String),
     Done,
     /// Why the request was not carried out, or may not have been.
     Failed(String),
@@ -125,6 +137,15 @@ pub enum NodeResponse {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedRules {
     pub shards: Vec<ShardId>,
+}
+
+/// What a shard's confirmed leader knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShardCommit {
+    /// Everything that was acknowledged before the request is at or before this entry.
+    pub index: u64,
+    /// Without those whose state differs from the leader's.
+    pub voters: Vec<ReplicaId>,
 }
 
 /// The metrics and health of a node.

@@ -22,6 +22,8 @@ const MAX_READS: usize = 16;
 const READ_QUEUE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The least room above the flush limit, so that a small budget still takes a few large batches.
 const MIN_HEADROOM: u64 = 16 << 20;
+/// The largest chunk that a snapshot of the cluster reads at once.
+const MAX_SNAPSHOT_CHUNK: u64 = 1 << 20;
 
 pub(crate) struct Storage {
     pub(super) volume: Volume,
@@ -50,6 +52,7 @@ pub(crate) struct Storage {
     pub(crate) merging: tokio::sync::Mutex<()>,
     pub(super) transfers: Rate,
     scrubs: Rate,
+    snapshots: Rate,
 }
 
 /// Limits the bytes a second of all that share it.
@@ -103,6 +106,7 @@ impl Storage {
             merging: tokio::sync::Mutex::default(),
             transfers: rate(),
             scrubs: rate(),
+            snapshots: rate(),
         }
     }
 
@@ -116,6 +120,17 @@ impl Storage {
         if !self.is_full.load(Ordering::Relaxed) {
             self.scrubs.pace(&*self.clock, bytes, since).await;
         }
+    }
+
+    /// Returns the bytes that a snapshot of the cluster may read at once. At a low rate they are fewer,
+    /// so that the wait for them ends before the request times out.
+    pub(super) fn snapshot_chunk(&self) -> u64 {
+        (self.snapshots.bytes_per_second / 4).clamp(1, MAX_SNAPSHOT_CHUNK)
+    }
+
+    /// Waits for as long as snapshots of the cluster may take for `bytes`, begun at `since`.
+    pub(super) async fn pace_snapshot(&self, bytes: u64, since: Duration) {
+        self.snapshots.pace(&*self.clock, bytes, since).await;
     }
 
     /// Returns the number of unchanged rows that one of `shards` replicas keeps in memory.

@@ -202,7 +202,7 @@ async fn scrub_files(local: &LocalReplica, began_ms: Option<u64>) -> Result<(), 
     }
     retry(
         local,
-        "a transfer or a read still uses files from before the scrub",
+        "a transfer, a read or `fanfare snapshot create` still uses files from before the scrub",
         || async {
             // No merge is under way then, whose output would look like a file that is still in use.
             let _turn = archive.storage.merging.lock().await;

@@ -34,6 +34,7 @@ pub(crate) async fn free_when_full(shared: Arc<Shared>) {
         if !(storage.wants_room.swap(false, Ordering::Relaxed) || is_full) {
             continue;
         }
+        shared.pins.expire(shared.deps.now(), true);
         let (mut all, mut applied) = (shared.directory.all(), Vec::new());
         all.retain(|(_, local)| local.replica.read().is_paged());
         let mut leaders = Vec::new();

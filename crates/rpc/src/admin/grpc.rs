@@ -58,6 +58,7 @@ macro_rules! message {
 mod cluster;
 mod hooks;
 mod quotas;
+mod snapshots;
 mod topics;
 
 pub use cluster::Overviews;

@@ -20,10 +20,17 @@ use crate::pb::peer as pb;
 use crate::pb::peer::inspection_client::InspectionClient;
 
 impl PeerClients {
-    fn inspection(&self, node: NodeId) -> Result<(Remote, InspectionClient<Connection>), Failure> {
+    /// With `is_bulk`, the client uses the connection for large transfers, where it delays no message.
+    fn inspection(
+        &self,
+        node: NodeId,
+        is_bulk: bool,
+    ) -> Result<(Remote, InspectionClient<Connection>), Failure> {
         let remote = self.at(node).and_then(|at| self.remote_at(&at));
         let remote = remote.ok_or_else(|| Failure::NotSent("it has no address".to_owned()))?;
-        let client = InspectionClient::new(remote.lanes.links.connection());
+        let lanes = &remote.lanes;
+        let lane = if is_bulk { &lanes.bulk } else { &lanes.links };
+        let client = InspectionClient::new(lane.connection());
         Ok((remote, client.max_decoding_message_size(MAX_MESSAGE)))
     }
 
@@ -35,9 +42,10 @@ impl PeerClients {
         request: &NodeRequest,
         within: Duration,
     ) -> BoxFuture<'_, InspectResponse> {
+        let is_bulk = matches!(request, NodeRequest::ReadPin(_));
         let (request, edge) = (request.to_wire(), edge.map(|edge| edge.0));
         let call = async move {
-            let (remote, mut client) = self.inspection(storage)?;
+            let (remote, mut client) = self.inspection(storage, is_bulk)?;
             let call = client.inspect(remote.request(pb::InspectRequest { request, edge })?);
             Ok(remote.await_response(within, call).await?.try_into()?)
         };
@@ -53,7 +61,7 @@ impl PeerClients {
         node: &'a dyn Inspected,
     ) -> BoxFuture<'a, Result<(), LinkError>> {
         async move {
-            let (remote, mut client) = self.inspection(storage)?;
+            let (remote, mut client) = self.inspection(storage, false)?;
             let (responses, outgoing) = mpsc::channel(1);
             let call = client.listen(remote.request(ReceiverStream::new(outgoing))?);
             let (requests, responses) = (remote.open(call).await?, &responses);

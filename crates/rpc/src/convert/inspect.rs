@@ -1,11 +1,13 @@
 //! Conversions for the requests that one node passes to all others for an operator.
 
 use fanfare_core::activity::TracePage;
+use fanfare_core::id::ShardId;
 
 use super::wire::{Required, Wire, wire, wire_oneof};
 use super::{Malformed, required};
 use crate::inspect::{
-    AdapterRequest, AppliedRules, InspectResponse, KnownNode, NodeReport, NodeRequest, NodeResponse,
+    AdapterRequest, AppliedRules, InspectResponse, KnownNode, NodeReport, NodeRequest,
+    NodeResponse, ShardCommit,
 };
 use crate::outbox::OutboxReport;
 use crate::pb::peer as pb;
@@ -19,12 +21,16 @@ wire! {
     NodeReport = node_response::Report { counts in Required, not_ready, remarks }
     OutboxReport = node_response::Outbox { term, status in Required }
     AppliedRules = node_response::Rules { shards }
+    ShardCommit = node_response::Commit { index, voters }
     NodeResponse as response = pb::NodeResponse { response in Required }
 }
 
 wire_oneof! {
     NodeResponse = node_response::Response {
-        values { Sessions = Sessions, Disconnected = Disconnected, Trace = Trace, Report = Report, Outbox = Outbox, Rules = Rules, Adapter = Adapter, Failed = Failed }
+        values {
+            Sessions = Sessions, Disconnected = Disconnected, Trace = Trace, Report = Report, Outbox = Outbox, Rules = Rules, Adapter = Adapter, Failed = Failed,
+            Commit = Commit, Pinned = Pinned, Chunk = Chunk, PinFailed = PinFailed
+        }
         flags { Done }
     }
 }
@@ -41,6 +47,10 @@ impl Wire<Option<pb::NodeRequest>> for NodeRequest {
             Self::EraseTrace(subject) => Request::EraseTrace(subject),
             Self::Report => Request::Report(true),
             Self::Outbox => Request::Outbox(true),
+            Self::ConfirmShard(shard) => Request::ConfirmShard(shard.0),
+            Self::Pin(pin) => Request::Pin(pin.into()),
+            Self::ReadPin(read) => Request::ReadPin(read.into()),
+            Self::ReleasePin(release) => Request::ReleasePin(release.into()),
             Self::Adapters(requests) => {
                 let encode = |AdapterRequest { service, body }| node_request::Adapter {
                     service,
@@ -65,6 +75,10 @@ impl Wire<Option<pb::NodeRequest>> for NodeRequest {
                 Request::EraseTrace(subject) => Self::EraseTrace(subject),
                 Request::Report(_) => Self::Report,
                 Request::Outbox(_) => Self::Outbox,
+                Request::ConfirmShard(shard) => Self::ConfirmShard(ShardId(shard)),
+                Request::Pin(pin) => Self::Pin(pin.try_into()?),
+                Request::ReadPin(read) => Self::ReadPin(read.try_into()?),
+                Request::ReleasePin(release) => Self::ReleasePin(release.try_into()?),
                 Request::Adapters(node_request::Adapters { requests }) => {
                     let decode = |node_request::Adapter { service, body }| AdapterRequest {
                         service,

@@ -37,6 +37,7 @@ use crate::public::{
 };
 use crate::quotas::QuotaAdmin;
 use crate::raft::RaftHandler;
+use crate::snapshots::SnapshotAdmin;
 
 /// The implementations of the services for other nodes.
 pub struct PeerServices {
@@ -101,6 +102,7 @@ pub struct PublicServices {
     pub cluster: Arc<dyn ClusterAdmin>,
     pub hooks: Arc<dyn HookAdmin>,
     pub quotas: Arc<dyn QuotaAdmin>,
+    pub snapshots: Arc<dyn SnapshotAdmin>,
     /// Checks the caller of a malformed request, so that a missing credential is reported first.
     pub gate: Gate,
     /// Generates the request ID of each call, for logs and errors.
@@ -124,6 +126,7 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
         cluster,
         hooks,
         quotas,
+        snapshots,
         gate,
         request_ids,
         tasks,
@@ -141,6 +144,7 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
     let cluster = calls(Purpose::Administer).serve(cluster);
     let hooks = calls(Purpose::Administer).serve(hooks);
     let quotas = calls(Purpose::Administer).serve(quotas);
+    let snapshots = calls(Purpose::Administer).serve(snapshots);
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(pb::PUBLIC)
@@ -160,6 +164,9 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
         ))
         .add_service(pb::v1::hook_admin_server::HookAdminServer::new(hooks))
         .add_service(pb::v1::quota_admin_server::QuotaAdminServer::new(quotas))
+        .add_service(pb::v1::snapshot_admin_server::SnapshotAdminServer::new(
+            snapshots,
+        ))
         .add_service(health)
         .add_service(reflection().build_v1().map_err(unusable)?)
         .add_service(reflection().build_v1alpha().map_err(unusable)?);
@@ -212,7 +219,7 @@ pub struct Health(HealthReporter);
 
 impl Health {
     /// The services that have a health status, in addition to the whole server (the empty name).
-    pub const SERVICES: [&str; 8] = [
+    pub const SERVICES: [&str; 9] = [
         "fanfare.v1.Publisher",
         "fanfare.v1.Subscriber",
         "fanfare.v1.History",
@@ -221,6 +228,7 @@ impl Health {
         "fanfare.v1.ClusterAdmin",
         "fanfare.v1.HookAdmin",
         "fanfare.v1.QuotaAdmin",
+        "fanfare.v1.SnapshotAdmin",
     ];
 
     /// Sets whether the node is serving, and notifies watchers.

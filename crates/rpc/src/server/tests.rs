@@ -52,6 +52,7 @@ mod operator;
 mod outbox;
 mod publish;
 mod quotas;
+mod snapshots;
 mod storage;
 mod subscribe;
 mod tenants;
@@ -426,6 +427,7 @@ async fn public() -> Public {
         cluster: Arc::new(script.clone()),
         hooks: Arc::new(hooks::Echo),
         quotas: Arc::new(quotas::Mirror),
+        snapshots: Arc::new(snapshots::Echo),
         gate: Arc::new(|_, _| Ok(())),
         request_ids: Arc::new(|| "r-7".to_owned()),
         tasks: TaskTracker::new(),

@@ -184,7 +184,7 @@ async fn decide(
     command: &Command,
 ) -> Result<Result<u64, view::Refusal>, Refusal> {
     let view = handle.view().borrow().clone();
-    check_level(&view, command).map_err(|why| refused(&view, &why))?;
+    require_level(&view, command)?;
     match handle.propose(command).await.map_err(propose_error)? {
         Outcome::Done { version } | Outcome::Added { version, .. } => {
             wait_for_version(handle.view(), version).await;
@@ -208,6 +208,11 @@ pub(super) async fn record_revocation(
                It takes effect once the node catches up: check `fanfare cluster status`";
     // Clients repeat a call after `not_ready`, and would then be told that the API key does not exist.
     Err(Refusal::new(Code::OutcomeUnknown, why))
+}
+
+/// Fails, with advice, if the cluster's feature level is too low for a command.
+pub(super) fn require_level(view: &View, command: &Command) -> Result<(), Refusal> {
+    check_level(view, command).map_err(|why| refused(view, &why))
 }
 
 /// Rejects a command that needs a higher feature level than the cluster has. A leader of an older

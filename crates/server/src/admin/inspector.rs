@@ -75,6 +75,24 @@ impl Inspector {
         responses
     }
 
+    /// Sends a request to one storage node, which may be this one.
+    pub(super) async fn ask_one(
+        &self,
+        id: NodeId,
+        timeout: Duration,
+        request: NodeRequest,
+    ) -> NodeResponse {
+        let node = KnownNode {
+            id,
+            name: String::new(),
+            alive: true,
+        };
+        let (_, asked) = self
+            .ask(id, request, node, self.clock.now() + timeout)
+            .await;
+        asked.response
+    }
+
     async fn ask(
         &self,
         through: NodeId,
@@ -207,6 +225,10 @@ impl Inspected for Inspector {
                     }
                 }
                 NodeRequest::Outbox => NodeResponse::Outbox(self.role.outbox_report().await),
+                NodeRequest::ConfirmShard(shard) => self.role.confirm_shard(shard).await,
+                NodeRequest::Pin(request) => self.role.pin(request).await,
+                NodeRequest::ReadPin(request) => self.role.read_pin(request).await,
+                NodeRequest::ReleasePin(request) => self.role.release_pin(request),
                 NodeRequest::Report => NodeResponse::Report(NodeReport {
                     counts: self.counts(),
                     not_ready: self.health.explain().err(),

@@ -184,6 +184,7 @@ fn grpc_routes(
         topics: Arc::clone(&admin.topics),
         hooks: admin.clone(),
         quotas: admin.clone(),
+        snapshots: admin.clone(),
         cluster: admin,
         gate: api.gate(),
         request_ids: Arc::new(move || format!("r-{:016x}", rng.next_u64())),

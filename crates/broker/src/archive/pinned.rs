@@ -1,0 +1,99 @@
+//! A checkpoint and its tables, which stay on the disk while a snapshot of the cluster copies them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fanfare_consensus::Checkpoint;
+use fanfare_store::Table;
+
+use super::tables::Listed;
+use super::{Archive, Fault, Tables};
+
+/// The files of one checkpoint.
+pub(crate) struct PinnedFiles {
+    archive: Arc<Archive>,
+    checkpoint: Checkpoint,
+    tables: Arc<Tables>,
+}
+
+fn find(tables: &Tables, id: u64) -> Option<Arc<Table>> {
+    tables.all().find(|table| table.listing().id == id).cloned()
+}
+
+impl Archive {
+    /// Returns the tables that the last checkpoint lists.
+    pub(crate) fn listed_tables(&self) -> Arc<Tables> {
+        Arc::clone(&self.listed.lock())
+    }
+
+    /// Pairs a checkpoint with its tables. Returns `None` if it lists others.
+    pub(crate) fn pin_files(
+        self: &Arc<Self>,
+        checkpoint: Checkpoint,
+        tables: Arc<Tables>,
+    ) -> Option<PinnedFiles> {
+        let listed = Listed::decode(checkpoint.first_block()).ok()??;
+        let is_pair = tables.through == Some(listed.through)
+            && tables.all().map(|table| table.listing()).eq(&listed.tables);
+        is_pair.then(|| PinnedFiles {
+            archive: Arc::clone(self),
+            checkpoint,
+            tables,
+        })
+    }
+}
+
+impl PinnedFiles {
+    pub(crate) fn checkpoint_bytes(&self) -> u64 {
+        self.checkpoint.length()
+    }
+
+    /// Returns true if the replica has replaced one of the tables.
+    pub(crate) fn keeps_space(&self) -> bool {
+        let current = self.archive.tables();
+        let current: BTreeSet<u64> = current.all().map(|table| table.listing().id).collect();
+        let mut pinned = self.tables.all();
+        pinned.any(|table| !current.contains(&table.listing().id))
+    }
+
+    /// Reads a part of the table with this ID, or else of the checkpoint, at the rate of snapshots.
+    pub(crate) async fn read(
+        &self,
+        table: Option<u64>,
+        offset: u64,
+        max_bytes: u64,
+    ) -> Result<Bytes, Fault> {
+        // A replica that starts again deletes what it does not list, and may reuse the names.
+        (self.archive.directory()).map_err(|error| Fault::Unavailable(error.to_string()))?;
+        if max_bytes == 0 {
+            return Ok(Bytes::new());
+        }
+        let unknown = || Fault::Unavailable("the checkpoint lists no such table".to_owned());
+        let table = table.map(|id| find(&self.tables, id).ok_or_else(unknown));
+        let (table, checkpoint) = (table.transpose()?, self.checkpoint.clone());
+        let storage = &self.archive.storage;
+        let (since, max_bytes) = (storage.clock.now(), max_bytes.min(storage.snapshot_chunk()));
+        let read = move || {
+            let read = match table {
+                Some(table) => (table.read_raw(offset, max_bytes)).map_err(|why| why.to_string()),
+                None => (checkpoint.read(offset, max_bytes)).map_err(|why| why.to_string()),
+            };
+            read.map_err(Fault::Unavailable)
+        };
+        let bytes = storage.read_cold(false, read).await?;
+        storage.pace_snapshot(bytes.len() as u64, since).await;
+        Ok(bytes)
+    }
+
+    /// Verifies the table with this ID if the replica still uses it, so that damage is healed.
+    pub(crate) async fn verify(&self, id: u64) {
+        let tables = self.archive.tables();
+        let Some(table) = find(&tables, id) else {
+            return;
+        };
+        let verify = move |_: &Archive, _: &_| table.verify().map_err(|error| tables.fault(&error));
+        // Damage is recorded and logged, and nobody waits for the result.
+        drop(self.archive.write(verify).await);
+    }
+}
