@@ -219,6 +219,11 @@ pub trait File: Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
+    /// Returns the Unix time of the last write in milliseconds, by the clock of the file system. A
+    /// simulated disk has none.
+    fn modified_ms(&self) -> Option<u64> {
+        None
+    }
     /// Frees the space of a removed file in small steps. Closing a large file frees all of it at
     /// once, which can delay the syncs of other files by hundreds of milliseconds. A file that
     /// still has a name, such as a hard link in a backup, is left unchanged. This returns early

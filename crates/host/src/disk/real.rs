@@ -144,6 +144,12 @@ impl File for RealFile {
         Ok(self.0.metadata()?.len())
     }
 
+    fn modified_ms(&self) -> Option<u64> {
+        let modified = self.0.metadata().ok()?.modified().ok()?;
+        let since = modified.duration_since(std::time::UNIX_EPOCH).ok()?;
+        u64::try_from(since.as_millis()).ok()
+    }
+
     fn free_gradually(&mut self, has_time: &dyn Fn() -> bool) -> io::Result<()> {
         let metadata = self.0.metadata()?;
         let mut length = metadata.len();

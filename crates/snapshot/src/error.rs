@@ -1,0 +1,80 @@
+//! The ways in which work on a repository can fail. Paths are relative to the repository.
+
+use std::io;
+
+use fanfare_client::AdminError;
+
+use crate::id::SnapshotId;
+use crate::manifest::Hex;
+
+/// The reason why an operation has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The store has failed a request. The file may be intact.
+    #[error("cannot {action} {path}: {error}")]
+    Store {
+        action: &'static str,
+        path: String,
+        error: io::Error,
+    },
+    /// A file is missing, or is not what was written.
+    #[error("{path}: {why}")]
+    BadFile { path: String, why: String },
+    #[error("it has no snapshot")]
+    NoSnapshot,
+    #[error("it has no snapshot {0}: `fanfare snapshot list` shows those that it has")]
+    UnknownSnapshot(SnapshotId),
+    #[error(
+        "it has the snapshots of another cluster (lineage {theirs}, and this one has {ours}): use \
+         another directory or prefix"
+    )]
+    OtherLineage { theirs: Hex, ours: Hex },
+    /// The text describes the other lock.
+    #[error("nothing was deleted, because {0}")]
+    Locked(String),
+    #[error("its lock was not renewed in time, so the command has stopped ({0}): run it again")]
+    LockLost(String),
+    #[error(
+        "nothing was deleted, because a manifest cannot be read, and its snapshot may need any \
+         table. If it stays unreadable, delete it to give up that snapshot: {0}"
+    )]
+    UnreadableManifest(Box<Self>),
+    #[error(
+        "nothing was deleted, because the newest snapshot is incomplete. Take another one first: {0}"
+    )]
+    IncompleteNewest(Box<Self>),
+    /// No node responds at the start, or one has refused for good.
+    #[error(transparent)]
+    Cluster(AdminError),
+    /// The cluster has not provided one of its parts in time.
+    #[error(
+        "no snapshot was taken, because {part} cannot be copied: {why}\n`fanfare cluster status` \
+         shows the state of the cluster. The next run reuses the tables that were uploaded"
+    )]
+    Unavailable { part: String, why: String },
+}
+
+impl Error {
+    /// Returns a function that converts the error of a request to the store.
+    pub(crate) fn of_store(action: &'static str, path: &str) -> impl FnOnce(io::Error) -> Self {
+        move |error| Self::Store {
+            action,
+            path: path.to_owned(),
+            error,
+        }
+    }
+
+    pub(crate) fn bad_file(path: &str, why: impl Into<String>) -> Self {
+        Self::BadFile {
+            path: path.to_owned(),
+            why: why.into(),
+        }
+    }
+
+    /// Returns true if the store has no room for a file.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        use io::ErrorKind::{QuotaExceeded, StorageFull};
+        matches!(self, Self::Store { error, .. } if matches!(error.kind(), StorageFull | QuotaExceeded))
+    }
+}

@@ -1,0 +1,146 @@
+//! Deletes old snapshots, and the files that no other snapshot lists.
+//!
+//! The manifests go first. Wherever this is interrupted, every snapshot that is left is complete, and
+//! the next run deletes the rest.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::future::ready;
+
+use futures_util::TryStreamExt as _;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::error::Error;
+use crate::id::SnapshotId;
+use crate::layout;
+use crate::lock::{Holder, Lock};
+use crate::manifest::Manifest;
+use crate::observer::{Done, Observer};
+use crate::repository::{CONCURRENT_REQUESTS, Repository};
+use crate::retention::Keep;
+
+/// The result of a prune.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pruned {
+    pub kept: Vec<SnapshotId>,
+    pub deleted: Vec<SnapshotId>,
+    /// The number and the size of the deleted files, without manifests and locks.
+    pub files: u64,
+    pub bytes: u64,
+}
+
+/// Deletes the snapshots that `keep` does not select. It fails at once if another command runs.
+pub async fn prune(
+    repository: &Repository,
+    keep: Keep,
+    observer: &dyn Observer,
+) -> Result<Pruned, Error> {
+    let id = SnapshotId::new(repository.clock.wall_ms(), &*repository.rng);
+    let run = Pruning {
+        repository,
+        lock: Lock::new(repository, Holder::Prune, id),
+        observer,
+        done: Cell::default(),
+    };
+    run.lock.hold(Box::pin(run.prune(keep)), observer).await
+}
+
+struct Pruning<'a> {
+    repository: &'a Repository,
+    lock: Lock<'a>,
+    observer: &'a dyn Observer,
+    done: Cell<Done>,
+}
+
+/// Returns a short form of a path. If two paths had the same one, a file would only stay.
+fn key(path: &str) -> u64 {
+    xxh3_64(path.as_bytes())
+}
+
+impl Pruning<'_> {
+    async fn prune(&self, keep: Keep) -> Result<Pruned, Error> {
+        let repository = self.repository;
+        let expired_locks = self.lock.require_alone().await?;
+        let (folders, mut snapshots) = (repository.ids().await?, Vec::new());
+        for id in &folders {
+            snapshots.extend(self.manifest(*id).await?.map(|manifest| manifest.id));
+        }
+        let kept = keep.select(&snapshots, repository.clock.wall_ms());
+        let deleted: Vec<_> = (snapshots.into_iter().filter(|id| !kept.contains(id))).collect();
+        let needed = self.needed_tables(&kept, !deleted.is_empty()).await?;
+        for id in &deleted {
+            self.lock.check()?;
+            repository.delete(&layout::manifest(*id)).await?;
+        }
+        for id in folders.into_iter().filter(|id| !kept.contains(id)) {
+            let folder = layout::snapshot(id);
+            self.delete_files(&folder, |_| true).await?;
+            repository.store.delete_folder(&folder).await;
+        }
+        let is_unlisted = |path: &str| match layout::finished(path) {
+            Some(table) => layout::is_table(table),
+            None => layout::is_table(path) && !needed.contains(&key(path)),
+        };
+        self.delete_files(layout::TABLES, is_unlisted).await?;
+        for path in expired_locks.iter().filter(|path| layout::is_lock(path)) {
+            repository.delete(path).await?;
+        }
+        let done = self.done.get();
+        Ok(Pruned {
+            kept: kept.into_iter().collect(),
+            deleted,
+            files: done.count,
+            bytes: done.bytes,
+        })
+    }
+
+    async fn manifest(&self, id: SnapshotId) -> Result<Option<Manifest>, Error> {
+        self.observer.progress(self.done.get());
+        let manifest = self.repository.manifest(id).await;
+        manifest.map_err(|error| Error::UnreadableManifest(Box::new(error)))
+    }
+
+    /// Returns the keys of the tables that these snapshots list. With `checks_newest`, it fails unless
+    /// the newest has all of its files, because an older one may then be the last that can be restored.
+    async fn needed_tables(
+        &self,
+        kept: &BTreeSet<SnapshotId>,
+        checks_newest: bool,
+    ) -> Result<BTreeSet<u64>, Error> {
+        let mut needed = BTreeSet::new();
+        for id in kept {
+            let gone = || Error::bad_file(&layout::manifest(*id), "it has just been deleted");
+            let manifest = self.manifest(*id).await?.ok_or_else(gone)?;
+            let tables = manifest.shards.iter().flat_map(|copy| &copy.tables);
+            needed.extend(tables.map(|table| key(&table.path)));
+            if checks_newest && kept.last() == Some(id) {
+                match self.repository.check_lengths(&manifest).await {
+                    Err(error @ Error::BadFile { .. }) => {
+                        return Err(Error::IncompleteNewest(Box::new(error)));
+                    }
+                    checked => checked?,
+                }
+            }
+        }
+        Ok(needed)
+    }
+
+    async fn delete_files(&self, folder: &str, is_due: impl Fn(&str) -> bool) -> Result<(), Error> {
+        let files = self.repository.store.files(folder);
+        let files = files.map_err(|error| Error::of_store("list", folder)(error));
+        let due = files.try_filter(|file| ready(is_due(&file.path)));
+        let deleted = due.try_for_each_concurrent(CONCURRENT_REQUESTS, |file| async move {
+            self.lock.check()?;
+            self.repository.delete(&file.path).await?;
+            let mut done = self.done.get();
+            (done.count, done.bytes) = (done.count + 1, done.bytes + file.length);
+            self.done.set(done);
+            self.observer.progress(done);
+            Ok(())
+        });
+        deleted.await
+    }
+}
+
+#[cfg(test)]
+mod tests;
