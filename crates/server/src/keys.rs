@@ -21,6 +21,7 @@ use crate::text;
 pub use authorities::outbound_tls;
 use issuer::Endpoint;
 pub(crate) use issuer::check_url;
+pub use proxy::through_proxy;
 pub(crate) use push::PushReloader;
 pub use push::check_push_files;
 pub(crate) use reload::{load, load_dialects};

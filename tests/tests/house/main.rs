@@ -47,9 +47,12 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("bench", &["core", "host", "client", "checker"]),
+    ("snapshot", &["core", "host", "consensus", "rpc", "client"]),
     (
         "cli",
-        &["core", "host", "server", "client", "checker", "bench"],
+        &[
+            "core", "host", "server", "client", "checker", "bench", "snapshot",
+        ],
     ),
 ];
 
@@ -67,6 +70,7 @@ const WRAPPERS: &[(&str, &[&str])] = &[
     ("jsonwebtoken", &["edge", "outbound"]),
     ("tokio-postgres", &["outbound"]),
     ("rustls", &["host"]),
+    ("object_store", &["cli"]),
 ];
 
 fn root() -> PathBuf {

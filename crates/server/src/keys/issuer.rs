@@ -2,7 +2,6 @@
 //! contacted: neither a token nor a response can redirect the request.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_edge::token::Keys;
@@ -11,10 +10,9 @@ use futures_util::future::FutureExt as _;
 use http::{Request, Response, StatusCode, Uri, header, uri};
 use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
-use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
 
-use super::proxy::Proxied;
+use super::proxy::through_proxy;
 use crate::text;
 
 /// Maximum duration of a fetch, and of a request's wait for one.
@@ -61,7 +59,7 @@ fn is_loopback(host: &str) -> bool {
 pub(super) fn connector(url: &str, direct: TlsConnector) -> TlsConnector {
     let has_tls = check_url(url).is_ok_and(|(at, _)| at.scheme() == Some(&uri::Scheme::HTTPS));
     if has_tls {
-        direct.over(Arc::new(Proxied::new(direct.clone(), Matcher::from_env())))
+        through_proxy(&direct)
     } else {
         direct
     }

@@ -1,7 +1,8 @@
 //! Connects through the proxy that `HTTPS_PROXY` names, unless `NO_PROXY` excludes the host. The
-//! proxy only relays a tunnel (CONNECT), so TLS still ends at the issuer.
+//! proxy only relays a tunnel (CONNECT), so TLS still ends at the server.
 
 use std::io;
+use std::sync::Arc;
 
 use fanfare_host::{Connector, Stream, TlsConnector};
 use futures_util::future::{BoxFuture, FutureExt as _};
@@ -10,6 +11,11 @@ use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
 use tower::{ServiceExt as _, service_fn};
+
+/// Returns a connector with the trust of `direct`, which uses the proxy of the environment.
+pub fn through_proxy(direct: &TlsConnector) -> TlsConnector {
+    direct.over(Arc::new(Proxied::new(direct.clone(), Matcher::from_env())))
+}
 
 /// A connector for `HOST:PORT` that uses a proxy where the rules ask for one.
 pub(super) struct Proxied {

@@ -1,0 +1,168 @@
+//! Opens the repository that a command names, and turns its reports and errors into messages.
+
+use std::cell::RefCell;
+use std::fs;
+use std::sync::Arc;
+
+use fanfare_client::Machine;
+use fanfare_host::RealDisk;
+use fanfare_snapshot::{Directory, Done, Error, Observer, Repository, Store};
+use rustix::fs::Mode;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::s3;
+use crate::args::{RepositoryArgs, Trust};
+use crate::failure::{Failure, or_usage_error};
+use crate::progress::Progress;
+use crate::{connection, output};
+
+/// What a command does if the directory of its repository does not exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum IfMissing {
+    Create,
+    Fail,
+}
+
+/// The repository of a command. It is also the [`Observer`] of the command's work.
+pub struct Opened {
+    pub repository: Repository,
+    /// The argument, for messages.
+    pub name: String,
+    progress: RefCell<Progress>,
+    describe: fn(Done) -> String,
+}
+
+/// Returns what follows `s3://`, or `None` for a directory. Any other URL is a mistake, and must not
+/// become the name of a directory.
+fn s3_location(location: &str) -> Result<Option<&str>, Failure> {
+    let Some((scheme, rest)) = location.split_once(":/") else {
+        return Ok(None);
+    };
+    if scheme.contains('/') {
+        return Ok(None);
+    }
+    let rest = rest.strip_prefix('/');
+    let rest = rest.filter(|_| scheme.eq_ignore_ascii_case("s3"));
+    let why = "REPO must be a directory or s3://BUCKET/PREFIX. The address of an S3 server belongs \
+               in AWS_ENDPOINT_URL";
+    rest.map(Some).ok_or_else(|| Failure::Usage(why.to_owned()))
+}
+
+fn directory(
+    args: &RepositoryArgs,
+    machine: &Machine,
+    if_missing: IfMissing,
+) -> Result<Directory, String> {
+    match fs::metadata(&args.location) {
+        Ok(found) if found.is_dir() => {}
+        Ok(_) => return Err("it is not a directory".to_owned()),
+        Err(_) if if_missing == IfMissing::Create => {}
+        Err(error) => return Err(error.to_string()),
+    }
+    // A snapshot has messages and secrets, so its files are for their owner only.
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    let root = std::path::absolute(&args.location).map_err(|error| error.to_string())?;
+    Ok(Directory::new(
+        Arc::new(RealDisk),
+        Arc::clone(&machine.chance),
+        root,
+    ))
+}
+
+impl Opened {
+    /// Opens a repository, without a request. `describe` formats the progress.
+    pub fn open(
+        args: &RepositoryArgs,
+        if_missing: IfMissing,
+        describe: fn(Done) -> String,
+    ) -> Result<Self, Failure> {
+        let (machine, name) = (Machine::real(), args.location.display().to_string());
+        let unusable = |why: String| Failure::Unsuccessful(format!("{name}: {why}"));
+        let store: Box<dyn Store> = match s3_location(&name)? {
+            Some(rest) => {
+                // The error does not repeat the URL, which may have a password.
+                let location = or_usage_error("REPO", s3::Location::parse(rest))?;
+                Box::new(
+                    s3::Bucket::open(location, args.instance_role, &machine).map_err(unusable)?,
+                )
+            }
+            None => Box::new(directory(args, &machine, if_missing).map_err(unusable)?),
+        };
+        Ok(Self {
+            progress: RefCell::new(Progress::start(&machine.clock)),
+            repository: Repository::new(store, machine.clock, machine.chance),
+            name,
+            describe,
+        })
+    }
+
+    /// Converts an error. Trouble with the repository is a negative result, and names it.
+    pub fn failure(&self, error: Error) -> Failure {
+        if let Error::Cluster(error) = error {
+            return error.into();
+        }
+        let mut text = format!("{}: {error}", self.name);
+        if error.is_full() {
+            text.push_str(
+                "\nFree some space, for example with `fanfare snapshot prune`. The earlier snapshots \
+                 are intact",
+            );
+        }
+        Failure::Unsuccessful(text)
+    }
+
+    /// Runs an operation that takes a lock, until SIGTERM interrupts it as Ctrl-C would.
+    pub async fn until_terminated<T>(
+        &self,
+        operation: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Failure> {
+        let mut terminated = signal(SignalKind::terminate())?;
+        tokio::select! { biased;
+            _ = terminated.recv() => Err(Failure::Interrupted),
+            done = operation => done.map_err(|error| self.failure(error)),
+        }
+    }
+
+    /// Removes the lock of an interrupted command, so that others need not wait for its expiry.
+    pub fn close_if_interrupted(&self, done: Result<(), Failure>) -> Result<(), Failure> {
+        if matches!(done, Err(Failure::Interrupted)) {
+            connection::run(&Trust::default(), async |_| {
+                self.repository.close(self).await;
+                Ok(())
+            })?;
+        }
+        done
+    }
+}
+
+impl Observer for Opened {
+    fn progress(&self, done: Done) {
+        self.progress.borrow_mut().update(|| (self.describe)(done));
+    }
+
+    fn note(&self, text: &str) {
+        output::note(text);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistyped_url_is_not_taken_for_a_directory() {
+        for directory in [
+            "backups",
+            "/var/backups",
+            "./s3://odd",
+            "s3",
+            "2026-01-01T10:00",
+        ] {
+            assert_eq!(s3_location(directory).unwrap(), None, "{directory}");
+        }
+        assert_eq!(s3_location("S3://b/p").unwrap(), Some("b/p"));
+        for url in ["s3:/b/p", "gs://b/p", "https://s3.example/b", "file:///b"] {
+            assert!(s3_location(url).is_err(), "{url}");
+        }
+    }
+}
