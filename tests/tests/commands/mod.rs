@@ -12,6 +12,7 @@ mod rules;
 mod running_nodes;
 mod runs;
 mod saved;
+mod snapshots;
 mod starting;
 mod storage;
 mod sub;

@@ -10,6 +10,7 @@ mod floods;
 mod inboxes;
 mod limits;
 mod rows;
+mod snapshots;
 mod space;
 mod transfers;
 
