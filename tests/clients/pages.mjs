@@ -22,6 +22,7 @@ export const ROWS = [
     "docs/deploy.md",
     "docs/edge-nodes.md",
     "docs/disks.md",
+    "docs/snapshots.md",
     "docs/bench.md",
     "docs/chaos.md",
     "docs/testing.md",
