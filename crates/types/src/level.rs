@@ -15,7 +15,7 @@
 //! | 8 | presence, and API keys that allow it |
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
-//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster |
+//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster, the hold |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
@@ -122,3 +122,7 @@ pub const FAIR_POOLS: u32 = 11;
 
 /// From this level, a repair records where its copy ended, and takes its epochs from the time (R2).
 pub const SEAMS: u32 = 11;
+
+/// From this level, a cluster that was brought back from a snapshot or from cold copies is held
+/// until an operator resumes it (R3).
+pub const HOLD: u32 = 11;

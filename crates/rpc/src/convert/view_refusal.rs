@@ -98,4 +98,5 @@ refusals! {
     QuotasFull = QuotasFull {}
     NoSuchQuota = NoSuchQuota {}
     NoSuchTenant = NoSuchTenant {}
+    ShardMissing = ShardMissing { shard: shard }
 }

@@ -108,7 +108,8 @@ pub(crate) fn bootstrap(level: u32, nodes: u64, shards: u32) -> Bootstrap {
 pub(crate) fn assert_view_matches_golden(version: &str, commands: Vec<(&str, view::Command)>) {
     let (mut view, mut now) = (View::empty(), Values::new());
     for (n, (name, command)) in (0_u64..).zip(commands) {
-        assert_eq!(done(&mut view, &command), n + 1, "{name}");
+        let before = view.version;
+        assert!(done(&mut view, &command) > before, "{name}");
         let bytes = stored::encode_view_command(&command);
         assert_eq!(stored::decode_view_command(&bytes).unwrap(), command);
         now.insert(format!("{n:02}_{name}_command"), bytes.to_vec());

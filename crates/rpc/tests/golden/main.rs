@@ -9,6 +9,7 @@ mod v1;
 mod v10;
 mod v11_access;
 mod v11_devices;
+mod v11_hold;
 mod v11_inherit;
 mod v11_quotas;
 mod v11_retain_last;

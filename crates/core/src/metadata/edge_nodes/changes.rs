@@ -52,6 +52,12 @@ impl RecentChanges {
         if before != self.version {
             self.commands.clear();
         }
+        // Before a hold, the old cluster may have used the same versions for other views.
+        if matches!(command, Command::AdoptCopy { .. }) {
+            self.commands.clear();
+            self.version = after;
+            return;
+        }
         if self.commands.len() == MAX_CHANGES {
             self.commands.pop_front();
         }

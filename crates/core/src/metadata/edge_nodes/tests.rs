@@ -270,3 +270,17 @@ fn a_view_is_updated_with_commands_unless_some_are_missing() {
         revoke(&mut view, &mut changes, "cleo");
     }
 }
+
+#[test]
+fn a_view_from_before_a_hold_is_replaced_whole() {
+    let (mut view, mut changes) = (cluster(3, 1), RecentChanges::default());
+    let (before, after, seconds) = (view.version, 0, 500);
+    let command = Command::AdoptCopy { after, seconds };
+    view.apply(&command);
+    changes.record(before, &command, view.version);
+    let whole = Arc::new(view);
+    assert_eq!(
+        changes.update(before, Arc::clone(&whole)),
+        ViewUpdate::Whole(whole)
+    );
+}

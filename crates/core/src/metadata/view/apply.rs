@@ -102,6 +102,9 @@ impl View {
             Command::DeleteHook { id } => self.delete_hook(*id),
             Command::PutQuota { quota, merge } => self.put_quota(quota, *merge),
             Command::DeleteQuota { pattern } => self.delete_quota(pattern),
+            Command::AdoptCopy { after, seconds } => Ok(self.adopt_copy(*after, *seconds)),
+            Command::ShardRestored { shard, seconds } => Ok(self.shard_restored(*shard, *seconds)),
+            Command::Resume => self.resume(),
         };
         match done {
             Ok(version) => Outcome::Done { version },

@@ -198,6 +198,22 @@ pub enum Command {
     DeleteQuota {
         pattern: TenantPattern,
     },
+    /// Holds the cluster because a node runs on a cold copy, in which [`View::held_at`] was `after`.
+    /// `seconds` is the time since 2026. This and the next two commands require feature level 11.
+    ///
+    /// [`View::held_at`]: crate::view::View::held_at
+    AdoptCopy {
+        after: u64,
+        seconds: u64,
+    },
+    /// Reports the `seconds` of a missing shard's last `Repair`. If they are the ones that the hold
+    /// asks for, the shard is restored. If they are later, the hold asks for the next second.
+    ShardRestored {
+        shard: ShardId,
+        seconds: u64,
+    },
+    /// Ends the hold, if there is one. It is refused while a shard is missing.
+    Resume,
 }
 
 /// The initial state of a cluster. The bootstrapping node assigns the IDs of nodes and metadata
@@ -351,6 +367,8 @@ pub enum Refusal {
     NoSuchQuota,
     #[error("no quota declares this tenant")]
     NoSuchTenant,
+    #[error("shard {shard} is not restored yet")]
+    ShardMissing { shard: ShardId },
 }
 
 impl Command {
@@ -398,6 +416,9 @@ impl Command {
                 crate::level::OUTBOUND
             }
             Self::PutQuota { .. } | Self::DeleteQuota { .. } => crate::level::QUOTAS,
+            Self::AdoptCopy { .. } | Self::ShardRestored { .. } | Self::Resume => {
+                crate::level::HOLD
+            }
         }
     }
 }

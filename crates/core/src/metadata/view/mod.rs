@@ -10,6 +10,7 @@ mod defaults_tests;
 mod depart;
 #[cfg(test)]
 mod departure_tests;
+mod hold;
 mod hooks;
 #[cfg(test)]
 mod level_tests;
@@ -23,6 +24,7 @@ mod zones;
 
 pub use command::{Bootstrap, Command, NewNode, Outcome, Placement, Refusal};
 pub use fanfare_types::node::{Addresses, NodeState, StoreState};
+pub use hold::Hold;
 pub use repair::Repaired;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,6 +76,11 @@ pub struct View {
     /// The next IDs to assign. IDs are never reused.
     pub next_node: u64,
     pub next_replica: u64,
+    /// Set from a restore or an adoption until an operator resumes the cluster.
+    pub hold: Option<Hold>,
+    /// When the latest hold began, in seconds since 2026, or 0 if there has been none. It rises with
+    /// each hold, and so identifies it.
+    pub held_at: u64,
 }
 
 /// The cluster's record of a node.
@@ -154,6 +161,8 @@ impl View {
             payload_limit: 0,
             next_node: 1,
             next_replica: 1,
+            hold: None,
+            held_at: 0,
         }
     }
 

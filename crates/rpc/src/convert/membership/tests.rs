@@ -37,6 +37,7 @@ fn refusals() -> Vec<Refusal> {
         Refusal::QuotasFull,
         Refusal::NoSuchQuota,
         Refusal::NoSuchTenant,
+        Refusal::ShardMissing { shard },
         Refusal::BadNode,
         Refusal::TooManyNodes,
         Refusal::UnknownNode { node },

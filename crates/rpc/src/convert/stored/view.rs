@@ -7,7 +7,7 @@ use bytes::Bytes;
 use fanfare_core::id::{ClusterId, NodeId, ShardId};
 use fanfare_core::quota::{Quota, QuotaTable};
 use fanfare_core::view::{
-    Addresses, Node, NodeState, Repaired, Replica, ShardRow, StoreState, View,
+    Addresses, Hold, Node, NodeState, Repaired, Replica, ShardRow, StoreState, View,
 };
 
 use crate::convert::Malformed;
@@ -16,9 +16,8 @@ use crate::pb::stored as pb;
 
 wire! {
     View = pb::View {
-        last_snapshot_ms,
         version, nodes, cluster, level, departing, missed, given_up, meta, shards, rules in Required, credentials, payload_limit,
-        next_node, next_replica, hooks, quotas, lineage
+        next_node, next_replica, hooks, quotas, lineage, last_snapshot_ms, hold, held_at
     }
     (NodeId, Option<NodeId>) as (node, successor) = pb::Departing { node, successor }
     (ShardId, Vec<Replica>) as (shard, replicas) = pb::GivenUp { shard, replicas }
@@ -26,6 +25,8 @@ wire! {
     Node = pb::Node {
         id, name, generation, level, disk, store, state, addresses, zone, history_budget, history_disk
     }
+    Hold = pb::Hold { snapshot_ms, missing }
+    (ShardId, u64) as (shard, seconds) = pb::MissingShard { shard, seconds }
     Replica = pb::Replica { id, node }
     Repaired = pb::Repaired { from, to }
     ShardRow = pb::ShardRow { id, replicas, leaving, preferred, begun, repaired }

@@ -95,6 +95,9 @@ commands! {
         DeleteHook { id }
         PutQuota { quota, merge }
         DeleteQuota { pattern }
+        AdoptCopy { after, seconds }
+        ShardRestored { shard, seconds }
+        Resume {}
     }
     whole { Bootstrap }
     pairs {

@@ -259,6 +259,10 @@ pub(crate) fn view() -> impl Strategy<Value = View> {
         repaired: option::of(repaired),
     });
     let nodes = vec(node(), 0..3);
+    let hold = made!(view::Hold {
+        snapshot_ms: option::of(number()),
+        missing: btree_map(id(ShardId), number(), 0..3),
+    });
     made!(View {
         version: number(),
         cluster: id(ClusterId),
@@ -281,6 +285,8 @@ pub(crate) fn view() -> impl Strategy<Value = View> {
         payload_limit: number(),
         next_node: number(),
         next_replica: number(),
+        hold: option::of(hold),
+        held_at: number(),
     })
 }
 
