@@ -86,6 +86,7 @@ impl Cluster {
         shared.keep_name().await?;
         let hint = shared.read_hint(marker).await?;
         shared.check_level(hint.as_ref())?;
+        shared.read_cold_copy().await?;
         let (marker, replica) = Box::pin(shared.own_replica(marker, hint.as_ref())).await?;
         // Publish the identity first, because other starting nodes may query this one while it
         // queries them.
@@ -97,6 +98,7 @@ impl Cluster {
             Verdict::NoResponse => false,
             copied @ (Verdict::OriginalRanAfterCopy
             | Verdict::LaterStart(_)
+            | Verdict::NewerThanCopies
             | Verdict::RunningAt(_)) => {
                 return Err(shared.copied(marker, copied));
             }

@@ -38,7 +38,19 @@ impl Cluster {
         let foreign_seeds = shared.foreign_seeds.borrow().clone();
         let (access, views) = (shared.access_warning(), shared.view_warning());
         let moves = shared.blocked_moves.borrow().clone();
-        let all = [full, join_error, foreign_seeds, access, views, moves];
+        let cold_copy = shared.awaits_hold().then(|| {
+            "it runs on a cold copy, and starts its shards once a majority has recorded the hold"
+                .to_owned()
+        });
+        let all = [
+            full,
+            cold_copy,
+            join_error,
+            foreign_seeds,
+            access,
+            views,
+            moves,
+        ];
         let digests = &shared.deps.key_digests;
         let keys = digests
             .warnings(|own| shared.names_of_same_release(|beat| differs(own, &beat.key_digests)));

@@ -79,6 +79,11 @@ pub enum EdgeError {
     )]
     ClusterReplaced,
     #[error(
+        "the cluster was started from cold copies, so what this node knows about it is outdated: start \
+         this node again"
+    )]
+    ClusterRolledBack,
+    #[error(
         "the cluster has feature level {level}, and this version only knows levels up to {known}: start a \
          newer version"
     )]
@@ -130,6 +135,7 @@ impl EdgeMember {
         Box::pin(async move {
             tokio::select! { biased;
                 error = inner.level_exceeded() => error,
+                error = inner.rolled_back() => error,
                 error = inner.follow_seeds() => error,
                 never = inner.follow_view() => match never {},
                 never = inner.stay_linked() => match never {},
@@ -314,6 +320,16 @@ impl Inner {
         drop(views.wait_for(|view| view.level > known).await);
         let level = self.view().level;
         EdgeError::BinaryTooOld { level, known }
+    }
+
+    /// Completes if a hold begins after the node has joined. The terms of its leaders and its cached
+    /// messages are then those of the old cluster.
+    async fn rolled_back(&self) -> EdgeError {
+        let (mut state, mut views) = (self.state.subscribe(), self.deps.views.subscribe());
+        drop(state.wait_for(|state| *state > EdgeState::Joining).await);
+        let held_at = self.view().held_at;
+        drop(views.wait_for(|view| view.held_at > held_at).await);
+        EdgeError::ClusterRolledBack
     }
 
     /// Keeps the links open. Until the node has joined, it starts over whenever it is refused.

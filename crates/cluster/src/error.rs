@@ -79,6 +79,24 @@ pub enum StartError {
          another name, and once it has joined run `fanfare cluster replace {name} OTHER`"
     )]
     OriginalRanAfterCopy { dir: PathBuf, name: String },
+    /// The directory was adopted, but other nodes know a later state of this one.
+    #[error(
+        "{dir} was adopted as a cold copy, but another node knows what {name} did after the copy was made, so it \
+         must not run. If the old cluster is still running, stop it. Otherwise the copies were not made while all \
+         nodes were stopped: start only the newest one, and give up the other nodes with `fanfare cluster repair \
+         metadata --lost NAMES --accept-data-loss`, and then the same with `all`"
+    )]
+    CopiesDiffer { dir: PathBuf, name: String },
+    /// The other nodes run on cold copies, and this directory has run since those were made.
+    #[error(
+        "the cluster was started from cold copies, and {dir} is newer than they are, so it must not run. Move it \
+         aside, put the copy of {name} in its place, and run `fanfare snapshot adopt` on that. Without a copy, \
+         start an empty node under another name, and once it has joined run `fanfare cluster replace {name} OTHER`"
+    )]
+    NewerThanCopies { dir: PathBuf, name: String },
+    /// The marker of a cold copy is unreadable. The node never starts without it.
+    #[error("{path} cannot be read: run `fanfare snapshot adopt` again, as the user of the node")]
+    ColdCopy { path: PathBuf, source: io::Error },
     /// The node is already running on another copy of its directory.
     #[error(
         "{name} is already running, at {address}: {dir} is a copy of its data, and two copies must not run at \

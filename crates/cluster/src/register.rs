@@ -9,7 +9,8 @@ use crate::ProposeFailed;
 use crate::registration::{Registration, Verdict};
 use crate::shared::Shared;
 
-/// Proposes `NodeStarted` until it is applied locally or permanently refused.
+/// Proposes `NodeStarted` until it is applied locally or permanently refused. A cold copy is
+/// registered only once it has its hold too.
 ///
 /// `verified` is true if other nodes have confirmed that they know no later start than the previous
 /// one, and the new generation is already on disk.
@@ -63,6 +64,7 @@ pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut verified: bo
         }
         shared.deps.clock().sleep(shared.config.times.retry).await;
     }
+    shared.record_hold().await;
     let mut views = shared.views.subscribe();
     let applied = views.wait_for(|view| {
         let row = view.nodes.get(&me.node);

@@ -26,6 +26,8 @@ pub(crate) enum Verdict {
     OriginalRanAfterCopy,
     /// The node has started with a later generation than the directory has.
     LaterStart(Generation),
+    /// The cluster was started from cold copies, and this directory has run since they were made.
+    NewerThanCopies,
     /// The node is already running at this address.
     RunningAt(String),
 }

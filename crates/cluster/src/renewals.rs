@@ -8,15 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering::Acquire};
 
 use fanfare_consensus::Identity;
 use fanfare_core::id::{Generation, NodeId};
-use fanfare_host::{Disk, read_file, replace_file};
+use fanfare_host::{Disk, replace_file};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::hint::WriteLock;
+use crate::pair_file;
 
 const MAGIC: &[u8; 8] = b"ffrenew1";
-/// The size of the file: magic, generation, count, and a CRC-32C of those.
-const SIZE: usize = 8 + 8 + 8 + 4;
 
 /// The contents of the renewal file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +81,7 @@ impl Renewed {
     /// Reads the file in `dir`. Returns `None` if it is missing or unreadable, in which case the
     /// count is not checked.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<Self> {
-        // Read one extra byte to detect a file that is too long.
-        let bytes = read_file(disk, &path(dir), SIZE as u64 + 1).ok()?;
-        Self::decode(bytes.as_slice().try_into().ok()?)
+        Self::decode(&pair_file::read(disk, &path(dir)).ok()?)
     }
 
     /// Returns the initial count for a new start.
@@ -107,23 +104,13 @@ impl Renewed {
     }
 
     fn encode(self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(SIZE);
-        bytes.extend_from_slice(MAGIC);
-        bytes.extend_from_slice(&self.generation.0.to_le_bytes());
-        bytes.extend_from_slice(&self.count.to_le_bytes());
-        let sum = crc32c::crc32c(&bytes);
-        bytes.extend_from_slice(&sum.to_le_bytes());
-        bytes
+        pair_file::encode(MAGIC, [self.generation.0, self.count])
     }
 
-    fn decode(bytes: &[u8; SIZE]) -> Option<Self> {
-        let (body, sum) = bytes.split_last_chunk::<4>()?;
-        let (generation, count) = body.strip_prefix(MAGIC)?.split_first_chunk::<8>()?;
-        let sound = *sum == crc32c::crc32c(body).to_le_bytes();
-        sound.then_some(Self {
-            generation: Generation(u64::from_le_bytes(*generation)),
-            count: u64::from_le_bytes(count.try_into().ok()?),
-        })
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let [generation, count] = pair_file::decode(MAGIC, bytes)?;
+        let generation = Generation(generation);
+        Some(Self { generation, count })
     }
 }
 

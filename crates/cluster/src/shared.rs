@@ -16,6 +16,7 @@ use fanfare_rpc::members::{HandOver, Heartbeat, Stage};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::cold_copy::ColdCopy;
 use crate::duplicates::DuplicateNodeDetector;
 use crate::hint::{Hint, WriteLock};
 use crate::registration::Registration;
@@ -87,6 +88,8 @@ pub(crate) struct Shared {
     pub(crate) duplicate_names: DuplicateNodeDetector,
     /// The renewal count that the data directory had at startup.
     pub(crate) renewed: OnceLock<Option<Renewed>>,
+    /// Set if the data directory had the marker of a cold copy at startup.
+    pub(crate) cold_copy: OnceLock<ColdCopy>,
     pub(crate) edges: Mutex<Registry>,
     /// The links of edge nodes that were refused.
     pub(crate) edges_refused: Counter,
@@ -143,6 +146,7 @@ impl Shared {
             renewals: Renewals::default(),
             duplicate_names: DuplicateNodeDetector::default(),
             renewed: OnceLock::new(),
+            cold_copy: OnceLock::new(),
         }
     }
 

@@ -2,14 +2,14 @@
 //!
 //! If they know a later generation or a higher renewal count (see `renewals`), the directory is an
 //! old backup or a duplicate of the original. It lacks what the node has acknowledged since, so it
-//! must not run.
+//! must not run. Nor must a directory that is newer than the cold copies that the others run on.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fanfare_consensus::Identity;
-use fanfare_core::id::Generation;
-use fanfare_rpc::members::{CallError, NodeInfo, Stage};
+use fanfare_core::id::{Generation, NodeId};
+use fanfare_rpc::members::{NodeInfo, Stage};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
@@ -51,6 +51,12 @@ impl Shared {
         let (name, dir) = (self.config.name.clone(), self.deps.dir.clone());
         match verdict {
             Verdict::RunningAt(address) => StartError::Copied { dir, name, address },
+            Verdict::NewerThanCopies => StartError::NewerThanCopies { dir, name },
+            Verdict::LaterStart(_) | Verdict::OriginalRanAfterCopy
+                if self.cold_copy.get().is_some() =>
+            {
+                StartError::CopiesDiffer { dir, name }
+            }
             Verdict::LaterStart(known) => StartError::OldCopy {
                 dir,
                 name,
@@ -77,13 +83,9 @@ impl Shared {
     /// time, since they rarely add anything.
     async fn ask_others(&self, others: &BTreeSet<String>, marker: Identity) -> Verdict {
         let clock = self.deps.clock();
-        let mut calls: FuturesUnordered<_> =
-            others
-                .iter()
-                .map(|address| async move {
-                    self.evaluate(address, self.identify(address).await, marker)
-                })
-                .collect();
+        let mut calls: FuturesUnordered<_> = (others.iter())
+            .map(|address| self.ask(address, marker))
+            .collect();
         let mut until = clock.now().saturating_add(self.config.times.call);
         let mut result = Verdict::NoResponse;
         loop {
@@ -104,15 +106,49 @@ impl Shared {
         }
     }
 
-    fn evaluate(
-        &self,
-        address: &str,
-        response: Result<NodeInfo, CallError>,
-        marker: Identity,
-    ) -> Verdict {
-        let Ok(info) = response else {
+    async fn ask(&self, address: &str, marker: Identity) -> Verdict {
+        let Ok(info) = self.identify(address).await else {
             return Verdict::NoResponse;
         };
+        let verdict = self.evaluate(address, &info, marker);
+        let known = info.you.as_ref().filter(|you| you.node == marker.node);
+        let known = known.map(|you| you.generation);
+        if verdict == Verdict::Current
+            && let (Stage::Member { node, .. }, Some(known)) = (info.stage, known)
+            && self
+                .is_newer_than_copies(address, node, known, marker)
+                .await
+        {
+            return Verdict::NewerThanCopies;
+        }
+        verdict
+    }
+
+    /// Returns true if this directory has a later start than the `known` one, and `peer` has a hold
+    /// that it has never seen. Its logs could then replace what the copies have committed since.
+    async fn is_newer_than_copies(
+        &self,
+        address: &str,
+        peer: NodeId,
+        known: Generation,
+        marker: Identity,
+    ) -> bool {
+        let (generation, held_at) = match self.cold_copy.get() {
+            Some(copy) => (copy.generation, Some(copy.held_at)),
+            None => (marker.generation, None),
+        };
+        if generation <= known {
+            return false;
+        }
+        let held_at = held_at.or_else(|| Some(self.hint()?.view.held_at));
+        let (Some(held_at), Some(envelope)) = (held_at, self.envelope(peer)) else {
+            return false;
+        };
+        let view = self.await_response(self.dial(address).view(envelope)).await;
+        view.is_ok_and(|view| view.held_at > held_at)
+    }
+
+    fn evaluate(&self, address: &str, info: &NodeInfo, marker: Identity) -> Verdict {
         let Stage::Member {
             cluster,
             node,
@@ -122,7 +158,7 @@ impl Shared {
         else {
             return Verdict::NoResponse;
         };
-        if cluster != marker.cluster || self.is_this_node(&info) {
+        if cluster != marker.cluster || self.is_this_node(info) {
             return Verdict::NoResponse;
         }
         if node == marker.node {
@@ -132,7 +168,7 @@ impl Shared {
         // able to start.
         let renewed = self.renewed.get().copied().flatten();
         let renewed = renewed.and_then(|renewed| renewed.in_start(marker.generation));
-        match info.you.filter(|you| you.node == marker.node) {
+        match info.you.as_ref().filter(|you| you.node == marker.node) {
             Some(known) if known.generation > marker.generation => {
                 Verdict::LaterStart(known.generation)
             }

@@ -2,6 +2,7 @@
 
 mod begin;
 mod change;
+mod cold_copies;
 mod comeback;
 mod differing;
 mod directories;

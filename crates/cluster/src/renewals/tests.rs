@@ -16,8 +16,7 @@ fn a_renewal_file_from_an_earlier_release_is_readable() {
     let now = [("renewed".to_owned(), renewed.encode())].into();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/v6/renewed.txt");
     let old = fanfare_host::golden::values(Path::new(file), &now);
-    let old = old["renewed"].as_slice().try_into().unwrap();
-    assert_eq!(Renewed::decode(old), Some(renewed));
+    assert_eq!(Renewed::decode(&old["renewed"]), Some(renewed));
 }
 
 #[test]
