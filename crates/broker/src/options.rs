@@ -72,6 +72,10 @@ impl BrokerDeps {
     pub(crate) fn view(&self) -> Arc<View> {
         Arc::clone(&self.view.borrow())
     }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.view.borrow().is_held()
+    }
 }
 
 /// The limits and timeouts of a broker.
@@ -112,6 +116,8 @@ pub struct BrokerOptions {
     pub replace_after: Duration,
     /// The interval between integrity checks of retained messages. Default: 250 ms.
     pub verify_interval: Duration,
+    /// No replica starts until [`View::held_at`] has reached this. Default: 0.
+    pub min_held_at: u64,
 }
 
 impl Default for BrokerOptions {
@@ -132,6 +138,7 @@ impl Default for BrokerOptions {
             election: GroupConfig::DEFAULT_ELECTION_TIMEOUT,
             replace_after: Duration::from_secs(180),
             verify_interval: Duration::from_millis(250),
+            min_held_at: 0,
         }
     }
 }

@@ -43,7 +43,7 @@ impl Shards for Leads {
     fn serves(&self, shard: ShardId) -> bool {
         self.0
             .get(&shard)
-            .is_some_and(|lead| lead.serves() && !lead.is_handing_over())
+            .is_some_and(|lead| lead.serves() && !lead.is_handing_over() && !lead.deps.is_held())
     }
 }
 

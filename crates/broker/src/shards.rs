@@ -3,6 +3,7 @@
 
 mod divergence;
 mod failures;
+mod hold;
 mod repair;
 mod triggers;
 mod upkeep;
@@ -195,14 +196,15 @@ impl State {
     /// A replica that is no longer placed here keeps running until its group has removed it. The
     /// view describes where replicas should be, and the group where they are.
     fn on_view(&mut self, me: &ShardsRef) {
-        if self.stopping {
+        let view = self.shared.deps.view();
+        if self.stopping || view.held_at < self.shared.deps.options.min_held_at {
             return;
         }
+        self.interrupt_for_repair(me);
         // Tick immediately, so that new rules are proposed without delay.
         for active in self.leaderships.values() {
             active.leader.tell(messages::Msg::Tick);
         }
-        let view = self.shared.deps.view();
         (self.shared.stopped_by_damage.lock()).retain(|shard, (id, _)| {
             let row = view.shard(*shard);
             row.is_some_and(|row| row.present().any(|replica| replica.id == *id))
@@ -374,6 +376,9 @@ impl State {
         let Some(local) = shared.directory.get(shard) else {
             return;
         };
+        if let Some(seconds) = hold::due_repair(&shared.deps, shard, &local.replica) {
+            return self.propose_repair(shard, term, seconds, local, me);
+        }
         let lead = Arc::new(Leadership::new(
             shard,
             term,

@@ -141,7 +141,8 @@ pub(super) async fn enforce(
                 let archive = &local.replica.archive;
                 archive.rewrite_counted(counted, files).await?;
             }
-            (Plan::Trim(trims), Some(lead)) => {
+            // A restored cluster may have too small a budget. The hold leaves time to correct it.
+            (Plan::Trim(trims), Some(lead)) if !shared.deps.is_held() => {
                 let (capacity, heaviest) =
                     (counted.contents.capacity, counted.contents.heaviest.clone());
                 // Replaced files stay on the disk for as long as something refers to them.

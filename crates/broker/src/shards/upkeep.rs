@@ -39,6 +39,7 @@ impl State {
             self.initialize(*shard);
         }
         self.restart_failed(&view, now, me);
+        self.follow_hold(me);
         self.snapshot(now, me);
         self.report_losses(&view);
         for (shard, local) in self.shared.directory.all() {

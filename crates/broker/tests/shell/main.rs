@@ -10,6 +10,7 @@ mod divergence;
 mod ephemeral;
 mod fast_path;
 mod handover;
+mod hold;
 mod outbound;
 mod patterns;
 mod publish;

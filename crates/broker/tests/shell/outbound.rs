@@ -138,6 +138,18 @@ async fn a_hook_gets_its_backlog_from_the_disk_after_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_hook_gets_nothing_until_the_hold_ends() {
+    let world = World::new(1).await;
+    world.hold(500).await;
+    world.put_hook(N1, false).await;
+    world.publisher(N1).commit_numbers("news", 3).await;
+    tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+    assert!(world.receiver.offsets.lock().is_empty());
+    world.change(|view| view.hold = None);
+    assert_eq!(world.received_through(3).await, [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_successor_repeats_nothing_that_a_hook_has_accepted() {
     let world = World::new(3).await;
     let old = world.leader().await;

@@ -325,6 +325,8 @@ impl World {
                     lost.retain(|replica| !replicas.contains(&replica.id));
                 } else if let Command::ReplicasLost { replicas, .. } = command {
                     succeed(view, &replicas);
+                } else if let Command::ShardRestored { .. } = command {
+                    view.apply(&command);
                 } else {
                     panic!("a broker must not propose {command:?}");
                 }

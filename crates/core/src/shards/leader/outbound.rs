@@ -45,7 +45,7 @@ pub type Parse = fn(&[u8]) -> Option<Notification>;
 pub trait Shards {
     /// Returns the applied state. The caller holds only one at a time.
     fn read(&self, shard: ShardId) -> Option<Box<dyn Deref<Target = Shard> + '_>>;
-    /// Returns true if the leader has a majority and is not handing over.
+    /// Returns true if the leader has a majority and is not handing over, and the cluster is not held.
     fn serves(&self, shard: ShardId) -> bool;
 }
 
