@@ -27,6 +27,9 @@ pub use client::Client;
 pub use fanfare_core::validity::Validity;
 use token::{BadToken, Keys, Templates, TokenRules};
 
+/// How long a client waits before it tries a held cluster again.
+const HOLD_RETRY_MS: u64 = 2_000;
+
 /// The keys of adapters that may change while the node runs.
 type TrackedKeys = Vec<watch::Receiver<Arc<Keys>>>;
 
@@ -123,7 +126,8 @@ impl Access {
     /// Returns the rights of a token or API key, or those of an anonymous client.
     ///
     /// An invalid credential is refused even where none is needed. A node without keys for tokens
-    /// refuses every token.
+    /// refuses every token. A hold refuses anonymous clients only once they act, because a WebSocket
+    /// may still send an administrator's token.
     fn rights(&self, credential: Option<&str>) -> Result<Rights, Refusal> {
         let Some(credential) = credential else {
             return Ok(Rights::anonymous(Arc::clone(self.anonymous())));
@@ -191,6 +195,7 @@ impl Access {
             let why = "this API key does not exist here, or has expired";
             Refusal::new(Code::Unauthenticated, why)
         })?;
+        self.check_hold(&rights)?;
         Ok(rights.and(&self.public))
     }
 
@@ -230,9 +235,32 @@ impl Access {
         self.check_still_valid(&principal.rights)
     }
 
+    /// Refuses rights that have ended, and all but an administrator's while the cluster is held.
+    pub fn check_still_valid(&self, rights: &Rights) -> Result<(), Refusal> {
+        self.check_credential(rights)?;
+        self.check_hold(rights)
+    }
+
+    /// Refuses all but an administrator's rights while the cluster is held (R3).
+    pub(crate) fn check_hold(&self, rights: &Rights) -> Result<(), Refusal> {
+        if rights.grants.admin {
+            return Ok(());
+        }
+        self.check_not_held()
+    }
+
+    fn check_not_held(&self) -> Result<(), Refusal> {
+        if !self.view.borrow().is_held() {
+            return Ok(());
+        }
+        let why = "the cluster is held after a restore: it serves only callers with the grant `admin` \
+                   until an operator runs `fanfare cluster resume`";
+        Err(Refusal::new(Code::NotReady, why).retry_after(HOLD_RETRY_MS))
+    }
+
     /// Refuses rights that have expired, were revoked, were signed with a key that has been
     /// withdrawn, or come from an `insecure_open` that no longer applies.
-    pub fn check_still_valid(&self, rights: &Rights) -> Result<(), Refusal> {
+    pub(crate) fn check_credential(&self, rights: &Rights) -> Result<(), Refusal> {
         if rights.grants.is_insecure() && self.is_cluster_closed() {
             let why = "the cluster now requires credentials";
             // A client that may keep some of its topics has to reconnect, as after a restart.
@@ -257,8 +285,10 @@ impl Access {
 
     /// Returns a watcher for the changes that can end rights before they expire.
     pub(crate) fn withdrawals(&self) -> Withdrawals {
+        let view = Arc::clone(&self.view.borrow());
         Withdrawals {
-            credentials: Arc::clone(&self.view.borrow().credentials),
+            credentials: Arc::clone(&view.credentials),
+            held_at: view.held_at,
             views: self.view.clone(),
             tracked: self.tracked.subscribe(),
             keys: self.tokens.as_ref().map(|tokens| tokens.keys.clone()),
@@ -401,6 +431,7 @@ fn time_until_known(tokens: &Tokens, used: &Arc<Keys>, key: &str) -> Option<Dura
 /// Watches for changes that can end rights before they expire.
 pub(crate) struct Withdrawals {
     credentials: Arc<Credentials>,
+    held_at: u64,
     views: watch::Receiver<Arc<View>>,
     tracked: watch::Receiver<TrackedKeys>,
     keys: Option<watch::Receiver<Arc<Keys>>>,
@@ -409,27 +440,29 @@ pub(crate) struct Withdrawals {
 
 impl Withdrawals {
     /// Completes once an API key or a subject was revoked, the keys for tokens have changed, or the
-    /// cluster was closed.
+    /// cluster was closed or held.
     pub(crate) async fn next(&mut self) {
         loop {
-            let version = self.credentials.version;
-            let credentials = async {
-                let view = self
-                    .views
-                    .wait_for(|view| view.credentials.version != version);
-                Some(Arc::clone(&view.await.ok()?.credentials))
+            let (version, held_at) = (self.credentials.version, self.held_at);
+            let changed = async {
+                let view = (self.views).wait_for(|view| {
+                    view.credentials.version != version || view.held_at != held_at
+                });
+                let view = view.await.ok()?;
+                Some((Arc::clone(&view.credentials), view.held_at))
             };
             let keys = async { self.keys.as_mut()?.changed().await.ok() };
             let closed = async { self.cluster_closed.as_mut()?.changed().await.ok() };
-            let now = tokio::select! { biased;
+            let (now, now_held_at) = tokio::select! { biased;
                 Some(()) = keys => return,
                 Some(()) = closed => return,
                 Ok(()) = self.tracked.changed() => return,
-                Some(now) = credentials => now,
+                Some(now) = changed => now,
                 else => std::future::pending().await,
             };
             let before = std::mem::replace(&mut self.credentials, now);
-            if self.credentials.has_revocations_since(&before) {
+            self.held_at = now_held_at;
+            if now_held_at != held_at || self.credentials.has_revocations_since(&before) {
                 return;
             }
         }

@@ -64,3 +64,34 @@ async fn every_operation_checks_the_rights_of_its_principal() {
     }
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_ends_sessions_and_refuses_all_but_administrators() {
+    let mut config = EdgeConfig::default();
+    config.auth.open = false;
+    config.auth.anonymous.subscribe = vec!["news".parse().unwrap()];
+    config.auth.anonymous.publish = config.auth.anonymous.subscribe.clone();
+    let fixture = Fixture::open(config).await;
+    let edge = &fixture.edge;
+    let anna = edge.authenticate(None, Client::default()).await.unwrap();
+    let mut subscriber = Subscriber::open(edge, anna.clone(), "news").await.unwrap();
+
+    fixture.hold();
+    fixture.sleep_secs(2).await;
+    assert_eq!(subscriber.next_line().await, "disconnect not_ready");
+    let refusals = [
+        edge.publish(&anna, draft("news", "x"), TIMEOUT).await.err(),
+        edge.fetch(&anna, &whole_history()).await.err(),
+        Subscriber::open(edge, anna.clone(), "news").await.err(),
+        edge.access().check_reusable(&anna).err(),
+    ];
+    for refusal in refusals {
+        assert_eq!(refusal.unwrap().code, Code::NotReady);
+    }
+    let mut operator = anna;
+    Arc::make_mut(&mut operator.rights.grants).admin = true;
+    let published = edge.publish(&operator, draft("news", "x"), TIMEOUT);
+    published.await.unwrap();
+    drop(subscriber);
+    fixture.close().await;
+}

@@ -40,7 +40,8 @@ impl Access {
         Ok(validity)
     }
 
-    /// Returns a principal with exactly these grants, unless it has expired or was revoked.
+    /// Returns a principal with exactly these grants, unless it has expired or was revoked. A held
+    /// cluster refuses it whatever its grants, because a dialect's secret is not an operator's.
     pub fn principal(
         &self,
         subject: Option<&str>,
@@ -54,6 +55,7 @@ impl Access {
                 format!("the user's id {why}"),
             ));
         }
+        self.check_not_held()?;
         self.principal_of(validity.rights(subject.map(Arc::from), grants), client)
     }
 

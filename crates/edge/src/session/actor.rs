@@ -339,8 +339,13 @@ impl State {
             Due::Heartbeat => self.output.heartbeat(),
             Due::Nothing => {}
         }
-        let access = &self.common.state.access;
-        let valid = access.check_still_valid(self.control.rights());
+        let (access, rights) = (&self.common.state.access, self.control.rights());
+        // A hold must let a session wait for its hello, which may be that of an administrator.
+        let valid = if self.control.is_open() {
+            access.check_still_valid(rights)
+        } else {
+            access.check_credential(rights)
+        };
         if let Err(over) = valid.and_then(|()| self.check_named()) {
             return self.end(over);
         }

@@ -254,7 +254,7 @@ impl Sessions {
     }
 
     /// Makes every session check its rights, spread over a second, whenever an API key or a subject
-    /// may have been revoked, a signing key withdrawn, or the cluster closed.
+    /// may have been revoked, a signing key withdrawn, or the cluster closed or held.
     async fn recheck_rights(self) {
         let deps = self.state.deps.clone();
         let mut withdrawals = self.state.access.withdrawals();

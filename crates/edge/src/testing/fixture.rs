@@ -68,6 +68,12 @@ impl Fixture {
         self.sessions().relays().lease(&topic.parse().unwrap())
     }
 
+    /// Holds the cluster, as a restore does.
+    pub fn hold(&self) {
+        self.view
+            .send_modify(|view| Arc::make_mut(view).begin_hold(500, None));
+    }
+
     pub fn now(&self) -> Duration {
         self.deps.clock.now()
     }

@@ -195,3 +195,16 @@ async fn an_update_may_be_as_large_as_max_payload_allows() {
     assert_eq!([send(1_000_000).await, send(1 << 20).await], [200, 413]);
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_held_cluster_makes_subscribers_and_publishers_try_again() {
+    let fixture = start().await;
+    fixture.hold();
+    let mut stream = subscribe(&fixture, "topic=a", b"earliest").await;
+    read_through(&fixture, &mut stream, ": not_ready: the cluster is held").await;
+    drop(stream);
+    let fixture = with_publishers(fixture, false);
+    let response = fixture.send(signed("publish"), "topic=a&data=1").await;
+    assert_eq!(response.status, 503, "{}", response.body);
+    fixture.close().await;
+}

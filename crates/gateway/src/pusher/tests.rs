@@ -53,6 +53,17 @@ async fn a_bad_handshake_is_refused_after_the_upgrade() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_held_cluster_makes_clients_and_backends_try_again() {
+    let fixture = start().await;
+    fixture.hold();
+    let client = Client::dial(&fixture, "/app/key?protocol=7").await;
+    assert_eq!(client.close_code().await, 4100);
+    let batch = json!([{"channel": "news", "name": "a", "data": "1"}]);
+    assert_eq!(trigger(&fixture, batch).await, 503);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_signature_is_valid_for_one_connection_and_errors_leave_it_open() {
     let fixture = start().await;
     let (mut anna, mut ben) = (

@@ -134,11 +134,14 @@ impl Webhooks {
         }
     }
 
-    /// Sends one request at a time, which keeps the order of this node's events.
+    /// Sends one request at a time, which keeps the order of this node's events. They wait while the
+    /// cluster is held.
     async fn send_queued(self, app: Arc<App>, deps: EdgeDeps) {
         let log = LogThrottle::every(Duration::from_secs(60));
         let (this, app, deps, log) = (&self, &*app, &deps, &log);
         let post = move |time_ms, events: Vec<String>| async move {
+            let mut views = deps.view.clone();
+            drop(views.wait_for(|view| !view.is_held()).await);
             let attempt = this.post(app, time_ms, &events);
             let result = within(&*deps.clock, REQUEST_TIMEOUT, attempt).await;
             let result =

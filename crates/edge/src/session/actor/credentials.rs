@@ -60,6 +60,9 @@ impl State {
             let why = "a credential is required: send a token in `hello`";
             return self.end(Refusal::new(Code::Unauthenticated, why).field("token"));
         }
+        if let Err(refusal) = self.common.state.access.check_hold(rights) {
+            return self.end(refusal);
+        }
         self.stats.set_rights(rights);
         self.stats.set_name(hello.name.as_deref());
         self.logged_in(place);

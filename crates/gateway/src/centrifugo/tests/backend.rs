@@ -44,6 +44,17 @@ async fn a_node_that_is_starting_responds_with_503_in_either_error_mode() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_held_cluster_makes_clients_and_backends_try_again() {
+    let fixture = start().await;
+    fixture.hold();
+    assert_eq!(Client::dial(&fixture).await.next().await, 3004);
+    let reply = api(&fixture, "publish", json!({"channel": "a", "data": 1})).await;
+    assert_eq!(reply["error"]["code"], 100, "{reply}");
+    assert!(fixture.cluster.placed("a").is_empty());
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_transport_mode_gives_a_failed_command_a_status_and_no_envelope() {
     let fixture = start().await;
     let send = async |mode: &str, method: &str, body: &str| {
