@@ -5,6 +5,7 @@ mod cert;
 mod damage;
 mod nodes;
 mod repair;
+mod resume;
 pub mod scrub;
 mod show;
 mod storage;
@@ -35,6 +36,7 @@ pub fn run(args: &Cluster) -> Result<(), Failure> {
         ClusterCommand::Repair(args) => repair::run(args),
         ClusterCommand::Scrub(args) => scrub::run(args),
         ClusterCommand::ConfirmBudget(args) => budget::run(args),
+        ClusterCommand::Resume(args) => resume::run(args),
         ClusterCommand::Cert(args) => cert::run(args),
     }
 }

@@ -1,9 +1,16 @@
 //! Formats tables, durations and sizes for the terminal.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The one function that escapes text for a terminal. The log uses it, too.
 pub use fanfare_host::escape_controls as escape_for_terminal;
+
+/// Formats a wall-clock time in UTC, to the second.
+pub fn time(wall_ms: u64) -> String {
+    const END_OF_9999: u64 = 253_402_300_799_999;
+    let time = UNIX_EPOCH + Duration::from_millis(wall_ms.min(END_OF_9999));
+    humantime::format_rfc3339_seconds(time).to_string()
+}
 
 /// Formats rows as aligned columns, without trailing spaces. `head` holds the column names,
 /// separated by `|`. A name that starts with `>` is a right-aligned column.

@@ -336,6 +336,14 @@ impl Admin {
             .await
     }
 
+    /// Ends the hold of a restored cluster, if there is one. Returns the names of the nodes that may
+    /// not know yet. It fails while a shard is missing.
+    pub async fn resume(&self) -> Result<Vec<String>, AdminError> {
+        self.call_with_retries(async |client| client.resume().await)
+            .await
+            .map_err(explain_older_node)
+    }
+
     /// Reports what is left of a group that has lost its majority, and restarts the group if the
     /// request accepts the loss. `at` is the gRPC address of the node to ask; by default any node
     /// is used.

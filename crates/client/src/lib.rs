@@ -145,7 +145,8 @@ pub use fanfare_protocol::start::parse as parse_start;
 /// The former name of [`RepairRequest`].
 pub use fanfare_rpc::public::RepairRequest as RepairWish;
 pub use fanfare_rpc::received::{
-    Metadata, NodeOverview, Overview, ReplicaOverview, ShardOverview, Survey, ZoneOverview,
+    HoldOverview, Metadata, NodeOverview, Overview, ReplicaOverview, ShardOverview, Survey,
+    ZoneOverview,
 };
 pub use fanfare_rpc::roster::{
     ClientOrder, ClientRow, ClientsPage, DisconnectRequest, NodeCounts, SESSIONS_PAGE,

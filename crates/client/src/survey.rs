@@ -88,6 +88,7 @@ impl Admin {
                     let before = std::mem::replace(&mut survey.overview, response.overview.clone());
                     add_edges(&mut survey.overview, &before);
                     views.push((None, before));
+                    survey.hold = response.hold;
                     survey.metadata = response.metadata;
                     survey.zones = response.zones;
                 }

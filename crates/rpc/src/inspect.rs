@@ -103,6 +103,8 @@ pub enum NodeRequest {
     Outbox,
     /// Waits until the node and its replicas use at least this version of the rules.
     AwaitRules(u64),
+    /// Waits briefly until the node has at least this version of the view.
+    AwaitView(u64),
     /// These run in order. The response is that of the last one.
     Adapters(Vec<AdapterRequest>),
     /// Fails unless a majority confirms that the node leads the shard.

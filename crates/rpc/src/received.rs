@@ -188,6 +188,8 @@ pub struct Survey {
     pub views: BTreeMap<NodeId, u64>,
     /// The status of the metadata group, or `None` if an older version responded.
     pub metadata: Option<Metadata>,
+    /// The hold of a restored cluster, or `None` if the cluster is not held.
+    pub hold: Option<HoldOverview>,
     /// Problems that an operator should look at, as each responding node reports them.
     pub remarks: BTreeMap<NodeId, Vec<String>>,
     /// The history on each responding storage node. Older versions do not report it.
@@ -215,6 +217,16 @@ pub struct ZoneOverview {
     pub majority_of_shards: Vec<ShardId>,
     /// Whether a majority of the metadata's voters is in it.
     pub majority_of_metadata: bool,
+}
+
+/// The hold of a cluster that was brought back from a snapshot or from cold copies.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HoldOverview {
+    /// When the snapshot was started, in Unix milliseconds. Cold copies have no time.
+    pub snapshot_ms: Option<u64>,
+    /// The shards that are not restored yet. The hold cannot end before they are.
+    pub missing_shards: Vec<ShardId>,
 }
 
 /// One node.

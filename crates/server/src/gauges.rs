@@ -45,6 +45,8 @@ pub(crate) struct NodeGauges {
     pub(crate) remarks: Gauge,
     /// 1 while the node is deliberately moving its clients elsewhere.
     pub(crate) draining: Gauge,
+    /// 1 while the cluster is held after a restore.
+    pub(crate) held: Gauge,
     /// 1 while the metadata leader is reachable.
     pub(crate) informed: Gauge,
     /// Maximum number of sessions on this node.

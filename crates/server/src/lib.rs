@@ -33,6 +33,9 @@ pub const VERSION: &str = match option_env!("FANFARE_BUILD") {
     None => env!("CARGO_PKG_VERSION"),
 };
 
+/// The adoption of a cold copy of a data directory.
+pub use fanfare_cluster::{AdoptCopyError, AdoptedCopy, adopt_copy};
+
 /// Points at which tests can pause a node during a membership change.
 pub use fanfare_consensus::barrier;
 

@@ -1,4 +1,5 @@
-//! Runs the outbox relay while this node leads shard 0. `core::outbox` makes the decisions.
+//! Runs the outbox relay while this node leads shard 0, unless the cluster is held. `core::outbox`
+//! makes the decisions.
 
 mod monitor;
 mod rounds;
@@ -68,7 +69,7 @@ impl Relay {
 
     fn term(&self) -> Option<Term> {
         let term = self.broker.leading_term(SHARD);
-        term.filter(|_| !self.leave.is_cancelled())
+        term.filter(|_| !self.leave.is_cancelled() && !self.view.borrow().is_held())
     }
 
     async fn leadership_other_than(&self, term: Option<Term>) -> Option<Term> {

@@ -27,6 +27,7 @@ pub enum ClusterCommand {
     Repair(Repair),
     Scrub(Scrub),
     ConfirmBudget(ConfirmBudget),
+    Resume(Resume),
     Cert(Cert),
 }
 
@@ -111,6 +112,24 @@ replicas.")]
 pub struct ConfirmBudget {
     /// The node's name or ID.
     pub node: String,
+    /// Do not ask for confirmation. Required without a terminal.
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub common: CommonArgs,
+}
+
+/// End the hold of a cluster that was restored from a snapshot or from cold copies.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  fanfare cluster resume          # lists what to do first, and asks
+  fanfare cluster resume --yes
+
+A held cluster serves only callers with the grant `admin`, and contacts no hook, push service or \
+PostgreSQL. Use that time to repeat the erasures, deletions and revocations that it has forgotten. \
+The command is refused while a shard is not restored, and changes nothing if there is no hold.")]
+pub struct Resume {
     /// Do not ask for confirmation. Required without a terminal.
     #[arg(long)]
     pub yes: bool,

@@ -9,6 +9,7 @@ use fanfare_core::clocks;
 use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
+use super::resume::hold_text;
 use super::storage::{snapshot_age, usage_json, usage_text};
 use super::zones::{zones_json, zones_text};
 use crate::node::{name_of, reports_draining, role, state};
@@ -54,6 +55,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     text.push_str(&usage_text(survey));
     let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
     text.push_str("\n\n");
+    text.extend(survey.hold.as_ref().map(hold_text));
     for (node, why) in &survey.readiness {
         if let Some(why) = why {
             let name = name_of(overview, *node);
@@ -201,6 +203,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
     };
     json!({
         "version": overview.version,
+        "held": survey.hold.is_some(),
         "nodes": overview.nodes.iter().map(node).collect::<Vec<_>>(),
         "snapshot_age_ms": snapshot_age(survey).map(fanfare_core::millis),
         "shards": shards_json(overview, |_| true),

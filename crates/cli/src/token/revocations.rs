@@ -1,7 +1,7 @@
 //! `fanfare token revoke` and `fanfare token revocation`: manages the revocations that the cluster
 //! stores.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use fanfare_client::{
     Admin, NewRevocation, Revocation, RevocationQuery, RevocationRow, TenantName, TenantRevocation,
@@ -16,7 +16,7 @@ use crate::args::{CommonArgs, RevocationCommand};
 use crate::connection::run_admin;
 use crate::failure::Failure;
 use crate::output;
-use crate::table::{age, sanitize};
+use crate::table::{age, sanitize, time};
 
 /// The subject of any tenant fits into this.
 const MAX_SHOWN_SUBJECT: usize = 264;
@@ -229,12 +229,6 @@ fn cells(row: &RevocationRow, now: u64) -> [String; 3] {
         untimed.push_str("; always refused without exp");
     }
     [sanitize(&row.subject, MAX_SHOWN_SUBJECT), revoked, untimed]
-}
-
-fn time(wall_ms: u64) -> String {
-    const END_OF_9999: u64 = 253_402_300_799_999;
-    let time = UNIX_EPOCH + Duration::from_millis(wall_ms.min(END_OF_9999));
-    humantime::format_rfc3339_seconds(time).to_string()
 }
 
 /// Returns the time until the second of a revocation is over, both on the node and on this machine,

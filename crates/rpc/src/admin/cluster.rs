@@ -51,6 +51,9 @@ pub trait ClusterAdmin: KeyAdmin + HistoryAdmin + OutboxAdmin + TenantAdmin + Tr
     /// level.
     fn upgrade(&self, caller: Caller) -> Reply<Upgraded>;
 
+    /// Ends the hold, if there is one, and returns the names of the nodes that may not know yet.
+    fn resume(&self, caller: Caller) -> Reply<Vec<String>>;
+
     /// Streams all rows of this node's replica of a shard, for comparison with other replicas.
     fn dump_shard(&self, caller: Caller, shard: ShardId) -> Reply<mpsc::Receiver<TopicDump>>;
 
@@ -211,4 +214,5 @@ wire! {
     Vec<Sample> as samples = pb::SampleResponse { samples }
     Changed = pb::NodeChange { node, version }
     Upgraded = pb::UpgradeClusterResponse { level, known, raised }
+    Vec<String> as unresponsive = pb::ResumeClusterResponse { unresponsive }
 }

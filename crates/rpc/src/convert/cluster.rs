@@ -3,7 +3,7 @@
 use fanfare_core::id::NodeId;
 use fanfare_core::placement::meta_voters;
 use fanfare_core::position::Epoch;
-use fanfare_core::view::{Node, Replica, ShardRow};
+use fanfare_core::view::{Hold, Node, Replica, ShardRow};
 use fanfare_core::zone::{self, Zone};
 
 use super::edges::edge_overview;
@@ -69,6 +69,7 @@ impl From<ClusterStatus> for pb::ClusterView {
                 why_not: not_ready.map_or_else(String::new, |why| why.to_string()),
             }),
             metadata: Some(metadata.into()),
+            hold: view.hold.as_ref().map(hold_to_pb),
             storage: storage.map(Into::into),
             remarks,
             zones: zones.into_iter().map(zone_to_pb).collect(),
@@ -82,6 +83,13 @@ fn zone_to_pb(zone: Zone) -> pb::Zone {
         nodes: zone.nodes.iter().map(|node| node.0).collect(),
         majority_of_shards: zone.majority_of_shards.iter().map(|id| id.0).collect(),
         majority_of_metadata: zone.majority_of_metadata,
+    }
+}
+
+fn hold_to_pb(hold: &Hold) -> pb::Hold {
+    pb::Hold {
+        snapshot_ms: hold.snapshot_ms,
+        missing_shards: hold.missing.keys().map(|id| id.0).collect(),
     }
 }
 

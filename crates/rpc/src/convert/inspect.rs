@@ -44,6 +44,7 @@ impl Wire<Option<pb::NodeRequest>> for NodeRequest {
                 Request::Trace(node_request::Trace { subject, after })
             }
             Self::AwaitRules(version) => Request::AwaitRules(version),
+            Self::AwaitView(version) => Request::AwaitView(version),
             Self::EraseTrace(subject) => Request::EraseTrace(subject),
             Self::Report => Request::Report(true),
             Self::Outbox => Request::Outbox(true),
@@ -72,6 +73,7 @@ impl Wire<Option<pb::NodeRequest>> for NodeRequest {
                     Self::Trace { subject, after }
                 }
                 Request::AwaitRules(version) => Self::AwaitRules(version),
+                Request::AwaitView(version) => Self::AwaitView(version),
                 Request::EraseTrace(subject) => Self::EraseTrace(subject),
                 Request::Report(_) => Self::Report,
                 Request::Outbox(_) => Self::Outbox,

@@ -17,8 +17,8 @@ use crate::pb::v1 as pb;
 use crate::public::Metadata;
 use crate::received::{
     CallError, GrpcAnswer, GrpcEvent, GrpcGap, GrpcItem, GrpcPage, GrpcPatternEvent,
-    GrpcPatternItem, GrpcReason, GrpcSubscribed, NodeOverview, OtherRefusal, Overview,
-    ReplicaOverview, ShardOverview, Survey, ZoneOverview,
+    GrpcPatternItem, GrpcReason, GrpcSubscribed, HoldOverview, NodeOverview, OtherRefusal,
+    Overview, ReplicaOverview, ShardOverview, Survey, ZoneOverview,
 };
 
 impl From<tonic::Status> for CallError {
@@ -256,6 +256,7 @@ impl TryFrom<pb::PageResponse> for GrpcPage {
 
 wire! {
     Addresses = pb::Addresses { peer, edge, grpc, ops }
+    HoldOverview = pb::Hold { snapshot_ms, missing_shards }
     Metadata = pb::Metadata { leader, voters }
     NodeOverview = pb::Node {
         id, generation, state in Lenient, addresses, name, store in Lenient, departing, heir, alive, meta_voter, full, slow_disk, data_gone,
@@ -294,6 +295,7 @@ impl TryFrom<pb::ClusterView> for Survey {
             shards,
             readiness,
             metadata,
+            hold,
             remarks,
             edge_nodes,
             storage,
@@ -307,6 +309,7 @@ impl TryFrom<pb::ClusterView> for Survey {
                 nodes,
                 shards: Wire::from_field(shards, "shards")?,
             },
+            hold: Wire::from_field(hold, "hold")?,
             metadata: Wire::from_wire(metadata)?,
             zones: Wire::from_field(zones, "zones")?,
             ..Self::default()

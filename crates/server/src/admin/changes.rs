@@ -409,6 +409,10 @@ fn refused(view: &View, why: &view::Refusal) -> Refusal {
     if let view::Refusal::NestedQuota { .. } = why {
         return Refusal::new(Code::InvalidArgument, why.to_string()).field("pattern");
     }
+    if let view::Refusal::ShardMissing { .. } = why {
+        let text = format!("{why}, so the cluster stays held: see `fanfare cluster status`");
+        return Refusal::new(Code::NotReady, text);
+    }
     if let view::Refusal::NoMajority { .. } = why {
         let text = format!("{why}; start the nodes that are down, or see `fanfare cluster repair`");
         return Refusal::new(Code::NoQuorum, text);

@@ -21,7 +21,7 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
 use super::storage::alive;
-use super::{RoleAdmin, VIEW_TIMEOUT};
+use super::{RoleAdmin, VIEW_TIMEOUT, wait_for_version};
 use crate::health::Health;
 use crate::metrics::Metrics;
 
@@ -167,6 +167,16 @@ impl Inspector {
         }
     }
 
+    /// Waits briefly until this node has a version of the view.
+    async fn await_view(&self, version: u64) -> NodeResponse {
+        let views = self.role.metadata().view();
+        wait_for_version(views.clone(), version).await;
+        if views.borrow().version >= version {
+            return NodeResponse::Done;
+        }
+        NodeResponse::Failed("it is behind the cluster".to_owned())
+    }
+
     /// Returns the numbers that this node's `/metrics` shows.
     pub(super) fn counts(&self) -> NodeCounts {
         NodeCounts {
@@ -218,6 +228,7 @@ impl Inspected for Inspector {
                 NodeRequest::AwaitRules(version) => {
                     NodeResponse::Rules(self.await_rules(version).await)
                 }
+                NodeRequest::AwaitView(version) => self.await_view(version).await,
                 NodeRequest::Adapters(requests) => {
                     match self.adapters.get().and_then(Weak::upgrade) {
                         Some(adapters) => adapters.respond(requests).await,

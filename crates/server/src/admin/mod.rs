@@ -5,6 +5,7 @@ mod budget;
 mod changes;
 mod damage;
 mod history;
+mod hold;
 mod hooks;
 mod inspector;
 mod keys;
@@ -48,6 +49,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use budget::BudgetRemarks;
 pub(crate) use changes::leaderless_after_stop;
 pub(crate) use damage::report_damage;
+pub(crate) use hold::report_hold;
 pub(crate) use inspector::Inspector;
 pub(crate) use metadata::MetadataAccess;
 pub(crate) use revoke::{SteadyTime, SubjectRevoker, report_revocations};
@@ -373,6 +375,10 @@ impl ClusterAdmin for Admin {
             }
             upgraded
         })
+    }
+
+    fn resume(&self, caller: Caller) -> Reply<Vec<String>> {
+        self.as_operator_to_completion(&caller, hold::resume)
     }
 
     fn dump_shard(&self, caller: Caller, shard: ShardId) -> Reply<mpsc::Receiver<TopicDump>> {

@@ -13,6 +13,8 @@ use super::inspector::TIMEOUT;
 use super::{Admin, RoleAdmin};
 use crate::outbox::unconfigured;
 
+const HELD: &str = "the cluster is held, so the rows wait until `fanfare cluster resume`";
+
 impl OutboxAdmin for Admin {
     fn outbox_status(&self, caller: Caller) -> Reply<OutboxStatus> {
         let admin = self.as_viewer(&caller).map(|_| self.clone());
@@ -25,7 +27,12 @@ impl OutboxAdmin for Admin {
                 return Err(Refusal::new(Code::NotReady, why));
             }
             let responses = admin.inspector.ask_all(TIMEOUT, |_| NodeRequest::Outbox);
-            merge(responses.await)
+            let mut status = merge(responses.await)?;
+            if status.state != OutboxState::Off && admin.handle.view().borrow().is_held() {
+                status.state = OutboxState::Failing;
+                status.last_error = Some(HELD.to_owned());
+            }
+            Ok(status)
         })
     }
 }

@@ -12,7 +12,7 @@ use fanfare_core::budget::default_disk_budget;
 use fanfare_core::budget::lowering::Budget;
 use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
-use fanfare_core::view::View;
+use fanfare_core::view::{Hold, View};
 use fanfare_host::Clock;
 use fanfare_rpc::members::{Heartbeat, ReplicaStatus};
 use fanfare_rpc::public::{ClusterStatus, Metadata, ShardStatus};
@@ -123,7 +123,13 @@ impl StorageAdmin {
 
     /// Returns the cluster as this node sees it.
     pub(crate) fn status(&self) -> ClusterStatus {
-        let view = Arc::clone(&self.handle.view().borrow());
+        let is_awaited = self.handle.awaits_hold();
+        let mut view = Arc::clone(&self.handle.view().borrow());
+        // A node on a cold copy counts as held before the view has that hold.
+        if is_awaited {
+            let hold = Hold::new(&view, None);
+            Arc::make_mut(&mut view).hold = Some(hold);
+        }
         let node = self.handle.identity().node;
         let heartbeats = self.heartbeats();
         let alive = alive(&self.handle);

@@ -65,6 +65,13 @@ pub(super) fn of_cluster(status: &ClusterStatus, reports: &[NodeReport]) -> Vec<
 
 fn of_groups(status: &ClusterStatus) -> Vec<Problem> {
     let mut all = Vec::new();
+    if status.view.is_held() {
+        all.push(Problem::outage(
+            "The cluster is held after a restore".to_owned(),
+            "It serves only administrators. Clients, hooks, push and the outbox wait until you run \
+             `fanfare cluster resume`.",
+        ));
+    }
     let count = |is: fn(&ShardStatus) -> bool| status.shards.iter().filter(|row| is(row)).count();
     let total = status.view.shards.len();
     let leaderless = total.saturating_sub(count(|shard| shard.leader.is_some()));

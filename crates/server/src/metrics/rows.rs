@@ -164,6 +164,7 @@ fn node(gauges: &NodeGauges) -> Vec<Row> {
         informed: Gauge "metadata_reached",
             "1 while this node can reach a leader of the metadata that has a majority, or is that leader";
         shards: Gauge "shards", "Shards of the cluster";
+        held: Gauge "cluster_held", "1 while the cluster is held after a restore, and serves only administrators";
         shards_zone_exposed: Gauge "shards_zone_exposed",
             "Shards of the cluster that have a majority of their replicas in one configured zone";
         replicas: Gauge "replicas", "Replicas of shards on this node";

@@ -19,7 +19,7 @@ use super::base::NodeContext;
 use super::early::Public;
 use super::{Mode, listeners, settings};
 use crate::admin::{
-    Admin, Inspector, RoleAdmin, Rules, SteadyTime, SubjectRevoker, report_revocations,
+    Admin, Inspector, RoleAdmin, Rules, SteadyTime, SubjectRevoker, report_hold, report_revocations,
 };
 use crate::config::Config;
 use crate::metrics::Metrics;
@@ -80,6 +80,7 @@ impl ClientServices {
         let edge = Arc::new(edge.context("the edge failed to start")?);
         node.outbound.set_edge(&edge);
         node.run(report_pools(Arc::clone(&edge), Arc::clone(&node.metrics)));
+        node.run(report_hold(role.clone(), Arc::clone(&node.metrics)));
         let admin = Arc::new(admin(node, &edge, peers, role));
         let (routes, grpc_health) = grpc_routes(node, &edge, Arc::clone(&admin))?;
         Ok(Self {

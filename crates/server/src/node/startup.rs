@@ -380,6 +380,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle, public: &Public) -
             push_bytes: shared.config.push.bytes,
             push_subject_bytes: shared.config.push.subject_bytes,
             is_open: shared.config.insecure_open,
+            min_held_at: handle.min_held_at(),
             presence_bytes: shared.config.presence.bytes,
             election: shared.config.raft.election,
             shard_keys: shared.shard_keys.unwrap_or(defaults.shard_keys),

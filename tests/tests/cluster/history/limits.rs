@@ -1,6 +1,9 @@
 //! A shard whose files outgrow its share of `history.disk`.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
+use fanfare_core::view::Command;
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb;
@@ -8,9 +11,10 @@ use serde_json::json;
 
 use super::inboxes::{Inboxes, dump, items, summary, topic};
 use super::{files, setup};
-use crate::support::{TIMEOUT, contains, metric_total, post_batch, status_with};
+use crate::support::{TIMEOUT, contains, metric_total, post_batch, status_with, succeeds};
 
 pub(super) const DISK: u64 = 1 << 20;
+const TRIMMED: &str = "fanfare_budget_trimmed_total";
 
 pub(super) fn small_disk(nodes: usize) -> Setup {
     Setup {
@@ -19,25 +23,33 @@ pub(super) fn small_disk(nodes: usize) -> Setup {
     }
 }
 
+/// Publishes more than [`DISK`] to topics that each stay below the size from which one would be
+/// trimmed before the others.
+async fn overfill(cluster: &Cluster, data: &str) -> Result<()> {
+    const TOPICS: usize = 500;
+    for first in (0..TOPICS).step_by(20) {
+        let line = |n| {
+            let topic = format!("small.{n:03}");
+            format!("{}\n", json!({ "topic": topic, "data": data, "key": "1" }))
+        };
+        let lines: String = (first..first + 20).map(line).collect();
+        until("acks", TIMEOUT, || async {
+            let response = post_batch(&cluster.node(0).edge, None, &lines)
+                .await?
+                .text();
+            ensure!(response.matches("\"ack\"").count() == 20, "{response}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 #[test]
 fn the_oldest_messages_of_small_topics_are_trimmed_for_the_disk_budget() -> Result<()> {
-    const TOPICS: usize = 500;
     Cluster::run_with(small_disk(3), async |cluster| {
-        // Each topic stays below the size from which it would be trimmed before the others.
-        let (node, data) = (cluster.node(0), "x".repeat(3_000));
-        for first in (0..TOPICS).step_by(20) {
-            let line = |n| {
-                let topic = format!("small.{n:03}");
-                format!("{}\n", json!({ "topic": topic, "data": data, "key": "1" }))
-            };
-            let lines: String = (first..first + 20).map(line).collect();
-            until("acks", TIMEOUT, || async {
-                let response = post_batch(&node.edge, None, &lines).await?.text();
-                ensure!(response.matches("\"ack\"").count() == 20, "{response}");
-                Ok(())
-            })
-            .await?;
-        }
+        let data = "x".repeat(3_000);
+        overfill(cluster, &data).await?;
         let topics = until("equal replicas within the share", TIMEOUT, || async {
             let first = dump(cluster, 0).await?;
             files::ensure_within_share(cluster, 0, DISK).await?;
@@ -57,7 +69,7 @@ fn the_oldest_messages_of_small_topics_are_trimmed_for_the_disk_budget() -> Resu
         let bytes = (kept * data.len()) as u64;
         ensure!(bytes > DISK / 4 * 3, "only {bytes} bytes are left");
         until("the trimmed messages to be counted", TIMEOUT, || async {
-            let counted = metric_total(cluster, "fanfare_budget_trimmed_total").await?;
+            let counted = metric_total(cluster, TRIMMED).await?;
             let now = dump(cluster, 0).await?;
             let trimmed = now.iter().filter(|one| one.rows.is_empty()).count();
             ensure!(counted as usize == trimmed, "{counted} of {trimmed}");
@@ -73,6 +85,27 @@ fn the_oldest_messages_of_small_topics_are_trimmed_for_the_disk_budget() -> Resu
             );
         }
         Ok(())
+    })
+}
+
+#[test]
+fn the_disk_budget_trims_nothing_until_a_held_cluster_is_resumed() -> Result<()> {
+    Cluster::run_with(small_disk(1), async |cluster| {
+        let (after, seconds) = (0, 500);
+        let hold = Command::AdoptCopy { after, seconds };
+        cluster.metadata(0)?.propose(&hold).await?;
+        overfill(cluster, &"x".repeat(3_000)).await?;
+        // The budget is checked several times in this time.
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        ensure!(files::bytes(&cluster.data(0))? > DISK);
+        ensure!(metric_total(cluster, TRIMMED).await? == 0.0);
+
+        succeeds(cluster.node(0), &["cluster", "resume", "--yes"]).await?;
+        until("a trim", TIMEOUT, || async {
+            ensure!(metric_total(cluster, TRIMMED).await? > 0.0, "none yet");
+            Ok(())
+        })
+        .await
     })
 }
 

@@ -48,6 +48,7 @@ service! {
     cluster_admin_server::ClusterAdmin, cluster;
     calls {
         upgrade_cluster(UpgradeClusterRequest) -> UpgradeClusterResponse = upgrade() -> Upgraded;
+        resume_cluster(ResumeClusterRequest) -> ResumeClusterResponse = resume() -> Vec<String>;
         confirm_budget(ConfirmBudgetRequest) -> ConfirmBudgetResponse = confirm_budget(bytes: u64) -> ();
         start_scrub(StartScrubRequest) -> ScrubStatus = start_scrub() -> ScrubStatus;
         get_scrub(GetScrubRequest) -> ScrubStatus = scrub_status() -> ScrubStatus;

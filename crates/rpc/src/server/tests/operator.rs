@@ -81,6 +81,10 @@ impl ClusterAdmin for Arc<Script> {
         async move { Ok(done) }.boxed()
     }
 
+    fn resume(&self, _caller: Caller) -> Reply<Vec<String>> {
+        std::future::ready(Ok(vec!["n3".to_owned()])).boxed()
+    }
+
     fn repair(&self, _caller: Caller, request: RepairRequest) -> Reply<Repair> {
         let (node, replica, term) = (NodeId(1), ReplicaId(4), Term(3));
         let copy = Copy {
@@ -191,4 +195,10 @@ async fn sessions_come_in_pages_and_are_ended_by_subject() {
     assert_eq!(client.counts().await.unwrap(), counts());
     let loudest = client.clients(ClientOrder::Sessions, 1).await.unwrap();
     assert_eq!((loudest.total, loudest.clients[0].sessions), (2, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resume_names_the_nodes_that_may_not_know() {
+    let public = public().await;
+    assert_eq!(public.client().resume().await.unwrap(), ["n3"]);
 }

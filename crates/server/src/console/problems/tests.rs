@@ -84,3 +84,12 @@ fn the_problems_of_every_node_are_listed() {
     ];
     assert_eq!(titles(&status, &reports), expected);
 }
+
+#[test]
+fn a_hold_is_an_outage() {
+    let (mut status, reports) = healthy();
+    Arc::make_mut(&mut status.view).begin_hold(500, None);
+    let title = "The cluster is held after a restore";
+    assert_eq!(titles(&status, &reports), [title]);
+    assert!(of_cluster(&status, &reports)[0].outage);
+}
