@@ -1,5 +1,6 @@
 //! Command-line arguments. The doc comments on clap types and fields are the text of `--help`.
 
+mod adopt;
 mod bench;
 mod cluster;
 mod diagnostics;
@@ -22,6 +23,7 @@ use std::sync::LazyLock;
 use clap::{Args as Group, Parser, Subcommand};
 use fanfare_server::config;
 
+pub use adopt::*;
 pub use bench::*;
 pub use cluster::*;
 pub use diagnostics::*;

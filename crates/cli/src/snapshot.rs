@@ -1,5 +1,6 @@
 //! `fanfare snapshot`: runs the subcommand.
 
+mod adopt;
 mod create;
 mod list;
 mod prune;
@@ -16,5 +17,6 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
         SnapshotCommand::List(args) => list::run(args),
         SnapshotCommand::Verify(args) => verify::run(args),
         SnapshotCommand::Prune(args) => prune::run(args),
+        SnapshotCommand::Adopt(args) => adopt::run(args),
     }
 }

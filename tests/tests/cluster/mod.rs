@@ -2,6 +2,7 @@
 //! No acked message is lost or duplicated, and every missed message is reported as a gap.
 
 mod barriers;
+mod cold_copies;
 mod differing;
 mod disks;
 mod failing_disks;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args as Group, Subcommand};
 
-use super::{CommonArgs, duration};
+use super::{AdoptArgs, CommonArgs, duration};
 
 /// Back up the whole cluster to a directory or to S3.
 #[derive(Debug, Subcommand)]
@@ -14,6 +14,7 @@ pub enum SnapshotCommand {
     List(SnapshotList),
     Verify(SnapshotVerify),
     Prune(SnapshotPrune),
+    Adopt(AdoptArgs),
 }
 
 /// Where the snapshots are kept.
