@@ -1,14 +1,16 @@
 //! `fanfare backup`: exports topics, their rules, their retained messages and their quotas as JSON
 //! lines for `fanfare restore`.
 
+pub mod marker;
+
 use std::collections::BTreeSet;
 
 use fanfare_client::{
-    Admin, AdminError, PatternRules, Quota, Received, RuleLayer, TopicPattern, TopicRow,
+    Admin, AdminError, Class, PatternRules, Quota, Received, RuleLayer, TopicPattern, TopicRow,
 };
 use fanfare_core::rule::{CreatePolicy, RuleTable};
 use fanfare_server::admin_json;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::args::Backup;
 use crate::ask::count;
@@ -17,6 +19,7 @@ use crate::progress::Progress;
 use crate::scan::{self, Page, Topics};
 use crate::topic::{default_layer, defaults, rules_json};
 use crate::{connection, output, quota};
+use marker::Marker;
 
 pub fn run(args: &Backup) -> Result<(), Failure> {
     let pattern = args.pattern.as_deref().map(crate::pattern::parse);
@@ -43,14 +46,15 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
             };
             scan::for_each_page(&client, &rows, write).await?;
         }
-        write_quotas(&quotas, pattern.as_ref())?;
-        output::note(&export.describe());
         let named = pattern.as_ref().and_then(TopicPattern::topic);
         if let (0, Some(name)) = (export.topics, named) {
             return Err(Failure::Unsuccessful(format!(
                 "there is no topic {name}. To export everything to a file of that name: `fanfare backup >{name}`"
             )));
         }
+        export.quotas(&quotas, pattern.as_ref())?;
+        export.end()?;
+        output::note(&export.describe());
         if export.gaps > 0 {
             let gaps = count(export.gaps, "gap");
             output::note(&format!("{gaps}: messages expired during the export"));
@@ -77,14 +81,9 @@ pub async fn table(admin: &Admin) -> Result<RuleTable, AdminError> {
     Ok(table)
 }
 
-/// Writes the quotas that can apply to the exported topics. They come last, because the restore of
-/// an older release stops at a type of line that it does not know.
-fn write_quotas(quotas: &[Quota], pattern: Option<&TopicPattern>) -> Result<(), Failure> {
-    let applies = |quota: &&Quota| pattern.is_none_or(|only| only.overlaps(quota.pattern.topics()));
-    output::lines(quotas.iter().filter(applies).map(|quota| {
-        let limits = admin_json::limits(&quota.limits);
-        json!({ "type": "quota", "pattern": quota.pattern.as_str(), "limits": limits })
-    }))
+fn topic_line(row: &TopicRow) -> Value {
+    let own = rules_json(&PatternRules::from(row.own.clone()));
+    json!({ "type": "topic", "topic": row.info.name.as_str(), "own": own })
 }
 
 /// The state of a running export.
@@ -93,29 +92,53 @@ struct Export {
     table: RuleTable,
     /// Patterns whose rules have already been written.
     written: BTreeSet<TopicPattern>,
+    /// Whether the first line has been written.
+    has_begun: bool,
+    /// The line of the latest durable topic that has items. Restoring it again changes nothing,
+    /// whereas creating an ephemeral topic would end its stream.
+    last_topic: Option<Value>,
     topics: u64,
     messages: u64,
     gaps: u64,
 }
 
 impl Export {
+    /// Writes a line that is not an item. The first one gets the marker.
+    fn line(&mut self, mut line: Value) -> Result<(), Failure> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            Marker::Begin.put(&mut line);
+        }
+        output::line(&line.to_string())
+    }
+
+    /// Returns a line that adds nothing to the export, to put a marker on.
+    fn filler(&self) -> Value {
+        self.last_topic.clone().unwrap_or_else(marker::empty_gap)
+    }
+
+    fn end(&self) -> Result<(), Failure> {
+        let (mut line, messages) = (self.filler(), self.messages);
+        Marker::End { messages }.put(&mut line);
+        output::line(&line.to_string())
+    }
+
     /// Writes the defaults if an operator has changed them. Other backups stay readable for older
     /// releases, which do not know this type of line.
-    fn defaults(&self) -> Result<(), Failure> {
+    fn defaults(&mut self) -> Result<(), Failure> {
         if !defaults::are_changed(&self.table.defaults) {
             return Ok(());
         }
         let rules = rules_json(&self.table.defaults.clone().into());
-        output::line(&json!({ "type": "defaults", "rules": rules }).to_string())
+        self.line(json!({ "type": "defaults", "rules": rules }))
     }
 
     /// Writes the create policy. Like the defaults, it is omitted unless it was changed.
-    fn policy(&self) -> Result<(), Failure> {
+    fn policy(&mut self) -> Result<(), Failure> {
         if self.table.create == CreatePolicy::OnUse {
             return Ok(());
         }
         let line = json!({ "type": "policy", "create": self.table.create.as_str() });
-        output::line(&line.to_string())
+        self.line(line)
     }
 
     /// Writes the rules that overlap `only`. Those without a stored topic decide the class of new ones.
@@ -130,13 +153,13 @@ impl Export {
         if !self.written.insert(pattern.clone()) {
             return Ok(());
         }
-        let mut existing = self.table.patterns();
-        let Some((_, rules)) = existing.find(|(have, _)| *have == pattern) else {
+        let existing = self.table.patterns().find(|(have, _)| *have == pattern);
+        let Some((_, rules)) = existing else {
             return Ok(());
         };
         let line =
             json!({ "type": "rules", "pattern": pattern.as_str(), "rules": rules_json(&rules) });
-        output::line(&line.to_string())
+        self.line(line)
     }
 
     /// Writes the rules that apply to a topic.
@@ -150,9 +173,7 @@ impl Export {
         }
         // Under the explicit policy, clients cannot use even an empty topic unless it is restored.
         if row.own != RuleLayer::default() || self.table.create == CreatePolicy::Explicit {
-            let own = rules_json(&PatternRules::from(row.own.clone()));
-            let line = json!({ "type": "topic", "topic": name.as_str(), "own": own });
-            output::line(&line.to_string())?;
+            self.line(topic_line(row))?;
         }
         Ok(())
     }
@@ -160,6 +181,15 @@ impl Export {
     fn page(&mut self, page: &Page<'_>) -> Result<(), Failure> {
         if page.is_first {
             self.topic(page.row)?;
+        }
+        if page.items.is_empty() {
+            return Ok(());
+        }
+        if page.row.info.class == Class::Durable {
+            self.last_topic = Some(topic_line(page.row));
+        }
+        if !self.has_begun {
+            self.line(self.filler())?;
         }
         let mut lines = Vec::new();
         for item in &page.items {
@@ -172,10 +202,22 @@ impl Export {
             item.put(&mut lines);
             lines.push(b'\n');
         }
-        match lines.strip_suffix(b"\n") {
-            Some(lines) => output::line(&String::from_utf8_lossy(lines)),
-            None => Ok(()),
+        lines.pop();
+        output::line(&String::from_utf8_lossy(&lines))
+    }
+
+    /// Writes the quotas that can apply to the exported topics. They follow all messages, because the
+    /// restore of an older release stops at a type of line that it does not know.
+    fn quotas(&mut self, quotas: &[Quota], pattern: Option<&TopicPattern>) -> Result<(), Failure> {
+        let applies =
+            |quota: &&Quota| pattern.is_none_or(|only| only.overlaps(quota.pattern.topics()));
+        for quota in quotas.iter().filter(applies) {
+            let limits = admin_json::limits(&quota.limits);
+            self.line(
+                json!({ "type": "quota", "pattern": quota.pattern.as_str(), "limits": limits }),
+            )?;
         }
+        Ok(())
     }
 
     fn describe(&self) -> String {

@@ -2,6 +2,8 @@
 //! messages that already exist.
 
 mod batch;
+mod completeness;
+mod line;
 mod lookup;
 mod policy;
 mod preflight;
@@ -27,12 +29,15 @@ use tokio::io::AsyncRead;
 
 use crate::args::Restore;
 use crate::ask::count;
+use crate::backup::marker::Marker;
 use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal, or_usage_error};
 use crate::progress::Progress;
-use crate::text::{self, Lines};
+use crate::text::Lines;
 use crate::{backup, connection, output, token, topic};
 use batch::Batch;
+use completeness::Completeness;
+use line::Line;
 use report::{Report, Row};
 use topic_state::Decision;
 
@@ -93,6 +98,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             topics: BTreeMap::new(),
             fingerprints: 0,
             messages: 0,
+            completeness: Completeness::default(),
             report,
             batch: Batch::default(),
             pending: VecDeque::new(),
@@ -126,7 +132,17 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         }
         // Also report the messages that were restored before an unreadable line.
         let ended = run.end().await;
-        read.and(ended)
+        read?;
+        if let Some(warning) = run.completeness.warning() {
+            output::note(&format!("warning: {warning}"));
+        }
+        let Some(why) = run.completeness.error().filter(|_| !args.allow_incomplete) else {
+            return ended;
+        };
+        if let Err(failure) = ended {
+            output::error(&failure);
+        }
+        Err(Failure::Unsuccessful(why))
     })
 }
 
@@ -150,6 +166,7 @@ struct Run<'a> {
     fingerprints: usize,
     /// The number of messages that have been read.
     messages: u64,
+    completeness: Completeness,
     report: Report,
     progress: Progress,
     batch: Batch,
@@ -168,59 +185,79 @@ impl Run<'_> {
             if self.batch.is_empty() {
                 due = clock.now().saturating_add(BATCH_DELAY);
             }
-            let line = tokio::select! { biased;
-                line = lines.next() => line,
+            let bytes = tokio::select! { biased;
+                bytes = lines.next() => bytes,
                 () = clock.sleep_until(due), if !self.batch.is_empty() => {
                     self.flush().await?;
                     continue;
                 }
             };
-            let Some(line) = or_usage_error(&self.args.file, line)? else {
+            let Some(bytes) = or_usage_error(&self.args.file, bytes)? else {
                 return Ok(());
             };
             number += 1;
-            if line.trim_ascii().is_empty() {
-                continue;
-            }
+            let line = match line::read(number, &bytes) {
+                Ok(Some(line)) => line,
+                Ok(None) => continue,
+                Err(_) if self.args.allow_incomplete && line::is_cut(&bytes) => {
+                    output::note(&format!("line {number} is left out: it ends in the middle"));
+                    continue;
+                }
+                Err(failure) => return Err(failure),
+            };
             self.progress.update(|| {
                 let topics = count(self.report.topics + self.topics.len() as u64, "topic");
                 format!("read {} of {topics}", count(self.messages, "message"))
             });
-            let text = text::read(&line).map_err(|why| match &line[..] {
-                [0x1f, 0x8b, ..] if number == 1 => {
-                    "the file is compressed: use `zcat FILE | fanfare restore`".to_owned()
+            if let Received::Message(message) = line.item {
+                self.completeness.record_message();
+                self.add_message(message, bytes.len());
+                continue;
+            }
+            self.completeness.record(number, line.marker);
+            match self.other_line(&line).await {
+                Err(Failure::Usage(why)) => {
+                    return Err(Failure::Usage(format!("line {number}: {why}")));
                 }
-                _ => why.after(number - 1).to_string(),
-            });
-            let text = text.map_err(Failure::Usage)?;
-            let read = or_usage_error(&format!("line {number}"), Received::read(&text))?;
-            match read {
-                Received::Message(message) => self.add_message(message, line.len()),
-                Received::Gap(gap) if gap.reason.is_deleted() => {
-                    if self.is_wanted(&gap.topic) {
-                        self.report.deleted += gap.missed.unwrap_or(1);
-                    }
-                }
-                Received::Gap(gap) => {
-                    let missed = match gap.missed {
-                        Some(missed) => count(missed, "message"),
-                        None => "messages".to_owned(),
-                    };
-                    output::note(&format!(
-                        "{}: {missed} after {} had already expired when the backup was made",
-                        gap.topic, gap.from
-                    ));
-                }
-                Received::Other(kind) => {
-                    let json = serde_json::from_str(&text).unwrap_or_default();
-                    match self.rules(&kind, &json).await {
-                        Err(Failure::Usage(why)) => {
-                            return Err(Failure::Usage(format!("line {number}: {why}")));
-                        }
-                        done => done?,
-                    }
+                done => done?,
+            }
+        }
+    }
+
+    /// Restores a line that is not a message.
+    async fn other_line(&mut self, line: &Line) -> Result<(), Failure> {
+        match &line.item {
+            Received::Gap(gap) if gap.reason.is_deleted() => {
+                if self.is_wanted(&gap.topic) {
+                    self.report.deleted += gap.missed.unwrap_or(1);
                 }
             }
+            Received::Gap(gap) => {
+                let missed = match gap.missed {
+                    Some(missed) => count(missed, "message"),
+                    None => "messages".to_owned(),
+                };
+                output::note(&format!(
+                    "{}: {missed} after {} had already expired when the backup was made",
+                    gap.topic, gap.from
+                ));
+            }
+            Received::Other(kind) if !self.is_filler(line) => self.rules(kind, &line.json).await?,
+            Received::Other(_) | Received::Message(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Returns true for a line that only has a marker to add. It must not create a topic whose
+    /// messages are all left out.
+    fn is_filler(&self, line: &Line) -> bool {
+        match line.marker {
+            Some(Marker::Begin) => {
+                let own = line.json["own"].as_object();
+                own.is_some_and(|own| own.is_empty()) && self.table.create != CreatePolicy::Explicit
+            }
+            Some(Marker::End { .. }) => true,
+            None => false,
         }
     }
 
@@ -417,7 +454,7 @@ impl Run<'_> {
     }
 
     /// Reports the remaining topics, and the sums.
-    async fn end(mut self) -> Result<(), Failure> {
+    async fn end(&mut self) -> Result<(), Failure> {
         self.close_topics(&BTreeSet::new()).await?;
         let result = self.report.finish();
         match self.unmatched.first() {

@@ -120,7 +120,8 @@ fn topics_that_span_batches_keep_their_rules_and_order_up_to_an_unreadable_line(
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         cluster.publish(0, "news", 1..=3).await?;
-        let news = succeeds(node, &["backup"]).await?;
+        let sub = ["sub", "news", "--from=earliest", "--until-head", "--json"];
+        let news = succeeds(node, &sub).await?;
         cluster.delete_topic("news").await?;
         let mut backup = String::new();
         for n in 0..300 {
@@ -139,7 +140,8 @@ fn topics_that_span_batches_keep_their_rules_and_order_up_to_an_unreadable_line(
         }
         let copy = succeeds(node, &["backup"]).await?;
         ensure!(messages(&copy)? == messages(&backup)?, "the copy differs");
-        assert_eq!(copy.matches(r#""retain_count":77"#).count(), 300);
+        // The end marker repeats the line of the last topic.
+        assert_eq!(copy.matches(r#""retain_count":77"#).count(), 301);
         Ok(())
     })
 }

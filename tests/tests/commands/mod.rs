@@ -5,6 +5,7 @@ mod addresses;
 mod backups;
 mod bench;
 mod deleting;
+mod exports;
 mod looks;
 mod members;
 mod operator;

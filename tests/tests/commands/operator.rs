@@ -192,7 +192,8 @@ fn a_backup_is_restored_only_once() -> Result<()> {
         let half: Vec<&str> = all.lines().take(700).collect();
         let begun = dir.path().join("begun.jsonl");
         std::fs::write(&begun, half.join("\n"))?;
-        done(node, &["restore", begun.to_str().context("a path")?]).await?;
+        let begun = ["restore", begun.to_str().context("a path")?];
+        piped(node, &begun).await?.exits(1)?;
         done(node, &["restore", path]).await?;
         ensure!((read("bill.1").await?, read("bill.2").await?) == before);
 
@@ -288,10 +289,14 @@ fn a_truncated_backup_reports_what_was_restored() -> Result<()> {
         done(node, &["pub", "bill.1", "line", "--count", "3"]).await?;
         let backup = succeeds(node, &["backup", "bill.1"]).await?;
         done(node, &["topic", "delete", "bill.1"]).await?;
-        let (_dir, path) = file(&backup[..backup.len() - 9])?;
+        let last = backup.rfind(r#""data""#).context("no message")?;
+        let (_dir, path) = file(&backup[..last])?;
         let output = piped(node, &["restore", &path]).await?;
         let printed = output.exits(2)?.text();
-        contains(&printed, &["bill.1: 2 messages, now ", "line 3: "])?;
+        contains(
+            &printed,
+            &["bill.1: 2 messages, now ", "line 4: ", "truncated"],
+        )?;
         // A file name given in place of a topic would otherwise look like a successful backup.
         let output = piped(node, &["backup", "all.jsonl"]).await?;
         contains(&output.exits(1)?.stderr, &["fanfare backup >all.jsonl"])

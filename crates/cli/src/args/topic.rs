@@ -207,7 +207,8 @@ Examples:
   fanfare backup >all.jsonl
   set -o pipefail; fanfare backup 'orders.>' | gzip >orders.jsonl.gz
 
-Messages published during the export may be missing. Use `fanfare restore` to import the file.")]
+Messages published during the export may be missing. Use `fanfare restore` to import the file. Its \
+last line has an end marker, by which a restore notices that a file is truncated.")]
 pub struct Backup {
     /// Export only topics that match this pattern.
     pub pattern: Option<String>,
@@ -233,7 +234,9 @@ skipped, so you can rerun an interrupted restore.
 
 Existing messages are never dropped. A topic that contains other messages is skipped unless you \
 pass --append. Messages that exceed a topic's retention limits are skipped as well. The exit \
-code is 1 if anything was skipped.")]
+code is 1 if anything was skipped.
+
+A truncated export is restored as far as it goes, and then the command fails.")]
 pub struct Restore {
     /// Backup file, or `-` for standard input.
     #[arg(default_value = "-")]
@@ -254,6 +257,9 @@ pub struct Restore {
     /// seems mistyped is refused before anything is restored.
     #[arg(long, value_delimiter = ',', value_name = "PREFIX")]
     pub except_tenant: Vec<TenantName>,
+    /// Succeed although the file is empty or truncated, or a filter has removed its end marker.
+    #[arg(long)]
+    pub allow_incomplete: bool,
     /// Print JSON, one line per topic.
     #[arg(long)]
     pub json: bool,

@@ -1,0 +1,91 @@
+//! `backup` and `restore` with files that are truncated, filtered or joined, and with full topics.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::operator::CommandOutput;
+use fanfare_tests::wire::session::Node;
+use serde_json::{Value, json};
+
+use crate::support::{contains, piped, succeeds};
+
+/// Restores a file with this text.
+async fn restore(node: &Node, text: &str, flags: &[&str]) -> Result<CommandOutput> {
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, text)?;
+    let path = file.path().to_string_lossy();
+    piped(node, &[&["restore", &path], flags].concat()).await
+}
+
+/// Returns the payloads that a topic retains.
+async fn payloads(node: &Node, topic: &str) -> Result<Value> {
+    let sub = ["sub", topic, "--from=earliest", "--until-head", "--json"];
+    let mut payloads = Vec::new();
+    for line in succeeds(node, &sub).await?.lines() {
+        payloads.extend(line.parse::<Value>()?.get("data").cloned());
+    }
+    Ok(Value::Array(payloads))
+}
+
+/// Returns the lines of an export that `keep` selects.
+fn filtered(export: &str, keep: impl Fn(&str) -> bool) -> String {
+    Vec::from_iter(export.lines().filter(|line| keep(line))).join("\n")
+}
+
+#[test]
+fn a_truncated_export_is_noticed_and_a_complete_copy_adds_the_rest() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        let of_nothing = succeeds(node, &["backup"]).await?;
+        restore(node, &of_nothing, &[]).await?.done()?;
+        let nothing = restore(node, "", &[]).await?.exits(1)?;
+        contains(&nothing.stderr, &["the input is empty"])?;
+
+        cluster.publish(0, "news", 1..=3).await?;
+        let export = succeeds(node, &["backup"]).await?;
+        cluster.delete_topic("news").await?;
+        let cut = Vec::from_iter(export.lines().take(3)).join("\n");
+        let restored = restore(node, &cut, &[]).await?.exits(1)?;
+        let notes = ["2 messages of 1 topic restored", "no end marker"];
+        contains(&restored.stderr, &notes)?;
+        let accept = ["--allow-incomplete"];
+        restore(node, &cut, &accept).await?.done()?;
+        restore(node, &cut[..cut.len() - 9], &accept)
+            .await?
+            .done()?;
+
+        let restored = restore(node, &export, &[]).await?.done()?;
+        ensure!(!restored.stderr.contains("warning"), "{restored}");
+        assert_eq!(payloads(node, "news").await?, json!(["1", "2", "3"]));
+        Ok(())
+    })
+}
+
+#[test]
+fn an_export_stays_readable_for_older_releases_and_after_a_filter_of_messages() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        cluster.publish(0, "news", 1..=2).await?;
+        let export = succeeds(node, &["backup"]).await?;
+        // Older releases stop at any type that they do not know.
+        let mut types = Vec::new();
+        for line in export.lines() {
+            types.push(line.parse::<Value>()?["type"].clone());
+        }
+        assert_eq!(types, ["topic", "message", "message", "topic"]);
+        cluster.delete_topic("news").await?;
+
+        let is_message = |line: &str| line.contains(r#""type":"message""#);
+        let markers = filtered(&export, |line| !is_message(line));
+        let restored = restore(node, &markers, &[]).await?.done()?;
+        contains(&restored.stderr, &["lacks 2 messages"])?;
+        ensure!(!cluster.topic_exists("news").await?, "a marker created it");
+
+        let as_of_old = filtered(&export, is_message);
+        let restored = restore(node, &as_of_old, &[]).await?.done()?;
+        contains(&restored.stderr, &["no markers"])?;
+        assert_eq!(payloads(node, "news").await?, json!(["1", "2"]));
+        Ok(())
+    })
+}
