@@ -21,6 +21,10 @@ use crate::topic::{default_layer, defaults, rules_json};
 use crate::{connection, output, quota};
 use marker::Marker;
 
+/// The state of a cluster that no export has. Both commands print this.
+pub const LACKS: &str =
+    "an export lacks API keys, revocations, hooks, push devices and idempotency keys";
+
 pub fn run(args: &Backup) -> Result<(), Failure> {
     let pattern = args.pattern.as_deref().map(crate::pattern::parse);
     let pattern = or_usage_error("PATTERN", pattern.transpose())?;
@@ -59,6 +63,9 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
             let gaps = count(export.gaps, "gap");
             output::note(&format!("{gaps}: messages expired during the export"));
         }
+        output::note(&format!(
+            "{LACKS}, and a restore gives its messages new positions, times and authors"
+        ));
         Ok(())
     })
 }

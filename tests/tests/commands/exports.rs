@@ -89,3 +89,21 @@ fn an_export_stays_readable_for_older_releases_and_after_a_filter_of_messages() 
         Ok(())
     })
 }
+
+#[test]
+fn both_commands_say_what_an_export_lacks() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        cluster.publish(0, "news", 1..=1).await?;
+        let export = piped(node, &["backup"]).await?.done()?;
+        cluster.delete_topic("news").await?;
+        let restored = restore(node, &export.stdout, &[]).await?.done()?;
+        for notes in [&export.stderr, &restored.stderr] {
+            contains(
+                notes,
+                &["API keys", "revocations", "hooks", "devices", "authors"],
+            )?;
+        }
+        contains(&restored.stderr, &["accepts revoked tokens"])
+    })
+}

@@ -208,7 +208,10 @@ Examples:
   set -o pipefail; fanfare backup 'orders.>' | gzip >orders.jsonl.gz
 
 Messages published during the export may be missing. Use `fanfare restore` to import the file. Its \
-last line has an end marker, by which a restore notices that a file is truncated.")]
+last line has an end marker, by which a restore notices that a file is truncated.
+
+An export lacks API keys, revocations, hooks, push devices and idempotency keys, and a restore \
+gives its messages new positions, times and authors.")]
 pub struct Backup {
     /// Export only topics that match this pattern.
     pub pattern: Option<String>,
@@ -229,14 +232,17 @@ Examples:
   fanfare restore all.jsonl --except-by anna --except-by ben  # erased users
   fanfare restore all.jsonl --except-tenant t.acme            # an erased tenant
 
-Messages get new positions, which are printed for each topic. Messages that already exist are \
+Messages get new positions, times and authors. Messages that already exist are \
 skipped, so you can rerun an interrupted restore.
 
 Existing messages are never dropped. A topic that contains other messages is skipped unless you \
 pass --append. Messages that exceed a topic's retention limits are skipped as well. The exit \
 code is 1 if anything was skipped.
 
-A truncated export is restored as far as it goes, and then the command fails.")]
+A truncated export is restored as far as it goes, and then the command fails.
+
+An export lacks API keys, revocations, hooks, push devices and idempotency keys. A new cluster \
+with the old secret accepts revoked tokens until you revoke them again.")]
 pub struct Restore {
     /// Backup file, or `-` for standard input.
     #[arg(default_value = "-")]

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::topic_state::{Decision, TopicState};
 use crate::ask::count;
 use crate::failure::Failure;
-use crate::output;
+use crate::{backup, output};
 
 /// The state and the results of restoring one topic.
 #[derive(Default)]
@@ -126,6 +126,16 @@ impl Report {
                  backup has no revocations. To revoke them, run `fanfare token revoke --tenant {tenant}`"
             ));
         }
+        if self.restored > 0 {
+            output::note(
+                "restored messages have new positions, times and authors, so `fanfare erase` does not \
+                 find them by their former authors",
+            );
+        }
+        output::note(&format!(
+            "{}. A new cluster with the old secret accepts revoked tokens until you revoke them again",
+            backup::LACKS
+        ));
         let why = match (self.left, self.failed, self.mixed) {
             (0, 0, 0) => return Ok(()),
             (0, 0, mixed) => format!("{} out of order", count(mixed, "topic")),
