@@ -372,9 +372,10 @@ impl Run<'_> {
     /// Publishes a message of an open topic, if it is missing there.
     async fn message(&mut self, mut message: ReceivedMessage) -> Result<(), Failure> {
         let name = message.topic.clone();
+        let row = self.topics.entry(name.clone()).or_default();
+        row.bytes += message.message.content.cost();
         // Set the author first, because it counts towards the size of the message.
         message.message.content.sign(self.by.clone());
-        let row = self.topics.entry(name.clone()).or_default();
         let decision = row.state.decide(&message, self.args.append);
         match decision {
             Decision::Present => row.there += 1,
@@ -440,6 +441,14 @@ impl Run<'_> {
         while !self.pending.is_empty() {
             self.outcome().await;
         }
+        let mut lookups = Vec::new();
+        for (name, row) in &mut self.topics {
+            if row.restored > 0 && row.state.overflows() && !keep.contains(name) {
+                lookups.push(lookup::count_trimmed(&self.client, name, row));
+            }
+        }
+        let lookups = stream::iter(lookups).buffer_unordered(CONCURRENT_TOPICS);
+        lookups.try_collect::<()>().await?;
         self.fingerprints = 0;
         for (name, row) in std::mem::take(&mut self.topics) {
             if keep.contains(&name) {

@@ -5,10 +5,11 @@ use std::fs;
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::operator::CommandOutput;
+use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Node;
 use serde_json::{Value, json};
 
-use crate::support::{contains, piped, succeeds};
+use crate::support::{contains, piped, piped_with, succeeds, token, with_secret};
 
 /// Restores a file with this text.
 async fn restore(node: &Node, text: &str, flags: &[&str]) -> Result<CommandOutput> {
@@ -105,5 +106,51 @@ fn both_commands_say_what_an_export_lacks() -> Result<()> {
             )?;
         }
         contains(&restored.stderr, &["accepts revoked tokens"])
+    })
+}
+
+#[test]
+fn a_full_topic_keeps_its_newest_messages_under_a_longer_author() -> Result<()> {
+    Cluster::run_with(with_secret(1), async |cluster| {
+        let (node, file) = (cluster.node(0), tempfile::NamedTempFile::new()?);
+        succeeds(node, &["topic", "set", "log", "--retain-bytes", "64KiB"]).await?;
+        // Four of these fit, with fewer bytes to spare than four authors take.
+        let payload = |n: u64| format!("{n:016225}");
+        for n in 1..=5 {
+            http::publish(&node.edge, "log", &payload(n)).await?;
+        }
+        let export = piped(node, &["backup"]).await?.done()?;
+        contains(&export.stderr, &["exported 4 messages"])?;
+        fs::write(&file, export.stdout)?;
+        cluster.delete_topic("log").await?;
+
+        let grants = json!({ "admin": true, "publish": [">"], "history": [">"] });
+        let operator = token("the-operator-who-is-on-call-this-weekend", grants);
+        let path = file.path().to_string_lossy();
+        for note in ["log: 1 old message trimmed", "4 already there"] {
+            let env = [("FANFARE_TOKEN", operator.as_str())];
+            let restored = piped_with(node, &["restore", &path], &env).await?;
+            contains(&restored.done()?.stderr, &[note])?;
+            let newest = Value::from_iter((3..=5).map(payload));
+            ensure!(payloads(node, "log").await? == newest, "other messages");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn rules_that_are_too_small_keep_the_newest_messages_and_fail_the_restore() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        cluster.publish(0, "news", 1..=5).await?;
+        let export = succeeds(node, &["backup"]).await?;
+        cluster.delete_topic("news").await?;
+        succeeds(node, &["topic", "set", "news", "--retain-count", "2"]).await?;
+
+        let restored = restore(node, &export, &["--json"]).await?.exits(1)?;
+        assert_eq!(restored.stdout.parse::<Value>()?["trimmed"], 3);
+        contains(&restored.stderr, &["too small for the backup"])?;
+        assert_eq!(payloads(node, "news").await?, json!(["4", "5"]));
+        Ok(())
     })
 }

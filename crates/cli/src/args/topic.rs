@@ -235,9 +235,10 @@ Examples:
 Messages get new positions, times and authors. Messages that already exist are \
 skipped, so you can rerun an interrupted restore.
 
-Existing messages are never dropped. A topic that contains other messages is skipped unless you \
-pass --append. Messages that exceed a topic's retention limits are skipped as well. The exit \
-code is 1 if anything was skipped.
+Messages that the backup lacks are never dropped. A topic that contains other messages is skipped \
+unless you pass --append, which adds only what fits. Otherwise, a topic that cannot hold the whole \
+backup keeps its newest messages. The exit code is 1 if anything was skipped, or if a topic's \
+rules are too small for the backup.
 
 A truncated export is restored as far as it goes, and then the command fails.
 

@@ -1,14 +1,33 @@
-//! Reads what a topic already has, for the comparison with the backup.
+//! Reads what a topic has before a restore, and what it retains after one.
 
 use fanfare_client::{AdminError, Received, RuleLayer, TopicName};
 use fanfare_core::rule::RuleTable;
 
+use super::report::Row;
 use super::topic_state::TopicState;
 use crate::connection::RetryingAdmin;
 use crate::topic;
 
 /// Number of messages at each end of a topic that are compared with the backup.
 const COMPARED_MESSAGES: u32 = 100;
+
+/// Finds how many messages of the backup were trimmed for newer ones, and why. Only the node can tell,
+/// because it may not record authors.
+pub async fn count_trimmed(
+    client: &RetryingAdmin,
+    name: &TopicName,
+    row: &mut Row,
+) -> Result<(), AdminError> {
+    let current = client.call(async |admin| topic::optional(admin.topic_row(name).await));
+    let Some(current) = current.await? else {
+        return Ok(());
+    };
+    row.trimmed = (row.there - row.gone + row.restored).saturating_sub(current.retained());
+    let rules = &current.info.rules;
+    row.exceeds_rules =
+        row.there + row.restored > rules.retain_count || row.bytes > rules.retain_bytes;
+    Ok(())
+}
 
 /// Reads the state of a topic before anything is restored to it.
 pub async fn read_state(

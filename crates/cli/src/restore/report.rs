@@ -19,6 +19,12 @@ pub struct Row {
     /// How many of those have since expired under the topic's retention rules.
     pub gone: u64,
     pub restored: u64,
+    /// The size of all messages in the backup, with their original authors.
+    pub bytes: u64,
+    /// The oldest messages of the backup, which retention has trimmed to make room for its newest.
+    pub trimmed: u64,
+    /// True if the messages would not fit even with their original authors.
+    pub exceeds_rules: bool,
     /// Messages that were skipped, for example because the topic has other messages or no room.
     pub left: u64,
     pub why: Option<Decision>,
@@ -38,6 +44,9 @@ pub struct Report {
     there: u64,
     gone: u64,
     left: u64,
+    /// The trimmed messages of topics whose rules are too small, and of those that were just full.
+    excess: u64,
+    displaced: u64,
     /// The number of topics that have failed, and of those that are out of order.
     failed: u64,
     mixed: u64,
@@ -65,6 +74,11 @@ impl Report {
         self.there += here;
         self.gone += row.gone.min(here);
         self.left += missing;
+        if row.exceeds_rules {
+            self.excess += row.trimmed;
+        } else {
+            self.displaced += row.trimmed;
+        }
         self.failed += u64::from(row.failed.is_some());
         if is_json {
             let at = row
@@ -72,7 +86,7 @@ impl Report {
                 .map(|(first, last)| [first.to_string(), last.to_string()]);
             let line = json!({
                 "topic": name.as_str(), "restored": row.restored, "there": here,
-                "gone": row.gone.min(here), "left": missing, "positions": at,
+                "gone": row.gone.min(here), "left": missing, "trimmed": row.trimmed, "positions": at,
             });
             output::line(&line.to_string())?;
         } else if let Some((first, last)) = row.at {
@@ -81,6 +95,12 @@ impl Report {
         }
         if missing > 0 || row.failed.is_some() {
             output::note(&format!("{name}: {}", skipped_note(name, row, missing)));
+        }
+        if row.trimmed > 0 {
+            let trimmed = count(row.trimmed, "old message");
+            output::note(&format!(
+                "{name}: {trimmed} trimmed to make room for the newest"
+            ));
         }
         if row.mixed {
             self.mixed += 1;
@@ -126,6 +146,20 @@ impl Report {
                  backup has no revocations. To revoke them, run `fanfare token revoke --tenant {tenant}`"
             ));
         }
+        if self.displaced > 0 {
+            output::note(&format!(
+                "warning: full topics have lost {}, because the new author takes more bytes. To keep \
+                 all, delete those topics, and restore with an API key or a higher `--retain-bytes`",
+                count(self.displaced, "old message")
+            ));
+        }
+        if self.excess > 0 {
+            output::note(
+                "the rules of some topics are too small for the backup. To keep all messages, raise \
+                 `--retain-count` and `--retain-bytes` with `fanfare topic set`, delete those topics, \
+                 and run this again",
+            );
+        }
         if self.restored > 0 {
             output::note(
                 "restored messages have new positions, times and authors, so `fanfare erase` does not \
@@ -137,7 +171,8 @@ impl Report {
             backup::LACKS
         ));
         let why = match (self.left, self.failed, self.mixed) {
-            (0, 0, 0) => return Ok(()),
+            (0, 0, 0) if self.excess == 0 => return Ok(()),
+            (0, 0, 0) => format!("{} trimmed", count(self.excess, "old message")),
             (0, 0, mixed) => format!("{} out of order", count(mixed, "topic")),
             (0, failed, _) => format!("{} skipped", count(failed, "topic")),
             (left, _, _) => format!("{} skipped", count(left, "message")),
@@ -162,8 +197,8 @@ fn skipped_note(name: &TopicName, row: &Row, missing: u64) -> String {
     }
     match row.why {
         Some(Decision::NoRoom) => format!(
-            "{messages} skipped: its rules leave no room. Raise them with `fanfare topic set {name} \
-             --retain-count … --retain-bytes …`, and run this again"
+            "{messages} skipped: its rules leave no room beside its other messages. Raise them with \
+             `fanfare topic set {name} --retain-count … --retain-bytes …`, and run this again"
         ),
         Some(Decision::Conflict | Decision::Present | Decision::Expired | Decision::Missing)
         | None => format!(

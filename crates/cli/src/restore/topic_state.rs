@@ -17,7 +17,7 @@ pub enum Decision {
     Missing,
     /// The topic contains other messages, which the backup must not be mixed with.
     Conflict,
-    /// Appending the message would exceed the retention limits and drop an older one.
+    /// Appending the message would exceed the retention limits, and drop one that the backup lacks.
     NoRoom,
 }
 
@@ -40,6 +40,15 @@ pub struct TopicState {
     /// True if the backup is being appended after other messages.
     appending: bool,
     compared: bool,
+    /// The offset that the first message of the backup has or had in the topic.
+    first: u64,
+    /// Whether the topic has the n-th message of the backup at offset n, wherever that could be
+    /// compared.
+    is_numbered_from_one: Option<bool>,
+    /// True once a message is to be published.
+    has_added: bool,
+    /// True once a missing message was expected to trim an older one of the backup.
+    overflows: bool,
     /// The number of backup messages seen so far.
     seen: u64,
     /// How many messages and bytes still fit.
@@ -105,16 +114,42 @@ impl TopicState {
             decision = Decision::Missing;
         }
         let fits = self.room.0 > 0 && self.room.1 >= cost;
-        if decision == Decision::Missing && !fits {
+        let is_stuck = decision == Decision::Conflict || (decision == Decision::Missing && !fits);
+        if is_stuck && !append && self.may_have_matched_a_repetition() {
+            (self.before, self.first, self.same_offsets) = (0, 1, Some(false));
+            self.compared = self.is_numbered_from_one == Some(true);
+            decision = self.classify(message.position, print);
+        }
+        if decision == Decision::Missing && !fits && !self.holds_only_the_backup() {
             decision = Decision::NoRoom;
         }
         match decision {
             Decision::Present | Decision::Expired => {}
-            Decision::Missing => self.room = (self.room.0 - 1, self.room.1 - cost),
+            Decision::Missing => {
+                self.has_added = true;
+                self.overflows |= !fits;
+                self.room = (
+                    self.room.0.saturating_sub(1),
+                    self.room.1.saturating_sub(cost),
+                );
+            }
             // Restoring later messages would leave a hole.
             Decision::Conflict | Decision::NoRoom => self.stopped = Some(decision),
         }
         decision
+    }
+
+    /// Returns true if retention can trim only messages of the backup. Its newest ones then take the
+    /// place of its oldest, as they would have in the original topic.
+    fn holds_only_the_backup(&self) -> bool {
+        self.head.is_none() || (!self.appending && self.first <= self.oldest)
+    }
+
+    /// Returns true if an earlier restore may have trimmed the backup's first message, and that was
+    /// then mistaken for a later message with the same payload.
+    fn may_have_matched_a_repetition(&self) -> bool {
+        let is_shifted = self.before > 0 || self.same_offsets == Some(true);
+        is_shifted && self.oldest > 1 && !self.has_added && self.is_numbered_from_one != Some(false)
     }
 
     fn classify(&mut self, at: Position, print: impl FnOnce() -> u64) -> Decision {
@@ -124,12 +159,19 @@ impl TopicState {
         if at.epoch == head.epoch {
             // The backup was taken from this same epoch, so offsets are comparable.
             self.compared = true;
+            if self.seen == 1 {
+                self.first = at.offset.0;
+            }
             return match at.offset <= head.offset {
                 true => self.present_or_expired(at.offset.0),
                 false => Decision::Missing,
             };
         }
         let print = print();
+        if let Some(have) = self.known.get(&self.seen) {
+            let so_far = self.is_numbered_from_one.unwrap_or(true);
+            self.is_numbered_from_one = Some(so_far && *have == print);
+        }
         let same = self.has_same_offsets(at.offset.0, print);
         if !same && self.seen == 1 && self.known.get(&1) != Some(&print) {
             // An earlier restore may have appended the backup after other messages.
@@ -141,6 +183,9 @@ impl TopicState {
             true => at.offset.0,
             false => self.seen + self.before,
         };
+        if self.seen == 1 {
+            self.first = place;
+        }
         match self.known.get(&place) {
             Some(have) if *have == print => {
                 self.compared = true;
@@ -175,6 +220,11 @@ impl TopicState {
             true => Decision::Expired,
             false => Decision::Present,
         }
+    }
+
+    /// Returns true if the restored messages may have trimmed older ones of the backup.
+    pub fn overflows(&self) -> bool {
+        self.overflows
     }
 
     /// Returns false if the topic has messages, but none of them could be compared with the backup.
@@ -332,30 +382,58 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_never_drops_existing_messages() {
-        let empty = TopicState::empty(&rules(2));
-        assert_eq!(decided(empty, &backup(1, 3)).0, [Missing, Missing, NoRoom]);
-        let full = place(&[message(9, 1, "m1")], 1);
-        assert_eq!(decided(full, &backup(1, 2)).0, [Present, NoRoom]);
+    fn a_restore_never_drops_messages_that_the_backup_lacks() {
+        let today = place(&[message(9, 1, "of today")], 2);
+        assert_eq!(appended(today, &backup(1, 3)), [Missing, NoRoom, NoRoom]);
+        let older = place(&backup(1, 2), 2);
+        assert_eq!(decided(older, &backup(2, 3)).0, [Present, NoRoom]);
         let more = place(&[message(9, 1, "m1")], 2);
         assert_eq!(appended(more, &backup(1, 2)), [Present, Missing]);
     }
 
     #[test]
-    fn the_new_author_counts_towards_the_size_limit() {
+    fn the_newest_messages_are_restored_although_the_new_author_leaves_no_room() {
         let mut all = backup(1, 2);
         let room = all.iter().map(|one| one.message.content.cost()).sum();
         let rules = Rules {
             retain_bytes: room,
             ..rules(9)
         };
-        assert_eq!(decided(TopicState::empty(&rules), &all).0, [Missing; 2]);
-        let sign = |one: &mut ReceivedMessage| one.message.content.sign(Some("operator".into()));
-        all.iter_mut().for_each(sign);
-        assert_eq!(
-            decided(TopicState::empty(&rules), &all).0,
-            [Missing, NoRoom]
-        );
+        for author in [None, Some("operator")] {
+            let mut state = TopicState::empty(&rules);
+            for one in &mut all {
+                one.message.content.sign(author.map(Into::into));
+                assert_eq!(state.decide(one, false), Missing);
+            }
+            assert_eq!(state.overflows(), author.is_some());
+        }
+    }
+
+    #[test]
+    fn a_restore_that_overflows_continues_after_any_message_whatever_payloads_repeat() {
+        for payloads in ["abcdefg", "aaaaaaa", "abababa", "abcdefa", "abcadbe"] {
+            let numbered = |epoch, first| {
+                let one = |(n, text): (u64, char)| message(epoch, n, &text.to_string());
+                Vec::from_iter((first..).zip(payloads.chars()).map(one))
+            };
+            let restored = numbered(9, 1);
+            for (first, done) in [1, 3, 50]
+                .into_iter()
+                .flat_map(|first| (1..=7).map(move |done| (first, done)))
+            {
+                let state = place(&restored[usize::saturating_sub(done, 4)..done], 4);
+                let (decisions, is_verified) = decided(state, &numbered(7, first));
+                let is_there = |decision: &Decision| matches!(decision, Present | Expired);
+                assert!(
+                    is_verified
+                        && decisions[..done].iter().all(is_there)
+                        && decisions[done..]
+                            .iter()
+                            .all(|decision| *decision == Missing),
+                    "{payloads} from {first}, after {done}: {decisions:?}"
+                );
+            }
+        }
     }
 
     #[test]
