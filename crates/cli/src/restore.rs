@@ -8,6 +8,7 @@ mod lookup;
 mod policy;
 mod preflight;
 mod quotas;
+mod repeats;
 mod report;
 mod rules;
 mod topic_state;
@@ -38,6 +39,7 @@ use crate::{backup, connection, output, token, topic};
 use batch::Batch;
 use completeness::Completeness;
 use line::Line;
+use repeats::Repeats;
 use report::{Report, Row};
 use topic_state::Decision;
 
@@ -99,6 +101,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             fingerprints: 0,
             messages: 0,
             completeness: Completeness::default(),
+            repeats: Repeats::default(),
             report,
             batch: Batch::default(),
             pending: VecDeque::new(),
@@ -167,6 +170,7 @@ struct Run<'a> {
     /// The number of messages that have been read.
     messages: u64,
     completeness: Completeness,
+    repeats: Repeats,
     report: Report,
     progress: Progress,
     batch: Batch,
@@ -278,6 +282,10 @@ impl Run<'_> {
         if is_announcement || !self.is_wanted(&message.topic) {
             return;
         }
+        if self.repeats.is_repeat(&message) {
+            self.report.repeated += 1;
+            return;
+        }
         let author = message.message.content.meta.by();
         if let Some(excepted) = author.and_then(|by| self.report.excepted.get_mut(by)) {
             *excepted += 1;
@@ -373,6 +381,8 @@ impl Run<'_> {
     async fn message(&mut self, mut message: ReceivedMessage) -> Result<(), Failure> {
         let name = message.topic.clone();
         let row = self.topics.entry(name.clone()).or_default();
+        let position = message.message.position;
+        row.is_unordered |= row.last_read.replace(position) >= Some(position);
         row.bytes += message.message.content.cost();
         // Set the author first, because it counts towards the size of the message.
         message.message.content.sign(self.by.clone());

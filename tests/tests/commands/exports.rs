@@ -154,3 +154,27 @@ fn rules_that_are_too_small_keep_the_newest_messages_and_fail_the_restore() -> R
         Ok(())
     })
 }
+
+#[test]
+fn overlapping_exports_that_were_saved_on_windows_and_joined_are_restored_once() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        let mut exports = Vec::new();
+        for numbers in [1..=2, 3..=3] {
+            cluster.publish(0, "news", numbers).await?;
+            let export = succeeds(node, &["backup"]).await?;
+            exports.push(format!("\u{feff}{}", export.replace('\n', "\r\n")));
+        }
+        cluster.delete_topic("news").await?;
+        let restored = restore(node, &exports.concat(), &[]).await?.done()?;
+        contains(&restored.stderr, &["2 messages that the file repeats"])?;
+        ensure!(!restored.stderr.contains("warning"), "{restored}");
+        assert_eq!(payloads(node, "news").await?, json!(["1", "2", "3"]));
+
+        cluster.delete_topic("news").await?;
+        let reversed = filtered(&exports[1], |line| line.contains(r#""data""#));
+        let reversed = Vec::from_iter(reversed.lines().rev()).join("\n");
+        let restored = restore(node, &reversed, &[]).await?.done()?;
+        contains(&restored.stderr, &["out of order"])
+    })
+}

@@ -34,6 +34,10 @@ pub struct Row {
     pub at: Option<(Position, Position)>,
     /// True if a retried message was stored after a later one.
     pub mixed: bool,
+    /// The position that the latest message has in the backup.
+    pub last_read: Option<Position>,
+    /// True if those positions have not always risen.
+    pub is_unordered: bool,
 }
 
 /// The sums over the topics that have been reported.
@@ -52,6 +56,8 @@ pub struct Report {
     mixed: u64,
     /// The number of messages that were deleted before the backup was made.
     pub deleted: u64,
+    /// The number of lines that repeat an earlier message.
+    pub repeated: u64,
     /// The number of messages that were left out for each subject of `--except-by`.
     pub excepted: BTreeMap<String, u64>,
     /// The same for each tenant of `--except-tenant`.
@@ -102,6 +108,12 @@ impl Report {
                 "{name}: {trimmed} trimmed to make room for the newest"
             ));
         }
+        if row.is_unordered && row.restored > 0 {
+            output::note(&format!(
+                "{name}: warning: the file has its messages out of order or twice, and they were \
+                 restored that way. Do not sort an export, and restore several one by one, oldest first"
+            ));
+        }
         if row.mixed {
             self.mixed += 1;
             output::note(&format!(
@@ -126,6 +138,10 @@ impl Report {
             output::note(&format!(
                 "{deleted} had been deleted when the backup was made"
             ));
+        }
+        if self.repeated > 0 {
+            let repeated = count(self.repeated, "message");
+            output::note(&format!("left out {repeated} that the file repeats"));
         }
         for (subject, messages) in &self.excepted {
             if *messages > 0 || !(subject.contains(',') || subject.is_empty()) {
