@@ -204,7 +204,8 @@ impl TopicState {
         let has = |offset: u64| self.known.get(&offset).map(|have| *have == print);
         if self.same_offsets.is_none() {
             self.same_offsets = match self.is_whole {
-                false => Some(has(offset) == Some(true)),
+                // If payloads repeat, both cases match. An interrupted restore is more likely.
+                false => Some(has(offset) == Some(true) && has(1) != Some(true)),
                 // A restore closes the holes of deleted messages, so only a message after a hole
                 // can tell the cases apart.
                 true if offset == self.seen => None,
