@@ -64,7 +64,8 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
             output::note(&format!("{gaps}: messages expired during the export"));
         }
         output::note(&format!(
-            "{LACKS}, and a restore gives its messages new positions, times and authors"
+            "{LACKS}, and a restore gives its messages new positions, times and authors. To back up \
+             a whole cluster, use `fanfare snapshot create`"
         ));
         Ok(())
     })

@@ -105,6 +105,7 @@ fn both_commands_say_what_an_export_lacks() -> Result<()> {
                 &["API keys", "revocations", "hooks", "devices", "authors"],
             )?;
         }
+        contains(&export.stderr, &["fanfare snapshot create"])?;
         contains(&restored.stderr, &["accepts revoked tokens"])
     })
 }

@@ -211,7 +211,8 @@ Messages published during the export may be missing. Use `fanfare restore` to im
 last line has an end marker, by which a restore notices that a file is truncated.
 
 An export lacks API keys, revocations, hooks, push devices and idempotency keys, and a restore \
-gives its messages new positions, times and authors.")]
+gives its messages new positions, times and authors. To back up a whole cluster, use \
+`fanfare snapshot create`.")]
 pub struct Backup {
     /// Export only topics that match this pattern.
     pub pattern: Option<String>,
@@ -243,7 +244,8 @@ rules are too small for the backup.
 A truncated export is restored as far as it goes, and then the command fails.
 
 An export lacks API keys, revocations, hooks, push devices and idempotency keys. A new cluster \
-with the old secret accepts revoked tokens until you revoke them again.")]
+with the old secret accepts revoked tokens until you revoke them again. To bring back a whole \
+cluster, use `fanfare snapshot restore`.")]
 pub struct Restore {
     /// Backup file, or `-` for standard input.
     #[arg(default_value = "-")]

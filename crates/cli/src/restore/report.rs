@@ -183,7 +183,8 @@ impl Report {
             );
         }
         output::note(&format!(
-            "{}. A new cluster with the old secret accepts revoked tokens until you revoke them again",
+            "{}. A new cluster with the old secret accepts revoked tokens until you revoke them again. \
+             To bring back a whole cluster, use `fanfare snapshot restore`",
             backup::LACKS
         ));
         let why = match (self.left, self.failed, self.mixed) {
