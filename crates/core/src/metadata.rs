@@ -9,6 +9,7 @@ pub mod pause;
 pub mod placement;
 pub mod readiness;
 pub mod repair;
+pub mod restore;
 pub mod slow_disks;
 pub mod view;
 pub mod zone;

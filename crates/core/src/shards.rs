@@ -17,6 +17,7 @@ pub mod history;
 pub mod lasting;
 pub mod leader;
 pub mod link;
+pub mod load;
 pub mod membership;
 pub mod outbox;
 pub mod pattern_feed;

@@ -38,7 +38,8 @@ pub enum Store {
 /// Which leaders a node reaches, and so what it can serve.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reach {
-    /// The number of shards whose leader is serving and is reachable or on this node.
+    /// The number of shards whose leader is serving and is reachable or on this node. Those that a
+    /// restore has not loaded count too, because their files may come through a load balancer.
     pub led: u32,
     /// True if the same holds for the metadata leader.
     pub informed: bool,

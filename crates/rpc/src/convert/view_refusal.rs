@@ -99,4 +99,5 @@ refusals! {
     NoSuchQuota = NoSuchQuota {}
     NoSuchTenant = NoSuchTenant {}
     ShardMissing = ShardMissing { shard: shard }
+    Scratch = Scratch {}
 }

@@ -155,7 +155,7 @@ impl StorageLinks {
             writing: Duration::ZERO,
             shards: count(view.shards.len()),
             reach: Reach {
-                led: count(self.leaders().len()),
+                led: count(self.leaders().len() + view.unloaded_shards().count()),
                 informed: self.reaches_cluster() && self.ahead_of(view.version).is_empty(),
             },
             others: self.open().map(other).collect(),

@@ -22,6 +22,7 @@ impl View {
     pub fn apply(&mut self, command: &Command) -> Outcome {
         let done = match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
+            Command::Restore(restored) => self.restore(restored),
             _ if !self.is_bootstrapped() => Err(Refusal::NotBootstrapped),
             _ if command.level() > self.level => Err(Refusal::LevelBelow {
                 needs: command.level(),
@@ -103,6 +104,7 @@ impl View {
             Command::PutQuota { quota, merge } => self.put_quota(quota, *merge),
             Command::DeleteQuota { pattern } => self.delete_quota(pattern),
             Command::AdoptCopy { after, seconds } => Ok(self.adopt_copy(*after, *seconds)),
+            Command::ShardLoaded { shard } => Ok(self.shard_loaded(*shard)),
             Command::ShardRestored { shard, seconds } => Ok(self.shard_restored(*shard, *seconds)),
             Command::Resume => self.resume(),
         };

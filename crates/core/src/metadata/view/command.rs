@@ -9,13 +9,15 @@ use crate::level::ACCESS_RECORDS;
 use crate::name::TopicPattern;
 use crate::quota::{BadQuota, Quota, TenantPattern};
 use crate::rule::{BadRule, CreatePolicy, PatternRules, RuleLayer};
-use crate::view::{Addresses, Replica};
+use crate::view::{Addresses, Replica, View};
 
 /// A change to the view. Its effect depends only on the command and the view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Creates the cluster. It must be the first command, and a second one is refused.
     Bootstrap(Bootstrap),
+    /// Creates the cluster from a snapshot, in place of `Bootstrap`. It has the whole first view.
+    Restore(Arc<View>),
     /// Adds a node, which gets a node ID and a metadata replica. Repeating it with the same name
     /// and disk returns the same IDs.
     AddNode {
@@ -199,12 +201,14 @@ pub enum Command {
         pattern: TenantPattern,
     },
     /// Holds the cluster because a node runs on a cold copy, in which [`View::held_at`] was `after`.
-    /// `seconds` is the time since 2026. This and the next two commands require feature level 11.
-    ///
-    /// [`View::held_at`]: crate::view::View::held_at
+    /// `seconds` is the time since 2026. This and the next three commands require feature level 11.
     AdoptCopy {
         after: u64,
         seconds: u64,
+    },
+    /// Records that a restore has given a shard's only replica its files, so that it may start.
+    ShardLoaded {
+        shard: ShardId,
     },
     /// Reports the `seconds` of a missing shard's last `Repair`. If they are the ones that the hold
     /// asks for, the shard is restored. If they are later, the hold asks for the next second.
@@ -369,6 +373,8 @@ pub enum Refusal {
     NoSuchTenant,
     #[error("shard {shard} is not restored yet")]
     ShardMissing { shard: ShardId },
+    #[error("a cluster that was restored with --topic is only for an export, and is never resumed")]
+    Scratch,
 }
 
 impl Command {
@@ -377,7 +383,9 @@ impl Command {
     pub fn level(&self) -> u32 {
         match self {
             Self::SetZone { .. } | Self::AddNode { zone: Some(_), .. } => crate::level::ZONES,
-            Self::Bootstrap(_)
+            // The view has no level before a restore, so its proposer checks those of the nodes.
+            Self::Restore(_)
+            | Self::Bootstrap(_)
             | Self::AddNode { .. }
             | Self::NodeStarted { .. }
             | Self::Draining { .. }
@@ -416,9 +424,10 @@ impl Command {
                 crate::level::OUTBOUND
             }
             Self::PutQuota { .. } | Self::DeleteQuota { .. } => crate::level::QUOTAS,
-            Self::AdoptCopy { .. } | Self::ShardRestored { .. } | Self::Resume => {
-                crate::level::HOLD
-            }
+            Self::AdoptCopy { .. }
+            | Self::ShardLoaded { .. }
+            | Self::ShardRestored { .. }
+            | Self::Resume => crate::level::HOLD,
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Such a cluster has forgotten later revocations and deliveries, so it serves only administrators
 //! and calls nobody until an operator resumes it (R3). Meanwhile each shard begins new epochs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::ShardId;
 use crate::view::{Refusal, View};
@@ -17,14 +17,21 @@ pub struct Hold {
     /// When the snapshot was started, in Unix milliseconds. Cold copies have no time.
     pub snapshot_ms: Option<u64>,
     /// The shards that are not restored yet, each with the `seconds` of the `Repair` that its leader
-    /// must report. A shard that is not loaded must count as begun, or it would start empty.
+    /// must report.
     pub missing: BTreeMap<ShardId, u64>,
+    /// The missing shards whose only replica does not have its files yet, and so must not start.
+    pub unloaded: BTreeSet<ShardId>,
+    /// Set if the cluster was restored only to export a topic. This hold never ends.
+    pub is_scratch: bool,
 }
 
 impl Hold {
-    /// Returns a hold in which all shards of `view` are missing.
+    /// Returns a hold in which all shards of `view` are missing. A cold copy of an unfinished restore
+    /// lacks the same shards as its original.
     pub fn new(view: &View, snapshot_ms: Option<u64>) -> Self {
         Self {
+            unloaded: view.unloaded_shards().collect(),
+            is_scratch: view.is_scratch(),
             snapshot_ms,
             missing: view
                 .shards
@@ -39,6 +46,21 @@ impl View {
     /// Returns true from a restore or an adoption until an operator resumes the cluster.
     pub fn is_held(&self) -> bool {
         self.hold.is_some()
+    }
+
+    /// Returns true if the cluster was restored only to export a topic.
+    pub fn is_scratch(&self) -> bool {
+        self.hold.as_ref().is_some_and(|hold| hold.is_scratch)
+    }
+
+    /// Returns true if a restore has not loaded the files of this shard.
+    pub fn is_unloaded(&self, shard: ShardId) -> bool {
+        (self.hold.as_ref()).is_some_and(|hold| hold.unloaded.contains(&shard))
+    }
+
+    /// Iterates over the shards whose files a restore has not loaded.
+    pub fn unloaded_shards(&self) -> impl Iterator<Item = ShardId> {
+        self.hold.iter().flat_map(|hold| &hold.unloaded).copied()
     }
 
     /// If a shard is missing, returns the `seconds` of the `Repair` that it must apply.
@@ -68,6 +90,26 @@ impl View {
         self.version
     }
 
+    pub(super) fn restore(&mut self, restored: &Self) -> Result<u64, Refusal> {
+        if self.is_bootstrapped() {
+            let cluster = self.cluster;
+            return Err(Refusal::Bootstrapped { cluster });
+        }
+        if !restored.is_bootstrapped() || !restored.is_held() {
+            return Err(Refusal::BadBootstrap);
+        }
+        self.clone_from(restored);
+        Ok(self.version)
+    }
+
+    pub(super) fn shard_loaded(&mut self, shard: ShardId) -> u64 {
+        let hold = self.hold.as_mut();
+        if hold.is_some_and(|hold| hold.unloaded.remove(&shard)) {
+            return self.changed();
+        }
+        self.version
+    }
+
     pub(super) fn shard_restored(&mut self, shard: ShardId, seconds: u64) -> u64 {
         let pending = self.pending_repair(shard).filter(|own| *own <= seconds);
         let (Some(pending), Some(hold)) = (pending, &mut self.hold) else {
@@ -87,6 +129,9 @@ impl View {
         let Some(hold) = &self.hold else {
             return Ok(self.version);
         };
+        if hold.is_scratch {
+            return Err(Refusal::Scratch);
+        }
         if let Some(&shard) = hold.missing.keys().next() {
             return Err(Refusal::ShardMissing { shard });
         }

@@ -139,7 +139,8 @@ impl View {
     /// removal. Older ones are reported as unknown.
     pub const MAX_GONE: usize = 1_000;
 
-    /// Returns the view before the bootstrap, which accepts only [`Command::Bootstrap`].
+    /// Returns the view before the bootstrap, which accepts only [`Command::Bootstrap`] and
+    /// [`Command::Restore`].
     #[must_use]
     pub fn empty() -> Self {
         Self {

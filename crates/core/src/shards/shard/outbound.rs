@@ -17,6 +17,7 @@ pub use hooks::HookBacklog;
 pub use rows::{HookCursor, Losses, OutboundRow, PushCursor};
 
 use super::{Advance, Shard, Step};
+use crate::fence::Fence;
 use crate::hook::HookTable;
 use crate::injected::bug;
 use crate::message::Message;
@@ -100,6 +101,17 @@ impl Outbound {
 }
 
 impl Shard {
+    /// Adapts the state of a snapshot to the cluster that it is restored in. This is no entry, so it
+    /// is only for the first replica of a new group.
+    ///
+    /// Pending pushes are dropped, because the old cluster has sent most of them. The outbox's fence
+    /// is a term of the old shard 0, which the restored one may not reach if it is from an older
+    /// snapshot.
+    pub fn leave_old_cluster(&mut self) {
+        self.outbound.push = push::PushCursors::default();
+        self.outbound.outbox.fence = Fence::default();
+    }
+
     /// Creates or extends the backlog of each reader of a new message.
     pub(super) fn note_message(&mut self, topic: &TopicName, message: &Message, step: &mut Step) {
         self.outbound

@@ -38,6 +38,7 @@ fn refusals() -> Vec<Refusal> {
         Refusal::NoSuchQuota,
         Refusal::NoSuchTenant,
         Refusal::ShardMissing { shard },
+        Refusal::Scratch,
         Refusal::BadNode,
         Refusal::TooManyNodes,
         Refusal::UnknownNode { node },

@@ -10,6 +10,7 @@ pub(crate) mod view;
 mod view_command;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use fanfare_core::restore::Source;
 use fanfare_core::shard::{Block, Entry};
 use fanfare_core::view::{Command as ViewCommand, View};
 use prost::Message;
@@ -58,6 +59,16 @@ pub fn encode_view(view: &View) -> Bytes {
 /// Decodes the whole view.
 pub fn decode_view(stored: &Bytes) -> Result<View, Malformed> {
     take::<pb::View>(stored)?.try_into()
+}
+
+/// Encodes what the nodes are told about a snapshot that is restored.
+pub fn encode_restore_source(source: &Source) -> Bytes {
+    put(&pb::RestoreSource::from(source))
+}
+
+/// Decodes what the nodes are told about a snapshot that is restored.
+pub fn decode_restore_source(stored: &Bytes) -> Result<Source, Malformed> {
+    take::<pb::RestoreSource>(stored)?.try_into()
 }
 
 fn put(message: &impl Message) -> Bytes {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fanfare_core::id::{ClusterId, NodeId, ShardId};
 use fanfare_core::quota::{Quota, QuotaTable};
+use fanfare_core::restore::Source;
 use fanfare_core::view::{
     Addresses, Hold, Node, NodeState, Repaired, Replica, ShardRow, StoreState, View,
 };
@@ -25,11 +26,12 @@ wire! {
     Node = pb::Node {
         id, name, generation, level, disk, store, state, addresses, zone, history_budget, history_disk
     }
-    Hold = pb::Hold { snapshot_ms, missing }
+    Hold = pb::Hold { snapshot_ms, missing, unloaded, is_scratch }
     (ShardId, u64) as (shard, seconds) = pb::MissingShard { shard, seconds }
     Replica = pb::Replica { id, node }
     Repaired = pb::Repaired { from, to }
     ShardRow = pb::ShardRow { id, replicas, leaving, preferred, begun, repaired }
+    Source = pb::RestoreSource { view, snapshot_ms, shard_bytes, only }
 }
 
 wire_names! {

@@ -96,10 +96,11 @@ commands! {
         PutQuota { quota, merge }
         DeleteQuota { pattern }
         AdoptCopy { after, seconds }
+        ShardLoaded { shard }
         ShardRestored { shard, seconds }
         Resume {}
     }
-    whole { Bootstrap }
+    whole { Bootstrap Restore }
     pairs {
         PutPattern { pattern, rules }
         SetCreatePolicy { create, max_topics }

@@ -262,6 +262,8 @@ pub(crate) fn view() -> impl Strategy<Value = View> {
     let hold = made!(view::Hold {
         snapshot_ms: option::of(number()),
         missing: btree_map(id(ShardId), number(), 0..3),
+        unloaded: btree_set(id(ShardId), 0..3),
+        is_scratch: any::<bool>(),
     });
     made!(View {
         version: number(),

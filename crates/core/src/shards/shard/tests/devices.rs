@@ -61,6 +61,24 @@ fn a_device_gets_only_the_messages_after_its_registration() {
 }
 
 #[test]
+fn a_restore_drops_pending_pushes_and_keeps_the_devices() {
+    let (mut world, topic) = (World::with_push(), name("a"));
+    let anna = world.register(device("anna", 1, &["a"]));
+    let sent = world.publish("a");
+    world.fall_behind(anna, sent.before());
+    world.shard.leave_old_cluster();
+    world.restart();
+    assert_eq!(world.cursor_counts(), (0, 0));
+    world.apply(Command::Repair { seconds: 500 });
+    let next = world.publish("a");
+    assert_eq!(
+        world.shard.push_cursor(&topic).unwrap().after,
+        next.before()
+    );
+    assert!(world.shard.follows_since(&topic, anna).unwrap() < next);
+}
+
+#[test]
 fn a_fan_out_continues_after_the_last_device_served() {
     let (mut world, topic) = (World::with_push(), name("a"));
     let mut ids = [1, 2, 3].map(|n| world.register(device("anna", n, &["a", "b"])));

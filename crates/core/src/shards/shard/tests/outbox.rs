@@ -35,6 +35,16 @@ fn an_earlier_round_or_term_is_refused() {
 }
 
 #[test]
+fn a_restored_shard_keeps_its_keys_and_takes_any_term() {
+    let mut world = World::new();
+    world.store(row("a", 1, (1 << 30, 5)));
+    world.shard.leave_old_cluster();
+    world.restart();
+    let again = world.place(row("a", 1, (2, 1)));
+    assert!(matches!(again, DraftOutcome::Duplicate { .. }), "{again:?}");
+}
+
+#[test]
 fn a_refused_row_and_the_key_of_a_client_leave_no_outbox_key() {
     let mut world = World::new();
     world.rules("typing", ephemeral());

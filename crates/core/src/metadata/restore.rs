@@ -1,0 +1,215 @@
+//! Decides whether a snapshot can be restored onto a set of nodes, and makes their first view.
+//!
+//! The view keeps what users have stored, and knows no old node. Each shard starts with one replica,
+//! to which the planner adds the others once it has a leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::id::{NodeId, ShardId};
+use crate::level::CLUSTER_SNAPSHOTS;
+use crate::placement;
+use crate::shard::repair_seconds;
+use crate::view::{ShardRow, View};
+
+/// What the nodes are told about a snapshot before they get its shards.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source {
+    pub view: View,
+    /// When the snapshot was started, in Unix milliseconds.
+    pub snapshot_ms: u64,
+    /// The size of each shard's tables, indexed by ID.
+    pub shard_bytes: Vec<u64>,
+    /// The one shard that is loaded, if the restore is only for an export.
+    pub only: Option<ShardId>,
+}
+
+/// Why a snapshot is not restored. Nothing has changed then.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("the description of the snapshot contradicts itself")]
+    BadSource,
+    #[error(
+        "the clock of this node is {seconds} s before the start of the snapshot, and new epochs \
+         follow from the time: correct the clock"
+    )]
+    ClockBehind { seconds: u64 },
+    #[error(
+        "the snapshot has feature level {level}, and the release on {node} is too old for that: \
+         start a newer one"
+    )]
+    BinaryTooOld { node: String, level: u32 },
+    #[error(
+        "shard {shard} has {} KiB, which exceeds its share of `history.disk` on {node}, so its \
+         messages would be trimmed. Start that node with a `history.disk` of at least {} MiB, or \
+         use more nodes",
+        .bytes.div_ceil(1 << 10),
+        .needed.div_ceil(1 << 20)
+    )]
+    ShareExceeded {
+        shard: ShardId,
+        bytes: u64,
+        node: String,
+        needed: u64,
+    },
+    #[error(
+        "this node already belongs to a cluster that is not being restored from this repository. A \
+         restore needs nodes with empty data directories, without `fanfare cluster init` or \
+         `--single-node`"
+    )]
+    OtherCluster,
+    #[error(
+        "this node was restored with --topic, only for an export. To restore the whole cluster, \
+         start nodes with empty data directories"
+    )]
+    Scratch,
+}
+
+impl Source {
+    fn check(&self) -> Result<(), Refusal> {
+        let view = &self.view;
+        let is_valid = view.level >= CLUSTER_SNAPSHOTS
+            && view.shards.len() == self.shard_bytes.len()
+            && self.only.is_none_or(|only| view.shard(only).is_some());
+        is_valid.then_some(()).ok_or(Refusal::BadSource)
+    }
+}
+
+/// Reduces a new shard to the replica of its preferred leader. It counts as begun, or that replica
+/// would initialize an empty group.
+fn with_one_replica(mut row: ShardRow) -> ShardRow {
+    let preferred = row.preferred;
+    row.replicas
+        .sort_by_key(|replica| Some(replica.node) != preferred);
+    row.replicas.truncate(1);
+    ShardRow { begun: true, ..row }
+}
+
+impl View {
+    /// Returns the first view of a restored cluster. `new` is the view that `cluster init` would give
+    /// the same nodes, with their disk budgets.
+    pub fn restored(new: Self, source: &Source, wall_ms: u64) -> Result<Self, Refusal> {
+        source.check()?;
+        // Every field is named, so that a new one does not compile until it is kept or reset.
+        let Self {
+            version,
+            cluster,
+            lineage,
+            level,
+            rules,
+            credentials,
+            hooks,
+            quotas,
+            payload_limit,
+            held_at,
+            last_snapshot_ms: _,
+            hold: _,
+            nodes: _,
+            departing: _,
+            missed: _,
+            given_up: _,
+            meta: _,
+            shards: _,
+            next_node: _,
+            next_replica: _,
+        } = source.view.clone();
+        if let Some(node) = new.nodes.values().find(|node| node.level < level) {
+            let node = node.name.clone();
+            return Err(Refusal::BinaryTooOld { node, level });
+        }
+        if wall_ms < source.snapshot_ms {
+            let seconds = (source.snapshot_ms - wall_ms).div_ceil(1_000);
+            return Err(Refusal::ClockBehind { seconds });
+        }
+        let mut view = Self {
+            version,
+            lineage: Some(lineage.unwrap_or(cluster)),
+            level,
+            rules,
+            credentials,
+            hooks,
+            quotas,
+            payload_limit,
+            held_at,
+            // The snapshot's view knows only the one before it, and 0 would silence the alert.
+            last_snapshot_ms: source.snapshot_ms,
+            hold: None,
+            cluster: new.cluster,
+            nodes: new.nodes,
+            departing: new.departing,
+            missed: new.missed,
+            given_up: new.given_up,
+            meta: new.meta,
+            shards: new.shards.into_iter().map(with_one_replica).collect(),
+            next_node: new.next_node,
+            next_replica: new.next_replica,
+        };
+        // A shard would ignore the repair of a second in which it has already had one.
+        view.begin_hold(repair_seconds(wall_ms) + 1, Some(source.snapshot_ms));
+        if let Some(hold) = &mut view.hold {
+            hold.unloaded = hold.missing.keys().copied().collect();
+            hold.is_scratch = source.only.is_some();
+        }
+        // A shard from another snapshot may have versions that this view never had.
+        view.rules.version = view.version;
+        Arc::make_mut(&mut view.hooks).version = view.version;
+        view.check_shares(source)?;
+        Ok(view)
+    }
+
+    /// Checks that a restore of `source` may continue in this cluster, and returns the start of the
+    /// snapshot that the view is from. No shard may be loaded from a later one.
+    pub fn continue_restore(&self, source: &Source) -> Result<u64, Refusal> {
+        source.check()?;
+        let snapshot_ms = self.hold.as_ref().and_then(|hold| hold.snapshot_ms);
+        let snapshot_ms = snapshot_ms.filter(|_| self.lineage() == source.view.lineage());
+        let snapshot_ms = snapshot_ms.ok_or(Refusal::OtherCluster)?;
+        if self.is_scratch() && source.only.is_none() {
+            return Err(Refusal::Scratch);
+        }
+        if source.snapshot_ms <= snapshot_ms {
+            self.check_shares(source)?;
+        }
+        Ok(snapshot_ms)
+    }
+
+    /// Fails if a shard that is still to be loaded exceeds the share that it will have once all
+    /// replicas are placed. It names the node that is furthest from having enough.
+    fn check_shares(&self, source: &Source) -> Result<(), Refusal> {
+        let mut rows: BTreeMap<ShardId, Vec<NodeId>> = BTreeMap::new();
+        for row in &self.shards {
+            rows.insert(row.id, row.replicas.iter().map(|r| r.node).collect());
+        }
+        let planned = placement::plan(self, &BTreeSet::new()).into_iter();
+        rows.extend(planned.map(|next| (next.shard, next.nodes)));
+        // The budget of a held cluster trims nothing, so a single shard may use all of it.
+        rows.retain(|shard, _| source.only.is_none_or(|only| only == *shard));
+        let mut counts: BTreeMap<NodeId, u64> = BTreeMap::new();
+        for node in rows.values().flatten() {
+            *counts.entry(*node).or_default() += 1;
+        }
+        let mut worst: Option<(u64, Refusal)> = None;
+        for (&shard, nodes) in rows.iter().filter(|(shard, _)| self.is_unloaded(**shard)) {
+            let bytes = source.shard_bytes.get(shard.0 as usize).copied();
+            let bytes = bytes.ok_or(Refusal::BadSource)?;
+            let nodes = nodes.iter().filter_map(|id| self.nodes.get(id));
+            for node in nodes.filter(|node| node.history_disk > 0) {
+                let needed = bytes.saturating_mul(counts[&node.id]);
+                let lack = needed.saturating_sub(node.history_disk);
+                if lack > worst.as_ref().map_or(0, |(lack, _)| *lack) {
+                    let refusal = Refusal::ShareExceeded {
+                        shard,
+                        bytes,
+                        node: node.name.clone(),
+                        needed,
+                    };
+                    worst = Some((lack, refusal));
+                }
+            }
+        }
+        worst.map_or(Ok(()), |(_, refusal)| Err(refusal))
+    }
+}
+
+#[cfg(test)]
+mod tests;
