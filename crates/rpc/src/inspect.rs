@@ -14,7 +14,9 @@ use crate::outbox::OutboxReport;
 use crate::roster::{
     NodeCounts, SessionFilter, SessionInfo, SessionsPage, SessionsRequest, Target, Unresponsive,
 };
-use crate::snapshots::{PinRequest, PinStatus, ReadRequest, ReleaseRequest};
+use crate::snapshots::{
+    LoadRequest, LoadStatus, PinRequest, PinStatus, ReadRequest, ReleaseRequest,
+};
 use crate::trace::TraceAdmin;
 
 /// The number of requests that a storage node may have pending at one edge node.
@@ -112,6 +114,7 @@ pub enum NodeRequest {
     Pin(PinRequest),
     ReadPin(ReadRequest),
     ReleasePin(ReleaseRequest),
+    Load(LoadRequest),
 }
 
 /// The response of one node.
@@ -130,6 +133,7 @@ pub enum NodeResponse {
     Chunk(Bytes),
     /// Why a pin is of no use, however often the request is repeated.
     PinFailed(String),
+    Load(LoadStatus),
     Done,
     /// Why the request was not carried out, or may not have been.
     Failed(String),

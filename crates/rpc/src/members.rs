@@ -76,6 +76,8 @@ pub struct NodeInfo {
     pub addresses: Addresses,
     /// The highest feature level that its binary supports.
     pub level: u32,
+    /// The `history.disk` that an empty node would have in a new cluster, or 0 if that is not known.
+    pub history_disk: u64,
     pub stage: Stage,
     /// What its view records about the calling node.
     pub you: Option<Known>,

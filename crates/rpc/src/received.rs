@@ -227,6 +227,8 @@ pub struct HoldOverview {
     pub snapshot_ms: Option<u64>,
     /// The shards that are not restored yet. The hold cannot end before they are.
     pub missing_shards: Vec<ShardId>,
+    /// Set if the cluster was restored only to export a topic. This hold never ends.
+    pub is_scratch: bool,
 }
 
 /// One node.

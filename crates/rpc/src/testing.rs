@@ -169,6 +169,7 @@ pub(crate) fn node_info(member: bool) -> NodeInfo {
         name: "n2".to_owned(),
         addresses: addresses(),
         level: 2,
+        history_disk: 0,
         stage: if member { stage } else { Stage::Empty },
         you: member.then_some(known),
     }

@@ -1,12 +1,13 @@
-//! `fanfare.v1.SnapshotAdmin`, through which a command copies a cluster. Its protobuf file describes
-//! the calls.
+//! `fanfare.v1.SnapshotAdmin`, through which a command copies a cluster, or restores one. Its protobuf
+//! file describes the calls.
 
 use bytes::Bytes;
 use fanfare_types::id::{ClusterId, NodeId, ReplicaId, ShardId};
 
 use crate::caller::{Caller, Reply};
-use crate::convert::wire::{Required, wire};
+use crate::convert::wire::{Required, wire, wire_oneof};
 use crate::pb::v1 as pb;
+use crate::pb::v1::{load_shard_request, load_shard_response};
 
 /// Serves snapshots. The implementation must check that the caller has the `admin` grant.
 pub trait SnapshotAdmin: Send + Sync + 'static {
@@ -23,6 +24,8 @@ pub trait SnapshotAdmin: Send + Sync + 'static {
     fn read_view(&self, caller: Caller) -> Reply<StoredView>;
 
     fn finish_snapshot(&self, caller: Caller, snapshot: FinishedSnapshot) -> Reply<()>;
+
+    fn load_shard(&self, caller: Caller, request: LoadRequest) -> Reply<LoadStatus>;
 }
 
 /// The cluster at the start of a snapshot.
@@ -110,6 +113,52 @@ pub struct FinishedSnapshot {
     pub started_ms: u64,
 }
 
+/// One step in giving a shard of a restored cluster its files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoadRequest {
+    pub cluster: ClusterId,
+    pub shard: ShardId,
+    /// The caller chooses it, so that the node can tell two loads apart.
+    pub number: u64,
+    pub step: LoadStep,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LoadStep {
+    Begin {
+        total_bytes: u64,
+        /// Whether tables of messages may be damaged or absent.
+        accepts_damage: bool,
+    },
+    Write {
+        /// The ID of a table, or `None` for the checkpoint.
+        table: Option<u64>,
+        /// The bytes of all earlier chunks of this load.
+        position: u64,
+        data: Bytes,
+    },
+    Finish,
+    Cancel,
+}
+
+/// The result of a [`LoadStep`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LoadStatus {
+    Accepted,
+    /// The request must be repeated.
+    Working,
+    /// Another caller is loading the shard.
+    Occupied,
+    /// The node does not have this load any more.
+    Unknown,
+    /// The shard has its files, from this load or from another.
+    Loaded,
+    /// The shard has its files, new epochs and a leader.
+    Serving,
+    /// Why the load has ended.
+    Failed(String),
+}
+
 wire! {
     SnapshotStart = pb::BeginSnapshotResponse { cluster, lineage, shards, started_ms }
     ShardId as shard = pb::LocateShardRequest { shard }
@@ -125,4 +174,20 @@ wire! {
     StoredView = pb::ReadViewResponse { data }
     FinishedSnapshot = pb::FinishSnapshotRequest { id, started_ms }
     () as () = pb::FinishSnapshotResponse {}
+    LoadRequest = pb::LoadShardRequest { cluster, shard, number, step in Required }
+    LoadStatus as status = pb::LoadShardResponse { status in Required }
+}
+
+wire_oneof! {
+    LoadStep = load_shard_request::Step {
+        fields {
+            begin: Begin { total_bytes, accepts_damage }
+            write: Write { table, position, data }
+        }
+        flags { Finish, Cancel }
+    }
+    LoadStatus = load_shard_response::Status {
+        values { Failed = Failed }
+        flags { Accepted, Working, Occupied, Unknown, Loaded, Serving }
+    }
 }

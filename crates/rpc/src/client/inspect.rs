@@ -42,7 +42,7 @@ impl PeerClients {
         request: &NodeRequest,
         within: Duration,
     ) -> BoxFuture<'_, InspectResponse> {
-        let is_bulk = matches!(request, NodeRequest::ReadPin(_));
+        let is_bulk = matches!(request, NodeRequest::ReadPin(_) | NodeRequest::Load(_));
         let (request, edge) = (request.to_wire(), edge.map(|edge| edge.0));
         let call = async move {
             let (remote, mut client) = self.inspection(storage, is_bulk)?;

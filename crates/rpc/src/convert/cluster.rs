@@ -90,6 +90,7 @@ fn hold_to_pb(hold: &Hold) -> pb::Hold {
     pb::Hold {
         snapshot_ms: hold.snapshot_ms,
         missing_shards: hold.missing.keys().map(|id| id.0).collect(),
+        is_scratch: hold.is_scratch,
     }
 }
 

@@ -29,7 +29,7 @@ wire_oneof! {
     NodeResponse = node_response::Response {
         values {
             Sessions = Sessions, Disconnected = Disconnected, Trace = Trace, Report = Report, Outbox = Outbox, Rules = Rules, Adapter = Adapter, Failed = Failed,
-            Commit = Commit, Pinned = Pinned, Chunk = Chunk, PinFailed = PinFailed
+            Commit = Commit, Pinned = Pinned, Chunk = Chunk, PinFailed = PinFailed, Load = Load
         }
         flags { Done }
     }
@@ -52,6 +52,7 @@ impl Wire<Option<pb::NodeRequest>> for NodeRequest {
             Self::Pin(pin) => Request::Pin(pin.into()),
             Self::ReadPin(read) => Request::ReadPin(read.into()),
             Self::ReleasePin(release) => Request::ReleasePin(release.into()),
+            Self::Load(load) => Request::Load(load.into()),
             Self::Adapters(requests) => {
                 let encode = |AdapterRequest { service, body }| node_request::Adapter {
                     service,
@@ -81,6 +82,7 @@ impl Wire<Option<pb::NodeRequest>> for NodeRequest {
                 Request::Pin(pin) => Self::Pin(pin.try_into()?),
                 Request::ReadPin(read) => Self::ReadPin(read.try_into()?),
                 Request::ReleasePin(release) => Self::ReleasePin(release.try_into()?),
+                Request::Load(load) => Self::Load(load.try_into()?),
                 Request::Adapters(node_request::Adapters { requests }) => {
                     let decode = |node_request::Adapter { service, body }| AdapterRequest {
                         service,

@@ -23,8 +23,8 @@ use crate::pb::stored;
 wire! {
     Envelope = pb::Envelope { cluster, to, from, generation }
     Known = pb::card::Known { node, generation, disk, store, state, alive, renewals }
-    NodeInfo as { name, cluster_name, zone, addresses, level, stage: member, you }
-        = pb::Card { name, cluster_name, zone, addresses, level, member, you }
+    NodeInfo as { name, cluster_name, zone, addresses, level, history_disk, stage: member, you }
+        = pb::Card { name, cluster_name, zone, addresses, level, history_disk, member, you }
     Adopt = pb::AdoptRequest { cluster, node, disk, view }
     Copies = pb::Copies { copies, damaged }
 

@@ -11,8 +11,8 @@ use crate::received::CallError;
 #[cfg(feature = "node")]
 use crate::server::call::{Handler, Rpc};
 use crate::snapshots::{
-    Chunk, FinishedSnapshot, PinRequest, PinStatus, ReadRequest, ReleaseRequest, ShardSources,
-    SnapshotAdmin, SnapshotStart, StoredView,
+    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, PinRequest, PinStatus, ReadRequest,
+    ReleaseRequest, ShardSources, SnapshotAdmin, SnapshotStart, StoredView,
 };
 
 service! {
@@ -25,6 +25,7 @@ service! {
         release_pin(ReleasePinRequest) -> ReleasePinResponse = release_pin(release: ReleaseRequest) -> ();
         read_view(ReadViewRequest) -> ReadViewResponse = read_view() -> StoredView;
         finish_snapshot(FinishSnapshotRequest) -> FinishSnapshotResponse = finish_snapshot(snapshot: FinishedSnapshot) -> ();
+        load_shard(LoadShardRequest) -> LoadShardResponse = load_shard(load: LoadRequest) -> LoadStatus;
     }
     by_hand {}
 }

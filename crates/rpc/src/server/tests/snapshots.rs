@@ -4,8 +4,8 @@ use fanfare_core::id::ClusterId;
 
 use super::*;
 use crate::snapshots::{
-    Chunk, FinishedSnapshot, PinId, PinRequest, PinStatus, ReadRequest, ReleaseRequest,
-    ShardSources, SnapshotAdmin, SnapshotStart, Source, StoredView,
+    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, LoadStep, PinId, PinRequest, PinStatus,
+    ReadRequest, ReleaseRequest, ShardSources, SnapshotAdmin, SnapshotStart, Source, StoredView,
 };
 
 const START: SnapshotStart = SnapshotStart {
@@ -65,6 +65,10 @@ impl SnapshotAdmin for Echo {
     fn finish_snapshot(&self, _caller: Caller, _snapshot: FinishedSnapshot) -> Reply<()> {
         reply(())
     }
+
+    fn load_shard(&self, _caller: Caller, request: LoadRequest) -> Reply<LoadStatus> {
+        reply(LoadStatus::Failed(format!("{request:?}")))
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -98,4 +102,34 @@ async fn the_values_of_a_snapshot_survive_the_wire() {
         assert_eq!(chunk.data, format!("{request:?}"));
     }
     assert_eq!(client.read_view().await.unwrap().data.len(), 5 << 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_steps_of_a_load_survive_the_wire() {
+    let public = public().await;
+    let begin = LoadStep::Begin {
+        total_bytes: 1,
+        accepts_damage: true,
+    };
+    let write = |table| LoadStep::Write {
+        table,
+        position: 2,
+        data: "3".into(),
+    };
+    for step in [
+        begin,
+        write(None),
+        write(Some(0)),
+        LoadStep::Finish,
+        LoadStep::Cancel,
+    ] {
+        let request = LoadRequest {
+            cluster: START.cluster,
+            shard: ShardId(7),
+            number: u64::MAX,
+            step,
+        };
+        let echo = LoadStatus::Failed(format!("{request:?}"));
+        assert_eq!(public.client().load_shard(request).await, Ok(echo));
+    }
 }
