@@ -1,7 +1,7 @@
-//! Recreates a group as a single replica from the data of one stopped replica.
+//! Recreates a group as a single replica from the data of one stopped replica, or from a checkpoint.
 //!
-//! This is for an operator who accepts that a majority of the group's disks is lost. It never
-//! happens automatically.
+//! This is for an operator who accepts that a majority of the group's disks is lost, or restores a
+//! backup. It never happens automatically.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,7 +17,10 @@ use crate::raft_types::{
 use crate::snapshot::WriteSpeed;
 use crate::storage::LogStore;
 use crate::wal::{Job, Record};
-use crate::{Codec, GroupDeps, GroupId, LogPosition, StateMachine, format};
+use crate::{
+    Checkpoint, Codec, FrozenState, GroupDeps, GroupId, LogPosition, StateFiles, StateMachine,
+    Store, format,
+};
 
 /// The amount added to the term. It exceeds the number of elections that the lost replicas could
 /// have held, so no response from the old group looks newer than one from the new group.
@@ -98,23 +101,74 @@ pub async fn rebootstrap<M: StateMachine>(
         let log = LogStore::<M>::new(store.log().clone(), from.0);
         let end = extent.last.map(|at| at.index);
         last = replay(&log, end, last, &mut machine, codec.as_ref())?;
-        let voted = extent.vote.as_ref().map(format::read_vote).transpose();
-        let voted = voted.map_err(io::Error::other)?;
-        let at = next(last, voted);
+        let at = next(last, last_vote(&store, from)?);
         let replica = found(&mut machine, at)?;
         Ok(Some((Rebootstrapped { replica, at }, machine.freeze())))
     });
-    let Some((rebootstrapped, mut state)) = replayed.await.map_err(stored)? else {
+    let Some((rebootstrapped, state)) = replayed.await.map_err(stored)? else {
         return Err(RebootstrapError::Nothing(from));
     };
+    let written = write_first_replica(deps, group, rebootstrapped, state, files);
+    written.await.map_err(stored)?;
+    Ok(rebootstrapped)
+}
 
-    let Rebootstrapped { replica, at } = rebootstrapped;
+/// Creates `replica` as the only member of a new group, with the state of a checkpoint of another
+/// group. The files that this lists must be in the replica's directory. `adapt` may change the state.
+///
+/// The replica is durable when this returns. Until then it has no data, and an interrupted call can
+/// be repeated with any checkpoint.
+pub async fn bootstrap_from<M: StateMachine>(
+    deps: &GroupDeps,
+    group: GroupId,
+    replica: ReplicaId,
+    checkpoint: Checkpoint,
+    machine: M,
+    adapt: impl FnOnce() + Send + 'static,
+) -> io::Result<()> {
+    let store = deps.store.clone();
+    let restored = blocking(deps.store.disk(), move || {
+        let mut machine = machine;
+        if store.holds(group, replica)? {
+            return Err(io::Error::from(io::ErrorKind::AlreadyExists));
+        }
+        if let Some(files) = machine.files() {
+            let dir = store.replica_dir(group, replica);
+            files.open(&dir, Some(checkpoint.first_block()))?;
+        }
+        checkpoint.file.restore(&mut machine)?;
+        let at = next(
+            checkpoint.file.meta.last_log_id,
+            last_vote(&store, replica)?,
+        );
+        machine.apply(at, None);
+        adapt();
+        Ok((at, machine.freeze()))
+    });
+    let (at, state) = restored.await?;
+    write_first_replica(deps, group, Rebootstrapped { replica, at }, state, None).await
+}
+
+fn last_vote(store: &Store, replica: ReplicaId) -> io::Result<Option<Vote>> {
+    let extent = store.log().extent(replica.0);
+    let voted = extent.vote.as_ref().map(format::read_vote).transpose();
+    voted.map_err(io::Error::other)
+}
+
+/// Durably writes a new group's only replica. `files` are copied into its directory.
+async fn write_first_replica(
+    deps: &GroupDeps,
+    group: GroupId,
+    Rebootstrapped { replica, at }: Rebootstrapped,
+    mut state: Box<dyn FrozenState>,
+    files: Option<Arc<dyn StateFiles>>,
+) -> io::Result<()> {
     // Write the vote first. The replica exists as soon as its snapshot does, and it must never vote
     // in an old term.
     let vote = Record::vote(format::vote(&Vote::new(at.term.0, replica.0)));
     let job = Job::new(replica.0, vec![vote]);
     let log = deps.store.log();
-    log.submit_and_wait(job).await.map_err(stored)?;
+    log.submit_and_wait(job).await?;
     let store = deps.store.clone();
     let written = blocking(deps.store.disk(), move || {
         let members = BTreeSet::from([replica.0]);
@@ -129,8 +183,7 @@ pub async fn rebootstrap<M: StateMachine>(
         }
         snapshots.write(&meta, state.as_mut(), WriteSpeed::Unthrottled)
     });
-    written.await.map_err(stored)?;
-    Ok(rebootstrapped)
+    written.await.map(drop)
 }
 
 /// Applies all log entries after `last`, and returns the id of the last one.

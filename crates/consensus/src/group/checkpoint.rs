@@ -1,8 +1,10 @@
-//! Gives a reader outside the group the replica's latest snapshot, as a file.
+//! A snapshot as a file outside its group: the replica's latest for a reader, or one that is restored.
 
 use std::io;
+use std::path::PathBuf;
 
 use bytes::Bytes;
+use fanfare_host::Disk;
 
 use super::Group;
 use crate::StateMachine;
@@ -12,11 +14,21 @@ use crate::snapshot::SnapshotFile;
 /// A verified snapshot. It stays readable after a later one has replaced it.
 #[derive(Clone)]
 pub struct Checkpoint {
-    file: SnapshotFile,
+    pub(crate) file: SnapshotFile,
     first_block: Bytes,
 }
 
 impl Checkpoint {
+    /// Verifies and opens a copy of a snapshot. This blocks.
+    pub fn open(disk: &dyn Disk, path: PathBuf) -> io::Result<Self> {
+        Self::of(SnapshotFile::open(disk, path)?)
+    }
+
+    fn of(file: SnapshotFile) -> io::Result<Self> {
+        let first_block = file.first_block()?.unwrap_or_default();
+        Ok(Self { file, first_block })
+    }
+
     /// Returns the block that lists the state's files.
     #[must_use]
     pub fn first_block(&self) -> &Bytes {
@@ -43,8 +55,7 @@ impl<M: StateMachine> Group<M> {
         let file = snapshots.current().ok_or(io::ErrorKind::NotFound)?;
         let verified = reading(&*snapshots.share().disk, snapshots.dir(), move || {
             file.verify()?;
-            let first_block = file.first_block()?.unwrap_or_default();
-            Ok(Checkpoint { file, first_block })
+            Checkpoint::of(file)
         });
         let verified = verified.await;
         if verified.as_ref().is_err_and(is_bad_data) {

@@ -85,3 +85,27 @@ async fn a_running_or_empty_replica_cannot_seed_a_new_group() {
         Err(RebootstrapError::Nothing(ReplicaId(8)))
     ));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_starts_from_a_checkpoint_in_a_later_term_and_only_once() {
+    let (mut cluster, id, term) = Cluster::of(1).await;
+    cluster[id].propose_each(1..=3).await;
+    let group = cluster[id].group.clone();
+    group.snapshot(crate::Due::Flush).await.unwrap();
+    let checkpoint = group.checkpoint().await.unwrap();
+    cluster[id].propose(4).await;
+    group.stop().await;
+    let deps = cluster.deps(id);
+    let bootstrap = || {
+        let (checkpoint, machine) = (checkpoint.clone(), Counter::default());
+        bootstrap_from(&deps, GROUP, FRESH, checkpoint, machine, || ())
+    };
+    bootstrap().await.unwrap();
+    let again = bootstrap().await.unwrap_err();
+    assert_eq!(again.kind(), io::ErrorKind::AlreadyExists);
+
+    cluster.run(id, FRESH).await;
+    let role = cluster[FRESH].until(|role| role.serves).await;
+    assert!(role.term.0 > term.0 + TERM_STEP, "{role:?}");
+    cluster[FRESH].holds(&[1, 2, 3]).await;
+}
