@@ -10,6 +10,7 @@ mod fault;
 mod flush;
 mod heal;
 mod job;
+mod loaded;
 mod merge;
 mod pinned;
 mod prune;
@@ -36,6 +37,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 pub(crate) use fault::{Damage, Fault};
+pub(crate) use loaded::{adopt_tables, upload_path};
 pub(crate) use pinned::PinnedFiles;
 pub(crate) use read::Reader;
 pub(crate) use storage::Storage;

@@ -15,7 +15,9 @@ use fanfare_core::repair::{Copies, Copy};
 use fanfare_core::shard::{At, TopicDump};
 use fanfare_rpc::inspect::ShardCommit;
 use fanfare_rpc::peer::Peer;
-use fanfare_rpc::snapshots::{PinRequest, PinStatus, ReadRequest, ReleaseRequest};
+use fanfare_rpc::snapshots::{
+    LoadRequest, LoadStatus, PinRequest, PinStatus, ReadRequest, ReleaseRequest,
+};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use ractor::ACTIVE_STATES;
@@ -24,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::archive::Storage;
 use crate::directory::Directory;
-use crate::history::pinning;
+use crate::history::{loading, pinning};
 use crate::messages;
 use crate::metrics::Metrics;
 use crate::node_pools::NodePools;
@@ -110,6 +112,7 @@ impl Broker {
             storage: Arc::new(Storage::new(volume, host, metrics, &deps.options)),
             searches: Default::default(),
             pins: Default::default(),
+            loads: Default::default(),
             pattern_feed: Default::default(),
             scrubbing: Default::default(),
             stopped_by_damage: Default::default(),
@@ -133,6 +136,7 @@ impl Broker {
         shared.spawn(history::free_when_full(Arc::clone(&shared)));
         shared.spawn(history::scrub_when_due(Arc::clone(&shared)));
         shared.spawn(pinning::expire(Arc::clone(&shared)));
+        shared.spawn(loading::follow(Arc::clone(&shared)));
         let args = Arc::clone(&shared);
         let spawned = ractor::Actor::spawn(None, ShardSupervisor, args).await;
         let (supervisor, running) = spawned.map_err(BuildError::Supervisor)?;
@@ -367,6 +371,11 @@ impl Broker {
     /// Ends a pin, if it exists.
     pub fn release_pin(&self, request: ReleaseRequest) {
         pinning::release(&self.shared, request);
+    }
+
+    /// Takes one step in giving a shard of a restored cluster its files. The view must be current.
+    pub fn load(&self, request: LoadRequest) -> BoxFuture<'_, LoadStatus> {
+        Box::pin(loading::step(&self.shared, request))
     }
 
     /// Gives up the messages of a shard that no replica can read, so that readers get a `data_loss`

@@ -1,8 +1,9 @@
 //! The background work on the files of a node's replicas: merging, healing, freeing space,
-//! scrubs and pins. `snapshots` decides when write buffers are flushed.
+//! scrubs, pins and loads. `snapshots` decides when write buffers are flushed.
 
 mod budget;
 mod healing;
+pub(crate) mod loading;
 pub(crate) mod pinning;
 mod scrub;
 mod space;

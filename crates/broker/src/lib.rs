@@ -17,6 +17,7 @@ mod injected;
 mod leader_handle;
 mod leadership;
 mod ledger;
+mod loads;
 mod machine;
 mod messages;
 mod metrics;

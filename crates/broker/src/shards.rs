@@ -24,6 +24,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use crate::archive::Fault;
 use crate::confirm::Confirmer;
 use crate::directory::LocalReplica;
 use crate::leader_handle::{DraftBytes, LeaderHandle};
@@ -209,7 +210,7 @@ impl State {
             let row = view.shard(*shard);
             row.is_some_and(|row| row.present().any(|replica| replica.id == *id))
         });
-        for row in &view.shards {
+        for row in view.shards.iter().filter(|row| !view.is_unloaded(row.id)) {
             // A leaving replica votes until its group has removed it.
             let mut present = row.present();
             let here = present.find(|replica| replica.node == self.shared.deps.node);
@@ -238,6 +239,10 @@ impl State {
         let (shared, me) = (Arc::clone(&self.shared), me.clone());
         let keys = shared.deps.options.shard_keys;
         let replica = Arc::new(Replica::new(shards, keys, &shared.storage));
+        let accepted = shared.loads.damage.lock().remove(&id);
+        for damage in accepted.into_iter().flatten() {
+            replica.archive.note(&Fault::Damaged(damage));
+        }
         let config = GroupConfig::new(GroupId::Shard(shard), id);
         let config = config.with_election_timeout(shared.deps.options.election);
         let repair = view.shard(shard).and_then(|row| row.repaired);

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::archive::Storage;
 use crate::deliver::DeliveryLinks;
 use crate::directory::Directory;
+use crate::loads::NodeLoads;
 use crate::node_pools::NodePools;
 use crate::options::BrokerDeps;
 use crate::outbound::OutboundActor;
@@ -28,6 +29,7 @@ pub(crate) struct Shared {
     pub(crate) storage: Arc<Storage>,
     pub(crate) searches: PatternSearches,
     pub(crate) pins: NodePins,
+    pub(crate) loads: NodeLoads,
     /// Its lock is taken after a shard's.
     pub(crate) pattern_feed: Arc<Mutex<PatternFeed>>,
     /// Held during a scrub.

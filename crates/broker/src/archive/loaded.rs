@@ -1,0 +1,51 @@
+//! Verifies the files that a restore has sent, and gives the tables the names that their checkpoint
+//! lists.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fanfare_host::Disk;
+use fanfare_store::Table;
+
+use super::tables::Listed;
+use super::{Damage, Fault};
+
+/// Returns where the table with this ID, or else the checkpoint, is written as it arrives. The
+/// replica's first snapshot deletes what is left of the files with this extension.
+pub(crate) fn upload_path(dir: &Path, table: Option<u64>) -> PathBuf {
+    match table {
+        Some(id) => dir.join(format!("table-{id:016x}.new")),
+        None => dir.join("checkpoint.new"),
+    }
+}
+
+/// Renames and reads the tables that `first_block` lists, and returns the damage of those that are
+/// wrong or absent. This blocks.
+pub(crate) fn adopt_tables(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    first_block: &Bytes,
+) -> io::Result<Vec<Damage>> {
+    let listed = Listed::decode(first_block)?;
+    let listed = listed.ok_or_else(|| io::Error::other("the checkpoint lists no tables"))?;
+    let listings = listed.tables.iter().cloned();
+    let tables = listings.map(|listing| Table::inspect(Arc::clone(disk), dir, listing));
+    let (tables, mut found) = (listed.with(tables.collect()), Vec::new());
+    for table in tables.all() {
+        match disk.rename(&upload_path(dir, Some(table.listing().id)), table.path()) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+        let verified = table.verify();
+        // A shard can have more tables than a process may keep open.
+        table.reopen();
+        match verified.map_err(|error| tables.fault(&error)) {
+            Ok(()) => {}
+            Err(Fault::Damaged(damage)) => found.push(damage),
+            Err(fault) => return Err(fault.into()),
+        }
+    }
+    Ok(found)
+}
