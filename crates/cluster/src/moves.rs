@@ -146,6 +146,11 @@ pub(crate) fn due(
         if now == then {
             return true;
         }
+        // Nothing can be copied from the only replica while it is damaged, and the attempt would
+        // keep other shards from moving.
+        if row.replicas.len() == 1 && leaders.get(&row.id).is_some_and(|leader| leader.damaged) {
+            return false;
+        }
         // A node that is down or lost uses no capacity, and a replica that is taken back needs no
         // copy.
         let is_back = |id: &NodeId| row.leaving.iter().any(|r| r.node == *id);

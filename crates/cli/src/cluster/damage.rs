@@ -1,6 +1,6 @@
 //! The part of `fanfare cluster repair` for shards that serve, but have damaged history files.
 
-use fanfare_client::{Admin, NodeOverview, Survey};
+use fanfare_client::{Admin, NodeOverview, ReplicaOverview, Survey};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::view::StoreState;
 use serde_json::{Value, json};
@@ -31,8 +31,18 @@ pub(super) fn find(survey: &Survey) -> Vec<Damage> {
     let shards = (0..).map(ShardId).zip(&survey.overview.shards);
     let found = shards.filter_map(|(shard, row)| {
         let (mut damaged, mut others) = (Vec::new(), Vec::new());
-        let nodes = row.replicas.iter().chain(&row.leaving).map(|r| r.node);
-        for node in nodes.filter(has_data) {
+        // The replicas that were added to a single one cannot vote before they have copied it.
+        let votes = |replica: &&ReplicaOverview| replica.votes == Some(true);
+        let has_one_voter = row
+            .replicas
+            .iter()
+            .chain(&row.leaving)
+            .filter(votes)
+            .count()
+            == 1;
+        let replicas = row.replicas.iter().chain(&row.leaving);
+        let copies = replicas.filter(|replica| !has_one_voter || votes(replica));
+        for node in copies.map(|replica| replica.node).filter(has_data) {
             let reported = survey.storage.get(&node).into_iter();
             let mut reported = reported.flat_map(|storage| &storage.damage);
             match reported.find(|(id, _)| *id == shard) {
@@ -138,6 +148,15 @@ mod tests {
         let survey = damaged_on(&[1, 2, 3]);
         let text = find(&survey)[0].text(&survey);
         assert!(text.ends_with("To do this: --accept-data-loss"), "{text}");
+        assert_eq!(find(&survey)[0].json()["verdict"], "damaged");
+    }
+
+    #[test]
+    fn replicas_that_wait_for_a_copy_of_the_only_voter_heal_nothing() {
+        let mut survey = damaged_on(&[1]);
+        for replica in &mut survey.overview.shards[0].replicas {
+            replica.votes = Some(replica.node == NodeId(1));
+        }
         assert_eq!(find(&survey)[0].json()["verdict"], "damaged");
     }
 }

@@ -307,3 +307,12 @@ fn a_missing_copy_is_rebuilt_in_another_zone_if_its_own_has_no_room() {
     assert_eq!(rebuilt_in_its_zone(7 << 20), 8);
     assert_eq!(rebuilt_in_its_zone(10 << 20), 0);
 }
+
+#[test]
+fn a_shard_gets_no_replicas_while_its_only_one_is_damaged() {
+    let mut view = cluster(1, 2);
+    join(&mut view, "new");
+    let mut reports = settled(&view);
+    reports[0].damaged = true;
+    assert_eq!(moving(&view, &due_now(&view, &reports)), [ShardId(1)]);
+}

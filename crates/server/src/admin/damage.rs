@@ -57,8 +57,11 @@ impl StorageAdmin {
         for replica in row.present().filter(|r| view.may_have_data(r.node)) {
             let reports = heartbeats.get(&replica.node).into_iter();
             let mut reports = reports.flat_map(|beat| &beat.replicas);
-            let is_damaged = reports.any(|report| report.replica == replica.id && report.damaged);
-            if is_damaged && alive.contains(&replica.node) {
+            // A replica that was added to a damaged one has not been able to copy anything.
+            let has_no_copy = reports.any(|report| {
+                report.replica == replica.id && (report.damaged || report.applied == 0)
+            });
+            if has_no_copy && alive.contains(&replica.node) {
                 continue;
             }
             let name = view.nodes.get(&replica.node).map_or("", |node| &node.name);
