@@ -95,6 +95,18 @@ async fn disk_budget(shared: &Shared, recorded: u64) -> u64 {
     bytes
 }
 
+/// Finds the `history.disk` of a node without a cluster. It stays unknown if the free space is.
+pub(crate) async fn measure_first(shared: &Shared) {
+    let (mut bytes, memory) = (shared.config.history_disk, shared.config.history_budget);
+    if bytes == 0
+        && memory > 0
+        && let Ok(space) = shared.disk(|disk, dir| disk.space(dir)).await
+    {
+        bytes = default_disk_budget(0, (space.free, space.total), memory);
+    }
+    shared.first_disk_budget.get_or_init(|| bytes);
+}
+
 /// Measures the free space and the volume, and retries after an error: the view would keep a guess
 /// for good.
 async fn free_space(shared: &Shared) -> (u64, u64) {

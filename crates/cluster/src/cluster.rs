@@ -78,6 +78,7 @@ impl Cluster {
         let marker = match shared.marker().await {
             Err(IdentityError::Missing { .. }) => {
                 shared.is_unused().await?;
+                budget::measure_first(shared).await;
                 join::wait(shared).await?;
                 shared.marker().await?
             }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use fanfare_consensus::{IdentityError, StoreMismatch};
 use fanfare_core::id::{ClusterId, Generation, NodeId};
+use fanfare_core::restore;
 use fanfare_core::view::Refusal;
 use fanfare_rpc::members::{AdoptError, CallError};
 
@@ -146,7 +147,7 @@ pub enum HintError {
     Unusable { path: PathBuf },
 }
 
-/// The reason why a cluster was not created. It is always safe to call `init` again.
+/// The reason why a cluster was not created. It is always safe to call `init` or `restore` again.
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
     #[error("a cluster must have from 1 to {max} shards")]
@@ -176,8 +177,36 @@ pub enum InitError {
     Refused(#[source] Refusal),
     #[error("the metadata group failed to start")]
     Begin(#[from] fanfare_consensus::InitializeError),
+    #[error(transparent)]
+    Restore(#[from] restore::Refusal),
+    /// The node is a member, and has not caught up with its cluster yet.
+    #[error("the node is waiting for a majority of its cluster")]
+    Starting,
     #[error("the node is stopping")]
     Stopped,
+}
+
+impl InitError {
+    /// Returns true if only an operator can remove the cause.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        match self {
+            Self::Shards { .. }
+            | Self::OtherCluster { .. }
+            | Self::NameTwice { .. }
+            | Self::Member { .. }
+            | Self::Refused(_)
+            | Self::Restore(_) => true,
+            Self::Adopt { source, .. } => !matches!(source, AdoptError::Call(_)),
+            // This node is about to be adopted too, if the seed's cluster is just being created.
+            Self::SeedTaken { .. }
+            | Self::SeedSilent { .. }
+            | Self::NoLeader
+            | Self::Begin(_)
+            | Self::Starting
+            | Self::Stopped => false,
+        }
+    }
 }
 
 /// The reason why a proposal has no outcome.

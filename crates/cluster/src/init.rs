@@ -1,12 +1,14 @@
-//! Creates a cluster from the seeds, once, when an operator calls `init` on one of them.
+//! Creates a cluster from the seeds, once, when an operator calls `init` on one of them. A restore
+//! takes the same steps with another first view.
 //!
 //! Every step is idempotent. After a crash, calling `init` on an adopted node resumes the process.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_consensus::InitializeError;
-use fanfare_core::id::{ClusterId, DiskId, NodeId, ReplicaId};
+use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId};
 use fanfare_core::level::ZONES;
 use fanfare_core::placement::{self, Zones};
 use fanfare_core::view::{
@@ -44,13 +46,28 @@ impl Cluster {
             return Err(InitError::Shards { max });
         }
         let (view, begun) = match self.once(&shared.stage).await? {
-            Stage::Empty => (self.plan_first_view(shards).await?, false),
+            Stage::Empty => (
+                self.plan_first_view(&self.founders().await?, shards)?,
+                false,
+            ),
             Stage::Member { cluster, .. } => self.resume(cluster).await?,
         };
-        self.adopt_all(&view).await?;
+        let was_there = self.commit_first_view(&view).await?;
+        if begun && was_there {
+            let cluster = view.cluster;
+            return Err(InitError::Member { cluster });
+        }
+        tracing::info!(cluster = %view.cluster, nodes = view.nodes.len(), shards, "cluster created");
+        Ok(view.cluster)
+    }
+
+    /// Adopts the nodes of a first view, and commits it. Returns true if it had already been committed.
+    pub(crate) async fn commit_first_view(&self, view: &View) -> Result<bool, InitError> {
+        let shared = &self.shared;
+        self.adopt_all(view).await?;
         let group = self.once(&shared.group).await?;
         let voters: BTreeSet<ReplicaId> =
-            placement::meta_voters(&view).iter().map(|r| r.id).collect();
+            placement::meta_voters(view).iter().map(|r| r.id).collect();
         let own = shared.member().and_then(|me| view.meta_on(me.node));
         if !own.is_some_and(|own| voters.contains(&own)) {
             // This node is only a learner, and only a voter can initialise the group.
@@ -60,18 +77,15 @@ impl Cluster {
             Ok(()) | Err(InitializeError::NotEmpty) => {}
             Err(error) => return Err(error.into()),
         }
-        let was_there = self.propose_bootstrap(&view).await?;
-        if begun && was_there {
-            let cluster = view.cluster;
-            return Err(InitError::Member { cluster });
-        }
-        tracing::info!(cluster = %view.cluster, nodes = view.nodes.len(), shards, "cluster created");
-        Ok(view.cluster)
+        self.propose_bootstrap(view).await
     }
 
     /// Waits until the channel has a value. The stage is set once the marker has been read and the
     /// seeds queried, and the group once it is running.
-    async fn once<T: Clone>(&self, channel: &watch::Sender<Option<T>>) -> Result<T, InitError> {
+    pub(crate) async fn once<T: Clone>(
+        &self,
+        channel: &watch::Sender<Option<T>>,
+    ) -> Result<T, InitError> {
         let mut channel = channel.subscribe();
         tokio::select! {
             biased;
@@ -88,15 +102,22 @@ impl Cluster {
     /// its log yet.
     async fn resume(&self, cluster: ClusterId) -> Result<(View, bool), InitError> {
         let begun = !self.once(&self.shared.group).await?.is_empty();
-        let applied = self.shared.views.borrow().is_bootstrapped();
-        match self.shared.hint() {
-            Some(hint) if !applied && hint.view.version == 1 => Ok((hint.view, begun)),
-            _ => Err(InitError::Member { cluster }),
-        }
+        let view = self.unapplied_first_view().filter(|view| !view.is_held());
+        Ok((view.ok_or(InitError::Member { cluster })?, begun))
     }
 
-    /// Plans the first view, which contains this node and all seeds.
-    async fn plan_first_view(&self, shards: u32) -> Result<View, InitError> {
+    /// Returns the first view of an `init` or a restore, if this node has it only as its hint.
+    pub(crate) fn unapplied_first_view(&self) -> Option<View> {
+        let applied = self.shared.views.borrow().is_bootstrapped();
+        let view = self.shared.hint().filter(|_| !applied)?.view;
+        // The version of a restored view follows from the time.
+        let is_unstarted = |node: &Node| node.generation == Generation(0);
+        let is_restored = view.is_held() && view.nodes.values().all(is_unstarted);
+        (view.version == 1 || is_restored).then_some(view)
+    }
+
+    /// Returns this node and all seeds, which must be empty.
+    pub(crate) async fn founders(&self) -> Result<Vec<NodeInfo>, InitError> {
         let shared = &self.shared;
         let (info, seed) = (shared.empty_info(), None);
         let mut founders = BTreeMap::from([(info.name.clone(), FoundingNode { info, seed })]);
@@ -128,15 +149,26 @@ impl Cluster {
                 }
             }
         }
-        let level = founders.values().map(|founder| founder.info.level).min();
-        let level = level.unwrap_or(shared.config.level);
         // This node comes first, so that it is a voter and can initialise the group.
         let (own, others): (Vec<FoundingNode>, Vec<FoundingNode>) = founders
             .into_values()
             .partition(|founder| founder.seed.is_none());
+        let all = own.into_iter().chain(others);
+        Ok(all.map(|founder| founder.info).collect())
+    }
+
+    /// Plans the first view of an empty cluster. Its nodes get their IDs in the order of `founders`.
+    pub(crate) fn plan_first_view(
+        &self,
+        founders: &[NodeInfo],
+        shards: u32,
+    ) -> Result<View, InitError> {
+        let shared = &self.shared;
+        let level = founders.iter().map(|info| info.level).min();
+        let level = level.unwrap_or(shared.config.level);
         let nodes: Vec<NewNode> = (1..)
-            .zip(own.into_iter().chain(others))
-            .map(|(id, FoundingNode { info, .. })| NewNode {
+            .zip(founders.iter().cloned())
+            .map(|(id, info)| NewNode {
                 id: NodeId(id),
                 name: info.name,
                 disk: DiskId(shared.deps.rng.next_u128()),
@@ -211,7 +243,11 @@ impl Cluster {
     /// Proposes the bootstrap. Returns true if it had already been committed.
     async fn propose_bootstrap(&self, view: &View) -> Result<bool, InitError> {
         let shared = &self.shared;
-        let command = Command::Bootstrap(bootstrap_of(view));
+        let command = if view.is_held() {
+            Command::Restore(Arc::new(view.clone()))
+        } else {
+            Command::Bootstrap(bootstrap_of(view))
+        };
         let clock = shared.deps.clock();
         let deadline = clock.now().saturating_add(shared.config.times.init);
         loop {

@@ -44,6 +44,7 @@ mod renew;
 mod renewals;
 mod repair;
 mod requests;
+mod restore;
 mod routes;
 mod serve;
 mod settings;
@@ -64,6 +65,7 @@ pub use key_digests::KeyDigests;
 pub use machine::MetaMachine;
 pub use own_replica::check_data;
 pub use repair::RepairError;
+pub use restore::Restoring;
 pub use routes::{Routes, Target};
 pub use settings::{Admission, Config, Deps, Times};
 

@@ -159,6 +159,7 @@ impl Shared {
             zone: self.config.zone.clone(),
             addresses: self.config.addresses.clone(),
             level: self.config.level,
+            history_disk: self.first_disk_budget.get().copied().unwrap_or(0),
             stage: Stage::Empty,
             you: None,
         }

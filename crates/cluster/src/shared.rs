@@ -84,6 +84,8 @@ pub(crate) struct Shared {
     pub(crate) history_budget: watch::Sender<u64>,
     /// The budget that is not in the view, because it would trim stored messages.
     pub(crate) unconfirmed_budget: Mutex<Option<Unconfirmed>>,
+    /// The `history.disk` of a node that has started empty, which a restore checks its shards against.
+    pub(crate) first_disk_budget: OnceLock<u64>,
     pub(crate) renewals: Renewals,
     pub(crate) duplicate_names: DuplicateNodeDetector,
     /// The renewal count that the data directory had at startup.
@@ -143,6 +145,7 @@ impl Shared {
             join_error: watch::Sender::new(None),
             ahead: Mutex::default(),
             no_cluster: watch::Sender::new(false),
+            first_disk_budget: OnceLock::new(),
             renewals: Renewals::default(),
             duplicate_names: DuplicateNodeDetector::default(),
             renewed: OnceLock::new(),

@@ -11,6 +11,7 @@ mod members;
 mod names;
 mod net;
 mod removed;
+mod restore;
 mod snapshots;
 mod world;
 
