@@ -178,7 +178,9 @@ pub use history::{History, ReadHistory};
 pub use item::{Delivery, Item, PatternItem, distance};
 pub use line::Via;
 pub use machine::{FixedToken, Machine, Tokens};
-pub use ops::{Begun, Made, OpsResponse, ask_ops, begin_cluster, init_cluster};
+pub use ops::{
+    Begun, Made, OpsResponse, Restoring, ask_ops, begin_cluster, init_cluster, restore_cluster,
+};
 pub use page::{Page, ReadPage};
 pub use pattern_progress::{BadPatternProgress, PatternProgress};
 pub use pattern_subscription::PatternSubscription;

@@ -17,7 +17,7 @@ pub(crate) const NO_TOKEN: &str = "the function that fetches the token has not r
 /// The cap on a requested delay. A client that is idle for hours would look dead.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 /// The code for a feature that the cluster is too old for. Only the library creates it.
-const UNSUPPORTED: &str = "unsupported";
+pub(crate) const UNSUPPORTED: &str = "unsupported";
 /// The text of gRPC's `UNIMPLEMENTED`, whose code does not arrive here.
 pub(crate) const UNIMPLEMENTED: &str = "Operation is not implemented";
 

@@ -1,5 +1,5 @@
-//! The ops port: `/healthz`, `/readyz`, `/metrics` and `/cluster/init`. Web pages can reach
-//! loopback too, so requests from browsers are refused, except those of the console.
+//! The ops port: `/healthz`, `/readyz`, `/metrics`, `/cluster/init` and `/cluster/restore`. Web
+//! pages can reach loopback too, so requests from browsers are refused, except those of the console.
 
 mod console_gate;
 mod gate;
@@ -9,12 +9,14 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::Json;
 use axum::Router;
+use axum::body::{Body, to_bytes};
 use axum::extract::{Query, Request, State};
 use axum::middleware;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use fanfare_cluster::{Cluster, InitError};
 use fanfare_edge::Operator;
+use fanfare_rpc::convert::stored::decode_restore_source;
 use fanfare_rpc::public::Remote;
 use http::{HeaderMap, StatusCode, header};
 use serde::Deserialize;
@@ -29,12 +31,19 @@ use crate::metrics::Exposition;
 use gate::guard;
 pub(crate) use gate::{Gate, host_is_local, is_local};
 
+/// The largest message between nodes, less room for what surrounds a view in one.
+const MAX_VIEW_BYTES: u64 = 31 << 20;
+/// The room for the nodes and the placement that a restore gives to a snapshot's view.
+const NEW_NODES_BYTES: u64 = 384 << 10;
+
 /// The state of the ops routes.
 pub(crate) struct Ops {
     pub(crate) health: Health,
     pub(crate) metrics: Exposition,
     /// `None` on an edge node.
     pub(crate) cluster: Option<Cluster>,
+    /// The size of a segment of the log, which has to take a restored view as one entry.
+    pub(crate) segment_bytes: u64,
     /// Cancelled when the node closes its listeners, which aborts a pending `init`.
     pub(crate) close: CancellationToken,
 }
@@ -45,6 +54,7 @@ pub(crate) fn router(ops: Arc<Ops>, extra: Router, gate: Gate) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
         .route("/cluster/init", post(init))
+        .route("/cluster/restore", post(restore))
         .with_state(ops)
         .merge(health_routes(health))
         .merge(extra)
@@ -99,8 +109,7 @@ async fn init(
     headers: HeaderMap,
 ) -> Response {
     let Some(cluster) = &ops.cluster else {
-        let why = "this is an edge node, which cannot create a cluster: give the address of a storage node";
-        return problem(StatusCode::BAD_REQUEST, "invalid_argument", why);
+        return refuse_on_edge_node();
     };
     if !(1..=1024).contains(&query.shards) {
         return problem(
@@ -115,18 +124,81 @@ async fn init(
     };
     match result {
         Ok(cluster) => {
-            let agent = headers.get(header::USER_AGENT);
-            let operator = Operator {
-                address: remote.map(|Extension(Remote(address))| address.to_string()),
-                agent: agent.and_then(|agent| Some(agent.to_str().ok()?.to_owned())),
-                ..Operator::default()
-            };
+            let operator = operator(remote.map(|Extension(remote)| remote), &headers);
             let touched = format!("{} shards", query.shards);
             operator.log_action("cluster created", &cluster, &touched, &Ok(()));
             Json(json!({ "cluster": cluster.to_string(), "shards": query.shards })).into_response()
         }
         Err(e) => refuse_init(e),
     }
+}
+
+/// Creates a held cluster from the view of a snapshot, or finds the one that is being restored.
+async fn restore(
+    State(ops): State<Arc<Ops>>,
+    remote: Option<Extension<Remote>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Response {
+    let Some(cluster) = &ops.cluster else {
+        return refuse_on_edge_node();
+    };
+    let limit = (ops.segment_bytes.min(MAX_VIEW_BYTES)).saturating_sub(NEW_NODES_BYTES);
+    let Ok(body) = to_bytes(body, limit as usize).await else {
+        let why = format!(
+            "the snapshot's metadata is incomplete, or has more than the {limit} bytes that this node \
+             takes: start the nodes with a larger `log.segment`"
+        );
+        return problem(StatusCode::PAYLOAD_TOO_LARGE, "payload_too_large", &why);
+    };
+    let source = match decode_restore_source(&body) {
+        Ok(source) => source,
+        Err(bad) => {
+            let why = format!("the snapshot's metadata cannot be read by this release: {bad}");
+            return problem(StatusCode::BAD_REQUEST, "invalid_argument", &why);
+        }
+    };
+    let result = tokio::select! { biased;
+        () = ops.close.cancelled() => Err(InitError::Stopped),
+        result = cluster.restore(source) => result,
+    };
+    match result {
+        Ok(restoring) => {
+            let (id, snapshot_ms) = (restoring.cluster.to_string(), restoring.snapshot_ms);
+            if restoring.is_new {
+                let operator = operator(remote.map(|Extension(remote)| remote), &headers);
+                let touched = format!("the metadata of the snapshot of {snapshot_ms} ms");
+                operator.log_action("cluster restored", &id, &touched, &Ok(()));
+            }
+            let made = restoring.is_new;
+            Json(json!({ "cluster": id, "snapshot_ms": snapshot_ms, "made": made })).into_response()
+        }
+        Err(error) => {
+            let code = if error.is_final() {
+                "invalid_argument"
+            } else {
+                "not_ready"
+            };
+            let why = format!("{:#}", anyhow::Error::from(error));
+            problem(StatusCode::CONFLICT, code, &why)
+        }
+    }
+}
+
+/// Returns the caller for the audit log. The ops token names nobody.
+fn operator(remote: Option<Remote>, headers: &HeaderMap) -> Operator {
+    let agent = headers.get(header::USER_AGENT);
+    Operator {
+        address: remote.map(|Remote(address)| address.to_string()),
+        agent: agent.and_then(|agent| Some(agent.to_str().ok()?.to_owned())),
+        ..Operator::default()
+    }
+}
+
+fn refuse_on_edge_node() -> Response {
+    let why =
+        "this is an edge node, which cannot create a cluster: give the address of a storage node";
+    problem(StatusCode::BAD_REQUEST, "invalid_argument", why)
 }
 
 fn refuse_init(error: InitError) -> Response {

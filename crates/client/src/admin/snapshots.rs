@@ -1,9 +1,9 @@
-//! The calls with which `fanfare snapshot create` copies a cluster. They are not covered by the
+//! The calls with which `fanfare snapshot` copies and restores a cluster. They are not covered by the
 //! compatibility promise.
 
 use fanfare_rpc::snapshots::{
-    Chunk, FinishedSnapshot, PinRequest, PinStatus, ReadRequest, ReleaseRequest, ShardSources,
-    SnapshotStart, StoredView,
+    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, PinRequest, PinStatus, ReadRequest,
+    ReleaseRequest, ShardSources, SnapshotStart, StoredView,
 };
 use fanfare_types::id::ShardId;
 
@@ -45,5 +45,10 @@ impl Admin {
     pub async fn finish_snapshot(&self, snapshot: &FinishedSnapshot) -> Result<(), AdminError> {
         self.call_with_retries(async |client| client.finish_snapshot(snapshot.clone()).await)
             .await
+    }
+
+    pub async fn load_shard(&self, request: &LoadRequest) -> Result<LoadStatus, AdminError> {
+        let call = self.call_with_retries(async |client| client.load_shard(request.clone()).await);
+        call.await.map_err(explain_older_node)
     }
 }

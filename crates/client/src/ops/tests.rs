@@ -47,3 +47,14 @@ async fn a_failed_cluster_creation_reports_its_cause() {
     let failed = init_cluster(&machine(), &address, 4).await;
     assert!(matches!(failed, Err(AdminError::Unreachable(_))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_release_that_cannot_restore_is_refused_for_good() {
+    let old = FakeEdge::start(|_| respond(404, ""));
+    let refused = restore_cluster(&machine(), &ops(&old), Bytes::new()).await;
+    let Err(AdminError::Refused(error)) = refused else {
+        panic!("{refused:?}")
+    };
+    assert_eq!(error.advice(), fanfare_types::code::Advice::GiveUp);
+    assert!(error.problem.detail.contains("too old"), "{error}");
+}

@@ -18,7 +18,7 @@ const SPARE_ROWS: u32 = 8;
 /// A leader may read files for each row, and names are spread evenly. So each shard is first asked
 /// for a share of the page, and again only if more of its topics may belong to the page.
 pub(super) async fn list(topics: &Topics, request: ListTopics) -> Result<Vec<TopicRow>, Refusal> {
-    let shards = topics.state.directory.shards();
+    let shards = listed_shards(topics);
     let count = u32::try_from(shards.len()).unwrap_or(u32::MAX);
     let even = request.limit.checked_div(count).ok_or_else(no_shards)?;
     let share = (even.saturating_mul(2).saturating_add(SPARE_ROWS)).min(request.limit);
@@ -51,6 +51,14 @@ pub(super) async fn list(topics: &Topics, request: ListTopics) -> Result<Vec<Top
     let mut pages = try_join_all(rest).await?;
     pages.push(rows);
     Ok(merge(pages, limit))
+}
+
+/// Returns the shards to ask. A cluster that was restored for an export has only some of them.
+fn listed_shards(topics: &Topics) -> Vec<ShardId> {
+    let mut shards = topics.state.directory.shards();
+    let view = topics.state.deps.view.borrow();
+    shards.retain(|shard| !(view.is_scratch() && view.is_unloaded(*shard)));
+    shards
 }
 
 fn merge(pages: Vec<Vec<TopicRow>>, limit: usize) -> Vec<TopicRow> {

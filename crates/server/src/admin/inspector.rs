@@ -240,6 +240,7 @@ impl Inspected for Inspector {
                 NodeRequest::Pin(request) => self.role.pin(request).await,
                 NodeRequest::ReadPin(request) => self.role.read_pin(request).await,
                 NodeRequest::ReleasePin(request) => self.role.release_pin(request),
+                NodeRequest::Load(request) => self.role.load(request).await,
                 NodeRequest::Report => NodeResponse::Report(NodeReport {
                     counts: self.counts(),
                     not_ready: self.health.explain().err(),

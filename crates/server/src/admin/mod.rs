@@ -9,6 +9,7 @@ mod hold;
 mod hooks;
 mod inspector;
 mod keys;
+mod loads;
 mod metadata;
 mod outbox;
 mod pins;

@@ -12,13 +12,13 @@ use fanfare_rpc::convert::stored::encode_view;
 use fanfare_rpc::inspect::{NodeRequest, NodeResponse, ShardCommit};
 use fanfare_rpc::public::{Caller, Reply};
 use fanfare_rpc::snapshots::{
-    Chunk, FinishedSnapshot, PinRequest, PinStatus, ReadRequest, ReleaseRequest, ShardSources,
-    SnapshotAdmin, SnapshotStart, Source, StoredView,
+    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, PinRequest, PinStatus, ReadRequest,
+    ReleaseRequest, ShardSources, SnapshotAdmin, SnapshotStart, Source, StoredView,
 };
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
 use super::changes::{record, require_level};
-use super::{Admin, checked_wall_ms};
+use super::{Admin, checked_wall_ms, loads};
 
 /// The timeout for another node. The command waits twice as long, so it learns which node is silent.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -189,6 +189,12 @@ impl SnapshotAdmin for Admin {
             let touched = format!("{shards} shards and the metadata");
             operator.log_action("snapshot created", &snapshot.id, &touched, &recorded);
             recorded.map(drop)
+        })
+    }
+
+    fn load_shard(&self, caller: Caller, request: LoadRequest) -> Reply<LoadStatus> {
+        self.as_operator_to_completion(&caller, |admin, operator| {
+            loads::pass_on(admin, operator, request)
         })
     }
 }

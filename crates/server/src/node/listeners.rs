@@ -83,6 +83,7 @@ pub(crate) fn serve_ops(
         health: base.health.clone(),
         metrics: Exposition::new(Arc::clone(&base.metrics)),
         cluster,
+        segment_bytes: config.log.segment,
         close: base.close.clone(),
     };
     let gate = ops::Gate::new(&config.ops);

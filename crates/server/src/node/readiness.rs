@@ -80,7 +80,7 @@ fn facts(shared: &Shared, handle: &ClusterHandle) -> ReadinessInput {
         writing: log.waits_for(),
         shards: count(shards.len()),
         reach: Reach {
-            led: count(led.count()),
+            led: count(led.count() + view.unloaded_shards().count()),
             informed: handle.has_leader_contact(),
         },
         others: reachable
