@@ -9,7 +9,7 @@ use fanfare_rpc::convert::stored::decode_block;
 use fanfare_rpc::convert::stored::tables::{ListedTable, Tables, decode_tables};
 
 use crate::layout;
-use crate::manifest::{Hex, StoredFile};
+use crate::manifest::{Hex, ShardCopy, StoredFile};
 
 /// The check of one checkpoint. Its errors say what is wrong with the file.
 #[derive(Default)]
@@ -30,6 +30,8 @@ pub(crate) struct Contents {
 /// A table that a checkpoint lists.
 pub(crate) struct Table {
     pub(crate) id: u64,
+    /// The other tables have rows.
+    pub(crate) has_messages: bool,
     /// Its hash was computed while the table was written, so it covers every block.
     pub(crate) file: StoredFile,
 }
@@ -69,17 +71,28 @@ impl CheckpointCheck {
         if listed.through != Some(entry) || listed.complete_from > Some(entry) {
             return Err("its tables are not those of its last entry".to_owned());
         }
-        let all = listed.rows.iter().chain(&listed.messages);
-        let tables = all.map(|listed| table(shard, listed));
+        let rows = listed.rows.iter().map(|one| table(shard, one, false));
+        let tables = rows.chain(listed.messages.iter().map(|one| table(shard, one, true)));
         Ok(Contents {
             entry,
             digest,
             tables: tables.collect::<Result<_, _>>()?,
         })
     }
+
+    /// Like [`Self::finish`], for the checkpoint that a manifest describes as `copy`.
+    pub(crate) fn finish_as(self, copy: &ShardCopy) -> Result<Contents, String> {
+        let contents = self.finish(copy.shard)?;
+        let tables = contents.tables.iter().map(|table| &table.file);
+        if (contents.entry, contents.digest) != (copy.entry, copy.digest) || tables.ne(&copy.tables)
+        {
+            return Err("it is not the one that the manifest describes".to_owned());
+        }
+        Ok(contents)
+    }
 }
 
-fn table(shard: u32, listed: &ListedTable) -> Result<Table, String> {
+fn table(shard: u32, listed: &ListedTable, has_messages: bool) -> Result<Table, String> {
     let hash = u128::from_be_bytes(<[u8; 16]>::try_from(&listed.hash[..]).map_err(text)?);
     let file = StoredFile {
         path: layout::table(shard, listed.id, hash),
@@ -88,6 +101,7 @@ fn table(shard: u32, listed: &ListedTable) -> Result<Table, String> {
     };
     Ok(Table {
         id: listed.id,
+        has_messages,
         file,
     })
 }

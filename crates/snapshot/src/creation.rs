@@ -2,7 +2,6 @@
 //!
 //! The view comes after the shards, so that no shard has newer rules or hooks than it.
 
-mod calls;
 mod shard;
 mod sources;
 
@@ -15,6 +14,7 @@ use fanfare_rpc::convert::stored::decode_view;
 use fanfare_rpc::snapshots::{FinishedSnapshot, SnapshotStart};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 
+use crate::calls::{Calls, LEADER_TIMEOUT};
 use crate::error::Error;
 use crate::id::SnapshotId;
 use crate::layout;
@@ -22,7 +22,6 @@ use crate::lock::{Holder, Lock};
 use crate::manifest::{Hex, Manifest, ShardCopy, StoredFile};
 use crate::observer::{Done, Observer};
 use crate::repository::Repository;
-use calls::{Calls, LEADER_TIMEOUT};
 
 /// The number of shards that are copied at once.
 const CONCURRENT_SHARDS: usize = 2;
@@ -61,6 +60,7 @@ pub async fn create(
         calls: Calls {
             clock: &*repository.clock,
             observer,
+            node_timeout: LEADER_TIMEOUT,
         },
         observer,
         uploads,

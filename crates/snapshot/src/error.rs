@@ -1,8 +1,9 @@
 //! The ways in which work on a repository can fail. Paths are relative to the repository.
 
-use std::io;
+use std::{fmt, io};
 
 use fanfare_client::AdminError;
+use fanfare_core::id::ShardId;
 
 use crate::id::SnapshotId;
 use crate::manifest::Hex;
@@ -52,6 +53,61 @@ pub enum Error {
          shows the state of the cluster. The next run reuses the tables that were uploaded"
     )]
     Unavailable { part: String, why: String },
+    #[error(
+        "the snapshot has feature level {0}, which this release cannot read: use a newer one for the \
+         command and for the nodes"
+    )]
+    NewerLevel(u32),
+    /// The ops port has not created the cluster of a restore, or found it.
+    #[error(transparent)]
+    Ops(AdminError),
+    #[error(
+        "the cluster is being restored from the snapshot whose ID begins with {0:013}. Use a copy of \
+         the repository that has it, or name an older one with --id. For a newer one, start the \
+         nodes again with empty data directories"
+    )]
+    OtherSnapshot(u64),
+    /// A node has not taken a shard, or the shard has no leader in time.
+    #[error(
+        "shard {shard} is not restored: {why}\nThe cluster stays held. Run the command again once \
+         that is corrected"
+    )]
+    NotRestored { shard: ShardId, why: String },
+    /// All shards without a damaged file are restored.
+    #[error("{}", describe_damage(.0))]
+    Damaged(Vec<DamagedFile>),
+}
+
+/// A file of a shard that a restore has found damaged or missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DamagedFile {
+    pub shard: ShardId,
+    pub path: String,
+    pub why: String,
+    /// Only such a file can be loaded although it is damaged.
+    pub has_messages: bool,
+}
+
+impl fmt::Display for DamagedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "shard {}: {}: {}", self.shard, self.path, self.why)
+    }
+}
+
+fn describe_damage(files: &[DamagedFile]) -> String {
+    let mut text = "these shards are not restored, because each has a bad file:\n".to_owned();
+    text.extend(files.iter().map(|file| format!("  {file}\n")));
+    text.push_str(
+        "The cluster stays held. Run the command again with another copy of the repository, or with \
+         the --id of an older snapshot, from which it then takes these shards",
+    );
+    if files.iter().any(|file| file.has_messages) {
+        text.push_str(
+            ". --accept-data-loss loads damaged tables of messages anyway, and loses only what \
+             cannot be read",
+        );
+    }
+    text
 }
 
 impl Error {

@@ -1,9 +1,10 @@
-//! Snapshots of a whole cluster: the [`Repository`] that keeps them, and [`create`], [`verify`] and
-//! [`prune`]. docs/snapshots.md describes its layout.
+//! Snapshots of a whole cluster: the [`Repository`] that keeps them, and [`create`], [`verify`],
+//! [`prune`] and [`restore`]. docs/snapshots.md describes its layout.
 //!
 //! Only a command runs this, never a node. The clock and the [`Store`] are arguments, so it also
 //! runs on simulated time. It holds one manifest and a few chunks, however large the files are.
 
+mod calls;
 mod checkpoint;
 mod creation;
 mod directory;
@@ -15,6 +16,7 @@ mod manifest;
 mod observer;
 mod pruning;
 mod repository;
+mod restoration;
 mod retention;
 mod store;
 #[cfg(test)]
@@ -23,12 +25,13 @@ mod verification;
 
 pub use creation::{Created, Uploads, create};
 pub use directory::Directory;
-pub use error::Error;
+pub use error::{DamagedFile, Error};
 pub use id::{BadSnapshotId, SnapshotId};
 pub use manifest::{Hex, Manifest, ShardCopy, StoredFile};
 pub use observer::{Done, Observer};
 pub use pruning::{Pruned, prune};
 pub use repository::{FileReader, Repository};
+pub use restoration::{Destination, RestoreOptions, Restored, restore};
 pub use retention::Keep;
 pub use store::{Entry, Store, Upload};
 pub use verification::{BadFile, Verified, verify};

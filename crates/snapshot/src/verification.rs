@@ -192,14 +192,6 @@ impl Reader<'_> {
             check.push(&chunk).map_err(bad)?;
             self.advance(0, chunk.len() as u64);
         }
-        let contents = check.finish(copy.shard).map_err(bad)?;
-        let tables = contents.tables.iter().map(|table| &table.file);
-        if (contents.entry, contents.digest) != (copy.entry, copy.digest) || tables.ne(&copy.tables)
-        {
-            return Err(bad(
-                "it is not the one that the manifest describes".to_owned()
-            ));
-        }
-        Ok(())
+        check.finish_as(copy).map(drop).map_err(bad)
     }
 }

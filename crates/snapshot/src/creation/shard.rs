@@ -12,9 +12,9 @@ use fanfare_rpc::snapshots::{PinId, PinRequest, ReadRequest, ReleaseRequest, Sou
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::calls::{CallFailure, LEADER_TIMEOUT, REPLICA_TIMEOUT};
 use super::sources::Attempts;
 use super::{Creation, Uploads};
+use crate::calls::{CallFailure, LEADER_TIMEOUT, REPLICA_TIMEOUT};
 use crate::checkpoint::{CheckpointCheck, Contents, Table};
 use crate::error::Error;
 use crate::layout;

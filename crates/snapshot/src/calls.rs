@@ -8,18 +8,18 @@ use fanfare_host::Clock;
 use crate::error::Error;
 use crate::observer::Observer;
 
-/// How long a shard or the metadata may be without a leader, and the command without any node.
-pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a shard or the metadata may be without a leader.
+pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a replica may be unreachable before another one is used.
-pub(super) const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// A shorter wait, such as that for an election, is not worth a note.
 const NOTE_AFTER: Duration = Duration::from_secs(3);
 
 /// The reason why a call is no longer repeated.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CallFailure {
-    /// The caller's credentials or the state of the cluster rule out any snapshot.
+pub(crate) enum CallFailure {
+    /// The caller's credentials or the state of the cluster rule out the whole operation.
     #[error(transparent)]
     Refused(AdminError),
     /// None of the command's addresses responds.
@@ -35,7 +35,7 @@ pub(super) enum CallFailure {
 
 impl CallFailure {
     /// Returns the error of a snapshot that cannot do without this call about `part`.
-    pub(super) fn into_error(self, part: &str) -> Error {
+    pub(crate) fn into_error(self, part: &str) -> Error {
         match self {
             Self::Refused(error) => Error::Cluster(error),
             Self::NoNode(why) | Self::TimedOut(why) | Self::PinFailed(why) => Error::Unavailable {
@@ -63,14 +63,16 @@ impl CallFailure {
     }
 }
 
-pub(super) struct Calls<'a> {
-    pub(super) clock: &'a dyn Clock,
-    pub(super) observer: &'a dyn Observer,
+pub(crate) struct Calls<'a> {
+    pub(crate) clock: &'a dyn Clock,
+    pub(crate) observer: &'a dyn Observer,
+    /// How long the command may be without any node.
+    pub(crate) node_timeout: Duration,
 }
 
 impl Calls<'_> {
     /// Repeats a call about `part` until it succeeds, or has failed for `timeout`.
-    pub(super) async fn repeat<T, F>(
+    pub(crate) async fn repeat<T, F>(
         &self,
         part: &str,
         timeout: Duration,
@@ -88,7 +90,7 @@ impl Calls<'_> {
             let timeout = match failure {
                 CallFailure::Refused(_) | CallFailure::PinFailed(_) => return Err(failure),
                 // That is no fault of the replica, and another one would mean uploading all again.
-                CallFailure::NoNode(_) => LEADER_TIMEOUT,
+                CallFailure::NoNode(_) => self.node_timeout,
                 CallFailure::TimedOut(_) => timeout,
             };
             let now = self.clock.now();

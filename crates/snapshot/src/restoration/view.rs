@@ -1,0 +1,144 @@
+//! Chooses the snapshot of a restore, and gives its view to the nodes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use fanfare_client::{AdminError, Advice, Restoring, restore_cluster};
+use fanfare_core::id::{ClusterId, ShardId};
+use fanfare_core::restore::Source;
+use fanfare_rpc::convert::stored::encode_restore_source;
+
+use super::{DEFAULT_WAIT, Destination, POLL_INTERVAL, RestoreOptions};
+use crate::error::Error;
+use crate::id::SnapshotId;
+use crate::manifest::{Manifest, ShardCopy};
+use crate::observer::Observer;
+use crate::repository::Repository;
+
+/// A held cluster, and the snapshot that its missing shards come from.
+pub(super) struct Begun {
+    pub(super) cluster: ClusterId,
+    pub(super) view_ms: u64,
+    pub(super) manifest: Manifest,
+    /// The shard of the requested topic.
+    pub(super) only: Option<ShardId>,
+}
+
+/// Creates the cluster, or finds the one that is being restored.
+pub(super) async fn begin(
+    repository: &Repository,
+    destination: Destination<'_>,
+    options: &RestoreOptions,
+    observer: &dyn Observer,
+) -> Result<Begun, Error> {
+    let offer = |manifest: Manifest| offer(repository, manifest, destination, options, observer);
+    let Some(id) = options.id else {
+        let manifest = newest(repository, |_| true).await?;
+        let begun = offer(manifest.ok_or(Error::NoSnapshot)?).await?;
+        let view_ms = begun.view_ms;
+        if begun.manifest.started_ms == view_ms {
+            return Ok(begun);
+        }
+        // Shards come from another snapshot than the view only if the operator names it.
+        let own = newest(repository, |id| id.started_ms() == view_ms).await?;
+        let own = own.ok_or(Error::OtherSnapshot(view_ms))?;
+        observer.note(&format!("continuing the restore of snapshot {}", own.id));
+        return offer(own).await;
+    };
+    let manifest = repository.manifest(id).await?;
+    let begun = offer(manifest.ok_or(Error::UnknownSnapshot(id))?).await?;
+    if begun.manifest.started_ms > begun.view_ms {
+        return Err(Error::OtherSnapshot(begun.view_ms));
+    }
+    Ok(begun)
+}
+
+/// Returns the newest of some snapshots. A damaged manifest is an error, so that an older snapshot is
+/// never restored unnoticed.
+async fn newest(
+    repository: &Repository,
+    is_wanted: impl Fn(&SnapshotId) -> bool,
+) -> Result<Option<Manifest>, Error> {
+    for id in repository.ids().await?.into_iter().rev().filter(is_wanted) {
+        if let Some(manifest) = repository.manifest(id).await? {
+            return Ok(Some(manifest));
+        }
+    }
+    Ok(None)
+}
+
+fn table_bytes(copy: &ShardCopy) -> u64 {
+    copy.tables.iter().map(|table| table.length).sum()
+}
+
+/// Describes a snapshot to the nodes, which check it before they change anything.
+async fn offer(
+    repository: &Repository,
+    manifest: Manifest,
+    destination: Destination<'_>,
+    options: &RestoreOptions,
+    observer: &dyn Observer,
+) -> Result<Begun, Error> {
+    // This release would drop the parts of the view that it does not know.
+    if manifest.level > fanfare_core::level::KNOWN {
+        return Err(Error::NewerLevel(manifest.level));
+    }
+    let view = repository.view(&manifest).await?;
+    let only = options.topic.as_ref().and_then(|name| view.shard_of(name));
+    let source = encode_restore_source(&Source {
+        view,
+        snapshot_ms: manifest.started_ms,
+        shard_bytes: manifest.shards.iter().map(table_bytes).collect(),
+        only,
+    });
+    let restoring = send(destination, source, options.wait, observer).await;
+    let restoring = restoring.map_err(Error::Ops)?;
+    if restoring.is_new {
+        observer.note(&format!(
+            "created the cluster {} from snapshot {}. If this command ends early, run it again: it \
+             continues with the missing shards",
+            restoring.cluster, manifest.id
+        ));
+    }
+    Ok(Begun {
+        cluster: restoring.cluster,
+        view_ms: restoring.snapshot_ms,
+        manifest,
+        only,
+    })
+}
+
+/// Repeats the request for as long as nodes may be awaited.
+async fn send(
+    destination: Destination<'_>,
+    source: Bytes,
+    wait: Option<Duration>,
+    observer: &dyn Observer,
+) -> Result<Restoring, AdminError> {
+    let (machine, ops) = (destination.ops_machine, destination.ops);
+    let (began, mut noted) = (machine.clock.now(), String::new());
+    loop {
+        let error = match restore_cluster(machine, ops, source.clone()).await {
+            Ok(restoring) => return Ok(restoring),
+            Err(error) => error,
+        };
+        let limit = match &error {
+            AdminError::Refused(refusal) => {
+                if matches!(refusal.advice(), Advice::GiveUp | Advice::Reauthenticate) {
+                    return Err(error);
+                }
+                wait.unwrap_or(DEFAULT_WAIT)
+            }
+            AdminError::Unreachable(_) | AdminError::NoAnswer(_) => wait.unwrap_or_default(),
+        };
+        if machine.clock.now().saturating_sub(began) >= limit {
+            return Err(error);
+        }
+        let text = format!("waiting up to {limit:?}: {error}");
+        if text != noted {
+            observer.note(&text);
+            noted = text;
+        }
+        machine.clock.sleep(POLL_INTERVAL).await;
+    }
+}
