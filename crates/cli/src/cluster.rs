@@ -110,7 +110,8 @@ fn print_existing(cluster: &str, json: bool) -> Result<(), Failure> {
     }
 }
 
-fn init_failure(error: AdminError, ops: &str) -> Failure {
+/// Converts the error of a request that creates a cluster.
+pub fn init_failure(error: AdminError, ops: &str) -> Failure {
     match error {
         AdminError::Refused(error) => {
             health::refusal(&error.problem.detail).unwrap_or_else(|| connection::refused(&error))

@@ -5,6 +5,7 @@ mod create;
 mod list;
 mod prune;
 mod repository;
+mod restore;
 mod s3;
 mod verify;
 
@@ -17,6 +18,7 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
         SnapshotCommand::List(args) => list::run(args),
         SnapshotCommand::Verify(args) => verify::run(args),
         SnapshotCommand::Prune(args) => prune::run(args),
+        SnapshotCommand::Restore(args) => restore::run(args),
         SnapshotCommand::Adopt(args) => adopt::run(args),
     }
 }

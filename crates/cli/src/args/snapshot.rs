@@ -7,13 +7,14 @@ use clap::{ArgGroup, Args as Group, Subcommand};
 
 use super::{AdoptArgs, CommonArgs, duration};
 
-/// Back up the whole cluster to a directory or to S3.
+/// Back up the whole cluster to a directory or to S3, and restore it.
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
     Create(SnapshotCreate),
     List(SnapshotList),
     Verify(SnapshotVerify),
     Prune(SnapshotPrune),
+    Restore(SnapshotRestore),
     Adopt(AdoptArgs),
 }
 
@@ -111,4 +112,42 @@ pub struct SnapshotPrune {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
+}
+
+/// Create a cluster from a snapshot, in place of `fanfare cluster init`.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  fanfare snapshot restore /backups/fanfare --ops http://n1:9100 --grpc http://n1:9090 --wait 5m
+  fanfare snapshot restore s3://backups/fanfare --id 1794625200123-5e1f09ac
+  fanfare snapshot restore /backups/fanfare --topic orders    # onto a scratch node
+
+Start any number of nodes with empty data directories first. The cluster is created through --ops, \
+which may need FANFARE_OPS_TOKEN. Its shards are sent through --grpc, which needs the grant `admin`: \
+a token, or an API key that the snapshot has.
+
+The cluster then serves only administrators until `fanfare cluster resume`. Until then you can run \
+this command again, and it loads the shards that are missing.")]
+pub struct SnapshotRestore {
+    #[command(flatten)]
+    pub repository: RepositoryArgs,
+    /// The snapshot. Default: the newest, or that of an unfinished restore.
+    #[arg(long)]
+    pub id: Option<fanfare_snapshot::SnapshotId>,
+    /// Load only the shard of this topic, for `fanfare backup`. The cluster can never be resumed.
+    #[arg(long, value_name = "NAME")]
+    pub topic: Option<String>,
+    /// Load tables of messages even if they are damaged or missing. `fanfare cluster repair` then
+    /// gives up the messages that cannot be read.
+    #[arg(long)]
+    pub accept_data_loss: bool,
+    /// Admin address of any storage node.
+    #[arg(long, value_name = "URL", env = "FANFARE_OPS", default_value = super::DEFAULT_OPS_URL.as_str())]
+    pub ops: String,
+    /// How long to wait for nodes that are down or starting, such as 5m. It does not limit the
+    /// transfer. Default: 30s, but the node in --ops must be running.
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    pub wait: Option<Duration>,
+    #[command(flatten)]
+    pub common: CommonArgs,
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use fanfare_client::{Admin, Code, HoldOverview, Machine};
+use fanfare_core::view::Refusal;
 use serde_json::json;
 
 use crate::args::Resume;
@@ -55,6 +56,12 @@ async fn complete_hold(machine: &Machine, admin: &Admin) -> Result<Option<HoldOv
     let end = machine.clock.now() + MISSING_TIMEOUT;
     loop {
         let hold = admin.survey().await?.hold;
+        if hold.as_ref().is_some_and(|hold| hold.is_scratch) {
+            return Err(Failure::Refused {
+                code: Code::InvalidArgument.as_str().to_owned(),
+                detail: Refusal::Scratch.to_string(),
+            });
+        }
         let Some(shards) = hold.as_ref().and_then(missing) else {
             return Ok(hold);
         };
@@ -73,6 +80,9 @@ async fn complete_hold(machine: &Machine, admin: &Admin) -> Result<Option<HoldOv
 
 /// Returns the lines about a hold in the cluster's status.
 pub(super) fn hold_text(hold: &HoldOverview) -> String {
+    if hold.is_scratch {
+        return format!("the cluster is {}: {}\n", origin(hold), Refusal::Scratch);
+    }
     let mut text = format!(
         "the cluster is {}: it serves only administrators, and calls no hook, push service or \
          outbox, until `fanfare cluster resume`\n",

@@ -1,0 +1,138 @@
+//! `fanfare snapshot restore`.
+
+use std::slice;
+
+use fanfare_client::{Admin, Code, TopicName};
+use fanfare_snapshot::{DamagedFile, Destination, Done, Error, RestoreOptions, Restored};
+use serde_json::{Value, json};
+
+use super::list::{snapshot_json, time};
+use super::repository::{IfMissing, Opened};
+use crate::args::SnapshotRestore;
+use crate::ask::count;
+use crate::cluster::init_failure;
+use crate::environment::or_node_secret;
+use crate::failure::{Failure, or_usage_error};
+use crate::port::Port;
+use crate::table::{self, bytes};
+use crate::{connection, health, output};
+
+pub fn run(args: &SnapshotRestore) -> Result<(), Failure> {
+    let topic = args.topic.as_deref().map(str::parse::<TopicName>);
+    let options = RestoreOptions {
+        id: args.id,
+        topic: or_usage_error("--topic", topic.transpose())?,
+        accept_data_loss: args.accept_data_loss,
+        wait: args.wait,
+    };
+    let nodes = &args.common.connection;
+    let (ops, endpoints) = (health::address(&args.ops)?, connection::endpoints(nodes)?);
+    let opened = Opened::open(&args.repository, IfMissing::Fail, describe)?;
+    connection::run(&nodes.token.trust, async |machine| {
+        let (of_ops, of_grpc) = tokio::join!(
+            Port::Admin.wrong_port(&machine, slice::from_ref(&ops)),
+            Port::Grpc.wrong_port(&machine, &endpoints.grpc)
+        );
+        if let Some(wrong_port) = of_ops.or(of_grpc) {
+            return Err(wrong_port);
+        }
+        let ops_machine = health::with_ops_token(machine);
+        let machine = or_node_secret(connection::machine(&nodes.token)?, &endpoints);
+        let destination = Destination {
+            ops: &ops,
+            ops_machine: &ops_machine,
+            admin: &Admin::new(machine, &endpoints),
+        };
+        let restoring =
+            fanfare_snapshot::restore(&opened.repository, destination, &options, &opened);
+        let restored = Box::pin(restoring).await;
+        print(
+            &restored.map_err(|error| failure(error, args, &opened))?,
+            args,
+        )
+    })
+}
+
+fn describe(done: Done) -> String {
+    let (shards, sent) = (count(done.total, "shard"), bytes(done.bytes));
+    format!("{} of {shards} loaded, {sent} sent", done.count)
+}
+
+fn failure(error: Error, args: &SnapshotRestore, opened: &Opened) -> Failure {
+    let nodes = &args.common.connection;
+    if let Error::Ops(error) = error {
+        init_failure(error, &args.ops)
+    } else if let Error::Cluster(error) = error {
+        let failure = connection::with_addresses(nodes)(error.into());
+        connection::with_token_hint(&nodes.token, failure)
+    } else if let Error::OtherSnapshot(_) = error {
+        Failure::Refused {
+            code: Code::InvalidArgument.as_str().to_owned(),
+            detail: error.to_string(),
+        }
+    } else if let Error::NotRestored { .. } = error {
+        Failure::Unsuccessful(error.to_string())
+    } else {
+        opened.failure(error)
+    }
+}
+
+fn file_json(file: &DamagedFile) -> Value {
+    json!({ "shard": file.shard.0, "file": file.path, "problem": file.why })
+}
+
+fn print(restored: &Restored, args: &SnapshotRestore) -> Result<(), Failure> {
+    let (manifest, loaded) = (&restored.manifest, restored.loaded.len() as u64);
+    let mut json = snapshot_json(manifest);
+    json["cluster"] = restored.cluster.to_string().into();
+    json["loaded_shards"] = restored.loaded.iter().map(|shard| shard.0).collect();
+    json["sent_bytes"] = restored.sent_bytes.into();
+    json["bad_files"] = restored.damaged.iter().map(file_json).collect();
+    let text = format!(
+        "loaded {loaded} of {} from snapshot {} of {} into cluster {}, {} sent",
+        count(manifest.shards.len() as u64, "shard"),
+        manifest.id,
+        time(manifest.id),
+        restored.cluster,
+        bytes(restored.sent_bytes)
+    );
+    output::result(args.common.json, json, text)?;
+    for note in notes(restored, args.topic.as_deref()) {
+        output::note(&note);
+    }
+    Ok(())
+}
+
+/// Returns what the operator must know, and do next.
+fn notes(restored: &Restored, topic: Option<&str>) -> Vec<String> {
+    let mut notes = Vec::new();
+    if restored.manifest.started_ms < restored.view_ms {
+        notes.push(format!(
+            "the metadata and the shards that were loaded before are from the snapshot of {}. Repeat \
+             erasures and deletions from {} on. To take everything from the older snapshot, start the \
+             nodes again with empty data directories",
+            table::time(restored.view_ms),
+            time(restored.manifest.id)
+        ));
+    }
+    let damaged = restored.damaged.iter();
+    notes.extend(damaged.map(|file| format!("loaded although it is damaged: {file}")));
+    if !restored.damaged.is_empty() {
+        notes.push(
+            "the damaged shards get no other replicas until `fanfare cluster repair all \
+             --accept-data-loss` has given up the messages that cannot be read"
+                .to_owned(),
+        );
+    }
+    notes.push(match topic {
+        Some(topic) => format!(
+            "export the topic with `fanfare backup {topic} >FILE`, and import that into the running \
+             cluster with `fanfare restore FILE`"
+        ),
+        None => "the cluster is held, and serves only administrators. `fanfare cluster status --wait \
+                 1h` returns once the shards have all their replicas, and `fanfare cluster resume` \
+                 lets clients in"
+            .to_owned(),
+    });
+    notes
+}
