@@ -412,6 +412,15 @@ impl Cluster {
         Ok(())
     }
 
+    /// Kills all nodes and deletes their data. The first `count` then start again as each other's
+    /// seeds, and wait for a restore.
+    pub async fn start_empty(&self, count: usize) -> Result<()> {
+        let Nodes::Simulated(nodes) = &self.inner else {
+            bail!("only nodes on simulated time can be emptied");
+        };
+        nodes.start_empty(count).await
+    }
+
     /// Applies an action to a node.
     pub async fn act(&self, at: usize, act: Act) -> Result<()> {
         self.inner.act(at, act, &self.plan).await

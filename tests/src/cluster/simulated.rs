@@ -2,6 +2,7 @@
 //!
 //! Their files are real, so that a test can read and damage them, but are never synced.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -56,6 +57,8 @@ pub(super) struct Nodes {
     /// The configuration of each node at its next start.
     pub(super) configs: Vec<Mutex<Config>>,
     running: Vec<Mutex<Option<Running>>>,
+    /// Set once the nodes have been emptied. The first then no longer creates a cluster by itself.
+    is_emptied: AtomicBool,
 }
 
 struct Running {
@@ -98,6 +101,7 @@ impl Nodes {
             configs: configs.collect(),
             setup,
             running: plan.nodes.iter().map(|_| Mutex::default()).collect(),
+            is_emptied: AtomicBool::new(false),
         };
         for own in &plan.nodes {
             for address in [own.edge, own.grpc, own.ops] {
@@ -137,9 +141,34 @@ impl Nodes {
         Ok(())
     }
 
+    pub(super) async fn start_empty(&self, count: usize) -> Result<()> {
+        self.is_emptied.store(true, Ordering::Relaxed);
+        let seeds = self.plan.nodes[..count].iter();
+        let seeds: Vec<String> = seeds.map(|own| own.peer.to_string()).collect();
+        for at in 0..self.running.len() {
+            let is_running = self.running[at].lock().is_some();
+            if is_running {
+                self.act(at, Act::Kill).await?;
+            }
+            let mut config = self.configs[at].lock();
+            config.seeds.clone_from(&seeds);
+            if config.data.exists() {
+                std::fs::remove_dir_all(&config.data)?;
+            }
+        }
+        for at in 0..count {
+            let running = self.power_on(at).await?;
+            *self.running[at].lock() = Some(running);
+        }
+        Ok(())
+    }
+
     async fn power_on(&self, at: usize) -> Result<Running> {
         let mut plan = self.setup.node(&self.plan, at);
         plan.config = self.configs[at].lock().clone();
+        if self.is_emptied.load(Ordering::Relaxed) {
+            plan.mode.init = None;
+        }
         let power = Power {
             machine: self.world.network.machine(),
             disk: VolatileDisk::new(Arc::new(InlineDisk::new(RealDisk, LATENCY))),

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::files;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::{contains, nowhere, piped, status_with, succeeds};
 
@@ -71,5 +71,62 @@ fn snapshots_are_created_listed_verified_and_pruned() -> Result<()> {
         let failed = piped(&nowhere, &verify).await?.exits(1)?;
         let id = second["id"].as_str().context("no ID")?;
         contains(&failed.text(), &[name, "it is missing", id, "--full"])
+    })
+}
+
+#[test]
+fn one_topic_is_exported_from_a_scratch_node_and_a_whole_cluster_is_resumed() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let (node, nowhere, dir) = (cluster.node(0), nowhere()?, tempfile::tempdir()?);
+        let repository = dir.path().to_str().context("not text")?;
+        let (ops, no_ops) = (
+            format!("http://{}", cluster.ops(0)),
+            format!("http://{}", nowhere.edge),
+        );
+        let restore = ["snapshot", "restore", repository, "--ops", &*ops];
+        let with = |flags: &[&'static str]| [&restore[..], flags].concat();
+        let resume = ["cluster", "resume", "--yes"];
+        contains(
+            &piped(node, &restore).await?.exits(1)?.stderr,
+            &["no snapshot"],
+        )?;
+        cluster.publish(0, "news", 1..=3).await?;
+        succeeds(node, &["snapshot", "create", repository]).await?;
+        let unreachable = ["snapshot", "restore", repository, "--ops", &*no_ops];
+        contains(
+            &piped(node, &unreachable).await?.exits(3)?.stderr,
+            &["--ops"],
+        )?;
+        contains(
+            &piped(node, &restore).await?.exits(4)?.stderr,
+            &["empty data directories"],
+        )?;
+
+        cluster.start_empty(1).await?;
+        let scratch: Value = succeeds(node, &with(&["--topic", "news", "--json"]))
+            .await?
+            .parse()?;
+        let shard = cluster.shard_of("news").await?;
+        ensure!(scratch["loaded_shards"] == json!([shard]), "{scratch}");
+        let export = succeeds(node, &["backup", "news"]).await?;
+        ensure!(
+            export.matches(r#""type":"message""#).count() == 3,
+            "{export}"
+        );
+        contains(&piped(node, &resume).await?.exits(4)?.stderr, &["--topic"])?;
+        piped(node, &restore).await?.exits(4)?;
+
+        cluster.start_empty(1).await?;
+        let restored = piped(node, &with(&["--wait", "2m"])).await?.done()?;
+        contains(
+            &restored.text(),
+            &["loaded 2 of 2 shards", "cluster resume"],
+        )?;
+        status_with(node, &["held after a restore of the snapshot"]).await?;
+        piped(node, &["snapshot", "create", repository])
+            .await?
+            .exits(4)?;
+        succeeds(node, &resume).await?;
+        cluster.head(0, "news", 3).await
     })
 }

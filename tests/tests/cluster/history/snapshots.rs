@@ -1,6 +1,7 @@
 //! Snapshots of a whole cluster: what they have (R1), which replica they come from, and their pins.
 
 mod faults;
+mod restore;
 
 use std::collections::BTreeSet;
 use std::fs;

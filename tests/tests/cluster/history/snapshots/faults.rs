@@ -15,7 +15,7 @@ use super::super::{files, setup};
 use super::{Backups, client, fill, last_table};
 
 /// Returns the bytes of a file with one flipped bit, without its second half, and without any.
-fn damaged_copies(good: &[u8]) -> [Vec<u8>; 3] {
+pub(super) fn damaged_copies(good: &[u8]) -> [Vec<u8>; 3] {
     let (mut flipped, half) = (good.to_vec(), good.len() / 2);
     flipped[half] ^= 1;
     [flipped, good[..half].to_vec(), Vec::new()]
