@@ -146,9 +146,8 @@ pub(crate) fn due(
         if now == then {
             return true;
         }
-        // Nothing can be copied from the only replica while it is damaged, and the attempt would
-        // keep other shards from moving.
-        if row.replicas.len() == 1 && leaders.get(&row.id).is_some_and(|leader| leader.damaged) {
+        // The attempt would keep other shards from moving.
+        if (leaders.get(&row.id)).is_some_and(|leader| cannot_be_copied(view, row, leader)) {
             return false;
         }
         // A node that is down or lost uses no capacity, and a replica that is taken back needs no
@@ -178,6 +177,15 @@ pub(crate) fn due(
         true
     };
     plan.into_iter().filter(|next| allowed(next)).collect()
+}
+
+/// Returns true if a new replica would need the files of the only one, and those are damaged.
+///
+/// The log of a repaired or restored shard begins after a checkpoint. Any other shard may still have
+/// its whole log, from which a new replica gets the messages that heal the damage.
+fn cannot_be_copied(view: &View, row: &ShardRow, leader: &ReplicaStatus) -> bool {
+    let needs_files = row.repaired.is_some() || view.lineage.is_some();
+    needs_files && row.replicas.len() == 1 && leader.damaged
 }
 
 /// Returns a begun shard that has no known leader, or whose group has replicas that its row does

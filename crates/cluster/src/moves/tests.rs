@@ -1,6 +1,7 @@
+use fanfare_core::id::ClusterId;
 use fanfare_core::placement;
 use fanfare_core::testing::{done, finish_moves, join, running_cluster as cluster, set_zones};
-use fanfare_core::view::{Command, Replica};
+use fanfare_core::view::{Command, Repaired, Replica};
 
 use super::*;
 use crate::tests::leader_report;
@@ -309,10 +310,19 @@ fn a_missing_copy_is_rebuilt_in_another_zone_if_its_own_has_no_room() {
 }
 
 #[test]
-fn a_shard_gets_no_replicas_while_its_only_one_is_damaged() {
+fn a_damaged_only_replica_gets_others_unless_they_need_its_files() {
     let mut view = cluster(1, 2);
     join(&mut view, "new");
     let mut reports = settled(&view);
     reports[0].damaged = true;
-    assert_eq!(moving(&view, &due_now(&view, &reports)), [ShardId(1)]);
+    let moved = |view: &View| moving(view, &due_now(view, &reports));
+    assert_eq!(moved(&view), [ShardId(0), ShardId(1)]);
+
+    let mut restored = view.clone();
+    restored.lineage = Some(ClusterId(8));
+    assert_eq!(moved(&restored), [ShardId(1)]);
+
+    let (from, to) = (ReplicaId(1), view.shards[0].replicas[0].id);
+    view.shards[0].repaired = Some(Repaired { from, to });
+    assert_eq!(moved(&view), [ShardId(1)]);
 }
