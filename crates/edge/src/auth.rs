@@ -5,12 +5,13 @@
 pub(crate) mod client;
 mod external;
 pub mod token;
+mod withdrawals;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::credential::{Credentials, KeyDigest};
+use fanfare_core::credential::KeyDigest;
 use fanfare_core::grant::{Act, Grants, Rights};
 use fanfare_core::level::AUTHORS;
 use fanfare_core::millis;
@@ -123,12 +124,21 @@ impl Access {
         self.tokens.is_some()
     }
 
+    /// Like [`Self::verified_rights`], but a hold refuses a credential without `admin`. It refuses
+    /// anonymous clients only once they act, because a WebSocket may still send a token.
+    fn rights(&self, credential: Option<&str>) -> Result<Rights, Refusal> {
+        let rights = self.verified_rights(credential)?;
+        if credential.is_some() {
+            self.check_hold(&rights)?;
+        }
+        Ok(rights)
+    }
+
     /// Returns the rights of a token or API key, or those of an anonymous client.
     ///
     /// An invalid credential is refused even where none is needed. A node without keys for tokens
-    /// refuses every token. A hold refuses anonymous clients only once they act, because a WebSocket
-    /// may still send an administrator's token.
-    fn rights(&self, credential: Option<&str>) -> Result<Rights, Refusal> {
+    /// refuses every token.
+    fn verified_rights(&self, credential: Option<&str>) -> Result<Rights, Refusal> {
         let Some(credential) = credential else {
             return Ok(Rights::anonymous(Arc::clone(self.anonymous())));
         };
@@ -137,7 +147,7 @@ impl Access {
         }
         let wall_ms = self.clock.wall_ms();
         let rights = self.with_keys(|keys, rules| token::read(credential, keys, rules, wall_ms))?;
-        self.check_still_valid(&rights)?;
+        self.check_credential(&rights)?;
         // Authenticated clients also get the anonymous grants.
         Ok(rights.and(&self.public))
     }
@@ -195,7 +205,6 @@ impl Access {
             let why = "this API key does not exist here, or has expired";
             Refusal::new(Code::Unauthenticated, why)
         })?;
-        self.check_hold(&rights)?;
         Ok(rights.and(&self.public))
     }
 
@@ -213,6 +222,21 @@ impl Access {
             client,
             verified_with,
         })
+    }
+
+    /// Like [`Self::authenticate`], for a caller that must pass [`Self::check_admin`].
+    pub fn authenticate_admin(
+        &self,
+        credential: Option<&str>,
+        client: Client,
+    ) -> Result<Principal, Refusal> {
+        let principal = Principal {
+            verified_with: self.credentials_version(),
+            rights: self.verified_rights(credential)?,
+            client,
+        };
+        self.check_admin(&principal)?;
+        Ok(principal)
     }
 
     fn credentials_version(&self) -> CredentialsVersion {
@@ -280,19 +304,6 @@ impl Access {
                 Err(Refusal::new(Code::Unauthenticated, why))
             }
             _ => Ok(()),
-        }
-    }
-
-    /// Returns a watcher for the changes that can end rights before they expire.
-    pub(crate) fn withdrawals(&self) -> Withdrawals {
-        let view = Arc::clone(&self.view.borrow());
-        Withdrawals {
-            credentials: Arc::clone(&view.credentials),
-            held_at: view.held_at,
-            views: self.view.clone(),
-            tracked: self.tracked.subscribe(),
-            keys: self.tokens.as_ref().map(|tokens| tokens.keys.clone()),
-            cluster_closed: self.cluster_closed.clone(),
         }
     }
 
@@ -382,10 +393,11 @@ impl Access {
         }
     }
 
-    /// Checks that a principal may use the admin services now.
+    /// Checks that a principal may use the admin services now. Its refusal never blames a hold,
+    /// because waiting for the end of that would not help.
     pub fn check_admin(&self, principal: &Principal) -> Result<(), Refusal> {
         let Principal { rights, client, .. } = principal;
-        self.check_still_valid(rights)?;
+        self.check_credential(rights)?;
         rights.check_admin()?;
         if rights.grants.will_deny_admin() {
             self.count_as_open(client);
@@ -426,47 +438,6 @@ fn time_until_known(tokens: &Tokens, used: &Arc<Keys>, key: &str) -> Option<Dura
         let is_outdated = !Arc::ptr_eq(used, &tokens.keys.borrow());
         is_outdated.then_some(Duration::from_secs(1))
     })
-}
-
-/// Watches for changes that can end rights before they expire.
-pub(crate) struct Withdrawals {
-    credentials: Arc<Credentials>,
-    held_at: u64,
-    views: watch::Receiver<Arc<View>>,
-    tracked: watch::Receiver<TrackedKeys>,
-    keys: Option<watch::Receiver<Arc<Keys>>>,
-    cluster_closed: Option<watch::Receiver<bool>>,
-}
-
-impl Withdrawals {
-    /// Completes once an API key or a subject was revoked, the keys for tokens have changed, or the
-    /// cluster was closed or held.
-    pub(crate) async fn next(&mut self) {
-        loop {
-            let (version, held_at) = (self.credentials.version, self.held_at);
-            let changed = async {
-                let view = (self.views).wait_for(|view| {
-                    view.credentials.version != version || view.held_at != held_at
-                });
-                let view = view.await.ok()?;
-                Some((Arc::clone(&view.credentials), view.held_at))
-            };
-            let keys = async { self.keys.as_mut()?.changed().await.ok() };
-            let closed = async { self.cluster_closed.as_mut()?.changed().await.ok() };
-            let (now, now_held_at) = tokio::select! { biased;
-                Some(()) = keys => return,
-                Some(()) = closed => return,
-                Ok(()) = self.tracked.changed() => return,
-                Some(now) = changed => now,
-                else => std::future::pending().await,
-            };
-            let before = std::mem::replace(&mut self.credentials, now);
-            self.held_at = now_held_at;
-            if now_held_at != held_at || self.credentials.has_revocations_since(&before) {
-                return;
-            }
-        }
-    }
 }
 
 /// Refuses an API key in a place where browsers, proxies and logs would see it.

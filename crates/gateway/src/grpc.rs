@@ -50,8 +50,9 @@ impl GrpcApi {
     pub fn admin_gate(&self) -> AdminGate {
         let api = self.clone();
         Arc::new(move |caller| {
-            let principal = api.authenticate_now(caller)?;
-            api.edge.access().check_admin(&principal)?;
+            let (client, credential) = (api.admit(caller)?, credential(caller)?);
+            let credential = credential.as_ref().map(Secret::expose);
+            let principal = api.edge.access().authenticate_admin(credential, client)?;
             Ok(Operator::from_caller(caller, principal.rights))
         })
     }

@@ -19,8 +19,9 @@ use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
 use crate::support::{
-    TIMEOUT, contains, ending, expect_status, gaps_and_texts, hello, metric, nowhere, piped,
-    piped_with, read_numbers, requiring_tokens, send_as, subscribe, succeeds, token, wait_for_ack,
+    SECRET, TIMEOUT, contains, ending, expect_status, gaps_and_texts, hello, metric, nowhere,
+    piped, piped_with, read_numbers, requiring_tokens, send_as, subscribe, succeeds, token,
+    wait_for_ack,
 };
 
 const RESUME: &[&str] = &["cluster", "resume", "--yes"];
@@ -170,7 +171,13 @@ fn a_held_cluster_serves_only_administrators_on_every_node_until_it_is_resumed()
         let (edge, env) = (cluster.node(1), [("FANFARE_TOKEN", operator)]);
         let status = piped_with(edge, &["cluster", "status"], &env).await?;
         contains(&status.done()?.stdout, &["the cluster is held"])?;
-        piped_with(edge, RESUME, &env).await?.done()?;
+        let nobody = piped(edge, RESUME).await?.exits(4)?;
+        contains(&nobody.stderr, &["unauthenticated", "FANFARE_TOKEN"])?;
+        let user = piped_with(edge, RESUME, &[("FANFARE_TOKEN", anna.as_str())]).await?;
+        contains(&user.exits(4)?.stderr, &["forbidden"])?;
+        // The command signs its own token only if the node asks for one.
+        let secret = [("FANFARE_AUTH__SECRET", SECRET)];
+        piped_with(edge, RESUME, &secret).await?.done()?;
         for (at, node) in cluster.nodes().iter().enumerate() {
             expect_status(&publish_as(node, Some(&anna)).await?, 200)?;
             ensure!(metric(cluster.ops(at), HELD).await? == 0.0);

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use super::super::Backups;
 use super::{newest, wait_for_replicas};
 use crate::support::{
-    TIMEOUT, expect_status, issued_at, now, piped_with, requiring_tokens, send_as,
+    TIMEOUT, contains, expect_status, issued_at, now, piped_with, requiring_tokens, send_as,
 };
 
 const CHAT: &str = "t.acme.chat";
@@ -189,7 +189,9 @@ fn everything_comes_back_and_open_clients_get_one_gap_and_every_new_message() ->
         cluster.start_empty(3).await?;
         let stranger = admin_with(cluster, &anna)?;
         let refused = backups.restore_as(cluster, &stranger, &newest(), &()).await;
-        ensure!(refused.is_err() && cluster.local_view(0)?.unloaded_shards().count() == 2);
+        let refused = refused.err().context("a user has restored it")?;
+        contains(&refused.to_string(), &["do not allow you to administer"])?;
+        ensure!(cluster.local_view(0)?.unloaded_shards().count() == 2);
         backups.restore_as(cluster, &admin, &newest(), &()).await?;
         wait_for_replicas(cluster, 3).await?;
 
