@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 
+use http::Uri;
 use object_store::ClientConfigKey;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use url::Url;
@@ -45,6 +46,19 @@ pub fn read(
     if let Some(endpoint) = get(Key::S3Endpoint).or_else(|| get(Key::Endpoint)) {
         check_endpoint(&endpoint)?;
     }
+    // `object_store` panics at a value that does not fit into a URL or a header.
+    let is_of_region = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
+    if get(Key::Region).is_some_and(|region| !region.chars().all(is_of_region)) {
+        return Err("AWS_REGION must be a name such as eu-west-1, without quotes".to_owned());
+    }
+    for (key, name) in [
+        (Key::AccessKeyId, "AWS_ACCESS_KEY_ID"),
+        (Key::Token, "AWS_SESSION_TOKEN"),
+    ] {
+        if get(key).is_some_and(|value| value.contains(char::is_control) || !value.is_ascii()) {
+            return Err(format!("{name} must be one line of ASCII"));
+        }
+    }
     // `object_store` prefers either of these to every source at a metadata address.
     let has_key = get(Key::AccessKeyId).is_some() || get(Key::SecretAccessKey).is_some();
     let has_identity = get(Key::WebIdentityTokenFile).is_some() && get(Key::RoleArn).is_some();
@@ -60,6 +74,7 @@ pub fn read(
 /// Fails unless an endpoint is a URL, because signing a request for anything else would panic.
 fn check_endpoint(endpoint: &str) -> Result<(), String> {
     let url = Url::parse(endpoint).ok();
+    let url = url.filter(|_| endpoint.parse::<Uri>().is_ok());
     if url.is_some_and(|url| matches!(url.scheme(), "http" | "https") && url.username().is_empty())
     {
         return Ok(());

@@ -44,9 +44,17 @@ fn credentials_at_a_metadata_address_need_the_flag() {
 }
 
 #[test]
-fn a_bad_endpoint_or_location_is_refused() {
-    let why = read(&[("AWS_ENDPOINT_URL", "minio:9000")], true).unwrap_err();
-    assert!(why.contains("must be a URL"), "{why}");
+fn a_bad_variable_or_location_is_refused() {
+    for (name, value) in [
+        ("AWS_ENDPOINT_URL", "minio:9000"),
+        ("AWS_ENDPOINT_URL", "http://minio:9000/ # local"),
+        ("AWS_REGION", "\"eu-west-1\""),
+        ("AWS_ACCESS_KEY_ID", "id\nsecret"),
+        ("AWS_SESSION_TOKEN", "wrapped\ntoken"),
+    ] {
+        let why = read(&[(name, value)], true).unwrap_err();
+        assert!(why.starts_with(name) && !why.contains(value), "{why}");
+    }
     assert_eq!(Location::parse("b/p/"), Location::parse("b/p"));
     assert_eq!(Location::parse("b/"), Location::parse("b"));
     for text in ["", "/p", "host:9000/b", "b/../p", "b/p//q"] {
