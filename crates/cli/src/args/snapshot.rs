@@ -118,9 +118,9 @@ pub struct SnapshotPrune {
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  fanfare snapshot restore /backups/fanfare --ops http://n1:9100 --grpc http://n1:9090 --wait 5m
+  fanfare snapshot restore /backups --ops http://n1:9100 --grpc http://n1:9090
   fanfare snapshot restore s3://backups/fanfare --id 1794625200123-5e1f09ac
-  fanfare snapshot restore /backups/fanfare --topic orders    # onto a scratch node
+  fanfare snapshot restore /backups --topic orders    # onto a scratch node
 
 Start any number of nodes with empty data directories first. The cluster is created through --ops, \
 which may need FANFARE_OPS_TOKEN. Its shards are sent through --grpc, which needs the grant `admin`: \
