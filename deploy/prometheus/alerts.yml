@@ -485,6 +485,27 @@ groups:
           do: "The node's log gives the reason. Free space on the volume."
           section: "A disk is full"
 
+      # The timestamp is 0 on edge nodes, and if the cluster has never had a snapshot.
+      - alert: FanfareSnapshotOld
+        expr: time() - (max by (cluster) (fanfare_snapshot_last_timestamp_seconds) > 0) > 26 * 3600
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the last snapshot of the cluster is more than 26 hours old"
+          description: "If the whole cluster is lost, so is everything that it has stored since. The schedule has stopped, or its command fails."
+          do: "Read the log of the job: `journalctl -u fanfare-snapshot`, or `kubectl logs` of its pod. Fix the cause, and run the job again. If the repository is full, run `fanfare snapshot prune` first."
+          section: "Scheduled snapshots"
+
+      - alert: FanfareClusterHeld
+        expr: max by (cluster) (fanfare_cluster_held) == 1
+        for: 30m
+        labels: {severity: page}
+        annotations:
+          summary: "the cluster has been held for half an hour"
+          description: "It was restored, and serves only administrators. Clients get `not_ready`, and hooks, push and the outbox wait."
+          do: "Finish the restore: `fanfare cluster status` lists the shards that are missing. Repeat later erasures and revocations, and then run `fanfare cluster resume`."
+          section: "The hold"
+
       - alert: FanfareActorRestarts
         expr: increase(fanfare_panics_total[1h]) > 0 or (fanfare_panics_total > 0 unless fanfare_panics_total offset 1h)
         labels: {severity: ticket}

@@ -1748,3 +1748,49 @@ tests:
       - {series: 'fanfare_shards_zone_exposed{job="fanfare",instance="n1"}', values: '4x80 0x20'}
       - {series: 'fanfare_shards_zone_exposed{job="fanfare",instance="n2"}', values: '4x80 0x20'}
     alert_rule_test: *zone_exposed
+  # Only one node learns of the next snapshot, and the other cluster has never had one.
+  # It runs at one scrape interval, because a day takes seconds to simulate, and the rule has no range.
+  - name: the last snapshot is old, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_snapshot_last_timestamp_seconds{job="fanfare",cluster="prod",instance="n1"}', values: '60x1580 94800x20'}
+      - {series: 'fanfare_snapshot_last_timestamp_seconds{job="fanfare",cluster="prod",instance="n2"}', values: '60x1600'}
+      - {series: 'fanfare_snapshot_last_timestamp_seconds{job="fanfare-edge",cluster="prod",instance="e1"}', values: '0x1600'}
+      - {series: 'fanfare_snapshot_last_timestamp_seconds{job="fanfare",cluster="try",instance="t1"}', values: '0x1600'}
+    alert_rule_test:
+      - {eval_time: 25h55m, alertname: FanfareSnapshotOld, exp_alerts: []}
+      - eval_time: 26h10m
+        alertname: FanfareSnapshotOld
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: prod}
+            exp_annotations:
+              summary: "the last snapshot of the cluster is more than 26 hours old"
+              description: "If the whole cluster is lost, so is everything that it has stored since. The schedule has stopped, or its command fails."
+              do: "Read the log of the job: `journalctl -u fanfare-snapshot`, or `kubectl logs` of its pod. Fix the cause, and run the job again. If the repository is full, run `fanfare snapshot prune` first."
+              section: "Scheduled snapshots"
+      - {eval_time: 26h30m, alertname: FanfareSnapshotOld, exp_alerts: []}
+  - name: a restored cluster is not resumed, scraped every 15s
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_cluster_held{job="fanfare",cluster="prod",instance="n1"}', values: '1x180 0x60'}
+      - {series: 'fanfare_cluster_held{job="fanfare",cluster="prod",instance="n2"}', values: '1x180 0x60'}
+      - {series: 'fanfare_cluster_held{job="fanfare",cluster="try",instance="t1"}', values: '0x240'}
+    alert_rule_test: &cluster_held
+      - {eval_time: 25m, alertname: FanfareClusterHeld, exp_alerts: []}
+      - eval_time: 40m
+        alertname: FanfareClusterHeld
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: prod}
+            exp_annotations:
+              summary: "the cluster has been held for half an hour"
+              description: "It was restored, and serves only administrators. Clients get `not_ready`, and hooks, push and the outbox wait."
+              do: "Finish the restore: `fanfare cluster status` lists the shards that are missing. Repeat later erasures and revocations, and then run `fanfare cluster resume`."
+              section: "The hold"
+      - {eval_time: 55m, alertname: FanfareClusterHeld, exp_alerts: []}
+  - name: a restored cluster is not resumed, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_cluster_held{job="fanfare",cluster="prod",instance="n1"}', values: '1x45 0x15'}
+      - {series: 'fanfare_cluster_held{job="fanfare",cluster="prod",instance="n2"}', values: '1x45 0x15'}
+      - {series: 'fanfare_cluster_held{job="fanfare",cluster="try",instance="t1"}', values: '0x60'}
+    alert_rule_test: *cluster_held
