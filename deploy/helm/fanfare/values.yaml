@@ -8,7 +8,7 @@ cluster: kubernetes
 # `fanfare cluster remove fanfare-3`.
 nodes: 3
 # The number of shards that topics are spread over. It cannot be changed later. Use 16 for a small cluster, or 64 for
-# one that will have dozens of nodes.
+# one that will grow beyond 16 nodes.
 shards: 16
 
 image:
@@ -77,6 +77,47 @@ storage:
   # Defaults to the cluster's default storage class. Use fast, durable disks: an ack waits for two of three.
   class: ""
 
+# A CronJob that takes a snapshot of the whole cluster, and then deletes old ones (docs/deploy.md, "Scheduled
+# snapshots"). It signs its own token with `secret`, and trusts the authority of `tls.nodes`. Snapshots lack those
+# Secrets, so keep a copy of them outside Kubernetes.
+snapshots:
+  enabled: false
+  # The alert FanfareSnapshotOld expects at least one snapshot a day.
+  schedule: "0 3 * * *"
+  timeZone: Etc/UTC
+  # A snapshot stays if it is among the newest `keepLast`, or younger than `keepWithin`, which may be empty. Erased
+  # messages stay in these snapshots.
+  keepLast: 3
+  keepWithin: 7d
+  # The repository is either `volume` or `s3`, and must outlive this installation. `volume` is the source of an existing
+  # volume, such as {persistentVolumeClaim: {claimName: backups}} or {nfs: {server: nas, path: /fanfare}}.
+  volume: {}
+  # Such as s3://backups/fanfare.
+  s3: ""
+  # The name of a Secret whose keys are variables for S3 (docs/snapshots.md), such as AWS_ACCESS_KEY_ID,
+  # AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL. The nodes do not get it.
+  s3Secret: ""
+  # Asks the metadata service of the machine or the pod for credentials. A web identity does not need this, only
+  # `serviceAccountName` in `pod` below.
+  instanceRole: false
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 512Mi}
+  # The job also has the nodes' `extraEnv` and `extraVolumes`. A variable here replaces one of the same name.
+  extraEnv: []
+  # Each key replaces the same key of `pod` below, whose `containers` and `topologySpreadConstraints` do not apply.
+  pod: {}
+
+# Creates the cluster from a snapshot instead of an empty one (docs/deploy.md, "Restoring a chart installation"). The
+# nodes' volumes must be empty, and `shards` is ignored. The job uses the repository and the other values of `snapshots`,
+# even if that is not enabled. While this is enabled, the CronJob is suspended, and `rules` are not applied.
+restore:
+  enabled: false
+  # A snapshot as `fanfare snapshot list` shows it. Defaults to the newest.
+  id: ""
+  # Loads tables of messages even if they are damaged (docs/snapshots.md, "Restoring").
+  acceptDataLoss: false
+
 # The number of seconds over which a stopping node closes its sessions.
 grace: 10
 
@@ -112,7 +153,7 @@ extraVolumes: []
 extraVolumeMounts: []
 
 # Edge nodes serve clients and store nothing, so their number can follow the load (docs/edge-nodes.md). All values above
-# apply to them too, except `nodes`, `resources`, `storage`, `service`, `spread` and `zones`.
+# apply to them too, except `nodes`, `resources`, `storage`, `snapshots`, `restore`, `service`, `spread` and `zones`.
 #
 # They share one certificate. With `tls.nodes`, add its two files to that Secret first. This command needs `ca.key` in
 # the directory:

@@ -35,6 +35,21 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{ include "fanfare.name" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
+{{/* The ops port of the first node. */}}
+{{- define "fanfare.ops" -}}
+http://{{ include "fanfare.name" . }}-0.{{ include "fanfare.domain" . }}:9100
+{{- end }}
+
+{{/* The gRPC ports of the first three nodes, for `--grpc`. */}}
+{{- define "fanfare.grpc" -}}
+{{- $addresses := list }}
+{{- range until (int (min 3 .Values.nodes)) }}
+  {{- $host := printf "%s-%d.%s" (include "fanfare.name" $) . (include "fanfare.domain" $) }}
+  {{- $addresses = append $addresses (printf "%s://%s:9090" (empty $.Values.tls.nodes | ternary "http" "https") $host) }}
+{{- end }}
+{{- join "," $addresses }}
+{{- end }}
+
 {{/* Drops all privileges and prevents gaining new ones. */}}
 {{- define "fanfare.confined" -}}
 allowPrivilegeEscalation: false

@@ -13,7 +13,7 @@ imagePullSecrets: {{ range . }}
     imagePullPolicy: {{ .Values.image.pullPolicy }}
     args: [cluster, init, --shards, {{ .Values.shards | quote }}, --wait, 5m]
     env:
-      - {name: FANFARE_OPS, value: "http://{{ include "fanfare.name" . }}-0.{{ include "fanfare.domain" . }}:9100"}
+      - {name: FANFARE_OPS, value: {{ include "fanfare.ops" . | quote }}}
       - name: FANFARE_OPS_TOKEN
         valueFrom: {secretKeyRef: {name: {{ include "fanfare.secret" . }}, key: ops-token}}
     resources:
@@ -35,6 +35,7 @@ metadata:
 {{- $pod := omit (.Values.pod | default dict) "containers" }}
 spec: {{- include "fanfare.merge" (dict "spec" (include "fanfare.initSpec" . | fromYaml) "pod" $pod) | nindent 2 }}
 {{- end }}
+{{- if not (include "fanfare.restores" .) }}
 # Creates the cluster, and does nothing if it exists. This is not a Helm hook, because hooks wait for the nodes to be
 # ready, which needs this job. A Job is immutable, so its name changes whenever its spec does.
 apiVersion: batch/v1
@@ -45,3 +46,4 @@ metadata:
 spec:
   backoffLimit: 10
   template: {{- include "fanfare.init" . | nindent 4 }}
+{{- end }}

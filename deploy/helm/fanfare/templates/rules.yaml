@@ -2,16 +2,11 @@
 {{- define "fanfare.applyRules" -}}
 {{- $node := include "fanfare.node" . | fromYaml }}
 {{- $container := first $node.containers }}
-{{- $addresses := list }}
-{{- range until (int (min 3 .Values.nodes)) }}
-  {{- $host := printf "%s-%d.%s" (include "fanfare.name" $) . (include "fanfare.domain" $) }}
-  {{- $addresses = append $addresses (printf "%s://%s:9090" (empty $.Values.tls.nodes | ternary "http" "https") $host) }}
-{{- end }}
 containers:
   - name: rules
     image: {{ $container.image | quote }}
     imagePullPolicy: {{ $container.imagePullPolicy }}
-    args: [topic, apply, /etc/fanfare/rules/rules.toml, --grpc, {{ join "," $addresses | quote }}{{ if .Values.pruneRules }}, --prune{{ end }}{{ if .Values.rulesMayDrop }}, --yes{{ end }}]
+    args: [topic, apply, /etc/fanfare/rules/rules.toml, --grpc, {{ include "fanfare.grpc" . | quote }}{{ if .Values.pruneRules }}, --prune{{ end }}{{ if .Values.rulesMayDrop }}, --yes{{ end }}]
     env: {{- toYaml $container.env | nindent 6 }}
     resources:
       requests: {cpu: 10m, memory: 32Mi}
