@@ -66,6 +66,7 @@ jobs:
           - { script: interop }
           - { script: dialects }
           - { script: outbound }
+          - { script: s3 }
           - { script: clients }
           - { script: libraries }
           - { script: libraries --conform }
@@ -82,6 +83,8 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.cache || 'debug' }}
+      - if: matrix.script == 's3'
+        uses: mamba-org/setup-micromamba@v2
       - if: ${{ !matrix.root }}
         run: .ci/${{ matrix.script }}
       - name: Build as the runner's user, so that the cache stays readable

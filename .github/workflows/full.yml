@@ -20,6 +20,7 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: full
+      - uses: mamba-org/setup-micromamba@v2
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/release
       - name: Make the cache readable for the runner's user
         if: always()
