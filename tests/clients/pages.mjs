@@ -51,6 +51,7 @@ export const ELSEWHERE = {
   "docs/backups.md": "tests/tests/interop/operations",
   "docs/incidents.md": "tests/tests/interop/operations",
   "docs/disk-incidents.md": "tests/tests/interop/operations",
+  "docs/recovery.md": "tests/tests/interop/operations",
   "clients/js/README.md": "clients/js/test/readme.test.js",
   "clients/python/README.md": "clients/python/tests/test_readme.py",
   "clients/python/recipes.md": "clients/python/tests/test_readme.py",

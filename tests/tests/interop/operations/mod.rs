@@ -30,6 +30,7 @@ fn the_commands_for_scaling_backups_and_incidents_do_what_the_pages_say() -> Res
         include_str!("../../../../docs/backups.md"),
         include_str!("../../../../docs/incidents.md"),
         include_str!("../../../../docs/disk-incidents.md"),
+        include_str!("../../../../docs/recovery.md"),
     ])
 }
 
