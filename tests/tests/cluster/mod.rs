@@ -27,5 +27,6 @@ mod retention;
 mod snapshots;
 mod stage;
 mod stored;
+mod stored_snapshots;
 mod unread;
 mod zones;

@@ -19,8 +19,8 @@ use serde_json::{Map, Value};
 
 use crate::support::TIMEOUT;
 
-const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/stored");
-const BASELINE: &str = include_str!("../../../.ci/baseline");
+pub(super) const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/stored");
+pub(super) const BASELINE: &str = include_str!("../../../.ci/baseline");
 
 #[tokio::test]
 async fn data_stored_by_earlier_releases_is_readable() -> Result<()> {
@@ -88,7 +88,7 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
 }
 
 /// Verifies the backlog of the paused hook, and the user's two devices.
-async fn verify_hook_and_devices(grpc: &String, lag: u64) -> Result<()> {
+pub(super) async fn verify_hook_and_devices(grpc: &String, lag: u64) -> Result<()> {
     // A node can be ready before all shards have a leader, and the lists leave those shards out.
     wait::until("the hook's backlog and the devices", TIMEOUT, || async {
         let mut admin = HookAdminClient::new(grpc::channel(grpc).await?);
@@ -138,6 +138,6 @@ async fn verify_and_publish(
     Ok(())
 }
 
-fn items(response: &Value) -> Result<&Vec<Value>> {
+pub(super) fn items(response: &Value) -> Result<&Vec<Value>> {
     response["items"].as_array().context("items")
 }
