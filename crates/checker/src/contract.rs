@@ -6,6 +6,7 @@ mod patterns;
 mod publishing;
 mod readers;
 mod repairs;
+mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -94,6 +95,7 @@ impl ContractChecker {
         let run = matches!(
             line.event,
             Event::Fault { .. }
+                | Event::Restore { .. }
                 | Event::Trouble { .. }
                 | Event::Sample { .. }
                 | Event::Final { .. }
@@ -156,6 +158,7 @@ impl ContractChecker {
                 self.fault = self.fault.max(Some(line.t));
                 self.note_loss(line.t, fault, target);
             }
+            Event::Restore { snapshot_started } => self.restore(line.t, *snapshot_started),
             Event::Final { .. } => self.dump(line),
             Event::Follows { topic, may_skip } => self.follows(&line.by, topic, *may_skip),
             Event::Posted { .. } => self.posted(line),
@@ -198,6 +201,7 @@ impl ContractChecker {
         self.duplicates();
         self.check_readers();
         self.check_repairs();
+        self.check_snapshots();
         self.check_isolation();
         let ended = self.end;
         let Self {
@@ -218,7 +222,7 @@ impl ContractChecker {
             topic.slots.check(id, durable, loss_allowed, drafts, report);
             topic.order.check(name, drafts, report);
             let held = &topic.finals;
-            let majority = run.replicas.max(held.dumps.len()) / 2 + 1;
+            let majority = held.majority(run.replicas);
             // The final state can only be checked with dumps from a majority.
             if dumped.len() >= majority {
                 held.check(name, majority, loss_allowed, &topic.slots, drafts, report);

@@ -41,6 +41,11 @@ pub(crate) fn chain_step(before: u128, offset: u64, payload: u128) -> u128 {
 }
 
 impl FinalDumps {
+    /// Returns the number of dumps that must have an acked message.
+    pub(crate) fn majority(&self, replicas: usize) -> usize {
+        replicas.max(self.dumps.len()) / 2 + 1
+    }
+
     /// Returns the highest offset of each epoch.
     pub(crate) fn heads(&self) -> BTreeMap<u64, u64> {
         let mut heads = BTreeMap::new();

@@ -120,6 +120,11 @@ pub enum Event {
         target: String,
         phase: String,
     },
+    /// A snapshot is about to be restored. This accepts the loss of what was acked after its start.
+    Restore {
+        /// The `t` just before the snapshot was requested.
+        snapshot_started: u64,
+    },
     /// A node's dump of a topic at the end of the run.
     Final {
         node: String,

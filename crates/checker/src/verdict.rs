@@ -33,7 +33,7 @@ macro_rules! verdicts {
 verdicts! {
     /// C1, C6: a slot has two different values.
     Diverged "DIVERGED";
-    /// C7: an acked durable message is missing from a majority.
+    /// C7, R1: an acked durable message is missing from a majority.
     Lost "LOST";
     /// C6: a continuously attached subscriber received neither an acked ephemeral message nor a gap
     /// for it.

@@ -1,8 +1,8 @@
 //! Checks how readers continue after an accepted data loss (R2): with one gap, and then with exactly
 //! the messages that they lack. Offsets stay, so a message that survives has one offset in two epochs.
 //!
-//! A run records each repair, restore or adoption as the fault `accept_data_loss`, before it begins.
-//! If the copy predates the previous one of those, the fault is `accept_older_copy`.
+//! Before a repair or an adoption, a run records the fault `accept_data_loss`, or `accept_older_copy`
+//! if the copy predates the previous loss. Before a restore, it records the event `restore`.
 
 use std::collections::BTreeMap;
 
@@ -34,6 +34,8 @@ struct Loss {
     topic: Option<String>,
     /// True if the copy does not know the epochs of the previous loss.
     is_older: bool,
+    /// The copy must have what was acked before this time. It is 0 unless the copy is a snapshot.
+    complete_until: u64,
 }
 
 /// The accepted losses of a run, and the readers that have crossed them.
@@ -47,8 +49,29 @@ pub(super) struct Repairs {
 
 impl Repairs {
     pub(super) fn accept(&mut self, t: u64, topic: Option<&str>, is_older: bool) {
-        let topic = topic.map(str::to_owned);
-        self.losses.push(Loss { t, topic, is_older });
+        self.losses.push(Loss {
+            t,
+            topic: topic.map(str::to_owned),
+            is_older,
+            complete_until: 0,
+        });
+    }
+
+    pub(super) fn restore(&mut self, t: u64, snapshot_started: u64) {
+        let is_older = (self.losses.last()).is_some_and(|last| last.t > snapshot_started);
+        self.losses.push(Loss {
+            t,
+            topic: None,
+            is_older,
+            complete_until: snapshot_started,
+        });
+    }
+
+    /// Returns true if losses have followed an ack, and each was the restore of a later snapshot.
+    pub(super) fn must_restore(&self, topic: &str, acked: u64) -> bool {
+        let later = self.losses_of(topic).filter(|loss| loss.t > acked);
+        let complete_until = later.map(|loss| loss.complete_until).min();
+        complete_until.is_some_and(|until| acked < until)
     }
 
     fn losses_of<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a Loss> {

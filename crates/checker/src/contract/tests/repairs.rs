@@ -1,4 +1,4 @@
-//! Tests for the verdicts on readers that continue after an accepted data loss.
+//! Tests for the verdicts on restored snapshots, and on readers that continue after an accepted loss.
 
 use super::*;
 use crate::observation::PostedItem;
@@ -146,4 +146,55 @@ fn a_draft_that_survives_must_not_be_stored_again() {
     history.add_ms(15_000, publish(20, "d3", "news", "again"));
     history.add_ms(15_100, acked(20, "news", new(7), Reached::Durable));
     assert!(history.check().count(Verdict::Duplicated) > 0);
+}
+
+/// Returns the run in which the copy is that of snapshots with these starts, restored at second 6.
+fn restored(starts_ms: &[u64]) -> History {
+    let mut history = repaired(&[]);
+    for start_ms in starts_ms {
+        let snapshot_started = start_ms * 1_000_000;
+        history.add_ms(6_000, Event::Restore { snapshot_started });
+    }
+    history
+}
+
+#[test]
+fn a_snapshot_must_have_what_was_acked_before_its_start() {
+    // The fourth and the fifth message were acked at 4.1 s and 5.1 s, and others have their offsets.
+    for (start_ms, lost) in [(4_050, 0), (4_200, 1), (5_200, 2)] {
+        let mut history = restored(&[start_ms]);
+        resume(&mut history, 3);
+        let report = history.check();
+        assert_eq!(report.count(Verdict::Lost), lost, "{report}");
+        assert_eq!(report.is_clean(), lost == 0, "{report}");
+    }
+}
+
+#[test]
+fn a_restored_message_must_be_on_a_majority_unless_it_is_trimmed() {
+    let mut history = restored(&[4_050]);
+    history.keep_rows(|node, offset| node == "n1" || offset != 2);
+    assert_eq!(history.check().count(Verdict::Lost), 1);
+
+    let mut history = restored(&[4_050]);
+    history.keep_rows(|_, offset| offset > 2);
+    history.edit(|event| {
+        if let Event::Final { start, .. } = event {
+            *start = 3;
+        }
+    });
+    assert_eq!(history.check().count(Verdict::Lost), 0);
+}
+
+#[test]
+fn an_older_snapshot_a_repair_or_a_deletion_excuses_what_a_snapshot_had() {
+    assert_eq!(restored(&[5_200, 4_200]).check().count(Verdict::Lost), 1);
+    for excuse in [
+        fault("accept_data_loss", "*"),
+        fault("delete_topic", "news"),
+    ] {
+        let mut history = restored(&[5_200]);
+        history.add_ms(6_500, excuse);
+        assert_eq!(history.check().count(Verdict::Lost), 0);
+    }
 }

@@ -1,0 +1,54 @@
+//! Checks that a restored snapshot has everything that was acked before its start (R1).
+
+use super::ContractChecker;
+use crate::finals::{Dump, bit};
+use crate::observation::Position;
+use crate::slots::{Slot, Slots};
+use crate::verdict::Verdict;
+
+impl ContractChecker {
+    pub(super) fn restore(&mut self, t: u64, snapshot_started: u64) {
+        self.report.faults += 1;
+        self.fault = self.fault.max(Some(t));
+        self.accepted = true;
+        self.repairs.restore(t, snapshot_started);
+    }
+
+    /// Looks for each such message at its old offset, in the epoch of the final dumps.
+    pub(super) fn check_snapshots(&mut self) {
+        // A topic that was deleted, or repaired by itself, may lack any message.
+        for topic in self.topics.iter().filter(|topic| !topic.loss_allowed) {
+            let majority = topic.finals.majority(self.run.replicas);
+            if self.dumped.len() < majority {
+                continue;
+            }
+            for (at, slot) in topic.slots.iter() {
+                let acked = slot.acked.filter(|_| slot.durable);
+                if !acked.is_some_and(|acked| self.repairs.must_restore(&topic.name, acked)) {
+                    continue;
+                }
+                let held = holders(&topic.finals.dumps, &topic.slots, at.offset, slot);
+                if held < majority {
+                    let drafts = &self.drafts;
+                    self.report.record_violation(Verdict::Lost, &topic.name, || {
+                        let name = drafts.name(slot.draft);
+                        format!(
+                            "slot {at} (draft {name}) was acked before the restored snapshot started, \
+                             and is on {held} replicas"
+                        )
+                    });
+                }
+            }
+        }
+    }
+}
+
+/// Counts the dumps that have the message of `old` at its offset, or have trimmed that far.
+fn holders(dumps: &[Dump], slots: &Slots, offset: u64, old: &Slot) -> usize {
+    let holds = |(index, dump): &(usize, &Dump)| {
+        let new = slots.get(Position::new(dump.epoch, offset));
+        let is_same = |new: &Slot| new.draft == old.draft && new.holders & bit(*index) != 0;
+        offset < dump.start || new.is_some_and(is_same)
+    };
+    dumps.iter().enumerate().filter(holds).count()
+}
