@@ -1,6 +1,7 @@
 //! Deterministic simulation of whole nodes. One seed determines the network, clocks, disks, faults
 //! and load. The nodes, the client library and the checker are the production code.
 
+pub mod backups;
 pub mod client;
 pub mod clock;
 pub mod disk;
@@ -13,8 +14,10 @@ pub mod peer_proxy;
 pub mod place;
 pub mod plan;
 pub mod random_faults;
+mod round_trip;
 pub mod run;
 pub mod safety;
+mod shard_states;
 pub mod story;
 pub mod users;
 pub mod world;

@@ -2,6 +2,7 @@
 //! restarted.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,6 +31,8 @@ pub const PEER: u16 = 7070;
 pub const OPS: u16 = 9100;
 /// The port through which other nodes reach `PEER`, if the plan uses proxies.
 pub const PROXY: u16 = 7071;
+/// The smallest `log.segment` that a configuration file may have.
+const MIN_SEGMENT: u64 = 1 << 20;
 
 /// The state that the test wants a node to be in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,11 +48,13 @@ pub struct Place {
     pub name: String,
     pub disk: SimDisk,
     pub clock: SimClock,
-    pub barriers: Barriers,
     /// `None` if other nodes connect directly.
     pub proxy: Option<Arc<PeerProxy>>,
     config: Config,
+    barriers: Barriers,
     init: Option<u32>,
+    /// Once the cluster has been destroyed, the number of nodes that it is restored onto.
+    restored_onto: Mutex<Option<usize>>,
     log_cache: usize,
     seed: u64,
     starts: AtomicU64,
@@ -71,7 +76,7 @@ pub fn name(at: usize) -> String {
 
 impl Place {
     /// Creates a host whose node has never run.
-    pub fn new(at: usize, plan: &Plan) -> Self {
+    pub fn new(at: usize, plan: &Plan, barriers: Barriers) -> Self {
         let name = name(at);
         let peer = if plan.proxies { PROXY } else { PEER };
         let mut config = Config {
@@ -107,10 +112,11 @@ impl Place {
         Self {
             disk: SimDisk::new(plan.disk_lag, seed),
             clock: SimClock::default(),
-            barriers: Barriers::default(),
             proxy: plan.proxies.then(Arc::default),
             config,
+            barriers,
             init: (at == 0).then_some(plan.shards),
+            restored_onto: Mutex::default(),
             log_cache: plan.log_cache,
             seed,
             starts: AtomicU64::new(0),
@@ -180,6 +186,13 @@ impl Place {
             self.disk.put_back(taken);
         }
         drop(self.take_ended());
+    }
+
+    /// Erases the disk. The next node waits for a restore onto the first `nodes` hosts. The power must
+    /// be off.
+    pub(crate) fn erase(&self, nodes: usize) {
+        self.disk.wipe();
+        *self.restored_onto.lock() = Some(nodes);
     }
 
     /// Returns a handle for inspecting the node, if it is running.
@@ -290,12 +303,26 @@ impl Place {
             connector: Arc::new(SimConnector),
             listeners,
         };
+        let (mut config, restored_onto) = (self.config.clone(), *self.restored_onto.lock());
+        if let Some(nodes) = restored_onto {
+            configure_for_restore(&mut config, nodes);
+        }
         let mode = Mode {
-            init: self.init,
+            init: self.init.filter(|_| restored_onto.is_none()),
             log_cache: Some(self.log_cache),
             barriers: self.barriers.clone(),
             ..Mode::default()
         };
-        Node::start(self.config.clone(), deps, mode).await
+        Node::start(config, deps, mode).await
     }
+}
+
+fn configure_for_restore(config: &mut Config, nodes: usize) {
+    config.seeds.truncate(nodes);
+    // On loopback, the port refuses requests for the host's name.
+    config.ops.listen.set_ip(Ipv4Addr::UNSPECIFIED.into());
+    // The metadata has to fit into a segment, and a flooded shard into its share.
+    config.log.segment = config.log.segment.max(MIN_SEGMENT);
+    config.log.budget = config.log.segment * 16;
+    config.history.disk = 0;
 }

@@ -1,5 +1,5 @@
-//! Runs one plan: starts a cluster, applies load and faults, heals it, reads everything and checks
-//! the result.
+//! Runs one plan: starts a cluster, applies load and faults, heals it, reads everything, checks the
+//! result, and restores a snapshot of it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,9 +24,9 @@ use crate::clock::true_ms;
 use crate::history::History;
 use crate::outbound::Outbound;
 use crate::plan::{FLOODED_SHARE, Plan};
-use crate::random_faults;
 use crate::users::{self, ROOMS};
 use crate::world::{Running, World, endpoint};
+use crate::{random_faults, round_trip};
 
 /// The maximum time to recover after the last fault (C26).
 const HEAL: Duration = Duration::from_secs(15);
@@ -143,7 +143,8 @@ impl Load {
         })
     }
 
-    /// Stops the load, waits for all responses and deliveries, and checks the observations.
+    /// Stops the load, waits for all responses and deliveries, and checks the observations. If they
+    /// are clean, it also checks that a snapshot brings the cluster back.
     pub fn finish(self, mut world: World) -> Result<Outcome> {
         self.stop_publishing.cancel();
         world.finish("an outcome for each message", &self.publishers, SETTLE)??;
@@ -164,11 +165,15 @@ impl Load {
             let was_announced = !world.plan.outbound || report.readers.presence_events > 0;
             ensure!(was_announced, "no hook got a presence event\n{report}");
         }
-        Ok(Outcome {
+        let outcome = Outcome {
             report,
             lasted: world.now(),
             history: world.history(),
-        })
+        };
+        if outcome.report.is_clean() {
+            round_trip::check(&mut world, &lines).context("the restore after the run")?;
+        }
+        Ok(outcome)
     }
 }
 

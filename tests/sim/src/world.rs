@@ -21,6 +21,7 @@ use crate::peer_proxy::Rule;
 use crate::place::{GRPC, Place};
 use crate::plan::Plan;
 use crate::safety::{self, Safety};
+use crate::shard_states::ShardStates;
 
 /// How long a host runs before the next one does.
 const TICK: Duration = Duration::from_millis(1);
@@ -40,6 +41,7 @@ pub struct World {
     /// The client hosts created so far.
     clients: Vec<String>,
     pub safety: Safety,
+    pub(crate) shard_states: ShardStates,
     faults: FaultTracker,
     /// The highest network latency that was set in this run.
     latency: Duration,
@@ -59,8 +61,9 @@ impl World {
             .tcp_capacity(1 << 16)
             .enable_random_order();
         let mut sim = builder.build();
+        let shard_states = ShardStates::default();
         let places: Vec<Arc<Place>> = (0..plan.nodes)
-            .map(|at| Arc::new(Place::new(at, &plan)))
+            .map(|at| Arc::new(Place::new(at, &plan, shard_states.barriers())))
             .collect();
         for place in &places {
             let of_host = Arc::clone(place);
@@ -75,6 +78,7 @@ impl World {
             sim,
             clients: Vec::new(),
             safety: Safety::default(),
+            shard_states,
             ticks: 0,
         }
     }
@@ -117,6 +121,16 @@ impl World {
         let end = self.now() + time;
         while self.now() < end {
             self.step()?;
+        }
+        Ok(())
+    }
+
+    /// Advances the simulation until a condition holds, for at most a minute.
+    pub fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) -> Result<()> {
+        let end = self.now() + Duration::from_secs(60);
+        while !holds(self) {
+            ensure!(self.now() < end, "timed out waiting for {what}");
+            self.pass(Duration::from_millis(10))?;
         }
         Ok(())
     }
@@ -217,8 +231,12 @@ impl World {
     pub fn leader(&mut self, shard: u32, seen_by: usize) -> Result<usize> {
         let view = self.view(seen_by)?;
         let row = &view.shards[usize::try_from(shard)?];
-        let leader = row.leader.context("no leader")?;
-        let node = view.nodes.iter().find(|node| node.id == leader);
+        self.index_of(&view, row.leader.context("no leader")?)
+    }
+
+    /// Returns the index of the node that has this ID in `view`.
+    pub fn index_of(&self, view: &pb::ClusterView, id: u64) -> Result<usize> {
+        let node = view.nodes.iter().find(|node| node.id == id);
         let name = &node.context("no such node")?.name;
         let found = self.places.iter().position(|place| place.name == *name);
         found.context("an unknown node")
@@ -262,6 +280,17 @@ impl World {
         let place = Arc::clone(&self.places[at]);
         self.fault("kill", &place.name, "healed");
         place.start();
+    }
+
+    /// Kills all nodes and erases their disks. The first `nodes` start again, and wait for a restore.
+    pub fn destroy(&mut self, nodes: usize) {
+        for at in 0..self.places.len() {
+            self.kill(at);
+            self.places[at].erase(nodes);
+        }
+        // The next cluster uses the same IDs of replicas and indexes of entries again.
+        self.safety = Safety::default();
+        (0..nodes).for_each(|at| self.revive(at));
     }
 
     /// Starts node `at`, expects it to exit by itself, and returns the reason.

@@ -1,9 +1,7 @@
 //! Scenarios in which nearly all history is in files, which are damaged, copied, or being written
 //! when the power fails.
 
-use std::time::Duration;
-
-use anyhow::{Result, ensure};
+use anyhow::ensure;
 use fanfare_checker::Event;
 use fanfare_sim::disk::{Fullness, MESSAGES, ROWS};
 use fanfare_sim::plan::{MIN_HISTORY_BUDGET, Plan};
@@ -23,16 +21,6 @@ fn in_files(seed: u64) -> Plan {
     }
 }
 
-/// Steps the world until a condition holds, for at most a minute.
-fn until(world: &mut World, what: &str, holds: impl Fn(&World) -> bool) -> Result<()> {
-    let end = world.now() + secs(60);
-    while !holds(world) {
-        ensure!(world.now() < end, "timed out waiting for {what}");
-        world.pass(Duration::from_millis(10))?;
-    }
-    Ok(())
-}
-
 /// Returns whether node `at` runs a replica of every shard, and knows of no damage.
 fn is_sound(world: &World, at: usize) -> bool {
     let replicas = world.places[at].inspector().map(|node| node.replicas());
@@ -48,9 +36,7 @@ fn damaged_messages_are_healed_without_a_new_replica() {
         ..in_files(31)
     };
     story(plan, |world| {
-        until(world, "a large history", |world| {
-            world.history().ratio >= 10
-        })?;
+        world.until("a large history", |world| world.history().ratio >= 10)?;
         let before = replicas(&world.view(0)?);
         for victim in 0..3 {
             ensure!(
@@ -60,7 +46,7 @@ fn damaged_messages_are_healed_without_a_new_replica() {
             world.revive(victim);
             // The next scrub finds whatever no reader has found by then.
             world.pass(secs(8))?;
-            until(world, "the healing", |world| {
+            world.until("the healing", |world| {
                 world.places[victim].activity().healed > 0 && is_sound(world, victim)
             })?;
         }
@@ -79,9 +65,7 @@ fn damaged_rows_on_two_nodes_are_healed_without_a_new_replica() {
         ..in_files(32)
     };
     story(plan, |world| {
-        until(world, "a large history", |world| {
-            world.history().ratio >= 10
-        })?;
+        world.until("a large history", |world| world.history().ratio >= 10)?;
         let (leader, others) = leader(world)?;
         let before = replicas(&world.view(others[1])?);
         let victims = [leader, others[0]];
@@ -91,7 +75,7 @@ fn damaged_rows_on_two_nodes_are_healed_without_a_new_replica() {
         }
         // The next scrub finds whatever no entry has needed by then.
         world.pass(secs(8))?;
-        until(world, "the healing", |world| {
+        world.until("the healing", |world| {
             victims.iter().all(|victim| is_sound(world, *victim))
         })?;
         let after = replicas(&world.view(others[1])?);
@@ -112,7 +96,7 @@ fn a_power_cut_after_a_checkpoint_loses_no_replica() {
         let before = replicas(&world.view(0)?);
         for victim in (0..3).cycle().take(6) {
             let created = world.places[victim].activity().created;
-            until(world, "more flushes", |world| {
+            world.until("more flushes", |world| {
                 world.places[victim].activity().created >= created + 10
             })?;
             world.kill(victim);
@@ -137,9 +121,7 @@ fn a_node_that_is_behind_the_log_fetches_only_what_it_lacks() {
         ..in_files(34)
     };
     story(plan, |world| {
-        until(world, "a large history", |world| {
-            world.history().ratio >= 40
-        })?;
+        world.until("a large history", |world| world.history().ratio >= 40)?;
         let (stays, [away, _]) = leader(world)?;
         let before = replicas(&world.view(stays)?);
         let had = world.places[away].history_bytes();
@@ -150,7 +132,7 @@ fn a_node_that_is_behind_the_log_fetches_only_what_it_lacks() {
         };
         let applied = status(world, away).map_or(0, |group| group.applied);
         world.kill(away);
-        until(world, "a purged log", |world| {
+        world.until("a purged log", |world| {
             status(world, stays).is_some_and(|group| group.purged > applied + 20)
         })?;
         world.places[away]
@@ -159,13 +141,13 @@ fn a_node_that_is_behind_the_log_fetches_only_what_it_lacks() {
         world.revive(away);
         world.pass(secs(3))?;
         world.places[away].disk.set_fullness(Fullness::Roomy);
-        until(world, "a transfer", |world| {
+        world.until("a transfer", |world| {
             world.places[away].activity().received > 0
         })?;
         world.kill(away);
         world.revive(away);
         let target = status(world, stays).map_or(0, |group| group.applied);
-        until(world, "the catch-up", |world| {
+        world.until("the catch-up", |world| {
             status(world, away).is_some_and(|group| group.applied >= target)
         })?;
         let (received, has) = (
