@@ -9,6 +9,7 @@ mod members;
 mod outbound;
 mod overload;
 mod presence;
+mod recovery;
 mod tenants;
 
 use std::time::Duration;

@@ -149,7 +149,7 @@ impl Endpoint {
                 let item = PostedItem::Message { draft, hash };
                 (message.topic, message.position, item)
             }
-            Seen::Gap(gap) if gap.reason == "trimmed" => {
+            Seen::Gap(gap) if matches!(gap.reason.as_str(), "trimmed" | "data_loss") => {
                 let item = PostedItem::Gap {
                     from: checker_position(gap.from),
                     trimmed_by: gap.by,
