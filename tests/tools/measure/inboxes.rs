@@ -5,6 +5,7 @@ mod capacity;
 mod fill;
 mod read;
 mod restart;
+mod snapshots;
 mod transfer;
 mod usage;
 
@@ -22,10 +23,13 @@ use tempfile::TempDir;
 
 pub use capacity::{CapacityPlan, capacity};
 pub use restart::{InboxesPlan, inboxes};
+pub use snapshots::{SnapshotsPlan, snapshots};
 pub use transfer::{CatchUpPlan, MovePlan, catch_up, move_shard};
 
 /// How long any step may go without progress.
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// The longest time for a scrub or a transfer.
+const COPY_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The pause before a failed request is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);

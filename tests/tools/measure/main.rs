@@ -17,6 +17,7 @@ mod members;
 mod patterns;
 mod returns;
 mod stalled;
+mod stream;
 mod tenants;
 mod testbed;
 
@@ -34,7 +35,8 @@ use idle::{IdlePlan, idle};
 use idle_cluster::{IdleClusterPlan, idle_cluster};
 use idle_patterns::{IdlePatternsPlan, idle_patterns};
 use inboxes::{
-    CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, capacity, catch_up, inboxes, move_shard,
+    CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, SnapshotsPlan, capacity, catch_up, inboxes,
+    move_shard, snapshots,
 };
 use members::{MembersPlan, members};
 use patterns::{PatternsPlan, patterns};
@@ -51,6 +53,7 @@ use tenants::{NoisyTenantPlan, TenantsPlan, UsagePlan, noisy_tenant, tenants, us
 ///     fanfare-measure acks --rate 1000
 ///     fanfare-measure floods --seconds 60 --only presence,patterns
 ///     fanfare-measure capacity --scale 0.1
+///     fanfare-measure snapshots --topics 1000000
 #[derive(Parser)]
 #[command(name = "fanfare-measure", verbatim_doc_comment)]
 enum Command {
@@ -74,6 +77,7 @@ enum Command {
     Capacity(CapacityPlan),
     Move(MovePlan),
     CatchUp(CatchUpPlan),
+    Snapshots(SnapshotsPlan),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -99,6 +103,7 @@ fn main() -> anyhow::Result<()> {
         Command::Capacity(plan) => runtime.block_on(capacity(&plan))?,
         Command::Move(plan) => runtime.block_on(move_shard(&plan))?,
         Command::CatchUp(plan) => runtime.block_on(catch_up(&plan))?,
+        Command::Snapshots(plan) => runtime.block_on(snapshots(&plan))?,
     };
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())

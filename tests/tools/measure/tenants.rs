@@ -8,18 +8,14 @@ use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, ensure};
 use fanfare_tests::load::status;
 use fanfare_tests::process::Processes;
-use fanfare_tests::wait;
-use fanfare_tests::wire::grpc::pb::publish_stream_response::Result as Outcome;
-use fanfare_tests::wire::grpc::pb::publisher_client::PublisherClient;
-use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
 use futures_util::future::try_join_all;
 use serde_json::Value;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::UnboundedReceiverStream;
+
+use crate::stream::Stream;
 
 pub(super) use noisy::{NoisyTenantPlan, noisy_tenant};
 pub(super) use throughput::{TenantsPlan, tenants};
@@ -30,7 +26,6 @@ const SHARDS: u32 = 16;
 /// The messages in flight on a stream. It is refilled in bursts, which share frames and system calls.
 const WINDOW: usize = 1_024;
 const BURST: usize = 128;
-const PAYLOAD: &[u8] = &[b'x'; 128];
 /// The time in which a change of quotas applies.
 const QUOTA_DELAY: Duration = Duration::from_secs(2);
 
@@ -57,51 +52,6 @@ async fn put_quota(cluster: &Processes, pattern: &str, limits: &Value) -> Result
     call(cluster, "PUT", &path, &limits.to_string()).await?;
     tokio::time::sleep(QUOTA_DELAY).await;
     Ok(())
-}
-
-/// A gRPC publish stream.
-struct Stream {
-    requests: mpsc::UnboundedSender<pb::PublishStreamRequest>,
-    responses: tonic::Streaming<pb::PublishStreamResponse>,
-}
-
-impl Stream {
-    async fn open(address: &str) -> Result<Self> {
-        let (requests, queue) = mpsc::unbounded_channel();
-        let mut client = PublisherClient::new(grpc::channel(address).await?);
-        let call = client.publish_stream(UnboundedReceiverStream::new(queue));
-        let responses = wait::within("a stream", TIMEOUT, call).await??.into_inner();
-        Ok(Self {
-            requests,
-            responses,
-        })
-    }
-
-    fn send(&self, id: u64, topic: String) -> Result<()> {
-        let request = pb::PublishStreamRequest {
-            id,
-            draft: Some(pb::Draft {
-                topic,
-                payload: PAYLOAD.into(),
-                content_type: "text/plain".to_owned(),
-                ..pb::Draft::default()
-            }),
-            timeout_ms: 30_000,
-            in_order: false,
-        };
-        self.requests.send(request).context("the stream has ended")
-    }
-
-    /// Returns the ID of the next response, and its error if it has one.
-    async fn receive(&mut self) -> Result<(u64, Option<String>)> {
-        let response = self.responses.message().await?;
-        let response = response.context("the stream has ended")?;
-        match response.result {
-            Some(Outcome::Receipt(_)) => Ok((response.id, None)),
-            Some(Outcome::Error(status)) => Ok((response.id, Some(status.message))),
-            None => bail!("a response has no result"),
-        }
-    }
 }
 
 /// Publishes `count` messages through all nodes as fast as they are acked, each to the topic of its

@@ -4,19 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use fanfare_bench::{Latency, histogram, record_latency};
 use fanfare_tests::files::{unless_deleted, with_extensions};
-use fanfare_tests::load::{print_progress, status};
+use fanfare_tests::load::status;
 use fanfare_tests::process::{Process, Processes};
 use fanfare_tests::wire::grpc;
 
 use super::fill::Filler;
 use super::restart::crash;
 use super::usage::{self, Usage};
-use super::{Inboxes, Options, Report, TIMEOUT, read, start};
+use super::{Inboxes, Options, Report, read, start};
 use crate::testbed::{mib, ms};
 
 /// The number of messages that a resume asks for.
@@ -99,7 +98,7 @@ async fn reads(
     let (node, count) = (&cluster.nodes[0], plan.resumes.min(inboxes.count / 2));
     let (first, _) = resumes(inboxes, node, 0..count).await?;
     report.add(format!("cold resumes right after the start: {first}"));
-    until_idle(node).await?;
+    usage::until_idle(node).await?;
     let (second, reads) = resumes(inboxes, node, count..2 * count).await?;
     report.add(format!(
         "cold resumes of other inboxes, once idle: {second}"
@@ -109,22 +108,6 @@ async fn reads(
     report.add(read::verify(inboxes, &status::endpoints(cluster), count, resent).await?);
     let peak = mib(Usage::of(node).await?.peak_resident);
     report.add(format!("peak RSS since the start: {peak:.0} MiB"));
-    Ok(())
-}
-
-/// Waits for a second in which the node reads almost nothing, so that the reads of a merge are not
-/// taken for those of a resume.
-async fn until_idle(node: &Process) -> Result<()> {
-    let began = Instant::now();
-    while began.elapsed() < TIMEOUT {
-        let before = usage::bytes_read(node)?;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        // An idle node still reads its memory use and limit from the kernel.
-        if usage::bytes_read(node)? - before <= 64 << 10 {
-            return Ok(());
-        }
-    }
-    print_progress("    the node keeps reading, so the following numbers of reads are too high");
     Ok(())
 }
 

@@ -10,13 +10,11 @@ use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::{files, operator, wait};
 
 use super::fill::Filler;
-use super::{Inboxes, Options, PREFIX, Report, TIMEOUT, read, start, with_progress};
+use super::{COPY_TIMEOUT, Inboxes, Options, PREFIX, Report, TIMEOUT, read, start, with_progress};
 use crate::testbed::mib;
 
 const RECEIVED: &str = "fanfare_history_received_bytes_total";
 const INSTALLED: &str = "fanfare_snapshots_installed_total";
-/// The longest time for a scrub or a transfer.
-const COPY_TIMEOUT: Duration = Duration::from_secs(3_600);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Bytes and memory for the move of a large shard whose sender is killed half way.

@@ -1,13 +1,15 @@
 //! What a node uses, according to Linux: memory, I/O, and the files of its data directory.
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use fanfare_tests::files::{self, unless_deleted};
+use fanfare_tests::load::print_progress;
 use fanfare_tests::process::Process;
 use rustix::fs::Advice;
 
+use super::TIMEOUT;
 use crate::testbed::mib;
 
 /// The counters of a process since its start.
@@ -79,13 +81,38 @@ pub(super) fn bytes_read(node: &Process) -> Result<u64> {
     field(node, "io", "rchar:")
 }
 
-/// Returns the number after `name` in a file of `/proc/PID`.
+/// Waits for a second in which the node reads almost nothing, so that a merge does not count for the
+/// next measurement.
+pub(super) async fn until_idle(node: &Process) -> Result<()> {
+    let began = Instant::now();
+    while began.elapsed() < TIMEOUT {
+        let before = bytes_read(node)?;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        // An idle node still reads its memory use and limit from the kernel.
+        if bytes_read(node)? - before <= 64 << 10 {
+            return Ok(());
+        }
+    }
+    print_progress("    the node keeps reading, so the following figures are too high");
+    Ok(())
+}
+
+/// Returns the highest resident memory of a process so far, or `None` once it has ended.
+pub(super) fn peak_resident(pid: u32) -> Option<u64> {
+    Some(number_in(pid, "status", "VmHWM:").ok()? * 1_024)
+}
+
 fn field(node: &Process, file: &str, name: &str) -> Result<u64> {
-    let path = format!("/proc/{}/{file}", node.pid().context("not running")?);
-    let text = fs::read_to_string(&path).with_context(|| node.tail())?;
+    number_in(node.pid().context("not running")?, file, name).with_context(|| node.tail())
+}
+
+/// Returns the number after `name` in a file of `/proc/PID`.
+fn number_in(pid: u32, file: &str, name: &str) -> Result<u64> {
+    let path = format!("/proc/{pid}/{file}");
+    let text = fs::read_to_string(&path)?;
     let value = text.lines().find_map(|line| line.strip_prefix(name));
     let value = value.and_then(|value| value.split_whitespace().next()?.parse().ok());
-    value.with_context(|| format!("{path} has no {name}\n{}", node.tail()))
+    value.with_context(|| format!("{path} has no {name}"))
 }
 
 /// Removes a node's files from the page cache. This needs no privileges, and affects no other file.

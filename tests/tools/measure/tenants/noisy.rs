@@ -11,7 +11,8 @@ use fanfare_tests::process::Processes;
 use futures_util::future::try_join_all;
 use serde_json::json;
 
-use super::{Stream, put_quota, start};
+use super::{put_quota, start};
+use crate::stream::Stream;
 use crate::testbed::{bench_plan, median, ms, run_bench};
 
 /// What the noisy tenant offers in each phase, in multiples of its rate.
