@@ -318,7 +318,7 @@ impl NodeInspector {
     }
 
     /// Returns the view and the leader of each shard, or `None` until the node has joined.
-    pub(crate) fn view(&self) -> Option<(Arc<View>, Vec<ShardStatus>)> {
+    pub fn view(&self) -> Option<(Arc<View>, Vec<ShardStatus>)> {
         let running = self.0.borrow().clone()?;
         let view = Arc::clone(&running.handle.view().borrow());
         let shards = leaders(&running.handle, &replica_reports(&running.broker), &view);
