@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::id::ShardId;
+use fanfare_core::injected::bug;
 use fanfare_core::pins::MAX_PINS;
 use fanfare_core::readiness::Store;
 use fanfare_host::within;
@@ -34,11 +35,10 @@ pub(crate) async fn confirm(shared: &Shared, shard: ShardId) -> Option<ShardComm
     let (mut voters, diverged) = (lead.group.status().voters, lead.diverged());
     voters.retain(|voter| !diverged.contains(voter));
     let state = lead.replica.read();
+    // Injected bug: a snapshot takes whichever checkpoint the replica already has.
+    let index = if bug("B46") { 0 } else { state.applied().index };
     // A new or upgraded shard has no files until it has applied its feature level.
-    (state.is_paged() && !lead.is_halted()).then(|| ShardCommit {
-        index: state.applied().index,
-        voters,
-    })
+    (state.is_paged() && !lead.is_halted()).then_some(ShardCommit { index, voters })
 }
 
 /// Opens a pin unless it exists, and waits briefly for its checkpoint.
