@@ -22,6 +22,12 @@ pub(super) struct Damage {
     pub(super) topics: Option<u64>,
 }
 
+/// Returns true for a new replica that has not caught up. The lag does not show whether it is empty,
+/// so the leader checks that before it gives anything up.
+fn awaits_copy(replica: &ReplicaOverview) -> bool {
+    replica.votes == Some(false) && replica.behind != Some(0)
+}
+
 /// Returns the shards that have a leader and at least one damaged replica.
 pub(super) fn find(survey: &Survey) -> Vec<Damage> {
     let has_data = |id: &NodeId| {
@@ -31,22 +37,14 @@ pub(super) fn find(survey: &Survey) -> Vec<Damage> {
     let shards = (0..).map(ShardId).zip(&survey.overview.shards);
     let found = shards.filter_map(|(shard, row)| {
         let (mut damaged, mut others) = (Vec::new(), Vec::new());
-        // The replicas that were added to a single one cannot vote before they have copied it.
-        let votes = |replica: &&ReplicaOverview| replica.votes == Some(true);
-        let has_one_voter = row
-            .replicas
-            .iter()
-            .chain(&row.leaving)
-            .filter(votes)
-            .count()
-            == 1;
-        let replicas = row.replicas.iter().chain(&row.leaving);
-        let copies = replicas.filter(|replica| !has_one_voter || votes(replica));
-        for node in copies.map(|replica| replica.node).filter(has_data) {
-            let reported = survey.storage.get(&node).into_iter();
-            let mut reported = reported.flat_map(|storage| &storage.damage);
+        let replicas = || row.replicas.iter().chain(&row.leaving);
+        let knows_voters = replicas().any(|replica| replica.votes == Some(true));
+        for replica in replicas().filter(|replica| has_data(&replica.node)) {
+            let (node, storage) = (replica.node, survey.storage.get(&replica.node));
+            let mut reported = storage.into_iter().flat_map(|storage| &storage.damage);
             match reported.find(|(id, _)| *id == shard) {
                 Some((_, detail)) => damaged.push((node, detail.clone())),
+                None if knows_voters && storage.is_some() && awaits_copy(replica) => {}
                 None => others.push(node),
             }
         }
@@ -152,11 +150,17 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_wait_for_a_copy_of_the_only_voter_heal_nothing() {
+    fn a_new_replica_may_heal_only_if_it_has_caught_up_or_does_not_respond() {
         let mut survey = damaged_on(&[1]);
         for replica in &mut survey.overview.shards[0].replicas {
             replica.votes = Some(replica.node == NodeId(1));
+            replica.behind = Some(40);
         }
+        survey.storage.insert(NodeId(2), NodeStorage::default());
+        assert_eq!(find(&survey)[0].others, [NodeId(3)]);
+        survey.storage.insert(NodeId(3), NodeStorage::default());
         assert_eq!(find(&survey)[0].json()["verdict"], "damaged");
+        survey.overview.shards[0].replicas[1].behind = Some(0);
+        assert_eq!(find(&survey)[0].others, [NodeId(2)]);
     }
 }

@@ -45,6 +45,12 @@ fn remark(shard: ShardId, damage: &str, may_heal: bool) -> String {
     format!("shard {shard} is damaged: {damage}. {next}")
 }
 
+/// Returns true for a new replica that has not been able to copy anything. A voter that has just
+/// restarted also reports no applied entry. `voters` is empty if they are unknown or changing.
+fn is_empty_learner(replica: ReplicaId, applied: u64, voters: &[ReplicaId]) -> bool {
+    applied == 0 && !voters.is_empty() && !voters.contains(&replica)
+}
+
 impl StorageAdmin {
     /// Turns the unreadable messages of a shard into a gap, unless a replica may still have them.
     pub(super) async fn accept_damage(&self, shard: ShardId) -> Result<u64, Refusal> {
@@ -54,12 +60,16 @@ impl StorageAdmin {
             return Err(Refusal::new(Code::InvalidArgument, why).field("shard"));
         };
         let (heartbeats, alive) = (self.heartbeats(), super::alive(&self.handle));
+        let leaders = self.leaders(&view);
+        let leader = leaders.get(shard.0 as usize);
+        let voters = leader.and_then(|leader| leader.voters.as_deref());
+        let voters = voters.unwrap_or_default();
         for replica in row.present().filter(|r| view.may_have_data(r.node)) {
             let reports = heartbeats.get(&replica.node).into_iter();
             let mut reports = reports.flat_map(|beat| &beat.replicas);
-            // A replica that was added to a damaged one has not been able to copy anything.
             let has_no_copy = reports.any(|report| {
-                report.replica == replica.id && (report.damaged || report.applied == 0)
+                let is_empty = is_empty_learner(report.replica, report.applied, voters);
+                report.replica == replica.id && (report.damaged || is_empty)
             });
             if has_no_copy && alive.contains(&replica.node) {
                 continue;
@@ -81,4 +91,13 @@ fn a_repair_is_suggested_only_if_no_replica_can_heal_the_damage() {
     let text = |may_heal| remark(ShardId(3), "7.rows is corrupt", may_heal);
     assert!(!text(true).contains("repair"));
     assert!(text(false).contains("`fanfare cluster repair 3`"));
+}
+
+#[test]
+fn only_a_replica_that_is_known_not_to_vote_counts_as_empty() {
+    let (voter, learner) = (ReplicaId(1), ReplicaId(2));
+    assert!(is_empty_learner(learner, 0, &[voter]));
+    assert!(!is_empty_learner(learner, 7, &[voter]));
+    assert!(!is_empty_learner(voter, 0, &[voter]));
+    assert!(!is_empty_learner(voter, 0, &[]));
 }
