@@ -192,6 +192,39 @@ fn an_accepted_loss_is_left_to_a_repair_and_costs_only_what_cannot_be_read() -> 
 }
 
 #[test]
+fn an_intact_table_in_the_place_of_another_is_never_served_and_a_repair_gives_it_up() -> Result<()>
+{
+    Cluster::run_with(setup(1), async |cluster| {
+        let (backups, ..) = Backups::of_inboxes(cluster).await?;
+        let table_of = |number: u64| -> Result<_> {
+            let mut found = files::search(files::all(&backups.path("tables"))?, &mark(16, number))?;
+            Ok(found.pop().context("no table has the message")?.0)
+        };
+        let (first, last) = (table_of(1)?, table_of(ROUNDS)?);
+        ensure!(first != last, "one table has all rounds");
+        fs::copy(last, first)?;
+        cluster.start_empty(1).await?;
+        let restored = backups.restore(cluster, &accepting_loss()).await?;
+        ensure!(restored.damaged.len() == 1, "{:?}", restored.damaged);
+        let node = cluster.node(0);
+        let error = items(node, &topic(16), "first").await.err();
+        contains(
+            &error.context("it was read")?.to_string(),
+            &["\"internal\""],
+        )?;
+
+        succeeds(node, &["cluster", "repair", "all", "--accept-data-loss"]).await?;
+        let found = summary(&items(node, &topic(16), "first").await?);
+        ensure!(
+            found.first().is_some_and(|item| item == "data_loss"),
+            "{found:?}"
+        );
+        ensure!(found.last() == Some(&mark(16, ROUNDS)), "{found:?}");
+        Ok(())
+    })
+}
+
+#[test]
 fn a_command_that_is_killed_at_any_moment_is_continued_by_the_next() -> Result<()> {
     let setup = Setup {
         spare: 2,
