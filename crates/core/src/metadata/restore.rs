@@ -6,11 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::budget::assured_disk_shares;
 use crate::id::{NodeId, ShardId};
 use crate::level::CLUSTER_SNAPSHOTS;
 use crate::placement;
 use crate::shard::repair_seconds;
 use crate::view::{ShardRow, View};
+
+/// A share that is up to 1/N smaller than in the old cluster counts as the same. The default budget
+/// follows from the free space, which differs a little between equal volumes.
+const SAME_SHARE_DIVISOR: u64 = 32;
 
 /// What the nodes are told about a snapshot before they get its shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,6 +180,9 @@ impl View {
 
     /// Fails if a shard that is still to be loaded exceeds the share that it will have once all
     /// replicas are placed. It names the node that is furthest from having enough.
+    ///
+    /// The share that a shard had in the old cluster is always enough. Its files may exceed that by
+    /// protected bytes, and by what was about to be trimmed or rewritten.
     fn check_shares(&self, source: &Source) -> Result<(), Refusal> {
         let mut rows: BTreeMap<ShardId, Vec<NodeId>> = BTreeMap::new();
         for row in &self.shards {
@@ -188,13 +196,20 @@ impl View {
         for node in rows.values().flatten() {
             *counts.entry(*node).or_default() += 1;
         }
+        let old_shares = assured_disk_shares(&source.view);
         let mut worst: Option<(u64, Refusal)> = None;
         for (&shard, nodes) in rows.iter().filter(|(shard, _)| self.is_unloaded(**shard)) {
             let bytes = source.shard_bytes.get(shard.0 as usize).copied();
             let bytes = bytes.ok_or(Refusal::BadSource)?;
+            let old_share = old_shares.get(shard.0 as usize).copied();
+            let old_share = old_share.ok_or(Refusal::BadSource)?;
             let nodes = nodes.iter().filter_map(|id| self.nodes.get(id));
             for node in nodes.filter(|node| node.history_disk > 0) {
-                let needed = bytes.saturating_mul(counts[&node.id]);
+                let count = counts[&node.id];
+                if node.history_disk / count >= old_share - old_share / SAME_SHARE_DIVISOR {
+                    continue;
+                }
+                let needed = bytes.min(old_share).saturating_mul(count);
                 let lack = needed.saturating_sub(node.history_disk);
                 if lack > worst.as_ref().map_or(0, |(lack, _)| *lack) {
                     let refusal = Refusal::ShareExceeded {

@@ -71,6 +71,18 @@ pub fn smallest_disk_share(view: &View) -> u64 {
     disk_shares(view).into_iter().min().unwrap_or(u64::MAX)
 }
 
+/// Like [`disk_shares`], as if every node had as many replicas as the fullest one. Another placement on
+/// the same nodes may give a shard that little.
+pub(crate) fn assured_disk_shares(view: &View) -> Vec<u64> {
+    let mut replica_counts = replica_counts(view);
+    let most = replica_counts.values().copied().max().unwrap_or(1);
+    replica_counts.values_mut().for_each(|count| *count = most);
+    let shards = view.shards.iter();
+    shards
+        .map(|row| disk_share_of(view, row.id, &replica_counts))
+        .collect()
+}
+
 /// Returns the `history.disk` of a node that has not configured it. `recorded` is the value in the
 /// view, or 0 if there is none yet. It is kept, because the free space shrinks as history grows.
 /// It has room for what fits in memory, unless that is more than half of the `volume`.

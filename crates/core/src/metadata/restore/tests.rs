@@ -115,6 +115,31 @@ fn a_shard_must_fit_the_share_that_it_has_once_all_replicas_are_placed() {
 }
 
 #[test]
+fn a_shard_above_its_share_is_restored_onto_nodes_like_its_old_ones() {
+    let restore = |nodes, disk| {
+        let mut flooded = Source {
+            view: running_cluster(nodes, SHARDS),
+            shard_bytes: vec![350; SHARDS as usize],
+            ..source()
+        };
+        for node in flooded.view.nodes.values_mut() {
+            node.history_disk = 600;
+        }
+        View::restored(empty_nodes(nodes, disk), &flooded, NOW_MS)
+    };
+    // Five nodes have different numbers of replicas.
+    for nodes in [1, 3, 5] {
+        assert!(restore(nodes, 600).is_ok(), "{nodes} nodes");
+    }
+    assert!(restore(3, 590).is_ok());
+    let exceeded = restore(3, 570);
+    assert!(
+        matches!(exceeded, Err(Refusal::ShareExceeded { needed: 600, .. })),
+        "{exceeded:?}"
+    );
+}
+
+#[test]
 fn an_old_binary_an_early_clock_and_a_contradiction_are_refused() {
     let mut new = empty_nodes(3, 600);
     let early = View::restored(new.clone(), &source(), SNAPSHOT_MS - 1);
