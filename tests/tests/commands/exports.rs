@@ -40,8 +40,8 @@ fn a_truncated_export_is_noticed_and_a_complete_copy_adds_the_rest() -> Result<(
         let node = cluster.node(0);
         let of_nothing = succeeds(node, &["backup"]).await?;
         restore(node, &of_nothing, &[]).await?.done()?;
-        let nothing = restore(node, "", &[]).await?.exits(1)?;
-        contains(&nothing.stderr, &["the input is empty"])?;
+        let nothing = restore(node, "", &[]).await?.done()?;
+        contains(&nothing.stderr, &["warning: the input is empty"])?;
 
         cluster.publish(0, "news", 1..=3).await?;
         let export = succeeds(node, &["backup"]).await?;

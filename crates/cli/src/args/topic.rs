@@ -266,7 +266,7 @@ pub struct Restore {
     /// seems mistyped is refused before anything is restored.
     #[arg(long, value_delimiter = ',', value_name = "PREFIX")]
     pub except_tenant: Vec<TenantName>,
-    /// Succeed although the file is empty or truncated, or a filter has removed its end marker.
+    /// Succeed although the file is truncated, or a filter has removed its end marker.
     #[arg(long)]
     pub allow_incomplete: bool,
     /// Print JSON, one line per topic.

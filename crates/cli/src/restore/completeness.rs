@@ -45,13 +45,6 @@ impl Completeness {
 
     /// Returns why the file is incomplete, and what to do about it.
     pub fn error(&self) -> Option<String> {
-        if !self.has_lines {
-            return Some(
-                "the input is empty: the export may have failed, or a filter has matched nothing. \
-                 If that is expected, use `--allow-incomplete`"
-                    .to_owned(),
-            );
-        }
         let begin = self.unfinished.or(self.begin)?;
         Some(format!(
             "the export that begins at line {begin} has no end marker: it is truncated, or a filter \
@@ -62,7 +55,14 @@ impl Completeness {
 
     /// Returns what the operator should know about a file that may well be as intended.
     pub fn warning(&self) -> Option<String> {
-        if self.has_lines && !self.has_markers {
+        // Older releases export an empty cluster as an empty file.
+        if !self.has_lines {
+            return Some(
+                "the input is empty: the export may have failed, or a filter has matched nothing"
+                    .to_owned(),
+            );
+        }
+        if !self.has_markers {
             return Some(
                 "the file may be incomplete: like the exports of older releases and the output of \
                  `fanfare sub`, it has no markers that would show this"
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn an_export_that_is_cut_after_any_line_is_incomplete() {
         let file = "(rmm2";
-        for length in 0..file.len() {
+        for length in 1..file.len() {
             assert!(read(&file[..length]).error().is_some(), "{length} lines");
         }
     }
@@ -120,8 +120,12 @@ mod tests {
     }
 
     #[test]
-    fn an_old_or_filtered_file_is_only_a_warning() {
-        for (file, warning) in [("rmm", "no markers"), ("(m3(m2", "lacks 3 messages")] {
+    fn an_empty_old_or_filtered_file_is_only_a_warning() {
+        for (file, warning) in [
+            ("", "is empty"),
+            ("rmm", "no markers"),
+            ("(m3(m2", "lacks 3 messages"),
+        ] {
             let read = read(file);
             assert_eq!(read.error(), None, "{file}");
             assert!(read.warning().unwrap().contains(warning), "{file}");
