@@ -3,8 +3,6 @@
 
 pub mod marker;
 
-use std::collections::BTreeSet;
-
 use fanfare_client::{
     Admin, AdminError, Class, PatternRules, Quota, Received, RuleLayer, TopicPattern, TopicRow,
 };
@@ -39,7 +37,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
         if pattern.is_none() {
             export.policy()?;
         }
-        export.all_rules(pattern.as_ref())?;
+        export.rules(pattern.as_ref())?;
         let mut progress = Progress::start(&client.clock);
         let mut topics = Topics::new(&client, pattern.as_ref());
         while let Some(rows) = topics.next_page().await? {
@@ -98,8 +96,6 @@ fn topic_line(row: &TopicRow) -> Value {
 #[derive(Default)]
 struct Export {
     table: RuleTable,
-    /// Patterns whose rules have already been written.
-    written: BTreeSet<TopicPattern>,
     /// Whether the first line has been written.
     has_begun: bool,
     /// The line of the latest durable topic that has items. Restoring it again changes nothing,
@@ -150,35 +146,21 @@ impl Export {
     }
 
     /// Writes the rules that overlap `only`. Those without a stored topic decide the class of new ones.
-    fn all_rules(&mut self, only: Option<&TopicPattern>) -> Result<(), Failure> {
-        let patterns = self.table.patterns().map(|(pattern, _)| pattern.clone());
-        let patterns = patterns.filter(|pattern| only.is_none_or(|only| only.overlaps(pattern)));
-        let patterns: Vec<TopicPattern> = patterns.collect();
-        patterns.iter().try_for_each(|pattern| self.rules(pattern))
-    }
-
-    fn rules(&mut self, pattern: &TopicPattern) -> Result<(), Failure> {
-        if !self.written.insert(pattern.clone()) {
-            return Ok(());
+    /// The least specific come first, because a pattern that inherits is incomplete without them.
+    fn rules(&mut self, only: Option<&TopicPattern>) -> Result<(), Failure> {
+        let mut lines = Vec::new();
+        for (pattern, rules) in self.table.rows() {
+            if only.is_none_or(|only| only.overlaps(pattern)) {
+                let rules = rules_json(rules);
+                lines.push(json!({ "type": "rules", "pattern": pattern.as_str(), "rules": rules }));
+            }
         }
-        let existing = self.table.patterns().find(|(have, _)| *have == pattern);
-        let Some((_, rules)) = existing else {
-            return Ok(());
-        };
-        let line =
-            json!({ "type": "rules", "pattern": pattern.as_str(), "rules": rules_json(&rules) });
-        self.line(line)
+        lines.into_iter().try_for_each(|line| self.line(line))
     }
 
-    /// Writes the rules that apply to a topic.
+    /// Writes a topic's own rules.
     fn topic(&mut self, row: &TopicRow) -> Result<(), Failure> {
-        let name = &row.info.name;
         self.topics += 1;
-        let patterns = Vec::from_iter(self.table.patterns_of(name).cloned());
-        // A pattern that inherits is incomplete until the less specific ones are restored.
-        for pattern in patterns.iter().rev() {
-            self.rules(pattern)?;
-        }
         // Under the explicit policy, clients cannot use even an empty topic unless it is restored.
         if row.own != RuleLayer::default() || self.table.create == CreatePolicy::Explicit {
             self.line(topic_line(row))?;
