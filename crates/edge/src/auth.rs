@@ -5,7 +5,7 @@
 pub(crate) mod client;
 mod external;
 pub mod token;
-mod withdrawals;
+pub(crate) mod withdrawals;
 
 use std::sync::Arc;
 use std::time::Duration;

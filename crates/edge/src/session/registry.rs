@@ -25,6 +25,7 @@ use super::pager::Pager;
 use super::stats::SessionStats;
 use super::wire::Wire;
 use crate::auth::client::Client;
+use crate::auth::withdrawals::Withdrawals;
 use crate::fetch::waits::Waits;
 use crate::limits::admission::{Admission, SessionCounts};
 use crate::limits::no_memory;
@@ -108,7 +109,10 @@ impl Sessions {
         tracker.spawn(sessions.clone().run_timers(relay_supervisor));
         let stop = || sessions.state.deps.stop.clone();
         tracker.spawn(stop().run_until_cancelled_owned(sessions.clone().disconnect_on_drain()));
-        tracker.spawn(stop().run_until_cancelled_owned(sessions.clone().recheck_rights()));
+        // The watcher must be older than the first session, which may open before the task starts.
+        let withdrawals = sessions.state.access.withdrawals();
+        let recheck = sessions.clone().recheck_rights(withdrawals);
+        tracker.spawn(stop().run_until_cancelled_owned(recheck));
         Ok(sessions)
     }
 
@@ -255,9 +259,8 @@ impl Sessions {
 
     /// Makes every session check its rights, spread over a second, whenever an API key or a subject
     /// may have been revoked, a signing key withdrawn, or the cluster closed or held.
-    async fn recheck_rights(self) {
+    async fn recheck_rights(self, mut withdrawals: Withdrawals) {
         let deps = self.state.deps.clone();
-        let mut withdrawals = self.state.access.withdrawals();
         loop {
             withdrawals.next().await;
             for slot in self.shared.slots.iter() {
