@@ -17,6 +17,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::position::Position;
 use fanfare_core::view::View;
+use fanfare_host::Disk;
 use fanfare_server::config::Config;
 use fanfare_server::dev::{Act, Addresses, ClusterHandle, Plan};
 use futures_util::future::join_all;
@@ -419,6 +420,14 @@ impl Cluster {
             bail!("only nodes on simulated time can be emptied");
         };
         nodes.start_empty(count).await
+    }
+
+    /// Returns a node's disk, which also has the files that the node has not synced.
+    pub fn disk(&self, at: usize) -> Result<impl Disk> {
+        let Nodes::Simulated(nodes) = &self.inner else {
+            bail!("only nodes on simulated time have their own disks");
+        };
+        nodes.disk(at)
     }
 
     /// Applies an action to a node.

@@ -234,6 +234,12 @@ impl Nodes {
         ))
     }
 
+    pub(super) fn disk(&self, at: usize) -> Result<VolatileDisk> {
+        let running = self.running[at].lock();
+        let running = running.as_ref().context("the node is not running")?;
+        Ok(running.power.disk.clone())
+    }
+
     pub(super) fn metadata(&self, at: usize) -> Result<ClusterHandle> {
         self.with(at, Node::metadata)?.context("it has not joined")
     }

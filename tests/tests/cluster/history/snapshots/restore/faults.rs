@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_core::id::ShardId;
 use fanfare_core::name::TopicName;
-use fanfare_host::Operation;
+use fanfare_host::{Disk as _, Operation};
 use fanfare_snapshot::{Done, Manifest, Observer, RestoreOptions};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::files::with_extensions;
@@ -37,11 +37,15 @@ fn from(manifest: &Manifest) -> RestoreOptions {
     }
 }
 
-/// Fails if the first node has a file of its first shard.
+/// Fails if the first node has a file of its first shard, synced or not.
 fn ensure_no_files(cluster: &Cluster) -> Result<()> {
-    let mut left = files::all(&cluster.data(0).join("replicas"))?;
-    left.retain(|path| path.to_string_lossy().contains("/shard-0-"));
-    ensure!(left.is_empty(), "{left:?}");
+    let disk = cluster.disk(0)?;
+    for dir in disk.list(&cluster.data(0).join("replicas"))? {
+        if dir.to_string_lossy().contains("/shard-0-") {
+            let left = disk.list(&dir)?;
+            ensure!(left.is_empty(), "{left:?}");
+        }
+    }
     Ok(())
 }
 
