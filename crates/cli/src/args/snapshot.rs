@@ -107,11 +107,20 @@ pub struct SnapshotPrune {
     #[arg(long, value_name = "N", group = "keep")]
     pub keep_last: Option<usize>,
     /// Keep the snapshots that are at most this old, such as `30d`.
-    #[arg(long, value_name = "TIME", group = "keep", value_parser = duration)]
+    #[arg(long, value_name = "TIME", group = "keep", value_parser = time_to_keep)]
     pub keep_within: Option<Duration>,
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
+}
+
+/// Parses `--keep-within`. Units ignore case, so a month written as `1M` would keep one minute.
+fn time_to_keep(raw: &str) -> Result<Duration, String> {
+    let time = duration(raw)?;
+    if raw.trim_end().ends_with('M') {
+        return Err("`M` is ambiguous: write `30d` for a month, or `1m` for a minute".to_owned());
+    }
+    Ok(time)
 }
 
 /// Create a cluster from a snapshot, in place of `fanfare cluster init`.

@@ -90,6 +90,21 @@ fn times_have_units() {
 }
 
 #[test]
+fn prune_does_not_take_a_month_for_a_minute() {
+    let parse = |time: &str| {
+        let words = ["fanfare", "snapshot", "prune", "dir", "--keep-within", time];
+        Args::command().try_get_matches_from(words)
+    };
+    for month in ["1M", "6 M", "1M "] {
+        let error = parse(month).unwrap_err().to_string();
+        assert!(error.contains("write `30d`"), "{error}");
+    }
+    for time in ["30d", "1D", "1m"] {
+        parse(time).unwrap();
+    }
+}
+
+#[test]
 fn help_wraps_at_the_terminal_and_nowhere_else() {
     for (path, command) in commands() {
         let after = after_help(&command);
