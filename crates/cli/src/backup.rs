@@ -32,6 +32,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
             table: client.call(table).await?,
             ..Export::default()
         };
+        Box::pin(check_loaded(&client.admin, pattern.as_ref())).await?;
         let quotas = client.call(quota::current).await?;
         export.defaults()?;
         if pattern.is_none() {
@@ -67,6 +68,30 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
         ));
         Ok(())
     })
+}
+
+/// A scratch node lists only the topics of the shards that it has loaded. There, this refuses to
+/// export everything, and warns of a pattern that can match topics of other shards.
+async fn check_loaded(admin: &Admin, pattern: Option<&TopicPattern>) -> Result<(), Failure> {
+    if pattern.and_then(TopicPattern::topic).is_some() {
+        return Ok(());
+    }
+    // The export itself does not depend on the cluster's status.
+    let hold = admin.survey().await.ok().and_then(|survey| survey.hold);
+    let Some(hold) = hold.filter(|hold| hold.is_scratch && !hold.missing_shards.is_empty()) else {
+        return Ok(());
+    };
+    let why = format!(
+        "this cluster was restored with --topic, and has not loaded {}, whose topics an export lacks",
+        count(hold.missing_shards.len() as u64, "shard")
+    );
+    if pattern.is_none() {
+        return Err(Failure::Unsuccessful(format!(
+            "{why}. Name the topic, or export what is loaded with `fanfare backup '>'`"
+        )));
+    }
+    output::note(&format!("warning: {why}"));
+    Ok(())
 }
 
 /// Fetches the cluster's defaults, create policy and pattern rules.

@@ -113,6 +113,10 @@ fn one_topic_is_exported_from_a_scratch_node_and_a_whole_cluster_is_resumed() ->
             export.matches(r#""type":"message""#).count() == 3,
             "{export}"
         );
+        let refused = piped(node, &["backup"]).await?.exits(1)?;
+        contains(&refused.stderr, &["has not loaded"])?;
+        let partial = piped(node, &["backup", ">"]).await?.done()?;
+        contains(&partial.stderr, &["warning", "has not loaded"])?;
         contains(&piped(node, &resume).await?.exits(4)?.stderr, &["--topic"])?;
         piped(node, &restore).await?.exits(4)?;
 
