@@ -119,8 +119,9 @@ fn notes(restored: &Restored, topic: Option<&str>) -> Vec<String> {
     notes.extend(damaged.map(|file| format!("loaded although it is damaged: {file}")));
     if !restored.damaged.is_empty() {
         notes.push(
-            "the damaged shards get no other replicas until `fanfare cluster repair all \
-             --accept-data-loss` has given up the messages that cannot be read"
+            "readers of the damaged topics wait, and their shards get no other replicas, until \
+             `fanfare cluster repair all --accept-data-loss` has given up the messages that \
+             cannot be read"
                 .to_owned(),
         );
     }
