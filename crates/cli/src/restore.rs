@@ -60,6 +60,7 @@ const MAX_OPEN_TOPICS: usize = 50_000;
 const MAX_FINGERPRINTS: usize = 1_000_000;
 
 pub fn run(args: &Restore) -> Result<(), Failure> {
+    preflight::refuse_repository(&args.file)?;
     let endpoints = connection::endpoints(&args.connection)?;
     let only = args.topic.iter().map(|raw| topic::pattern(raw));
     let only: Vec<_> = only.collect::<Result<_, _>>()?;

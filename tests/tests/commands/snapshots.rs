@@ -23,6 +23,11 @@ fn snapshots_are_created_listed_verified_and_pruned() -> Result<()> {
             .await?
             .exits(3)?;
 
+        for location in [dir.path().to_str().context("not text")?, "s3://backups/a"] {
+            let refused = piped(&nowhere, &["restore", location]).await?.exits(2)?;
+            contains(&refused.stderr, &["fanfare snapshot restore"])?;
+        }
+
         cluster.publish(0, "news", 1..=3).await?;
         let create = ["snapshot", "create", repository, "--json"];
         let first: Value = succeeds(node, &create).await?.parse()?;

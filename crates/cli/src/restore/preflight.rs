@@ -1,6 +1,7 @@
 //! The checks before a restore publishes anything, which cannot be undone.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use fanfare_client::{Admin, Quota, Received, Resource, RevocationQuery, TenantName, TopicPattern};
 use fanfare_core::quota::QuotaTable;
@@ -10,6 +11,18 @@ use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, or_usage_error};
 use crate::text::{self, Lines};
 use crate::{output, quota};
+
+/// Refuses what can only be a repository of snapshots. This must precede any call, because the nodes
+/// that wait for a snapshot have no cluster to answer it.
+pub fn refuse_repository(file: &str) -> Result<(), Failure> {
+    if file.starts_with("s3://") || (file != "-" && Path::new(file).is_dir()) {
+        return Err(Failure::Usage(format!(
+            "{file}: this is not a file of `fanfare backup`. To restore a snapshot from a directory \
+             or from S3, use `fanfare snapshot restore`"
+        )));
+    }
+    Ok(())
+}
 
 /// Refuses a mistyped `--except-tenant`, and warns of revoked tenants and of quotas. `only` has the
 /// patterns of `--topic`. Returns the tenants of `--except-tenant` that the cluster has not revoked.
