@@ -59,12 +59,19 @@ fn print(verified: &Verified, is_json: bool) -> Result<(), Failure> {
 
 fn advice(bad: &[BadFile]) -> String {
     let files = count(bad.len() as u64, "bad file");
-    if bad.iter().any(BadFile::is_table) {
+    let mut advice = if bad.iter().any(BadFile::is_table) {
         format!(
             "{files}. Run `fanfare snapshot create --full`, which also replaces the tables that the \
              cluster still has"
         )
     } else {
         format!("{files}. Take a new snapshot with `fanfare snapshot create`")
+    };
+    if !bad.iter().all(BadFile::is_table) {
+        advice.push_str(
+            ". That does not heal a checkpoint, a view or a manifest, so then prune the damaged \
+             snapshot, or delete its directory `snapshots/ID`. With a bad manifest, only deleting works",
+        );
     }
+    advice
 }
