@@ -7,6 +7,7 @@ mod sources;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use fanfare_client::Admin;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
@@ -25,6 +26,9 @@ use crate::repository::Repository;
 
 /// The number of shards that are copied at once.
 const CONCURRENT_SHARDS: usize = 2;
+/// The least time between the starts of two shards. Each writes and syncs a checkpoint, and a burst
+/// of those would delay acks.
+const SHARD_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The tables that a snapshot uploads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,11 +111,17 @@ impl Creation<'_> {
         let repository = self.repository;
         lock.wait_for_turn(self.observer).await?;
         let previous = self.previous_replicas(self.observer).await?;
-        let copies = stream::iter(0..self.start.shards).map(|shard| {
+        let due = stream::iter(0..self.start.shards).then(|shard| async move {
+            if shard > 0 {
+                repository.clock.sleep(SHARD_INTERVAL).await;
+            }
+            shard
+        });
+        let copies = due.map(|shard| {
             let previous = previous.get(shard as usize).copied();
             self.copy_shard(ShardId(shard), previous)
         });
-        let copies = copies.buffer_unordered(CONCURRENT_SHARDS);
+        let copies = Box::pin(copies.buffer_unordered(CONCURRENT_SHARDS));
         let mut shards: Vec<ShardCopy> = copies.try_collect().await?;
         shards.sort_by_key(|copy| copy.shard);
         let (view, level) = self.copy_view().await?;

@@ -127,9 +127,11 @@ impl Store for Directory {
     }
 
     async fn read(&self, path: &str, range: Range<u64>) -> io::Result<Bytes> {
+        // This thread frees the buffer. The allocator would keep it for a blocking thread that had
+        // allocated it, and each of those threads would hold some.
+        let mut bytes = vec![0; (range.end - range.start) as usize];
         self.at(path, move |disk, path| {
-            let (file, length) = (disk.open(path, Open::Read)?, range.end - range.start);
-            let mut bytes = vec![0; length as usize];
+            let file = disk.open(path, Open::Read)?;
             file.read_exact_at(&mut bytes, range.start)?;
             Ok(Bytes::from(bytes))
         })
