@@ -16,8 +16,9 @@ pub mod testing;
 
 pub use edge::*;
 pub use fanfare_types::{
-    address, code, cursor, fence, gap, hook, id, injected, level, limit, message, name, network,
-    outbound, pace, position, push, quota, receipt, rule, rule_change, secret, seek,
+    address, code, cursor, end, fence, gap, hook, id, injected, level, limit, message, name,
+    network, outbound, pace, position, push, quota, receipt, rule, rule_change, secret, seek,
+    state,
 };
 pub use metadata::*;
 pub use shards::*;

@@ -4,10 +4,12 @@
 //! status, the outcome of a publish, and the advice to the client.
 
 mod meaning;
+mod wire;
 
 use std::fmt;
 
 pub use meaning::Meaning;
+pub use wire::WireCode;
 
 /// The outcome of a publish that was not acknowledged (C9). Other requests have `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use crate::end::EndReason;
 use crate::id::Term;
 use crate::message::Message;
 use crate::name::TopicName;
@@ -92,7 +93,8 @@ pub enum GapReason {
     DataLoss,
     EpochChanged,
     PositionAhead,
-    Trimmed(TrimmedBy),
+    /// Without a limit, the topic was trimmed on request.
+    Trimmed(Option<TrimmedBy>),
     Conflated,
     /// One message was deleted.
     Deleted,
@@ -158,6 +160,8 @@ pub struct Resumed {
     pub term: Term,
     /// The log index of the topic's last message deletion, or 0 if there was none (C36).
     pub last_deletion: u64,
+    /// Set if the topic has ended, so that `head` is its last position (E1).
+    pub end: Option<EndReason>,
 }
 
 impl Resumed {

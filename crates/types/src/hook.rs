@@ -19,15 +19,22 @@ pub struct HookFilter {
     pub topics: Vec<TopicPattern>,
     /// The rooms whose presence events it receives.
     pub presence: Vec<TopicPattern>,
+    /// The topics of which it receives only the last message. Requires feature level 11.
+    pub ends: Vec<TopicPattern>,
 }
 
 impl HookFilter {
-    /// Returns true if the hook receives the messages of a topic, which may be `$events.ROOM`.
+    /// Returns true if the hook receives all messages of a topic, which may be `$events.ROOM`.
     pub fn reads(&self, topic: &TopicName) -> bool {
         match topic.events_room() {
             Some(room) => self.watches(&room),
             None => self.topics.iter().any(|pattern| pattern.matches(topic)),
         }
+    }
+
+    /// Returns true if the hook receives the last message of a topic, and no other.
+    pub fn reads_only_end(&self, topic: &TopicName) -> bool {
+        self.ends.iter().any(|pattern| pattern.matches(topic)) && !self.reads(topic)
     }
 
     /// Returns true if the hook receives the presence events of a room.
@@ -139,8 +146,10 @@ impl Hook {
     /// Creates the hook of a Pusher app.
     pub fn pusher(app_id: &str, presence: Vec<TopicPattern>) -> Self {
         let (name, app_id) = (format!("{PUSHER_PREFIX}{app_id}"), app_id.to_owned());
-        let topics = Vec::new();
-        let filter = HookFilter { topics, presence };
+        let filter = HookFilter {
+            presence,
+            ..HookFilter::default()
+        };
         Self {
             format: HookFormat::Pusher { app_id },
             batch: 100,
@@ -204,11 +213,16 @@ impl Hook {
             HookFormat::Pusher { .. } => self.name.strip_prefix(PUSHER_PREFIX).unwrap_or(""),
         };
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        let mut patterns = self.filter.topics.iter().chain(&self.filter.presence);
+        let HookFilter {
+            topics,
+            presence,
+            ends,
+        } = &self.filter;
+        let mut patterns = topics.iter().chain(presence).chain(ends);
         if !(1..=64).contains(&name.len()) || !name.bytes().all(is_allowed) {
             Err("a hook's name must have 1 to 64 characters of a-z, A-Z, 0-9, `.`, `_`, `-`")
         } else if !(1..=16).contains(&patterns.clone().count()) {
-            Err("a hook needs 1 to 16 patterns of --topic and --presence")
+            Err("a hook needs 1 to 16 patterns of --topic, --ends and --presence")
         } else if patterns.any(|pattern| pattern.as_str().starts_with('$')) {
             Err("topics that begin with `$` are reserved: for presence events, use --presence ROOM")
         } else if !(1..=1_000).contains(&self.batch) {

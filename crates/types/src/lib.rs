@@ -9,6 +9,7 @@ pub mod activity;
 pub mod address;
 pub mod code;
 pub mod cursor;
+pub mod end;
 pub mod fence;
 pub mod gap;
 pub mod hook;
@@ -33,5 +34,6 @@ pub mod rule;
 pub mod rule_change;
 pub mod secret;
 pub mod seek;
+pub mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -1,18 +1,20 @@
 //! Drafts, which publishers send, and messages, which have a position and are delivered to
 //! subscribers.
 
+mod hash;
 mod key;
+mod options;
 
 use std::str::FromStr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use xxhash_rust::xxh3::Xxh3;
 
 use crate::fence::Fence;
 use crate::name::{TopicName, text};
 use crate::position::Position;
 pub use key::Key;
+pub use options::{Action, BadOption, DraftOptions, OptionTexts};
 
 /// A payload and its metadata, which is everything that an idempotency key covers (C11). Clones
 /// share the bytes.
@@ -31,16 +33,16 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// Returns the author, which is the subject of the publisher's token. It is `None` for API keys
-    /// and anonymous publishers.
+    /// Returns the author: the subject of the publisher's token, or the one that the publish named.
+    /// Otherwise it is `None` for API keys and anonymous publishers.
     pub fn by(&self) -> Option<&str> {
         self.tags.by.as_deref()
     }
 
-    /// Returns true if both are equal and have the same author, which `==` ignores.
+    /// Returns true if both are equal, also in what `==` ignores.
     #[doc(hidden)]
     pub fn is_same(&self, other: &Self) -> bool {
-        self == other && self.by() == other.by()
+        self == other && self.by() == other.by() && self.tags.options == other.tags.options
     }
 
     /// Returns the same metadata with another author.
@@ -84,47 +86,6 @@ impl Content {
         let by = self.meta.by().map_or(0, str::len);
         let bytes = self.payload.len() + self.meta.content_type.as_str().len() + event + tags + by;
         (bytes + OVERHEAD) as u64
-    }
-
-    /// Returns the xxh3-64 of the payload, content type, event, tags and author (if known), each
-    /// preceded by its length as a big-endian u64. Part of the stored format: dedup rows contain
-    /// it.
-    pub fn hash64(&self) -> u64 {
-        self.hash_by(self.meta.by())
-    }
-
-    /// Returns true if this content matches `placed`, the hash in an idempotency key's row.
-    ///
-    /// Stored content without an author matches any author. It may date from before authors were
-    /// recorded, or from before its publisher had a token.
-    pub fn is_again(&self, placed: u64) -> bool {
-        placed == self.hash64() || (self.meta.by().is_some() && placed == self.hash_by(None))
-    }
-
-    fn hash_by(&self, by: Option<&str>) -> u64 {
-        let mut hash = Xxh3::new();
-        let mut part = |bytes: &[u8]| {
-            hash.update(&(bytes.len() as u64).to_be_bytes());
-            hash.update(bytes);
-        };
-        part(&self.payload);
-        part(self.meta.content_type.as_str().as_bytes());
-        part(
-            self.meta
-                .event
-                .as_ref()
-                .map_or("", EventName::as_str)
-                .as_bytes(),
-        );
-        for (key, value) in self.meta.tags.iter() {
-            part(key.as_bytes());
-            part(value.as_bytes());
-        }
-        // Tags add parts in pairs, so this single part cannot be mistaken for a tag.
-        if let Some(by) = by {
-            part(by.as_bytes());
-        }
-        hash.digest()
     }
 }
 
@@ -210,13 +171,17 @@ impl EventName {
     pub const JOINED: &'static str = "$joined";
     pub const LEFT: &'static str = "$left";
 
-    /// Parses the event of a delivered message, which may be a system event. Drafts use `parse`.
+    /// Parses the event of a delivered message, which may be a system event, also one of a newer
+    /// release. Drafts use `parse`.
     pub fn of_message(raw: &str) -> Result<Self, BadField> {
-        match raw {
-            Self::MEMBERS | Self::CHANGE | Self::DELETED => Ok(Self(raw.into())),
-            Self::OCCUPIED | Self::VACATED | Self::JOINED | Self::LEFT => Ok(Self(raw.into())),
-            _ => raw.parse(),
+        if raw.starts_with('$') && Self::is_well_formed(raw) {
+            return Ok(Self(raw.into()));
         }
+        raw.parse()
+    }
+
+    fn is_well_formed(raw: &str) -> bool {
+        (1..=64).contains(&raw.len()) && raw.bytes().all(|b| b.is_ascii_graphic())
     }
 
     #[doc(hidden)]
@@ -234,9 +199,8 @@ impl FromStr for EventName {
     type Err = BadField;
 
     fn from_str(raw: &str) -> Result<Self, BadField> {
-        let fits = (1..=64).contains(&raw.len()) && raw.bytes().all(|b| b.is_ascii_graphic());
         let taken = raw.starts_with('$') || matches!(raw, "open" | "error" | "message");
-        if fits && !taken {
+        if Self::is_well_formed(raw) && !taken {
             Ok(Self(raw.into()))
         } else {
             Err(BadField::Event)
@@ -251,12 +215,15 @@ pub struct Tags {
     /// The author; see [`Meta::by`]. It is not a tag, but adding a field to `Meta` would break
     /// programs that construct one.
     by: Option<Arc<str>>,
+    /// They are here for the same reason, and `None` if none is set.
+    options: Option<Box<DraftOptions>>,
 }
 
-/// Equality ignores the author, so that a received message equals the one that was sent.
+/// Equality ignores the author and `expect_value`, so that a received message equals the one that was
+/// sent.
 impl PartialEq for Tags {
     fn eq(&self, other: &Self) -> bool {
-        self.rows == other.rows
+        self.rows == other.rows && self.options().action == other.options().action
     }
 }
 
@@ -288,12 +255,22 @@ impl Tags {
             return Err(BadField::TagTwice);
         }
         let rows = rows.into();
-        Ok(Self { rows, by: None })
+        Ok(Self {
+            rows,
+            by: None,
+            options: None,
+        })
     }
 
     /// Iterates over the tags in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.rows.iter().map(|(key, value)| (&**key, &**value))
+    }
+
+    /// Returns the value of a tag.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        let found = self.iter().find(|(have, _)| *have == key);
+        found.map(|(_, value)| value)
     }
 
     /// Returns true if there are no tags.

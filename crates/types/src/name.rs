@@ -1,4 +1,5 @@
-//! Topic names, and the patterns used in grants, rules and subscriptions (protocol section 1).
+//! The names of topics, values and subjects, and the patterns used in grants, rules and subscriptions
+//! (protocol section 1).
 
 use std::borrow::Borrow;
 use std::str::FromStr;
@@ -34,6 +35,10 @@ macro_rules! text {
 }
 
 pub(crate) use text;
+
+mod value;
+
+pub use value::{BadValueName, ValueName};
 
 text! { TopicName TopicPattern }
 
@@ -301,6 +306,24 @@ impl FromStr for TopicPattern {
 pub fn escape_segment(text: &str) -> String {
     const RESERVED: &AsciiSet = &CONTROLS.add(b' ').add(b'.').add(b'*').add(b'>').add(b'%');
     utf8_percent_encode(text, RESERVED).to_string()
+}
+
+/// Maximum length of a token's subject, in bytes.
+const MAX_SUBJECT: usize = 128;
+
+/// Validates the subject of a token. All nodes validate revocations with this, so it is part of the
+/// replicated format and must not change.
+pub fn check_subject(subject: &str) -> Result<(), &'static str> {
+    if !(1..=MAX_SUBJECT).contains(&subject.len()) {
+        return Err("must have 1 to 128 bytes");
+    }
+    if subject.chars().any(char::is_control) {
+        return Err("contains a control character");
+    }
+    if subject.starts_with('$') {
+        return Err("begins with `$`, which is reserved for programs");
+    }
+    Ok(())
 }
 
 #[cfg(test)]

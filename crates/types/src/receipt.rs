@@ -1,6 +1,8 @@
 //! The result of a publish: an acknowledgement or a refusal (docs/contract.md, "Publishing").
 
-use crate::code::{Advice, Code, Outcome};
+use crate::code::{Advice, Code, Outcome, WireCode};
+use crate::end::EndReason;
+use crate::message::BadOption;
 use crate::name::TopicName;
 use crate::position::Position;
 use crate::rule::Class;
@@ -28,11 +30,14 @@ pub struct Receipt {
     pub duplicate: bool,
     /// For a keyed message, the milliseconds of running time for which the key is still remembered.
     pub dedup_remaining_ms: Option<u64>,
+    /// The rule `end_after` of the topic, if it has one.
+    pub end_after_ms: Option<u64>,
 }
 
 /// An error with a [`Code`]. For a publish, it also says whether the message may have been stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
+    /// Clients and operators are shown [`wire_code`](Self::wire_code) instead.
     pub code: Code,
     pub outcome: Outcome,
     /// A human-readable explanation of what happened and what to do.
@@ -44,6 +49,10 @@ pub struct Refusal {
     /// The current head, for `expectation_failed`.
     pub head: Option<Position>,
     pub retry_after_ms: Option<u64>,
+    /// Why the topic has ended, for `topic_ended`.
+    pub end: Option<EndReason>,
+    /// The position of the value, if `expect_value` has failed. It is boxed to keep results small.
+    pub value: Option<Box<Position>>,
 }
 
 impl Refusal {
@@ -57,6 +66,8 @@ impl Refusal {
             topic: None,
             head: None,
             retry_after_ms: None,
+            end: None,
+            value: None,
         }
     }
 
@@ -76,6 +87,23 @@ impl Refusal {
         Self {
             head: Some(head),
             ..Self::new(Code::ExpectationFailed, detail)
+        }
+    }
+
+    /// Creates the refusal `topic_ended`, of a request that is not a publish.
+    pub fn topic_ended(end: EndReason) -> Self {
+        let detail = "the topic has ended, and gets no more messages";
+        Self {
+            end: Some(end),
+            ..Self::new(WireCode::TopicEnded.base(), detail)
+        }
+    }
+
+    /// Returns the code that a client receives.
+    pub fn wire_code(&self) -> WireCode {
+        match self.end {
+            Some(_) => WireCode::TopicEnded,
+            None => WireCode::Plain(self.code),
         }
     }
 
@@ -120,5 +148,11 @@ impl Refusal {
     pub fn as_publish(mut self) -> Self {
         self.outcome = self.code.publish_outcome();
         self
+    }
+}
+
+impl From<BadOption> for Refusal {
+    fn from(BadOption { field, why }: BadOption) -> Self {
+        Self::new(Code::InvalidArgument, why).field(field)
     }
 }

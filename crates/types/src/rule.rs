@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use crate::name::{TopicName, TopicPattern};
 
+mod actions;
 mod definitions;
 mod former_names;
 mod inheritance;
 mod ranges;
 mod text;
 
+pub use actions::{EndAfter, StateRule};
 pub use definitions::{DEFINITIONS, Definition, Kind, PatternRules, Value};
 pub use text::{age, parse_age, parse_duration, size};
 
@@ -261,6 +263,8 @@ impl PatternRules {
         if !self.inherits() {
             self.inherit = None;
             self.push_after = self.push_delay().map(PushAfter::Delay);
+            self.end_after = self.end_delay().map(EndAfter::Delay);
+            self.state = self.state.filter(|_| self.has_state());
         }
         self
     }
@@ -301,6 +305,8 @@ pub struct RuleTable {
     rows: Vec<(TopicPattern, PatternRules)>,
     /// True if a row has `push_after`. Otherwise a publish need not look for that rule.
     has_push: bool,
+    /// Likewise for `end_after`.
+    has_ends: bool,
 }
 
 impl RuleTable {
@@ -327,7 +333,7 @@ impl RuleTable {
             Err(_) if self.rows.len() >= Self::MAX_ROWS => return false,
             Err(at) => self.rows.insert(at, (pattern, rules)),
         }
-        self.note_push();
+        self.note_rare_rules();
         true
     }
 
@@ -336,13 +342,14 @@ impl RuleTable {
         let found = self.find(pattern);
         if let Ok(at) = found {
             self.rows.remove(at);
-            self.note_push();
+            self.note_rare_rules();
         }
         found.is_ok()
     }
 
-    fn note_push(&mut self) {
+    fn note_rare_rules(&mut self) {
         self.has_push = self.rows.iter().any(|row| row.1.push_delay().is_some());
+        self.has_ends = self.rows.iter().any(|row| row.1.end_delay().is_some());
     }
 
     /// Returns the patterns and their rules, from the least to the most specific.

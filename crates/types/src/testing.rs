@@ -74,6 +74,7 @@ pub fn receipt(topic: &TopicName, position: Position) -> Receipt {
         reached: Reached::Durable,
         duplicate: false,
         dedup_remaining_ms: None,
+        end_after_ms: None,
     }
 }
 
@@ -87,6 +88,7 @@ pub fn resumed(answer: Answer, head: Position) -> Resumed {
         policy: Policy::default(),
         term: Term(1),
         last_deletion: 0,
+        end: None,
     }
 }
 
@@ -105,7 +107,7 @@ pub fn page(messages: Vec<Arc<Message>>, head: Position) -> Page {
 /// Returns the gap that retention leaves between two positions of one stream.
 pub fn trimmed(by: TrimmedBy, from: Position, to: Position) -> Gap {
     Gap {
-        reason: GapReason::Trimmed(by),
+        reason: GapReason::Trimmed(Some(by)),
         from,
         to,
         missed: Some(to.offset.0 - from.offset.0),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::code::Code;
 use crate::grant::{Grants, Rights};
+pub use crate::name::check_subject;
 use crate::receipt::Refusal;
 
 pub use crate::grant::KeyDigest;
@@ -61,6 +62,7 @@ impl ApiKey {
             &grants.history,
             &grants.presence,
             &grants.delete,
+            &grants.author,
         ];
         if lists.iter().any(|list| list.len() > Self::MAX_PATTERNS) {
             return Err("a key can have at most 64 patterns of each kind");
@@ -187,24 +189,6 @@ fn revokes(row: Revoked, rights: &Rights, wall_ms: u64) -> bool {
         None if is_timeless && row.ends_ms.is_none() => true,
         issued_ms => row.covers(issued_ms, wall_ms),
     }
-}
-
-/// Maximum length of a token's subject, in bytes.
-const MAX_SUBJECT: usize = 128;
-
-/// Validates the subject of a token. All nodes validate revocations with this, so it is part of the
-/// replicated format and must not change.
-pub fn check_subject(subject: &str) -> Result<(), &'static str> {
-    if !(1..=MAX_SUBJECT).contains(&subject.len()) {
-        return Err("must have 1 to 128 bytes");
-    }
-    if subject.chars().any(char::is_control) {
-        return Err("contains a control character");
-    }
-    if subject.starts_with('$') {
-        return Err("begins with `$`, which is reserved for programs");
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -39,6 +39,8 @@ pub struct Grants {
     pub presence: Vec<TopicPattern>,
     /// Topics that may be deleted, and whose messages may be deleted, whoever wrote them.
     pub delete: Vec<TopicPattern>,
+    /// Topics on which a publish may name any author.
+    pub author: Vec<TopicPattern>,
     /// Member data set by the token's issuer. If present, the client cannot supply different data.
     pub member_data: Option<MemberData>,
     pub admin: bool,
@@ -49,7 +51,7 @@ pub struct Grants {
 /// How many patterns at the start of each list come from the credential itself. The default is all
 /// of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OwnPatterns(Option<[u16; 5]>);
+pub struct OwnPatterns(Option<[u16; 6]>);
 
 /// Whether a node runs without authentication, which allows everything except system topics. The
 /// default is not to.
@@ -120,23 +122,25 @@ impl Grants {
         self.history.extend_from_slice(&others.history);
         self.presence.extend_from_slice(&others.presence);
         self.delete.extend_from_slice(&others.delete);
+        self.author.extend_from_slice(&others.author);
     }
 
     /// Iterates over the patterns that a credential lists or has from `auth.user`. These tie it to
     /// a tenant, whereas those of `auth.anonymous` belong to everybody.
     pub fn own_patterns(&self) -> impl Iterator<Item = &TopicPattern> {
-        let counts = self.own.0.unwrap_or([u16::MAX; 5]);
+        let counts = self.own.0.unwrap_or([u16::MAX; 6]);
         let lists = self.lists().into_iter().zip(counts);
         lists.flat_map(|(list, count)| list.iter().take(count.into()))
     }
 
-    fn lists(&self) -> [&[TopicPattern]; 5] {
+    fn lists(&self) -> [&[TopicPattern]; 6] {
         [
             &self.subscribe,
             &self.publish,
             &self.history,
             &self.presence,
             &self.delete,
+            &self.author,
         ]
     }
 

@@ -2,7 +2,7 @@
 
 use fanfare_core::budget;
 use fanfare_core::code::Code;
-use fanfare_core::level::ON_DISK;
+use fanfare_core::level::{ENDS, ON_DISK, STATE};
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{Class, Definition, PatternRules, RuleLayer, size};
@@ -23,6 +23,7 @@ pub(super) fn check(
     }
     let mut rules = rules.clone();
     rules.rules.class = Some(class);
+    check_end_and_state(view, class, &rules)?;
     // The metadata group refuses the rules of levels below `ON_DISK`.
     let needs = rules.level();
     if needs > view.level
@@ -64,6 +65,31 @@ pub(super) fn check(
         let why = format!("`{rule}` must be at most {most}: a shard's share of the nodes' `{key}`");
         invalid(rule, why)
     })
+}
+
+fn check_end_and_state(view: &View, class: Class, rules: &PatternRules) -> Result<(), Refusal> {
+    let (rule, level) = match (rules.end_delay().is_some(), rules.has_state()) {
+        (false, false) => return Ok(()),
+        (true, false) => ("end_after", ENDS),
+        (false, true) => ("state", STATE),
+        (true, true) => {
+            let why =
+                "a pattern cannot have both `end_after` and `state`: set one of them to `off`";
+            return Err(invalid("state", why.to_owned()));
+        }
+    };
+    if view.level < level {
+        return Err(invalid(
+            rule,
+            needs_upgrade(view, level, &format!("`{rule}`")),
+        ));
+    }
+    if class == Class::Ephemeral {
+        let why =
+            format!("only durable topics can have `{rule}`: change `class`, or set it to `off`");
+        return Err(invalid(rule, why));
+    }
+    Ok(())
 }
 
 /// Like [`check`], for a change of the defaults.

@@ -82,7 +82,8 @@ impl Code {
             ),
             Self::ExpectationFailed => (
                 "`expect` was not the topic's head: another client published first. `head` is the \
-                 current one. Or a change of rules with `may_drop=false` could drop messages.",
+                 current one. Or `expect_value` was not the position of the value, which is in \
+                 `value`. Or a change of rules with `may_drop=false` could drop messages.",
                 "Read up to `head`, decide again, and publish with the new expectation. For rules, \
                  follow the advice in `detail`.",
             ),

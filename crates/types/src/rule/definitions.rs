@@ -6,8 +6,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{Class, DAY, Html, PushAfter, RuleLayer, Slow};
-use crate::level::{FORGETS, INHERITS, ON_DISK, OUTBOUND};
+use super::{Class, DAY, EndAfter, Html, PushAfter, RuleLayer, Slow, StateRule};
+use crate::level::{ENDS, FORGETS, INHERITS, ON_DISK, OUTBOUND, STATE};
 use crate::limit::MAX_PAYLOAD;
 
 /// The rules of a pattern: a layer for matching topics, plus settings that only a pattern can have.
@@ -27,6 +27,11 @@ pub struct PatternRules {
     /// Whether omitted rules come from the next less specific pattern that matches a topic.
     /// `Some(false)` unsets the rule in a partial update, and is stored as an absent rule.
     pub inherit: Option<bool>,
+    /// The running time without a message after which a topic is abandoned. Only topics with this
+    /// rule can end.
+    pub end_after: Option<EndAfter>,
+    /// Whether topics keep the newest value of each name, and who may change it.
+    pub state: Option<StateRule>,
 }
 
 /// All rules, in the order in which they are shown.
@@ -35,7 +40,7 @@ pub static DEFINITIONS: &[Definition] = &[
         name: "class",
         level: 1,
         kind: Kind::Word {
-            words: ["durable", "ephemeral"],
+            words: &["durable", "ephemeral"],
             get: |all| all.rules.class.map(|class| class as usize),
             set: |all, at| all.rules.class = at.map(|at| [Class::Durable, Class::Ephemeral][at]),
         },
@@ -69,7 +74,7 @@ pub static DEFINITIONS: &[Definition] = &[
         name: "slow",
         level: 1,
         kind: Kind::Word {
-            words: ["catch_up", "conflate"],
+            words: &["catch_up", "conflate"],
             get: |all| all.rules.slow.map(|slow| slow as usize),
             set: |all, at| all.rules.slow = at.map(|at| [Slow::CatchUp, Slow::Conflate][at]),
         },
@@ -95,7 +100,7 @@ pub static DEFINITIONS: &[Definition] = &[
         name: "html",
         level: 1,
         kind: Kind::Word {
-            words: ["escape", "verbatim"],
+            words: &["escape", "verbatim"],
             get: |all| all.rules.html.map(|html| html as usize),
             set: |all, at| all.rules.html = at.map(|at| [Html::Escape, Html::Verbatim][at]),
         },
@@ -142,6 +147,28 @@ pub static DEFINITIONS: &[Definition] = &[
         help: "Take the rules that this pattern omits from the next less specific pattern that \
                matches each topic, instead of from the defaults",
     },
+    Definition {
+        name: "end_after",
+        level: ENDS,
+        kind: Kind::Delay(|all| &mut all.end_after),
+        range: Some(|_| 1..=30 * DAY),
+        help: "Let publishers end these topics, and end one as `abandoned` if it gets no message for \
+               this long, from 1s to 30d, or `off` [default: off]. For durable topics only",
+    },
+    Definition {
+        name: "state",
+        level: STATE,
+        kind: Kind::Word {
+            words: &["off", "shared", "own"],
+            get: |all| all.state.map(|state| state as usize),
+            set: |all, at| {
+                all.state = at.map(|at| [StateRule::Off, StateRule::Shared, StateRule::Own][at]);
+            },
+        },
+        range: None,
+        help: "Keep the newest value of each name. Publishers may change all names (`shared`), or \
+               only those of their token's subject (`own`) [default: off]. For durable topics only",
+    },
 ];
 
 /// What is known about one rule, apart from its effect.
@@ -161,7 +188,7 @@ pub struct Definition {
 pub enum Kind {
     /// A variant of an enum. The functions take and return its index in `words`.
     Word {
-        words: [&'static str; 2],
+        words: &'static [&'static str],
         get: fn(&PatternRules) -> Option<usize>,
         set: fn(&mut PatternRules, Option<usize>),
     },

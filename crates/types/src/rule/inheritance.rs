@@ -27,6 +27,9 @@ impl PatternRules {
             max_payload: self.max_payload.or(below.max_payload),
             push_after: self.push_after.or(below.push_after),
             inherit: (self.inherits() && below.inherits()).then_some(true),
+            // No topic has both rules, so the more specific one hides the other.
+            end_after: (self.end_after).or(below.end_after.filter(|_| !self.has_state())),
+            state: (self.state).or(below.state.filter(|_| self.end_delay().is_none())),
         }
     }
 }

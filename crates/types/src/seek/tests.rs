@@ -49,7 +49,7 @@ impl Stream {
 
     fn page(&self, after: Position, limit: u32, bytes: u64) -> Page {
         let gap = if after.offset.0 < self.trimmed {
-            let reason = GapReason::Trimmed(TrimmedBy::Age);
+            let reason = GapReason::Trimmed(Some(TrimmedBy::Age));
             Some(Gap::new(reason, after, at(self.trimmed)))
         } else {
             let is_deleted = self.deleted.contains(&after.next().offset.0);

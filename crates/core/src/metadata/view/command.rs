@@ -410,6 +410,10 @@ impl Command {
             Self::RecordSnapshot { .. } | Self::Barrier => crate::level::CLUSTER_SNAPSHOTS,
             Self::LiftRevocation { .. } => ACCESS_RECORDS,
             Self::Revoke { row, .. } if row.ends_ms.or(row.other_ms).is_some() => ACCESS_RECORDS,
+            Self::PutKey { key, .. } if !key.grants.author.is_empty() => {
+                crate::level::NAMED_AUTHORS
+            }
+            Self::CreateHook { hook } if !hook.filter.ends.is_empty() => crate::level::ENDS,
             Self::PutKey { key, .. } if key.made_by.is_some() => ACCESS_RECORDS,
             Self::CreateHook { hook } if hook.made.is_some() => ACCESS_RECORDS,
             Self::ChangeHook { change, .. }

@@ -45,3 +45,20 @@ fn durable_topics_are_limited_by_the_disk_and_ephemeral_ones_by_memory() {
     let why = check(Class::Ephemeral, 2 << 20).unwrap_err().detail;
     assert!(why.contains("1 MiB") && why.contains("history.budget"));
 }
+
+#[test]
+fn an_end_and_state_need_their_level_and_durable_topics_and_exclude_each_other() {
+    let (mut ends, mut values) = (PatternRules::default(), PatternRules::default());
+    ends.end_after = "30s".parse().ok();
+    values.state = Some(fanfare_core::rule::StateRule::Own);
+    let (old, new) = (cluster_at(OUTBOUND, 1, 1), cluster_at(ENDS, 1, 1));
+    for rules in [&ends, &values] {
+        assert_eq!(check(&new, None, Class::Durable, rules), Ok(()));
+        assert!(check(&new, None, Class::Ephemeral, rules).is_err());
+        let why = check(&old, None, Class::Durable, rules).unwrap_err();
+        assert_eq!(why.code, Code::InvalidArgument);
+        assert!(why.detail.contains("`fanfare cluster upgrade`"), "{why:?}");
+    }
+    ends.state = values.state;
+    assert!(check(&new, None, Class::Durable, &ends).is_err());
+}

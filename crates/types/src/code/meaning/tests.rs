@@ -1,9 +1,10 @@
 use super::*;
+use crate::code::WireCode;
 
 #[test]
 fn each_code_has_its_own_cause_and_advice() {
     let mut seen = std::collections::BTreeSet::new();
-    for code in Code::ALL {
+    for code in WireCode::all() {
         let Meaning { when, remedy } = code.meaning();
         for text in [when, remedy] {
             assert!(text.ends_with('.') && text.len() > 20, "{code}: {text}");
@@ -27,7 +28,7 @@ fn the_codes_match_the_table_in_the_protocol() {
         seen_texts.extend(cell.split('`').skip(1).step_by(2));
     }
     seen_texts.sort_unstable();
-    let mut known: Vec<&str> = Code::ALL.iter().map(|code| code.as_str()).collect();
+    let mut known: Vec<&str> = WireCode::all().map(WireCode::as_str).collect();
     known.sort_unstable();
     assert_eq!(known, seen_texts);
 }

@@ -106,3 +106,26 @@ fn a_new_pattern_that_must_not_inherit_copies_what_the_wider_one_inherits() {
     let (rules, _) = typed.merged(&"t.big.chat".parse().unwrap(), table.rows());
     assert_eq!(rules, PatternRules::from(retain(9)));
 }
+
+#[test]
+fn a_topic_never_inherits_both_an_end_and_state() {
+    use crate::rule::StateRule;
+    let mut table = RuleTable::default();
+    let ends = PatternRules {
+        end_after: "30s".parse().ok(),
+        ..PatternRules::default()
+    };
+    let values = PatternRules {
+        state: Some(StateRule::Shared),
+        inherit: Some(true),
+        ..PatternRules::default()
+    };
+    assert!(table.put("run.>".parse().unwrap(), ends));
+    assert!(table.put("run.index".parse().unwrap(), values));
+    let rules = |name: &str| {
+        let name: TopicName = name.parse().unwrap();
+        (table.end_after(&name).is_some(), table.state(&name))
+    };
+    assert_eq!(rules("run.1"), (true, StateRule::Off));
+    assert_eq!(rules("run.index"), (false, StateRule::Shared));
+}
