@@ -3,7 +3,7 @@
 
 use fanfare_protocol::limit::Limits;
 use fanfare_protocol::query::{
-    DeleteMessageQuery, DeleteTopicQuery, HistoryQuery, PublishQuery, ReadQuery, ReadRoute,
+    DeleteQuery, DeleteTopicQuery, HistoryQuery, PublishQuery, ReadQuery, ReadRoute, StateQuery,
 };
 
 const ROUTES: [ReadRoute; 4] = [
@@ -22,6 +22,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     drop(PublishQuery::read(&query));
     drop(PublishQuery::read_batch(&query));
     drop(HistoryQuery::read(&query));
-    drop(DeleteMessageQuery::read(&query));
+    drop(DeleteQuery::read(&query));
+    drop(StateQuery::read(&query, None));
     drop(DeleteTopicQuery::read(&query));
 });

@@ -82,6 +82,12 @@ pub(crate) fn read_expectation(text: &str) -> Result<Position, Refusal> {
     Ok(position)
 }
 
+/// Reads `expect_value`. `OptionTexts` validates it.
+pub(crate) fn read_expected_value(text: &str) -> Result<Position, Refusal> {
+    text.parse::<Position>()
+        .map_err(|why| refused("expect_value", why))
+}
+
 /// Returns an `invalid_argument` refusal for a field.
 pub(crate) fn refused(field: &str, why: impl Display) -> Refusal {
     Refusal::new(Code::InvalidArgument, why.to_string()).field(field)

@@ -58,6 +58,9 @@ pub fn put_message(out: &mut Vec<u8>, topic: &TopicName, message: &Message, html
     if let Some(event) = &meta.event {
         put_attribute(out, "data-event", event.as_str());
     }
+    if let Some(action) = meta.action() {
+        put_attribute(out, &format!("data-{}", action.member()), action.text());
+    }
     out.extend_from_slice(b" data-time=\"");
     put_time(out, *wall_ms);
     out.extend_from_slice(b"\">");
@@ -133,7 +136,7 @@ pub fn put_poller(out: &mut Vec<u8>, url: &str, follow: Duration, wait: Duration
 pub fn put_error(out: &mut Vec<u8>, refusal: &Refusal) {
     let advice = refusal.code.advice(refusal.outcome);
     out.extend_from_slice(b"<aside class=\"fanfare-error\"");
-    put_attribute(out, "data-code", refusal.code.as_str());
+    put_attribute(out, "data-code", refusal.wire_code().as_str());
     put_attribute(out, "data-advice", advice.as_str());
     out.push(b'>');
     put_escaped(out, &refusal.detail);

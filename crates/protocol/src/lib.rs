@@ -22,6 +22,7 @@ pub mod secret;
 pub mod spelling;
 pub mod sse;
 pub mod start;
+pub mod state;
 pub mod stream;
 pub mod ws;
 

@@ -3,7 +3,7 @@
 
 use fanfare_types::receipt::{Receipt, Refusal};
 
-use crate::json::ack::Acked;
+use crate::json::ack::FullAck;
 use crate::json::problem::{put_problem, status};
 use crate::json::{Malformed, put_name, put_number};
 
@@ -63,7 +63,7 @@ pub fn put_batch_ack(out: &mut Vec<u8>, index: usize, receipt: Receipt) {
     out.push(b'{');
     put_number(out, "index", index);
     put_name(out, "ack");
-    Acked::from(receipt).put(out);
+    FullAck::from(receipt).put(out);
     out.extend_from_slice(b"}\n");
 }
 

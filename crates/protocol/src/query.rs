@@ -8,16 +8,13 @@ use std::time::Duration;
 use fanfare_types::code::Code;
 use fanfare_types::cursor::Cursor;
 use fanfare_types::gap::Since;
-use fanfare_types::message::{Ack, EventName, Tags};
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::position::{Epoch, Position};
 use fanfare_types::receipt::Refusal;
 use fanfare_types::seek::StartAt;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-use crate::field::{
-    clip, publish_topic, read_ack, read_cursor, read_expectation, refused, subscribed_topic,
-};
+use crate::field::{clip, read_cursor, refused, subscribed_topic};
 use crate::header::prefers_html;
 use crate::limit::Limits;
 use crate::secret::Secret;
@@ -29,13 +26,17 @@ mod history;
 mod joins;
 mod members;
 mod patterns;
+mod publish;
 mod start;
+mod state;
 
 pub use admin::AdminQuery;
-pub use delete::{DeleteMessageQuery, DeleteTopicQuery};
+pub use delete::{DeleteMessageQuery, DeleteQuery, DeleteTopicQuery, TrimQuery};
 pub use history::HistoryQuery;
 pub use joins::UrlJoins;
 pub use members::MembersQuery;
+pub use publish::PublishQuery;
+pub use state::StateQuery;
 
 /// The parameters of every route that reads topics.
 const READ: &[&str] = &[
@@ -48,8 +49,6 @@ const READ: &[&str] = &[
 ];
 /// The parameters for presence, which a WebSocket has frames for.
 const JOIN: &[&str] = &["join", "member", "guest", "data", "data_age_ms"];
-const PUBLISH: &[&str] = &["topic", "ack", "event", "tag", "expect", "timeout"];
-const BATCH: &[&str] = &["timeout"];
 
 /// A route that reads topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,81 +243,6 @@ impl ReadQuery {
             client: None,
         })
     }
-}
-
-/// The query of a publish.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PublishQuery {
-    pub topic: TopicName,
-    pub ack: Ack,
-    pub event: Option<EventName>,
-    pub tags: Tags,
-    pub expect: Option<Position>,
-    /// The server's deadline, 1–30 s. Default: 5 s.
-    pub timeout: Duration,
-}
-
-impl PublishQuery {
-    /// Default of `timeout`.
-    pub const TIMEOUT: Duration = Duration::from_secs(5);
-
-    /// Reads the query of `POST /v1/publish`.
-    pub fn read(query: &str) -> Result<Self, Refusal> {
-        Self::of(query).map_err(Refusal::as_publish)
-    }
-
-    /// Reads the query of `POST /v1/publish/batch`, which has only a timeout.
-    pub fn read_batch(query: &str) -> Result<Duration, Refusal> {
-        let read = || {
-            let mut given = SingleParameters::default();
-            for pair in pairs(query) {
-                match pair? {
-                    (name, value) if name == "timeout" => given.put(name, value)?,
-                    (name, _) => return Err(unknown(&name, BATCH)),
-                }
-            }
-            timeout(&given)
-        };
-        read().map_err(Refusal::as_publish)
-    }
-
-    fn of(query: &str) -> Result<Self, Refusal> {
-        let mut given = SingleParameters::default();
-        let mut tags = Vec::new();
-        for pair in pairs(query) {
-            let (name, value) = pair?;
-            match &*name {
-                "tag" => match value.split_once(':') {
-                    Some((key, value)) => tags.push((key.to_owned(), value.to_owned())),
-                    None => return Err(refused("tag", "must be KEY:VALUE")),
-                },
-                "topic" | "ack" | "event" | "expect" | "timeout" => given.put(name, value)?,
-                _ => return Err(unknown(&name, PUBLISH)),
-            }
-        }
-        let topic = given.get("topic").ok_or_else(|| {
-            refused(
-                "topic",
-                "name the topic in the URL (`?topic=NAME`); the body is the payload",
-            )
-        })?;
-        Ok(Self {
-            topic: publish_topic(topic)?,
-            ack: given.get("ack").map_or(Ok(Ack::Committed), read_ack)?,
-            event: given
-                .get("event")
-                .map(|text| text.parse().map_err(|why| refused("event", why)))
-                .transpose()?,
-            tags: Tags::new(tags).map_err(|why| refused("tag", why))?,
-            expect: given.get("expect").map(read_expectation).transpose()?,
-            timeout: timeout(&given)?,
-        })
-    }
-}
-
-fn timeout(given: &SingleParameters<'_>) -> Result<Duration, Refusal> {
-    let seconds = given.seconds("timeout", 1, 30)?;
-    Ok(seconds.map_or(PublishQuery::TIMEOUT, Duration::from_secs))
 }
 
 /// The parameters that may appear only once.

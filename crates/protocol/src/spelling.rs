@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use fanfare_types::code::{Advice, Code, Outcome};
+use fanfare_types::code::{Advice, Code, Outcome, WireCode};
 use fanfare_types::gap::TrimmedBy;
 use fanfare_types::message::Ack;
 use fanfare_types::receipt::Reached;
@@ -58,6 +58,12 @@ impl<T: Spelled> Named<T> {
 impl<T> From<T> for Named<T> {
     fn from(word: T) -> Self {
         Self::Known(word)
+    }
+}
+
+impl From<WireCode> for Named<Code> {
+    fn from(code: WireCode) -> Self {
+        Self::read(code.as_str())
     }
 }
 

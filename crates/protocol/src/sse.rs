@@ -11,6 +11,8 @@ use crate::json::server_frame::{Disconnect, ServerFrame, Subscribed};
 pub const CONTENT_TYPE: &str = "text/event-stream";
 /// The event that confirms a subscription.
 pub const SUBSCRIBED: &str = "$subscribed";
+/// The event for the end of a topic.
+pub const UNSUBSCRIBED: &str = "$unsubscribed";
 /// The event for a gap.
 pub const GAP: &str = "$gap";
 /// The event for a heartbeat, if the client has requested it instead of a comment.
@@ -113,8 +115,10 @@ impl Event {
 }
 
 pub(crate) fn is_ours(name: &str) -> bool {
-    matches!(name, SUBSCRIBED | GAP | HEARTBEAT | DISCONNECT)
-        || matches!(name, EventName::MEMBERS | EventName::CHANGE)
+    matches!(
+        name,
+        SUBSCRIBED | UNSUBSCRIBED | GAP | HEARTBEAT | DISCONNECT
+    ) || matches!(name, EventName::MEMBERS | EventName::CHANGE)
 }
 
 /// Parses a stream incrementally, by the HTML standard. Unlike the standard, it fails on invalid

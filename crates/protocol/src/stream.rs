@@ -2,10 +2,12 @@
 //! session. Each call appends whole frames, events or lines.
 
 use fanfare_types::code::Code;
+use fanfare_types::end::EndReason;
 use fanfare_types::gap::Gap;
 use fanfare_types::name::TopicName;
+use fanfare_types::receipt::Refusal;
 
-use crate::json::server_frame::{ServerFrame, Subscribed};
+use crate::json::server_frame::{ServerFrame, Subscribed, Unsubscribed};
 use crate::json::{Received, ReceivedGap};
 use crate::run::Carrier;
 use crate::{html, sse, ws};
@@ -29,6 +31,20 @@ impl Carrier {
             Self::Tail => {
                 frame.put(out);
                 out.push(b'\n');
+            }
+        }
+    }
+
+    /// Appends the end of a topic. SSE has `cursor`, the session's, as the `id` of the event.
+    pub fn put_end(self, out: &mut Vec<u8>, topic: &TopicName, end: EndReason, cursor: &str) {
+        let why = Some(Refusal::topic_ended(end));
+        let frame = ServerFrame::Unsubscribed(Unsubscribed::new(None, topic.clone(), why));
+        match self {
+            Self::Ws | Self::Tail => self.put(out, &frame),
+            Self::Sse | Self::Html => {
+                let mut data = Vec::new();
+                frame.put(&mut data);
+                sse::put_event(out, Some(cursor), Some(sse::UNSUBSCRIBED), &data);
             }
         }
     }

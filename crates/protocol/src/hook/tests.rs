@@ -7,7 +7,7 @@ use super::*;
 fn a_gap_without_a_topic_has_the_time_of_sending() {
     let lost = HookBody::Lost {
         shard: ShardId(0),
-        reason: GapReason::Trimmed(TrimmedBy::Budget),
+        reason: GapReason::Trimmed(Some(TrimmedBy::Budget)),
         missed: 3,
         total: 9,
     };

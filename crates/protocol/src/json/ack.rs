@@ -7,7 +7,9 @@ use fanfare_types::rule::Class;
 
 use super::item::Malformed;
 use super::members::{InvalidMember, Members};
-use super::write::{put_enum_field_if, put_name, put_number, put_position, put_string_field};
+use super::write::{
+    put_enum_field_if, put_name, put_number, put_number_if, put_position, put_string_field,
+};
 use crate::spelling::Named;
 
 /// An ack as a client received it.
@@ -78,6 +80,7 @@ impl From<Receipt> for Acked {
             reached,
             duplicate,
             dedup_remaining_ms,
+            end_after_ms: _,
         } = receipt;
         Self {
             topic,
@@ -86,6 +89,42 @@ impl From<Receipt> for Acked {
             reached: reached.into(),
             duplicate,
             dedup_remaining_ms,
+        }
+    }
+}
+
+/// An ack with all its members. Programs construct an [`Acked`], so that cannot get more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FullAck {
+    pub ack: Acked,
+    /// The rule `end_after` of the topic, if it has one.
+    pub end_after_ms: Option<u64>,
+}
+
+impl FullAck {
+    /// Appends it as one JSON object.
+    pub fn put(&self, out: &mut Vec<u8>) {
+        out.push(b'{');
+        self.ack.put_members(out);
+        put_number_if(out, "end_after_ms", self.end_after_ms);
+        out.push(b'}');
+    }
+
+    /// Reads the body of a response with status 200 or 202.
+    pub fn read(json: &[u8]) -> Result<Self, Malformed> {
+        let mut members = Members::read(json).ok_or(Malformed::NotAnObject)?;
+        Ok(Self {
+            ack: Acked::of_members(&mut members)?,
+            end_after_ms: members.number("end_after_ms")?,
+        })
+    }
+}
+
+impl From<Receipt> for FullAck {
+    fn from(receipt: Receipt) -> Self {
+        Self {
+            end_after_ms: receipt.end_after_ms,
+            ack: receipt.into(),
         }
     }
 }

@@ -6,18 +6,22 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use fanfare_types::code::Code;
-use fanfare_types::message::{Ack, Content, ContentType, Draft, EventName, Meta, Tags};
+use fanfare_types::message::{
+    Ack, Action, Content, ContentType, Draft, DraftOptions, EventName, Meta, OptionTexts, Tags,
+};
 use fanfare_types::receipt::Refusal;
 
 use super::charset::utf8;
 use super::fault::{explain_bad_object, fault, strip_bom};
-use super::item::{put_tags, read_tags};
+use super::item::{put_action, put_tags, read_tags};
 use super::members::{InvalidMember, Members, read_string};
 use super::write::{
     is_json, put_base64, put_minified, put_name, put_number, put_string, put_string_field,
-    put_unescaped_field, read_base64,
+    put_string_field_if, put_unescaped_field, put_unescaped_field_if, read_base64,
 };
-use crate::field::{publish_topic, read_ack, read_expectation, refused, text_key};
+use crate::field::{
+    publish_topic, read_ack, read_expectation, read_expected_value, refused, text_key,
+};
 use crate::header;
 use crate::limit::Limits;
 use crate::query::PublishQuery;
@@ -51,7 +55,7 @@ pub fn of_request(
         if key.is_none() && age.is_some() {
             return Err(refused(header::KEY_AGE, "only valid together with a key"));
         }
-        let draft = Draft {
+        let mut draft = Draft {
             topic: query.topic,
             content: content(body, content_type, query.event, query.tags),
             key,
@@ -59,6 +63,7 @@ pub fn of_request(
             ack: query.ack,
             expect: query.expect,
         };
+        draft.set_options(query.options);
         checked(draft, "body", limits)
     };
     read().map_err(Refusal::as_publish)
@@ -125,8 +130,10 @@ pub(super) fn of_members(members: &mut Members<'_>, limits: &Limits) -> Result<D
         None => None,
         Some(text) => Some(read_expectation(&text)?),
     };
-    let (payload, content_type, field) = payload(members, named)?;
-    let draft = Draft {
+    let options = read_options(members)?;
+    let may_be_absent = matches!(options.action, Some(Action::End(_) | Action::Unset(_)));
+    let (payload, content_type, field) = payload(members, named, may_be_absent)?;
+    let mut draft = Draft {
         topic,
         content: content(payload, content_type, event, tags),
         key,
@@ -134,7 +141,25 @@ pub(super) fn of_members(members: &mut Members<'_>, limits: &Limits) -> Result<D
         ack,
         expect,
     };
+    draft.set_options(options);
     checked(draft, field, limits)
+}
+
+fn read_options(members: &mut Members<'_>) -> Result<DraftOptions, Refusal> {
+    let (end, author) = (members.text("end")?, members.text("author")?);
+    let (set, unset) = (members.text("set")?, members.text("unset")?);
+    let expect_value = members.text("expect_value")?;
+    let texts = OptionTexts {
+        end: end.as_deref(),
+        set: set.as_deref(),
+        unset: unset.as_deref(),
+        expect_value: expect_value
+            .as_deref()
+            .map(read_expected_value)
+            .transpose()?,
+        author: author.as_deref(),
+    };
+    Ok(texts.parse()?)
 }
 
 /// Takes `data` or `data_base64`, and returns the payload to store, its type, and the member's
@@ -142,6 +167,7 @@ pub(super) fn of_members(members: &mut Members<'_>, limits: &Limits) -> Result<D
 fn payload(
     members: &mut Members<'_>,
     named: Option<ContentType>,
+    may_be_absent: bool,
 ) -> Result<(Bytes, ContentType, &'static str), Refusal> {
     let encoded = members.text("data_base64")?;
     match (members.raw("data"), encoded) {
@@ -149,6 +175,10 @@ fn payload(
             "data_base64",
             "use either `data` or `data_base64`, not both",
         )),
+        (None, None) if may_be_absent => {
+            let content_type = named.unwrap_or_else(|| of_name(ContentType::TEXT));
+            Ok((Bytes::new(), content_type, "data"))
+        }
         (None, None) => Err(InvalidMember::missing("data").into()),
         (None, Some(text)) => {
             let bytes = read_base64(&text).ok_or_else(|| {
@@ -306,6 +336,10 @@ pub(super) fn put_members(out: &mut Vec<u8>, draft: &Draft) {
     if let Some(expect) = expect {
         put_unescaped_field(out, "expect", expect);
     }
+    put_action(out, meta);
+    let options = draft.options();
+    put_unescaped_field_if(out, "expect_value", options.expect_value);
+    put_string_field_if(out, "author", options.author.as_deref());
 }
 
 fn put_data(out: &mut Vec<u8>, content_type: &ContentType, payload: &[u8]) {

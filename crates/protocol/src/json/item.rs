@@ -4,8 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fanfare_types::end::EndReason;
 use fanfare_types::gap::{Gap, GapReason, Item, TrimmedBy};
-use fanfare_types::message::{Content, ContentType, EventName, Message, Meta, Tags};
+use fanfare_types::message::{Action, Content, ContentType, EventName, Message, Meta, Tags};
 use fanfare_types::name::TopicName;
 use fanfare_types::position::Position;
 
@@ -51,10 +52,18 @@ pub(crate) fn put_message(
     if !tags.is_empty() {
         put_tags(out, tags);
     }
+    put_action(out, meta);
     put_string_field(out, "content_type", content_type.as_str());
     put_payload(out, content_type, payload);
     put_string_field_if(out, "cursor", cursor);
     out.push(b'}');
+}
+
+/// Appends the member `end`, `set` or `unset`, if the message has one.
+pub(super) fn put_action(out: &mut Vec<u8>, meta: &Meta) {
+    if let Some(action) = meta.action() {
+        put_string_field(out, action.member(), action.text());
+    }
 }
 
 /// Appends the member `tags`.
@@ -194,7 +203,7 @@ pub enum Reason {
     EpochChanged,
     /// The only reason with `to` below `from`. It lowers the highest processed position.
     PositionAhead,
-    /// Contains `None` for a limit that only a newer server has.
+    /// Contains `None` after a trim on request, and for a limit that only a newer server has.
     Trimmed(Option<TrimmedBy>),
     Conflated,
     /// `deleted` (see [`Reason::is_deleted`]), or a reason that a newer server has.
@@ -249,7 +258,7 @@ impl From<GapReason> for Reason {
             GapReason::DataLoss => Self::DataLoss,
             GapReason::EpochChanged => Self::EpochChanged,
             GapReason::PositionAhead => Self::PositionAhead,
-            GapReason::Trimmed(by) => Self::Trimmed(Some(by)),
+            GapReason::Trimmed(by) => Self::Trimmed(by),
             GapReason::Conflated => Self::Conflated,
             GapReason::Deleted => Self::Other(Self::DELETED.to_owned()),
         }
@@ -309,13 +318,25 @@ fn read_message(members: &mut Members<'_>) -> Result<ReceivedMessage, InvalidMem
         event,
         tags,
     };
-    let meta = Arc::new(meta.signed(by));
+    let meta = Arc::new(meta.signed(by).with_action(read_action(members)?));
     let message = Message {
         position,
         wall_ms: u64::try_from(time.as_millisecond()).unwrap_or(0),
         content: Content { payload, meta },
     };
     Ok(ReceivedMessage { topic, message })
+}
+
+/// Takes the member `end` of anything that a node sends.
+pub(crate) fn read_end(members: &mut Members<'_>) -> Result<Option<EndReason>, InvalidMember> {
+    Ok(members.text("end")?.map(|name| EndReason::received(&name)))
+}
+
+fn read_action(members: &mut Members<'_>) -> Result<Option<Action>, InvalidMember> {
+    let end = read_end(members)?.map(Action::End);
+    let set = members.parsed("set")?.map(Action::Set);
+    let unset = members.parsed("unset")?.map(Action::Unset);
+    Ok(end.or(set).or(unset))
 }
 
 /// Takes the member `tags`, which is optional.

@@ -8,6 +8,7 @@ pub mod draft;
 mod fault;
 mod item;
 mod members;
+pub mod note;
 pub mod problem;
 pub mod server_frame;
 mod write;

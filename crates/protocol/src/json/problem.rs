@@ -1,13 +1,15 @@
 //! Encodes and decodes errors (protocol section 9), as `application/problem+json` or as the members
 //! of an `error` frame.
 
-use fanfare_types::code::{Advice, Code, Outcome};
+use fanfare_types::code::{Advice, Code, Outcome, WireCode};
+use fanfare_types::end::EndReason;
 use fanfare_types::name::TopicName;
 use fanfare_types::position::Position;
 use fanfare_types::receipt::Refusal;
 
-use super::item::Malformed;
+use super::item::{Malformed, read_end};
 use super::members::{InvalidMember, Members};
+use super::note;
 use super::write::{
     put_enum_field_if, put_number, put_number_if, put_string_field, put_string_field_if,
     put_unescaped_field_if,
@@ -19,7 +21,7 @@ pub const CONTENT_TYPE: &str = "application/problem+json";
 
 /// Returns the HTTP status of a refusal, or 500 for a code that is never a response to a request.
 pub fn status(refusal: &Refusal) -> u16 {
-    refusal.code.http().unwrap_or(500)
+    refusal.wire_code().http().unwrap_or(500)
 }
 
 /// Appends the body of an error response. `status` is passed separately because 415 has no code of
@@ -31,10 +33,10 @@ pub fn put_problem(
     base: &str,
     request_id: Option<&str>,
 ) {
-    let problem = Problem::from(refusal.clone());
+    let (problem, code) = (Problem::from(refusal.clone()), refusal.wire_code());
     out.push(b'{');
-    put_string_field(out, "type", &format!("{base}/v1/errors/{}", refusal.code));
-    put_string_field(out, "title", refusal.code.title());
+    put_string_field(out, "type", &format!("{base}/v1/errors/{code}"));
+    put_string_field(out, "title", code.title());
     put_number(out, "status", status);
     put_string_field(out, "detail", &refusal.detail);
     problem.put_kind(out);
@@ -68,11 +70,13 @@ impl Problem {
     }
 
     pub(crate) fn of_members(members: &mut Members<'_>) -> Result<Self, InvalidMember> {
+        let value: Option<Position> = members.parsed("value")?;
+        let detail = members.string("detail")?.unwrap_or_default();
         Ok(Self {
             code: members.need_named("code")?,
             outcome: members.named("outcome")?,
             advice: members.named("advice")?,
-            detail: members.string("detail")?.unwrap_or_default(),
+            detail: with_notes(detail, read_end(members)?, value),
             field: members.string("field")?,
             // `invalid_topic` repeats a name that is not valid.
             topic: members.text("topic")?.and_then(|name| name.parse().ok()),
@@ -92,7 +96,41 @@ impl Problem {
         put_string_field_if(out, "field", self.field.as_deref());
         put_string_field_if(out, "topic", self.topic.as_ref().map(TopicName::as_str));
         put_unescaped_field_if(out, "head", self.head);
+        put_unescaped_field_if(out, "end", self.end());
+        put_unescaped_field_if(out, "value", self.value());
         put_number_if(out, "retry_after_ms", self.retry_after_ms);
+    }
+
+    /// Returns true for the code `topic_ended`, which has no variant in [`Code`].
+    pub fn is_topic_ended(&self) -> bool {
+        self.code.as_str() == WireCode::TopicEnded.as_str()
+    }
+
+    /// Returns why the topic has ended, if a publish has failed with `topic_ended`.
+    pub fn end(&self) -> Option<EndReason> {
+        self.end_note().map(|(_, end)| end)
+    }
+
+    /// Returns the position of the value, if `expect_value` has failed. It is [`Position::NONE`] if
+    /// there is no value.
+    pub fn value(&self) -> Option<Position> {
+        self.value_note().map(|(_, value)| value)
+    }
+
+    fn end_note(&self) -> Option<(&str, EndReason)> {
+        note::split(&self.detail, "end").filter(|_| self.is_topic_ended())
+    }
+
+    fn value_note(&self) -> Option<(&str, Position)> {
+        let is_expectation = self.code.known() == Some(Code::ExpectationFailed);
+        note::split(&self.detail, "value").filter(|_| is_expectation)
+    }
+
+    /// Returns `detail` as it is sent.
+    pub(super) fn sent_detail(&self) -> &str {
+        let before_end = self.end_note().map(|(text, _)| text);
+        let before_value = self.value_note().map(|(text, _)| text);
+        before_end.or(before_value).unwrap_or(&self.detail)
     }
 
     /// Returns the outcome of a publish. It is unknown unless the server reports a definite
@@ -107,6 +145,7 @@ impl Problem {
 
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
+        let named = refusal.wire_code().into();
         let Refusal {
             code,
             outcome,
@@ -115,12 +154,14 @@ impl From<Refusal> for Problem {
             topic,
             head,
             retry_after_ms,
+            end,
+            value,
         } = refusal;
         Self {
-            code: code.into(),
+            code: named,
             outcome: Some(outcome.into()),
             advice: Some(code.advice(outcome).into()),
-            detail,
+            detail: with_notes(detail, end, value.map(|value| *value)),
             field,
             topic,
             head,
@@ -128,6 +169,10 @@ impl From<Refusal> for Problem {
             request_id: None,
         }
     }
+}
+
+fn with_notes(detail: String, end: Option<EndReason>, value: Option<Position>) -> String {
+    note::append(note::append(detail, "end", end), "value", value)
 }
 
 #[cfg(test)]

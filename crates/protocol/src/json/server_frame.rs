@@ -2,6 +2,7 @@
 //! (protocol sections 4, 5, 8). The decoder ignores what it does not know.
 
 use fanfare_types::code::{Advice, Code};
+use fanfare_types::end::EndReason;
 use fanfare_types::gap::{Answer, Resumed};
 use fanfare_types::name::TopicName;
 use fanfare_types::position::Position;
@@ -10,7 +11,7 @@ use fanfare_types::receipt::Refusal;
 use fanfare_types::rule::Class;
 
 use super::ack::Acked;
-use super::item::{Malformed, Received};
+use super::item::{Malformed, Received, read_end};
 use super::members::{InvalidMember, Members};
 use super::problem::Problem;
 use super::write::{
@@ -41,6 +42,8 @@ pub enum ServerFrame {
     Ack {
         id: u64,
         ack: Acked,
+        /// The rule `end_after` of the topic, if it has one.
+        end_after_ms: Option<u64>,
     },
     Error {
         id: Option<u64>,
@@ -100,6 +103,8 @@ pub struct Subscribed {
     pub head: Position,
     /// The cursor to resume from if no item follows.
     pub cursor: Option<String>,
+    /// Only in a poll: set if the topic has ended, and the response reaches its last position.
+    pub end: Option<EndReason>,
 }
 
 impl Subscribed {
@@ -122,6 +127,7 @@ impl Subscribed {
             from,
             head: resumed.head,
             cursor: cursor.into(),
+            end: None,
         }
     }
 
@@ -131,6 +137,7 @@ impl Subscribed {
         put_string_field(out, "answer", self.answer.as_str());
         put_unescaped_field_if(out, "from", self.from);
         put_position(out, "head", self.head);
+        put_unescaped_field_if(out, "end", self.end);
     }
 
     /// Reads those members, and the cursor if there is one.
@@ -146,6 +153,7 @@ impl Subscribed {
             answer: members.need_named("answer")?,
             from: members.parsed("from")?,
             head: members.need_parsed("head")?,
+            end: read_end(members)?,
             cursor: members.string("cursor")?,
         })
     }
@@ -158,6 +166,8 @@ pub struct Unsubscribed {
     pub topic: TopicName,
     pub code: Option<Named<Code>>,
     pub advice: Option<Named<Advice>>,
+    /// Set with the code `topic_ended`.
+    pub end: Option<EndReason>,
     pub detail: Option<String>,
 }
 
@@ -167,8 +177,9 @@ impl Unsubscribed {
         Self {
             id,
             topic,
-            code: why.as_ref().map(|why| why.code.into()),
+            code: why.as_ref().map(|why| why.wire_code().into()),
             advice: why.as_ref().map(|why| why.code.advice(why.outcome).into()),
+            end: why.as_ref().and_then(|why| why.end),
             detail: why.map(|why| why.detail),
         }
     }
@@ -178,6 +189,7 @@ impl Unsubscribed {
         put_string_field(out, "topic", self.topic.as_str());
         put_enum_field_if(out, "code", self.code.as_ref());
         put_enum_field_if(out, "advice", self.advice.as_ref());
+        put_unescaped_field_if(out, "end", self.end);
         put_string_field_if(out, "detail", self.detail.as_deref());
     }
 
@@ -187,6 +199,7 @@ impl Unsubscribed {
             topic: members.need_parsed("topic")?,
             code: members.named("code")?,
             advice: members.named("advice")?,
+            end: read_end(members)?,
             detail: members.string("detail")?,
         })
     }
@@ -213,7 +226,7 @@ pub struct Disconnect {
 impl Disconnect {
     pub fn new(refusal: &Refusal, cursor: Option<String>) -> Self {
         Self {
-            code: refusal.code.into(),
+            code: refusal.wire_code().into(),
             advice: Some(refusal.code.advice(refusal.outcome).into()),
             retry_after_ms: refusal.retry_after_ms,
             cursor,
@@ -260,15 +273,20 @@ impl ServerFrame {
                 put_string_field_if(out, "member", member.as_ref().map(MemberId::as_str));
             }
             Self::Left(end) => end.put(out, "left"),
-            Self::Ack { id, ack } => {
+            Self::Ack {
+                id,
+                ack,
+                end_after_ms,
+            } => {
                 put_begin(out, "ack", Some(*id));
                 ack.put_members(out);
+                put_number_if(out, "end_after_ms", *end_after_ms);
             }
             Self::Error { id, problem } => {
                 put_begin(out, "error", *id);
                 problem.put_kind(out);
                 problem.put_context(out);
-                put_string_field(out, "detail", &problem.detail);
+                put_string_field(out, "detail", problem.sent_detail());
             }
             Self::Refreshed(refreshed) => {
                 put_begin(out, "refreshed", Some(refreshed.id));
@@ -329,6 +347,7 @@ impl ServerFrame {
             "ack" => Self::Ack {
                 id: need_id(id)?,
                 ack: Acked::of_members(members)?,
+                end_after_ms: members.number("end_after_ms")?,
             },
             "error" => Self::Error {
                 id: id?,

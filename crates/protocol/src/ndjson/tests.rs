@@ -16,6 +16,7 @@ fn each_response_has_the_index_of_its_line() {
         reached: Reached::Ephemeral,
         duplicate: true,
         dedup_remaining_ms: None,
+        end_after_ms: None,
     };
     let refusal = Refusal::for_publish(Code::InvalidArgument, "unknown member").field("colour");
     let mut out = Vec::new();

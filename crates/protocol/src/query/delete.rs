@@ -10,6 +10,51 @@ use crate::json::put_plain;
 
 /// The query of `DELETE /v1/messages`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DeleteQuery {
+    Message(DeleteMessageQuery),
+    Trim(TrimQuery),
+}
+
+impl DeleteQuery {
+    /// Reads the part of a URL after `?`.
+    pub fn read(query: &str) -> Result<Self, Refusal> {
+        let given = parameters(query, &["topic", "position", "announce", "through"])?;
+        let topic = publish_topic(required(&given, "topic")?)?;
+        let Some(through) = given.get("through") else {
+            return Ok(Self::Message(DeleteMessageQuery {
+                topic,
+                position: read_position(required(&given, "position")?, "position")?,
+                announce: given.flag("announce")?,
+            }));
+        };
+        if given.get("position").or(given.get("announce")).is_some() {
+            let why = "cannot be combined with `position` or `announce`";
+            return Err(refused("through", why));
+        }
+        let through = read_position(through, "through")?;
+        Ok(Self::Trim(TrimQuery { topic, through }))
+    }
+}
+
+/// The query that trims a topic up to and including a position.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrimQuery {
+    pub topic: TopicName,
+    pub through: Position,
+}
+
+impl TrimQuery {
+    /// Returns the path and query of the request.
+    pub fn url(&self) -> Vec<u8> {
+        let mut out = b"/v1/messages?topic=".to_vec();
+        put_encoded(&mut out, self.topic.as_str());
+        put_plain(&mut out, format_args!("&through={}", self.through));
+        out
+    }
+}
+
+/// The query that deletes one message.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteMessageQuery {
     pub topic: TopicName,
     pub position: Position,
@@ -18,16 +63,6 @@ pub struct DeleteMessageQuery {
 }
 
 impl DeleteMessageQuery {
-    /// Reads the part of a URL after `?`.
-    pub fn read(query: &str) -> Result<Self, Refusal> {
-        let given = parameters(query, &["topic", "position", "announce"])?;
-        Ok(Self {
-            topic: publish_topic(required(&given, "topic")?)?,
-            position: read_position(required(&given, "position")?, "position")?,
-            announce: given.flag("announce")?,
-        })
-    }
-
     /// Returns the path and query of the request.
     pub fn url(&self) -> Vec<u8> {
         let mut out = b"/v1/messages?topic=".to_vec();

@@ -1,6 +1,7 @@
 //! Tests of query strings: every parameter, every limit, and which parameter an error names.
 
 use fanfare_types::code::Outcome;
+use fanfare_types::message::Ack;
 use proptest::prelude::*;
 
 use super::*;
@@ -289,6 +290,10 @@ fn every_wrong_parameter_of_a_publish_is_named() {
         (long.as_str(), "tag"),
         ("topic=a&expect=7", "expect"),
         ("topic=a&expect=0-1", "expect"),
+        ("topic=a&end=over", "end"),
+        ("topic=a&set=a&set=b", "set"),
+        ("topic=a&set=a&expect_value=7", "expect_value"),
+        ("topic=a&author=", "author"),
         ("topic=a&timeout=0", "timeout"),
         ("topic=a&timeout=31", "timeout"),
         ("topic=a&cursor=x", "cursor"),

@@ -81,7 +81,7 @@ fn gaps() -> Vec<Gap> {
         TrimmedBy::Bytes,
         TrimmedBy::Budget,
     ];
-    let trimmed = trimmed.map(|by| gap(GapReason::Trimmed(by), Some(38)));
+    let trimmed = trimmed.map(|by| gap(GapReason::Trimmed(Some(by)), Some(38)));
     let others = [
         GapReason::DataLoss,
         GapReason::EpochChanged,
@@ -225,7 +225,14 @@ fn frames_of_a_websocket() {
         expires_in_ms: Some(60_000),
     };
     let frames = [
-        ("ack", ServerFrame::Ack { id: 3, ack }),
+        (
+            "ack",
+            ServerFrame::Ack {
+                id: 3,
+                ack,
+                end_after_ms: None,
+            },
+        ),
         ("disconnect", ServerFrame::Disconnect(disconnect)),
         ("error", ServerFrame::Error { id, problem }),
         ("refreshed", ServerFrame::Refreshed(refreshed)),

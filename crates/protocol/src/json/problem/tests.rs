@@ -36,3 +36,29 @@ fn a_problem_without_an_outcome_leaves_a_publish_unknown() {
         assert_eq!(problem.unwrap().publish_outcome(), outcome, "{members}");
     }
 }
+
+#[test]
+fn an_end_and_a_value_are_members_that_a_problem_keeps() {
+    let ended = Refusal::topic_ended(EndReason::Stopped).as_publish();
+    let json = shown(|out| put_problem(out, &ended, status(&ended), "", None));
+    for member in [
+        r#""status":409"#,
+        r#""code":"topic_ended""#,
+        r#""end":"stopped""#,
+    ] {
+        assert!(json.contains(member), "{json}");
+    }
+    let read = Problem::read(json.as_bytes()).unwrap();
+    assert!(read.is_topic_ended());
+    assert_eq!(read.end(), Some(EndReason::Stopped));
+    assert_eq!(read.sent_detail(), ended.detail);
+
+    let changed = Refusal {
+        value: Some(Box::new(Position::NONE)),
+        ..Refusal::for_publish(Code::ExpectationFailed, "it is gone")
+    };
+    let json = shown(|out| put_problem(out, &changed, status(&changed), "", None));
+    assert!(json.contains(r#""value":"0-0""#), "{json}");
+    let read = Problem::read(json.as_bytes()).unwrap();
+    assert_eq!((read.value(), read.end()), (Some(Position::NONE), None));
+}
