@@ -196,6 +196,7 @@ fn the_details_omit_absent_values_and_count_the_topics_that_they_do_not_name() {
     let filter = HookFilter {
         topics: vec!["orders.>".parse().unwrap()],
         presence: vec!["hall".parse().unwrap()],
+        ends: Vec::new(),
     };
     let url = "https://shop.example/hook".to_owned();
     let hook = Hook::new("shop".to_owned(), url, filter, Secret::default());

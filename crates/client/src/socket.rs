@@ -104,7 +104,7 @@ impl Responses {
                 return Ok(Response::Refreshed(response));
             }
             match frame {
-                ServerFrame::Ack { id, ack } => return Ok(Response::Sent(id, Ok(ack))),
+                ServerFrame::Ack { id, ack, .. } => return Ok(Response::Sent(id, Ok(ack))),
                 ServerFrame::Error { id, problem } => {
                     let error = ServerError::new(problem, Status::None);
                     return match id {

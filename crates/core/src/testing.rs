@@ -273,7 +273,11 @@ pub fn hook(name: &str, topics: &[&str], presence: &[&str]) -> Hook {
     Hook::new(
         name.to_owned(),
         url,
-        HookFilter { topics, presence },
+        HookFilter {
+            topics,
+            presence,
+            ends: Vec::new(),
+        },
         secret,
     )
 }

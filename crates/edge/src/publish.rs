@@ -408,6 +408,7 @@ impl PublishStream {
             reached: Reached::None,
             duplicate: false,
             dedup_remaining_ms: None,
+            end_after_ms: None,
         }
     }
 }

@@ -5,10 +5,7 @@
     clippy::allow_attributes_without_reason,
     reason = "generated"
 )]
-#![cfg_attr(
-    feature = "node",
-    expect(clippy::large_enum_variant, reason = "generated")
-)]
+#![allow(clippy::large_enum_variant, reason = "generated")]
 
 /// The public services, package `fanfare.v1`.
 pub(crate) mod v1 {

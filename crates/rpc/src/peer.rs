@@ -17,6 +17,7 @@ use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
 use fanfare_core::shard::RuleImpact;
+use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
@@ -88,6 +89,12 @@ pub trait Peer: Send + Sync + 'static {
 
     /// Returns a page of history, either from the leader or from what any replica has applied.
     fn page(&self, request: PageRequest) -> Read<Page>;
+
+    /// Returns the values of a durable topic from its leader, after a majority has confirmed that
+    /// leader (S1). It does not wait for a `min_position`.
+    fn state(&self, _shard: ShardId, _request: StateRequest) -> Read<State> {
+        Box::pin(std::future::ready(Err(no_known_leader())))
+    }
 
     /// Opens a pattern link, on which an edge follows all its patterns in shards that this node leads.
     /// When it closes, all of them end.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_types::code::{Advice, Code};
 use fanfare_types::cursor::Cursor;
+use fanfare_types::end::EndReason;
 use fanfare_types::gap::{Answer, Page};
 use fanfare_types::message::Draft;
 use fanfare_types::name::{TopicName, TopicPattern};
@@ -131,6 +132,12 @@ pub enum Event {
     },
     /// A heartbeat with a cursor that has moved without any item.
     Cursor(String),
+    /// The topic has ended, and its last item was sent (E1).
+    Ended {
+        topic: TopicName,
+        end: EndReason,
+        cursor: String,
+    },
     /// The last event of a session. The call's status carries the same error.
     Disconnect(Disconnect),
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use fanfare_types::code::{Advice, Code, Outcome};
+use fanfare_types::end::EndReason;
 use fanfare_types::gap::GapReason;
 use fanfare_types::id::{Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_types::message::Message;
@@ -54,6 +55,12 @@ pub enum GrpcEvent {
     /// Items, and the session's cursor after the last one if the server sent it.
     Items {
         items: Vec<GrpcItem>,
+        cursor: Option<String>,
+    },
+    /// The topic has ended, and its last item was delivered.
+    Ended {
+        topic: TopicName,
+        end: EndReason,
         cursor: Option<String>,
     },
     Heartbeat,
@@ -165,6 +172,15 @@ pub struct GrpcPage {
     pub head: Position,
     /// Whether more items are available now.
     pub more: bool,
+}
+
+/// The values of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GrpcState {
+    /// Messages with `set`, sorted by that name.
+    pub values: Vec<Message>,
+    pub head: Position,
+    pub cursor: String,
 }
 
 /// The cluster as one of its nodes sees it.

@@ -50,7 +50,7 @@ async fn maintain(node: &mut Node, rng: &SeededRng) {
 fn comparable(responses: &Responses) -> impl PartialEq + std::fmt::Debug {
     let any_limit = |mut gap: Gap| {
         if let GapReason::Trimmed(by) = &mut gap.reason {
-            *by = TrimmedBy::Count;
+            *by = Some(TrimmedBy::Count);
         }
         gap
     };

@@ -165,6 +165,9 @@ fn merge_stream(
         rules,
         forget_after: None,
         forgotten: None,
+        end: None,
+        values: 0,
+        value_bytes: 0,
     })
 }
 

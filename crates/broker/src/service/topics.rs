@@ -196,6 +196,7 @@ fn to_row(info: TopicInfo) -> TopicRow {
     row.forget_after = info.forget_after;
     row.own = info.own;
     row.forgotten = info.forgotten;
+    (row.end, row.values, row.value_bytes) = (info.end, info.values, info.value_bytes);
     row
 }
 
@@ -249,6 +250,7 @@ async fn check_epoch(
     let refused = Refused {
         code: Code::ExpectationFailed,
         head: Some(head),
+        cause: None,
     };
     Err(ReadError::Refused(
         from_refused(refused).topic(name.clone()),

@@ -77,7 +77,7 @@ async fn all_replicas_retain_the_same_share_and_report_the_gap() {
     })
     .await;
     let gap = from_start(&world, 1, "news", head).await;
-    assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Budget));
+    assert_eq!(gap.reason, GapReason::Trimmed(Some(TrimmedBy::Budget)));
     assert_eq!(gap.missed, Some(gap.to.offset.0));
     for id in 2..=3 {
         assert_eq!(from_start(&world, id, "news", head).await, gap);
@@ -115,7 +115,7 @@ async fn ephemeral_streams_share_the_budget_and_the_largest_is_trimmed() {
     let metrics = world.metrics(N1);
     eventually("a trim", || metrics.budget_trimmed.get() > 0).await;
     let gap = from_start(&world, 1, "live.large", large).await;
-    assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Budget));
+    assert_eq!(gap.reason, GapReason::Trimmed(Some(TrimmedBy::Budget)));
     let whole = first_page(world.peer(N1), "live.small", small).await;
     assert_eq!((whole.gap, whole.messages.len()), (None, 5));
     let before = metrics.budget_trimmed.get();

@@ -225,7 +225,7 @@ async fn an_idle_topic_uses_no_resources_and_its_stream_continues() {
     let Answer::Gap(gap) = poll(first).await else {
         panic!("a message has grown too old");
     };
-    assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Age));
+    assert_eq!(gap.reason, GapReason::Trimmed(Some(TrimmedBy::Age)));
     assert_eq!((gap.to, gap.missed), (last, Some(1)));
     let next = alice.commit("live.a", "z").await;
     assert_eq!(next, last.next());

@@ -44,7 +44,9 @@ fn flag(rule: &Definition) -> Arg {
     let (unit, parser): (_, ValueParser) = match rule.kind {
         Kind::Word { words, .. } => (
             "WORD",
-            PossibleValuesParser::new(words).map(Value::Word).into(),
+            PossibleValuesParser::new(words.iter().copied())
+                .map(Value::Word)
+                .into(),
         ),
         Kind::Count(_) => ("N", value_parser!(u64).map(Value::Number).into()),
         Kind::Size(_) => ("SIZE", size.map(Value::Number).into()),

@@ -8,7 +8,6 @@ use fanfare_rpc::public::{Start, SubscribeRequest};
 use fanfare_rpc::received::{
     GrpcAnswer, GrpcEvent, GrpcItem, GrpcPatternEvent, GrpcPatternItem, GrpcReason,
 };
-use fanfare_types::gap::GapReason;
 use fanfare_types::presence::Join;
 
 use super::{Attached, SessionEvent, SessionRequest, pattern};
@@ -133,7 +132,6 @@ fn pattern_item(item: GrpcPatternItem) -> PatternItem {
 
 fn reason(reason: GrpcReason) -> Reason {
     match reason {
-        GrpcReason::Known(GapReason::Trimmed(by)) => Reason::Trimmed(Some(by)),
         GrpcReason::Known(known) => known.into(),
         GrpcReason::TrimmedByOther => Reason::Trimmed(None),
         GrpcReason::Other(number) => Reason::Other(format!("reason_{number}")),

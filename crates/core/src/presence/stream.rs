@@ -341,7 +341,7 @@ impl Stream {
         } else {
             (from.next() < self.history.start()).then(|| Gap {
                 missed: Some(to.offset.0 - from.offset.0),
-                ..Gap::new(GapReason::Trimmed(TrimmedBy::Count), from, to)
+                ..Gap::new(GapReason::Trimmed(Some(TrimmedBy::Count)), from, to)
             })
         }
     }

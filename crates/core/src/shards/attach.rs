@@ -103,6 +103,7 @@ impl Listeners {
             policy: state.policy,
             live,
             last_deletion: state.last_deletion,
+            end: state.end,
         }
     }
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::end::EndReason;
 use crate::gap::{Policy, Since};
 use crate::id::{NodeId, ShardId, Term};
 use crate::message::{Draft, Message};
@@ -118,6 +119,8 @@ pub struct Attached {
     pub live: Live,
     /// The log index of the topic's last message deletion, or 0 if there was none (C36).
     pub last_deletion: u64,
+    /// Set if the topic has ended, so that `head` is its last position (E1).
+    pub end: Option<EndReason>,
 }
 
 /// Whether runs follow an [`Attached`].

@@ -256,10 +256,11 @@ impl World {
         let Subscriber { name, topic, .. } = self.subscribers[number].clone();
         self.trace(|| format!("{name} gets {gap:?}"));
         self.oracle.reach(match gap.reason {
-            GapReason::Trimmed(TrimmedBy::Age) => "gap: trimmed by age",
-            GapReason::Trimmed(TrimmedBy::Count) => "gap: trimmed by count",
-            GapReason::Trimmed(TrimmedBy::Bytes) => "gap: trimmed by bytes",
-            GapReason::Trimmed(TrimmedBy::Budget) => "gap: trimmed by budget",
+            GapReason::Trimmed(Some(TrimmedBy::Age)) => "gap: trimmed by age",
+            GapReason::Trimmed(Some(TrimmedBy::Count)) => "gap: trimmed by count",
+            GapReason::Trimmed(Some(TrimmedBy::Bytes)) => "gap: trimmed by bytes",
+            GapReason::Trimmed(Some(TrimmedBy::Budget)) => "gap: trimmed by budget",
+            GapReason::Trimmed(None) => "gap: trimmed on request",
             GapReason::EpochChanged => "gap: epoch changed",
             GapReason::Conflated => "gap: conflated",
             GapReason::PositionAhead => "gap: ahead",
@@ -267,7 +268,7 @@ impl World {
             GapReason::Deleted => "gap: deleted",
         });
         let (reason, trimmed_by) = match gap.reason {
-            GapReason::Trimmed(by) => ("trimmed", Some(format!("{by:?}"))),
+            GapReason::Trimmed(by) => ("trimmed", by.map(|by| format!("{by:?}"))),
             GapReason::EpochChanged => ("epoch_changed", None),
             GapReason::Conflated => ("conflated", None),
             GapReason::PositionAhead => ("position_ahead", None),

@@ -52,6 +52,7 @@ impl Log {
         let filter = HookFilter {
             topics: Vec::new(),
             presence,
+            ends: Vec::new(),
         };
         let rows = BTreeMap::from([(HookId(version), filter)]);
         self.apply(Command::SetHooks(HookTable { version, rows }));

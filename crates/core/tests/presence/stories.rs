@@ -245,7 +245,7 @@ fn a_reader_starts_at_a_full_list_from_any_position() {
             assert_eq!(stream.resume_from(since).answer, now.answer);
         }
         for (from, reason) in [
-            (first, GapReason::Trimmed(TrimmedBy::Count)),
+            (first, GapReason::Trimmed(Some(TrimmedBy::Count))),
             (Position::new(1, 9), GapReason::EpochChanged),
             (now.head.next(), GapReason::PositionAhead),
         ] {

@@ -45,7 +45,7 @@ fn read(kind: Kind, value: &Value) -> Result<rule::Value, String> {
     let text = value.as_str();
     Ok(match kind {
         Kind::Word { words, .. } => {
-            let why = || format!("expected \"{}\" or \"{}\"", words[0], words[1]);
+            let why = || format!("expected \"{}\"", words.join("\" or \""));
             let word = text.filter(|word| words.contains(word));
             rule::Value::Word(word.ok_or_else(why)?.to_owned())
         }

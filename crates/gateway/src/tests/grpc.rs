@@ -106,6 +106,7 @@ async fn an_unread_call_loses_nothing_and_a_dropped_one_is_cleaned_up() {
             Event::Subscribed(_)
             | Event::Heartbeat
             | Event::PatternSubscribed { .. }
+            | Event::Ended { .. }
             | Event::Cursor(_) => {}
             Event::Disconnect(end) => panic!("{end:?}"),
         }

@@ -31,7 +31,7 @@ async fn a_session_from_hello_to_close() {
     let (mut acked, mut item) = (None, None);
     while acked.is_none() || item.is_none() {
         match socket.frame().await {
-            ServerFrame::Ack { id: 3, ack } => acked = Some(ack),
+            ServerFrame::Ack { id: 3, ack, .. } => acked = Some(ack),
             frame => item = Some(one(frame)),
         }
     }

@@ -130,10 +130,11 @@ pub(super) fn put_event(out: &mut Vec<u8>, event: Event, carrier: Carrier) {
         }
         Event::Joined { id, topic, member } => ServerFrame::Joined { id, topic, member },
         Event::Left { id, topic, why } => ServerFrame::Left(Unsubscribed::new(id, topic, why)),
-        Event::Published { id, receipt } => {
-            let ack = receipt.into();
-            ServerFrame::Ack { id, ack }
-        }
+        Event::Published { id, receipt } => ServerFrame::Ack {
+            id,
+            end_after_ms: receipt.end_after_ms,
+            ack: receipt.into(),
+        },
         Event::Refreshed { id, expires_in_ms } => {
             ServerFrame::Refreshed(Refreshed { id, expires_in_ms })
         }

@@ -15,7 +15,7 @@ use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::publish::{BytePermit, PublishStream};
 use fanfare_http::PostShortcut;
 use fanfare_protocol::header::{KEY, KEY_AGE};
-use fanfare_protocol::json::ack::Acked;
+use fanfare_protocol::json::ack::FullAck;
 use fanfare_protocol::json::draft::{self, DraftHeaders};
 use fanfare_protocol::query::PublishQuery;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -167,7 +167,7 @@ fn ack_status(receipt: &Receipt) -> StatusCode {
 
 fn ack_body(receipt: Receipt) -> Vec<u8> {
     let mut body = Vec::with_capacity(160);
-    Acked::from(receipt).put(&mut body);
+    FullAck::from(receipt).put(&mut body);
     body.push(b'\n');
     body
 }

@@ -48,6 +48,8 @@ pub struct NewHook {
     pub topics: Vec<TopicPattern>,
     /// The rooms whose presence events it receives.
     pub presence: Vec<TopicPattern>,
+    /// The topics of which it receives only the last message. Requires feature level 11.
+    pub ends: Vec<TopicPattern>,
     /// Items per request. The default is 1.
     pub batch: Option<u32>,
     /// Requests in flight per node. The default is 16.
@@ -153,6 +155,7 @@ pub struct HookRow {
     pub url: String,
     pub topics: Vec<TopicPattern>,
     pub presence: Vec<TopicPattern>,
+    pub ends: Vec<TopicPattern>,
     pub batch: u32,
     pub parallel: u32,
     pub state: HookState,
@@ -179,6 +182,7 @@ impl From<(&Hook, Option<&HookStatus>)> for HookRow {
             url: hook.url.clone(),
             topics: hook.filter.topics.clone(),
             presence: hook.filter.presence.clone(),
+            ends: hook.filter.ends.clone(),
             batch: hook.batch,
             parallel: hook.parallel,
             state: match status.and_then(|status| status.failing_ms) {
@@ -262,14 +266,14 @@ impl From<call::DevicePage> for DevicePage {
 }
 
 wire! {
-    NewHook = pb::CreateHookRequest { name, url, topics in Unindexed, presence in Unindexed, batch, parallel }
+    NewHook = pb::CreateHookRequest { name, url, topics in Unindexed, presence in Unindexed, ends in Unindexed, batch, parallel }
     HookUpdate = pb::UpdateHookRequest { name, url, batch, parallel, paused }
     HookSecret = pb::HookSecret { name, secret, retention }
     HookRetention as { pattern, presence, ephemeral, age: age_ms, count, bytes } = pb::HookRetention {
         pattern, presence, ephemeral, age_ms in Millis, count, bytes
     }
     HookList = pb::ListHooksResponse { hooks, missing_shards }
-    HookRow = pb::Hook { name, url, topics, presence, batch, parallel, state, lag, oldest_ms, missed, last_error, blocked, blocked_topics, made, changed }
+    HookRow = pb::Hook { name, url, topics, presence, ends, batch, parallel, state, lag, oldest_ms, missed, last_error, blocked, blocked_topics, made, changed }
     Stamp = pb::HookStamp { wall_ms, by }
     BlockedTopic = pb::BlockedTopic { topic, position, failing_ms, error }
     DeviceRow = pb::PushDevice { id, kind, topics, last_error, subject, registered_ms }

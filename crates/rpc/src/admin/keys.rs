@@ -161,6 +161,8 @@ pub struct NewKey {
     pub presence: Vec<TopicPattern>,
     /// Topics that may be deleted, and whose messages may be deleted.
     pub delete: Vec<TopicPattern>,
+    /// Topics on which a publish may name any author. Requires feature level 11.
+    pub author: Vec<TopicPattern>,
     pub admin: bool,
     /// `None` if the key never expires.
     pub lifetime: Option<Duration>,
@@ -176,6 +178,7 @@ impl NewKey {
             history: Vec::new(),
             presence: Vec::new(),
             delete: Vec::new(),
+            author: Vec::new(),
             admin: false,
             lifetime: None,
         }
@@ -192,6 +195,7 @@ pub struct KeyRow {
     pub history: Vec<TopicPattern>,
     pub presence: Vec<TopicPattern>,
     pub delete: Vec<TopicPattern>,
+    pub author: Vec<TopicPattern>,
     pub admin: bool,
     /// The creation time in Unix milliseconds.
     pub made_ms: u64,
@@ -227,11 +231,11 @@ impl fmt::Debug for MadeKey {
 
 wire! {
     KeyRow = pb::ApiKey {
-        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, delete in Unindexed, admin, made_ms, expires_ms, made_by
+        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, delete in Unindexed, author in Unindexed, admin, made_ms, expires_ms, made_by
     }
     Vec<KeyRow> as keys = pb::ListKeysResponse { keys }
-    NewKey as { name, subscribe, publish, history, presence, delete, admin, lifetime: lifetime_ms } = pb::CreateKeyRequest {
-        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, delete in Unindexed, admin, lifetime_ms in Lifetime
+    NewKey as { name, subscribe, publish, history, presence, delete, author, admin, lifetime: lifetime_ms } = pb::CreateKeyRequest {
+        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, delete in Unindexed, author in Unindexed, admin, lifetime_ms in Lifetime
     }
     MadeKey as { text: key, row: made } = pb::CreateKeyResponse { key, made in Required }
     NewRevocation as { subject, topics, duration: duration_ms, caller_ms } = pb::RevokeSubjectRequest {
@@ -278,6 +282,7 @@ impl From<&ApiKey> for KeyRow {
             history,
             presence,
             delete,
+            author,
             member_data: _,
             admin,
             open: _,
@@ -290,6 +295,7 @@ impl From<&ApiKey> for KeyRow {
             history: history.clone(),
             presence: presence.clone(),
             delete: delete.clone(),
+            author: author.clone(),
             admin: *admin,
             made_ms: *made_ms,
             expires_ms: *expires_ms,

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use fanfare_types::code::Code;
+use fanfare_types::end::EndReason;
 use fanfare_types::level::OUTBOUND;
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::position::{Epoch, Offset, Position};
@@ -205,6 +206,11 @@ pub struct TopicRow {
     pub max_payload: Option<u64>,
     /// The delay of push notifications, if the topic's pattern sets one.
     pub push_after: Option<Duration>,
+    /// Set if the topic has ended.
+    pub end: Option<EndReason>,
+    /// The number of its values, and the bytes that they count against its limit.
+    pub values: u64,
+    pub value_bytes: u64,
     /// The pattern's rules that have no field above. Read them with `effective_rules`.
     #[doc(hidden)]
     pub newer_rules: PatternRules,
@@ -255,6 +261,9 @@ impl From<TopicInfo> for TopicRow {
             retain_last: None,
             max_payload: None,
             push_after: None,
+            end: None,
+            values: 0,
+            value_bytes: 0,
             newer_rules: PatternRules::default(),
         }
     }

@@ -7,7 +7,7 @@ use crate::items::encode_gap;
 #[test]
 fn pre_encoded_items_match_the_protobuf_encoding() {
     let gap = Gap {
-        reason: GapReason::Trimmed(TrimmedBy::Age),
+        reason: GapReason::Trimmed(Some(TrimmedBy::Age)),
         from: Position::new(7, 42),
         to: Position::new(7, 100),
         missed: Some(58),

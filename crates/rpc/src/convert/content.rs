@@ -4,13 +4,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fanfare_core::end::EndReason;
 use fanfare_core::gap::TrimmedBy;
 use fanfare_core::message::{
     BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
 };
 use fanfare_core::position::Position;
-use fanfare_core::rule::{Class, Html, RuleLayer, RuleTable, Slow};
+use fanfare_core::rule::{Class, Html, RuleLayer, RuleTable, Slow, StateRule};
 
+use super::message::action;
 use super::rules::{rule, rule_to_pb};
 use super::wire::{Nanos, Wire, wire};
 use super::{Malformed, topic};
@@ -32,6 +34,9 @@ impl From<&Meta> for pb::Meta {
             event: event.as_ref().map_or("", |e| e.as_str()).to_owned(),
             tags: tags.iter().map(tag).collect(),
             by: meta.by().unwrap_or_default().to_owned(),
+            end: meta.end().to_wire(),
+            set: meta.set().cloned().to_wire(),
+            unset: meta.unset().cloned().to_wire(),
         }
     }
 }
@@ -63,6 +68,9 @@ fn meta(
         event,
         tags,
         by,
+        end,
+        set,
+        unset,
     }: pb::Meta,
 ) -> Result<Meta, Malformed> {
     let bad = |field| move |bad: BadField| Malformed::new(field, bad.to_string());
@@ -78,6 +86,8 @@ fn meta(
         event,
         tags,
     };
+    let action = Wire::from_field(end, "end").and_then(|end| action(end, set, unset));
+    let meta = meta.with_action(action.map_err(|bad| bad.within("meta"))?);
     Ok(meta.signed((!by.is_empty()).then(|| by.into())))
 }
 
@@ -164,6 +174,7 @@ pub(crate) fn draft_to_pb(draft: &Draft) -> pb::Draft {
         unacked: ack.to_wire(),
         fence: draft.outbox_row().map(|(_, fence)| fence.into()),
         expect: expect.map(Into::into),
+        expect_value: draft.options().expect_value.map(Into::into),
     }
 }
 
@@ -177,6 +188,7 @@ pub(crate) fn draft(raw: pb::Draft, metas: &mut MetaCache) -> Result<Draft, Malf
         unacked,
         expect,
         fence,
+        expect_value,
     } = raw;
     let read_key = |raw: Bytes| match fence {
         Some(fence) => Ok(Key::of_outbox(
@@ -185,7 +197,7 @@ pub(crate) fn draft(raw: pb::Draft, metas: &mut MetaCache) -> Result<Draft, Malf
         )),
         None => Key::new(raw).map_err(|bad| Malformed::new("key", bad.to_string())),
     };
-    Ok(Draft {
+    let mut draft = Draft {
         topic: topic(&name, "topic")?,
         content: Content {
             payload,
@@ -195,7 +207,13 @@ pub(crate) fn draft(raw: pb::Draft, metas: &mut MetaCache) -> Result<Draft, Malf
         key_age_ms,
         ack: Wire::from_wire(unacked)?,
         expect: expect.map(Into::into),
-    })
+    };
+    if let Some(expected) = expect_value {
+        let mut options = draft.options().clone();
+        options.expect_value = Some(expected.into());
+        draft.set_options(options);
+    }
+    Ok(draft)
 }
 
 wire! {
@@ -233,6 +251,8 @@ numbered! {
     Slow { CatchUp = 1, Conflate = 2 }
     Html { Escape = 1, Verbatim = 2 }
     TrimmedBy { Age = 1, Count = 2, Bytes = 3, Budget = 4 }
+    EndReason { Done = 1, Failed = 2, Stopped = 3, Abandoned = 4 }
+    StateRule { Off = 1, Shared = 2, Own = 3 }
 }
 
 impl Wire<u32> for Class {

@@ -160,6 +160,7 @@ fn verdicts() -> Vec<(&'static str, PublishReply)> {
         reached: Reached::Durable,
         duplicate: true,
         dedup_remaining_ms: Some(119_000),
+        end_after_ms: None,
     };
     let refusal = Refusal::for_publish(Code::StorageFull, "the disk is full").retry_after(1_500);
     let redirect = Redirect {
@@ -211,6 +212,7 @@ fn leader_message() -> Vec<(&'static str, LeaderMessage)> {
         policy: Policy::from(&Rules::default()),
         live: Live::Yes(run.clone()),
         last_deletion: 0,
+        end: None,
     };
     let digest = LeaderMessage::Digest {
         shard: ShardId(2),
@@ -287,6 +289,7 @@ fn the_messages_of_level_9_keep_their_encoding() {
         policy: Policy::default(),
         live: Live::No,
         last_deletion: 90,
+        end: None,
     });
     let preview = shard_topics::weigh_to_pb(ShardId(2), &Preview::Defaults(retain(5)));
     let now = all(vec![

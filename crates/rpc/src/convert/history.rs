@@ -1,15 +1,18 @@
-//! Conversions for the history pages of the public API.
+//! Conversions for the history pages and the states of the public API.
 
 use std::time::Duration;
 
+use fanfare_types::cursor::Cursor;
 use fanfare_types::gap::Page;
 use fanfare_types::name::TopicName;
 use fanfare_types::position::Position;
 use fanfare_types::seek::Before;
+use fanfare_types::state::{State, StateRequest};
 
 use super::message::{gap_to_pb, message_to_pb, stream_position};
 use super::session::{after_or_first, conflicts, is_unset, only_true};
 use super::time::{requested_time, time_to_pb};
+use super::wire::Wire;
 use super::{Malformed, topic};
 use crate::pb::v1 as pb;
 use crate::pb::v1::page_request::Backward;
@@ -146,5 +149,49 @@ pub(crate) fn page_to_pb(topic: &TopicName, page: &HistoryPage) -> pb::PageRespo
         start: Some((*start).into()),
         head: Some((*head).into()),
         more: *more,
+    }
+}
+
+impl TryFrom<pb::StateRequest> for StateRequest {
+    type Error = Malformed;
+
+    fn try_from(raw: pb::StateRequest) -> Result<Self, Malformed> {
+        let pb::StateRequest {
+            topic: of,
+            name,
+            prefix,
+            min_position,
+        } = raw;
+        if !name.is_empty() && !prefix.is_empty() {
+            return Err(Malformed::new("prefix", "cannot be combined with `name`"));
+        }
+        let min_position = min_position.map(|at| stream_position(at, "min_position"));
+        Ok(Self {
+            topic: topic(&of, "topic")?,
+            name: Wire::from_field(name, "name")?,
+            prefix,
+            min_position: min_position.transpose()?,
+        })
+    }
+}
+
+impl From<StateRequest> for pb::StateRequest {
+    fn from(request: StateRequest) -> Self {
+        Self {
+            topic: request.topic.to_wire(),
+            name: request.name.to_wire(),
+            prefix: request.prefix,
+            min_position: request.min_position.map(Into::into),
+        }
+    }
+}
+
+/// Converts the state of `topic`.
+pub(crate) fn state_to_pb(topic: &TopicName, state: &State) -> pb::StateResponse {
+    let (head, values) = (state.resumed.head, state.values.iter());
+    pb::StateResponse {
+        values: values.map(|value| message_to_pb(topic, value)).collect(),
+        head: Some(head.into()),
+        cursor: Cursor::text_of_one(topic.hash64(), head),
     }
 }

@@ -8,6 +8,7 @@ use fanfare_core::link::{
     Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, Live, PublishReply,
     PublishRequest, Redirect, Run, Verdict,
 };
+use fanfare_core::position::Position;
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::rule::Class;
 
@@ -16,6 +17,7 @@ use super::wire::{Required, Wire, wire, wire_names, wire_oneof};
 use super::{Malformed, required};
 use crate::pb::peer as pb;
 use crate::pb::peer::{edge_word, verdict};
+use crate::pb::stored;
 
 pub(crate) fn request_to_pb(request: &PublishRequest) -> pb::Draft {
     pb::Draft {
@@ -52,16 +54,16 @@ pub(crate) fn request(raw: pb::Draft, metas: &mut MetaCache) -> Result<PublishRe
 
 wire! {
     PublishReply = pb::Verdict { seq, verdict in Required }
-    Receipt = pb::Receipt { topic, position, class, reached, duplicate, dedup_remaining_ms }
+    Receipt = pb::Receipt { topic, position, class, reached, duplicate, dedup_remaining_ms, end_after_ms }
     Redirect = pb::Redirect { leader, term }
-    Refusal = pb::Refusal { code, outcome, detail, field, topic, head, retry_after_ms }
+    Refusal = pb::Refusal { code, outcome, detail, field, topic, head, retry_after_ms, end, value }
 
     EdgeMessage as word = pb::EdgeWord { word in Required }
     Vec<Attach> as attach = edge_word::Attaches { attach }
     Vec<AttachId> as ids = edge_word::Detaches { ids }
     Attach = pb::Attach { id, shard, topic, after }
 
-    Attached = pb::Attached { id, term, head, start, exists, policy in Required, live, last_deletion }
+    Attached = pb::Attached { id, term, head, start, exists, policy in Required, live, last_deletion, end }
     Run = pb::Run { after, messages }
     Policy as { class, slow: conflate, slow_lag, html: html_verbatim }
         = pb::Policy { class, conflate, slow_lag, html_verbatim }
@@ -75,6 +77,16 @@ wire_oneof! {
 wire_names! {
     Class = pb::Class { Durable, Ephemeral }
     Reached = pb::Reached { None, Ephemeral, Durable }
+}
+
+impl Wire<stored::Position> for Box<Position> {
+    fn to_wire(&self) -> stored::Position {
+        (**self).into()
+    }
+
+    fn from_wire(raw: stored::Position) -> Result<Self, Malformed> {
+        Ok(Self::new(raw.into()))
+    }
 }
 
 impl Wire<Option<pb::Run>> for Live {

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fanfare_types::code::Code;
+use fanfare_types::end::EndReason;
 use fanfare_types::gap::{Gap, GapReason};
 use fanfare_types::message::{
-    Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
+    Ack, Action, BadField, BadOption, Content, ContentType, Draft, EventName, Key, Message, Meta,
+    OptionTexts, Tags,
 };
-use fanfare_types::name::TopicName;
+use fanfare_types::name::{TopicName, ValueName};
 use fanfare_types::position::{Epoch, Offset, Position};
 use fanfare_types::receipt::Receipt;
 
@@ -57,6 +59,11 @@ pub(crate) fn next_draft(
         ack,
         expect,
         key_age_ms,
+        end,
+        set,
+        unset,
+        expect_value,
+        author,
     } = raw;
     if payload.len() as u64 > payload_limit {
         let detail = format!("a payload can have at most {payload_limit} bytes");
@@ -82,6 +89,15 @@ pub(crate) fn next_draft(
         }
         expect => expect,
     };
+    let texts = OptionTexts {
+        end: Option::<EndReason>::from_field(end, "end")?.map(EndReason::as_str),
+        set: non_empty(&set),
+        unset: non_empty(&unset),
+        expect_value: expect_value.map(Position::from),
+        author: non_empty(&author),
+    };
+    let options = texts.parse();
+    let options = options.map_err(|BadOption { field, why }| Malformed::new(field, why))?;
     let meta = match last.take() {
         Some(known) if is_equal(&known, &content_type, &event, &tags) => known,
         Some(_) | None => Arc::new(meta(&content_type, &event, str::parse, tags)?),
@@ -90,14 +106,36 @@ pub(crate) fn next_draft(
         payload,
         meta: Arc::clone(last.insert(meta)),
     };
-    Ok(Draft {
+    let mut draft = Draft {
         topic: name,
         content,
         key,
         key_age_ms,
         ack,
         expect,
-    })
+    };
+    draft.set_options(options);
+    Ok(draft)
+}
+
+fn non_empty(text: &str) -> Option<&str> {
+    (!text.is_empty()).then_some(text)
+}
+
+/// Decodes a reason that a node has sent. One from a newer release counts as a failure.
+pub(crate) fn received_end(raw: i32) -> Option<EndReason> {
+    Wire::from_wire(raw).unwrap_or(Some(EndReason::Failed))
+}
+
+/// Decodes the action of a message.
+pub(crate) fn action(
+    end: Option<EndReason>,
+    set: String,
+    unset: String,
+) -> Result<Option<Action>, Malformed> {
+    let set = Option::<ValueName>::from_field(set, "set")?.map(Action::Set);
+    let unset = Option::<ValueName>::from_field(unset, "unset")?.map(Action::Unset);
+    Ok(end.map(Action::End).or(set).or(unset))
 }
 
 /// Returns true if the fields would decode to `known`.
@@ -141,16 +179,17 @@ fn meta(
 }
 
 impl From<Draft> for pb::Draft {
-    fn from(
-        Draft {
+    fn from(draft: Draft) -> Self {
+        let expect_value = draft.options().expect_value;
+        let author = draft.options().author.as_deref().unwrap_or("").to_owned();
+        let Draft {
             topic,
             content,
             key,
             key_age_ms,
             ack,
             expect,
-        }: Draft,
-    ) -> Self {
+        } = draft;
         let Content { payload, meta } = content;
         let Meta {
             content_type,
@@ -167,6 +206,11 @@ impl From<Draft> for pb::Draft {
             ack: Some(ack).to_wire(),
             expect: expect.map(Into::into),
             key_age_ms,
+            end: meta.end().to_wire(),
+            set: meta.set().cloned().to_wire(),
+            unset: meta.unset().cloned().to_wire(),
+            expect_value: expect_value.map(Into::into),
+            author,
         }
     }
 }
@@ -178,8 +222,8 @@ fn tag_map(tags: &Tags) -> BTreeMap<String, String> {
 }
 
 wire! {
-    Receipt as { topic, position, class, reached, duplicate, dedup_remaining_ms: dedup }
-        = pb::Receipt { topic, position in InStream, class in Specified, reached in Specified, duplicate, dedup }
+    Receipt as { topic, position, class, reached, duplicate, dedup_remaining_ms: dedup, end_after_ms }
+        = pb::Receipt { topic, position in InStream, class in Specified, reached in Specified, duplicate, dedup, end_after_ms }
     u64 as remaining_ms = pb::Dedup { remaining_ms }
 }
 
@@ -233,6 +277,9 @@ pub(crate) fn message_to_pb(topic: &TopicName, message: &Message) -> pb::Message
         content_type: content_type.as_str().to_owned(),
         payload: payload.clone(),
         by: meta.by().unwrap_or_default().to_owned(),
+        end: meta.end().to_wire(),
+        set: meta.set().cloned().to_wire(),
+        unset: meta.unset().cloned().to_wire(),
     }
 }
 
@@ -247,6 +294,9 @@ pub(crate) fn message_from_pb(raw: pb::Message) -> Result<(TopicName, Message), 
         content_type,
         payload,
         by,
+        end,
+        set,
+        unset,
     } = raw;
     let position = stream_position(required(position, "position")?, "position")?;
     let prost_types::Timestamp { seconds, nanos } = time.unwrap_or_default();
@@ -257,6 +307,7 @@ pub(crate) fn message_from_pb(raw: pb::Message) -> Result<(TopicName, Message), 
         payload,
         meta: Arc::new(
             meta(&content_type, &event, EventName::of_message, tags)?
+                .with_action(action(received_end(end), set, unset)?)
                 .signed((!by.is_empty()).then(|| by.into())),
         ),
     };
@@ -285,7 +336,7 @@ pub(crate) fn gap_to_pb(topic: &TopicName, gap: &Gap) -> pb::Gap {
         GapReason::DataLoss => (pb::GapReason::DataLoss, None),
         GapReason::EpochChanged => (pb::GapReason::EpochChanged, None),
         GapReason::PositionAhead => (pb::GapReason::PositionAhead, None),
-        GapReason::Trimmed(by) => (pb::GapReason::Trimmed, Some(by)),
+        GapReason::Trimmed(by) => (pb::GapReason::Trimmed, by),
         GapReason::Conflated => (pb::GapReason::Conflated, None),
         GapReason::Deleted => (pb::GapReason::Deleted, None),
     };

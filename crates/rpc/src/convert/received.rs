@@ -8,7 +8,7 @@ use fanfare_types::id::NodeId;
 use fanfare_types::node::Addresses;
 use tonic_types::{ErrorDetails, RpcStatusExt as _, StatusExt as _};
 
-use super::message::{message_from_pb, stream_position};
+use super::message::{message_from_pb, received_end, stream_position};
 use super::refusal::{DOMAIN, parse_refusal};
 use super::wire::{Wire, wire, wire_inner};
 use super::{Malformed, required, topic};
@@ -17,8 +17,8 @@ use crate::pb::v1 as pb;
 use crate::public::Metadata;
 use crate::received::{
     CallError, GrpcAnswer, GrpcEvent, GrpcGap, GrpcItem, GrpcPage, GrpcPatternEvent,
-    GrpcPatternItem, GrpcReason, GrpcSubscribed, HoldOverview, NodeOverview, OtherRefusal,
-    Overview, ReplicaOverview, ShardOverview, Survey, ZoneOverview,
+    GrpcPatternItem, GrpcReason, GrpcState, GrpcSubscribed, HoldOverview, NodeOverview,
+    OtherRefusal, Overview, ReplicaOverview, ShardOverview, Survey, ZoneOverview,
 };
 
 impl From<tonic::Status> for CallError {
@@ -98,6 +98,11 @@ impl TryFrom<pb::SubscribeResponse> for GrpcEvent {
                 items: received_items(items)?,
                 cursor: Wire::from_wire(cursor)?,
             },
+            Some(Event::Ended(ended)) => Self::Ended {
+                topic: topic(&ended.topic, "topic")?,
+                end: required(received_end(ended.end), "end")?,
+                cursor: Wire::from_wire(ended.cursor)?,
+            },
             Some(Event::Heartbeat(_)) => Self::Heartbeat,
             Some(Event::Disconnect(end)) => Self::Disconnect(end.try_into()?),
             None => Self::Other,
@@ -166,6 +171,25 @@ impl TryFrom<pb::SubscribeResponse> for GrpcPatternEvent {
     }
 }
 
+impl TryFrom<pb::StateResponse> for GrpcState {
+    type Error = Malformed;
+
+    fn try_from(
+        pb::StateResponse {
+            values,
+            head,
+            cursor,
+        }: pb::StateResponse,
+    ) -> Result<Self, Malformed> {
+        let message = |raw| message_from_pb(raw).map(|(_, message)| message);
+        Ok(Self {
+            values: values.into_iter().map(message).collect::<Result<_, _>>()?,
+            head: required(head, "head")?.into(),
+            cursor,
+        })
+    }
+}
+
 fn pattern_item(item: pb::Item) -> Result<GrpcPatternItem, Malformed> {
     if let Some(pb::item::Item::Gap(gap)) = &item.item
         && gap.topic.is_empty()
@@ -196,8 +220,8 @@ fn received_items(items: Vec<pb::Item>) -> Result<Vec<GrpcItem>, Malformed> {
 fn gap_reason(reason: i32, by: i32) -> GrpcReason {
     match pb::GapReason::try_from(reason) {
         Ok(pb::GapReason::Trimmed) => match Option::<TrimmedBy>::from_wire(by) {
-            Ok(Some(by)) => GrpcReason::Known(GapReason::Trimmed(by)),
-            Ok(None) | Err(_) => GrpcReason::TrimmedByOther,
+            Ok(by) => GrpcReason::Known(GapReason::Trimmed(by)),
+            Err(_) => GrpcReason::TrimmedByOther,
         },
         Ok(pb::GapReason::EpochChanged) => GrpcReason::Known(GapReason::EpochChanged),
         Ok(pb::GapReason::Conflated) => GrpcReason::Known(GapReason::Conflated),

@@ -4,7 +4,9 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use fanfare_types::code::{Advice, Code, Outcome};
+use fanfare_types::code::{Advice, Code, Outcome, WireCode};
+use fanfare_types::end::EndReason;
+use fanfare_types::position::Position;
 use fanfare_types::receipt::Refusal;
 use prost::Message as _;
 use prost_types::Any;
@@ -30,6 +32,8 @@ fn details(refusal: &Refusal, request_id: &str) -> Vec<Any> {
         topic,
         head,
         retry_after_ms,
+        end,
+        value,
     } = refusal;
     let metadata = [
         ("outcome", Some(outcome.as_str().to_owned())),
@@ -37,12 +41,15 @@ fn details(refusal: &Refusal, request_id: &str) -> Vec<Any> {
         ("field", field.clone()),
         ("topic", topic.as_ref().map(|name| name.as_str().to_owned())),
         ("head", head.map(|head| head.to_string())),
+        ("end", end.map(|end| end.as_str().to_owned())),
+        ("value", value.as_ref().map(ToString::to_string)),
     ];
     let metadata: HashMap<_, _> = metadata
         .into_iter()
         .filter_map(|(key, value)| Some((key.to_owned(), value?)))
         .collect();
-    let info = ErrorInfo::new(code.as_str().to_ascii_uppercase(), DOMAIN, metadata);
+    let reason = refusal.wire_code().as_str().to_ascii_uppercase();
+    let info = ErrorInfo::new(reason, DOMAIN, metadata);
     let mut details = Vec::with_capacity(4);
     if let Some(ms) = retry_after_ms {
         let retry = RetryInfo::new(Some(Duration::from_millis(*ms)));
@@ -85,7 +92,7 @@ pub(crate) fn rpc_status(refusal: &Refusal, request_id: &str) -> pb::Status {
 
 fn text(refusal: &Refusal) -> &str {
     match refusal.detail.as_str() {
-        "" => refusal.code.title(),
+        "" => refusal.wire_code().title(),
         detail => detail,
     }
 }
@@ -94,7 +101,9 @@ fn text(refusal: &Refusal) -> &str {
 /// outcome of a publish is unknown.
 pub(crate) fn parse_refusal(details: &ErrorDetails, message: &str) -> Option<Refusal> {
     let info = details.error_info().filter(|info| info.domain == DOMAIN)?;
-    let code = Code::by_name(&info.reason.to_ascii_lowercase())?;
+    let code = WireCode::by_name(&info.reason.to_ascii_lowercase())?;
+    let end = info.metadata.get("end").map_or("", String::as_str);
+    let value = info.metadata.get("value");
     let outcome = match info.metadata.get("outcome").map(String::as_str) {
         Some("not_placed") => Outcome::NotPlaced,
         Some("none") => Outcome::None,
@@ -102,7 +111,7 @@ pub(crate) fn parse_refusal(details: &ErrorDetails, message: &str) -> Option<Ref
     };
     let retry = details.retry_info().and_then(|retry| retry.retry_delay);
     Some(Refusal {
-        code,
+        code: code.base(),
         outcome,
         detail: message.to_owned(),
         field: info.metadata.get("field").cloned(),
@@ -112,6 +121,8 @@ pub(crate) fn parse_refusal(details: &ErrorDetails, message: &str) -> Option<Ref
             .and_then(|name| topic(name, "topic").ok()),
         head: info.metadata.get("head").and_then(|head| head.parse().ok()),
         retry_after_ms: retry.and_then(|delay| u64::try_from(delay.as_millis()).ok()),
+        end: (code == WireCode::TopicEnded).then(|| EndReason::received(end)),
+        value: value.and_then(|at| at.parse::<Position>().ok().map(Box::new)),
     })
 }
 

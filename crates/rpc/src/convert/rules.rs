@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fanfare_types::name::TopicPattern;
-use fanfare_types::rule::{PatternRules, PushAfter, RuleLayer};
+use fanfare_types::rule::{PatternRules, PushAfter, RuleLayer, StateRule};
 
 use super::wire::{Nanos, Wire};
 use super::{Malformed, pattern};
@@ -32,6 +32,7 @@ impl From<&PatternRules> for stored::Rule {
     fn from(rules: &PatternRules) -> Self {
         let Nanos(forget_after_ns) = rules.forget_after.to_wire();
         let Nanos(push_after_ns) = rules.push_delay().to_wire();
+        let Nanos(end_after_ns) = rules.end_delay().to_wire();
         Self {
             pattern: String::new(),
             rules: Some((&rules.rules).into()),
@@ -40,7 +41,10 @@ impl From<&PatternRules> for stored::Rule {
             max_payload: rules.max_payload,
             push_after_ns,
             inherit: rules.inherits(),
-            push_off: turns_push_off(rules),
+            push_off: turns_off(rules, rules.push_after),
+            end_after_ns,
+            end_off: turns_off(rules, rules.end_after),
+            state: sent_state(rules).to_wire(),
         }
     }
 }
@@ -54,9 +58,12 @@ impl TryFrom<stored::Rule> for PatternRules {
         let mut rules = Self::new(layer, raw.forget_after_ns.map(Duration::from_nanos));
         (rules.retain_last, rules.max_payload) = (raw.retain_last, raw.max_payload);
         let delay = raw.push_after_ns.map(Duration::from_nanos);
-        rules.push_after = push_after(delay, raw.push_off && raw.inherit)?;
+        rules.push_after = delay_or_off(delay, raw.push_off && raw.inherit, PUSH)?;
+        let delay = raw.end_after_ns.map(Duration::from_nanos);
+        rules.end_after = delay_or_off(delay, raw.end_off && raw.inherit, END)?;
+        rules.state = Wire::from_field(raw.state, "state")?;
         rules.inherit = raw.inherit.then_some(true);
-        Ok(rules)
+        Ok(rules.normalized())
     }
 }
 
@@ -76,7 +83,10 @@ impl From<&PatternRules> for v1::Rules {
             max_payload: all.max_payload,
             push_after: all.push_delay().to_wire(),
             inherit: all.inherits(),
-            push_off: turns_push_off(all),
+            push_off: turns_off(all, all.push_after),
+            end_after: all.end_delay().to_wire(),
+            end_off: turns_off(all, all.end_after),
+            state: sent_state(all).to_wire(),
         }
     }
 }
@@ -99,23 +109,50 @@ impl TryFrom<v1::Rules> for PatternRules {
         let mut rules = Self::new(layer, forget_after);
         (rules.retain_last, rules.max_payload) = (raw.retain_last, raw.max_payload);
         let delay: Option<Duration> = Wire::from_field(raw.push_after, "push_after")?;
-        rules.push_after = push_after(delay, raw.push_off && raw.inherit)?;
+        rules.push_after = delay_or_off(delay, raw.push_off && raw.inherit, PUSH)?;
+        let delay: Option<Duration> = Wire::from_field(raw.end_after, "end_after")?;
+        rules.end_after = delay_or_off(delay, raw.end_off && raw.inherit, END)?;
+        rules.state = Wire::from_field(raw.state, "state")?;
         rules.inherit = raw.inherit.then_some(true);
-        Ok(rules)
+        Ok(rules.normalized())
     }
 }
 
-/// Returns true if `off` has to be sent, because an absent `push_after` would be inherited.
-fn turns_push_off(rules: &PatternRules) -> bool {
-    rules.inherits() && rules.push_after == Some(PushAfter::Off)
+/// Returns true if `off` has to be sent, because an absent delay would be inherited.
+fn turns_off(rules: &PatternRules, delay: Option<PushAfter>) -> bool {
+    rules.inherits() && delay == Some(PushAfter::Off)
 }
 
-fn push_after(delay: Option<Duration>, is_off: bool) -> Result<Option<PushAfter>, Malformed> {
+fn sent_state(rules: &PatternRules) -> Option<StateRule> {
+    rules
+        .state
+        .filter(|_| rules.inherits() || rules.has_state())
+}
+
+/// The fields of a rule that is a delay or `off`.
+#[derive(Clone, Copy)]
+struct DelayFields {
+    delay: &'static str,
+    off: &'static str,
+}
+
+const PUSH: DelayFields = DelayFields {
+    delay: "push_after",
+    off: "push_off",
+};
+const END: DelayFields = DelayFields {
+    delay: "end_after",
+    off: "end_off",
+};
+
+fn delay_or_off(
+    delay: Option<Duration>,
+    is_off: bool,
+    fields: DelayFields,
+) -> Result<Option<PushAfter>, Malformed> {
     if is_off && delay.is_some() {
-        return Err(Malformed::new(
-            "push_off",
-            "cannot be combined with `push_after`",
-        ));
+        let why = format!("cannot be combined with `{}`", fields.delay);
+        return Err(Malformed::new(fields.off, why));
     }
     Ok(delay
         .map(PushAfter::Delay)

@@ -261,6 +261,13 @@ impl From<Event> for EncodedResponse {
                     ..pb::Subscribed::default()
                 })
             }
+            Event::Ended { topic, end, cursor } => {
+                pb::subscribe_response::Event::Ended(pb::Ended {
+                    topic: topic.to_wire(),
+                    end: Some(end).to_wire(),
+                    cursor,
+                })
+            }
             Event::Disconnect(end) => pb::subscribe_response::Event::Disconnect(end.into()),
         };
         Self::Plain(pb::SubscribeResponse { event: Some(event) })

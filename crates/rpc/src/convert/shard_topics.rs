@@ -26,10 +26,10 @@ wire! {
     Result<Vec<TopicRow>, ReadError> as result = pb::TopicsAnswer { result in Required }
     TopicRow as {
         info: TopicInfo { name, class, epoch, start, head, bytes, rules }, forget_after: forget_after_ns, own, forgotten: forgotten_ns,
-        retain_last, max_payload, push_after: push_after_ns, newer_rules
+        retain_last, max_payload, push_after: push_after_ns, newer_rules, end, values, value_bytes
     } = pb::TopicInfo {
         rules in Required, name, class, epoch, start, head, bytes, forget_after_ns in Nanos, own in Own, forgotten_ns in Nanos,
-        retain_last, max_payload, push_after_ns in Nanos, newer_rules
+        retain_last, max_payload, push_after_ns in Nanos, newer_rules, end, values, value_bytes
     }
 }
 

@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::code::{Code, Outcome};
+use fanfare_core::end::EndReason;
 use fanfare_core::gap::{Answer, Gap, GapReason, Page, Policy, Resumed, Since, TrimmedBy};
 use fanfare_core::id::{NodeId, Term};
 use fanfare_core::link::{Redirect, Run};
-use fanfare_core::message::{Ack, Content, Draft, Key, Message, Meta, Tags};
+use fanfare_core::message::{Ack, Action, Content, Draft, Key, Message, Meta, Tags};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::rule::{
-    Class, CreatePolicy, Html, PatternRules, PushAfter, RuleLayer, RuleTable, Slow,
+    Class, CreatePolicy, Html, PatternRules, PushAfter, RuleLayer, RuleTable, Slow, StateRule,
 };
 use proptest::collection::{btree_map, vec};
 use proptest::option;
@@ -87,6 +88,18 @@ pub(crate) fn position() -> impl Strategy<Value = Position> {
     (1_u64.., number()).prop_map(|(epoch, offset)| Position::new(epoch, offset))
 }
 
+pub(crate) fn end() -> impl Strategy<Value = Option<EndReason>> {
+    option::of(select(EndReason::ALL.to_vec()))
+}
+
+fn action() -> impl Strategy<Value = Option<Action>> {
+    prop_oneof![
+        end().prop_map(|end| end.map(Action::End)),
+        parsed("[a-z]{1,4}").prop_map(|name| Some(Action::Set(name))),
+        parsed("[a-z]{1,4}").prop_map(|name| Some(Action::Unset(name))),
+    ]
+}
+
 fn content() -> impl Strategy<Value = Content> {
     let tags = btree_map("[a-z0-9_.-]{1,8}", ".{0,16}", 0..4);
     let meta = made!(Meta {
@@ -96,7 +109,7 @@ fn content() -> impl Strategy<Value = Content> {
     });
     made!(Content {
         payload: vec(any::<u8>(), 0..64).prop_map(Bytes::from),
-        meta: meta.prop_map(Arc::new),
+        meta: (meta, action()).prop_map(|(meta, action)| Arc::new(meta.with_action(action))),
     })
 }
 
@@ -153,11 +166,12 @@ pub(crate) fn receipt() -> impl Strategy<Value = Receipt> {
         reached: select(vec![Reached::None, Reached::Ephemeral, Reached::Durable]),
         duplicate: any::<bool>(),
         dedup_remaining_ms: option::of(number()),
+        end_after_ms: option::of(number()),
     })
 }
 
 pub(crate) fn refusal() -> impl Strategy<Value = Refusal> {
-    made!(Refusal {
+    let refusal = made!(Refusal {
         code: select(Code::ALL.to_vec()),
         outcome: select(vec![Outcome::None, Outcome::NotPlaced, Outcome::Unknown]),
         detail: ".{0,16}",
@@ -165,6 +179,12 @@ pub(crate) fn refusal() -> impl Strategy<Value = Refusal> {
         topic: option::of(topic()),
         head: option::of(position()),
         retry_after_ms: option::of(number()),
+        end: end(),
+        value: option::of(position().prop_map(Box::new)),
+    });
+    refusal.prop_map(|refusal| Refusal {
+        code: refusal.wire_code().base(),
+        ..refusal
     })
 }
 
@@ -207,7 +227,7 @@ pub(crate) fn gap() -> impl Strategy<Value = Gap> {
         Deleted,
     ]);
     made!(Gap {
-        reason: prop_oneof![others, trimmed_by().prop_map(Trimmed)],
+        reason: prop_oneof![others, option::of(trimmed_by()).prop_map(Trimmed)],
         from: position(),
         to: position(),
         missed: option::of(number()),
@@ -237,6 +257,7 @@ pub(crate) fn resumed() -> impl Strategy<Value = Resumed> {
         policy: policy(),
         term: id(Term),
         last_deletion: number(),
+        end: end(),
     })
 }
 
@@ -277,15 +298,22 @@ pub(crate) fn pattern_rules() -> impl Strategy<Value = PatternRules> {
         option::of(number()),
         age(),
         option::of(select(vec![None, Some(PushAfter::Off)])),
+        age(),
+        option::of(select(vec![
+            StateRule::Off,
+            StateRule::Shared,
+            StateRule::Own,
+        ])),
     );
     fields.prop_map(
-        |(rules, after, retain_last, max_payload, push_after, inherited)| {
+        |(rules, after, retain_last, max_payload, push_after, inherited, end_after, state)| {
             let mut rules = PatternRules::new(rules, after);
             (rules.retain_last, rules.max_payload) = (retain_last, max_payload);
             // Only a pattern that inherits stores `off`.
             rules.push_after = push_after.map(PushAfter::Delay).or(inherited.flatten());
-            rules.inherit = inherited.map(|_| true);
-            rules
+            rules.end_after = end_after.map(PushAfter::Delay).or(inherited.flatten());
+            (rules.inherit, rules.state) = (inherited.map(|_| true), state);
+            rules.normalized()
         },
     )
 }

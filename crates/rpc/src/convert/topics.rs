@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use fanfare_types::end::EndReason;
 use fanfare_types::gap::TrimmedBy;
 use fanfare_types::message::Ack;
 use fanfare_types::node::{NodeState, StoreState};
 use fanfare_types::position::Epoch;
 use fanfare_types::receipt::Reached;
-use fanfare_types::rule::{Class, Html, PatternRules, RuleLayer, Rules, Slow};
+use fanfare_types::rule::{Class, Html, PatternRules, RuleLayer, Rules, Slow, StateRule};
 
 use super::history::page_limit;
+use super::message::received_end;
 use super::wire::Wire;
 use super::{Malformed, required, topic};
 use crate::pb::v1 as pb;
@@ -47,6 +49,8 @@ public_enums! {
     TrimmedBy { Age, Count, Bytes, Budget }
     Ack { Committed, None }
     Reached { None, Ephemeral, Durable }
+    EndReason { Done, Failed, Stopped, Abandoned }
+    StateRule { Off, Shared, Own }
 }
 
 impl TryFrom<pb::Rules> for RuleLayer {
@@ -112,6 +116,9 @@ impl From<TopicRow> for pb::Topic {
             bytes: row.bytes,
             rules: Some((&row.effective_rules()).into()),
             forgotten: row.forgotten.to_wire(),
+            end: row.end.to_wire(),
+            values: row.values,
+            value_bytes: row.value_bytes,
             own: Some(row.own.into()),
         }
     }
@@ -139,6 +146,9 @@ impl TryFrom<pb::Topic> for TopicRow {
             newer_rules: Self::newer_rules_in(&rules),
             own: raw.own.unwrap_or_default().try_into()?,
             forgotten: Wire::from_field(raw.forgotten, "forgotten")?,
+            end: received_end(raw.end),
+            values: raw.values,
+            value_bytes: raw.value_bytes,
         })
     }
 }

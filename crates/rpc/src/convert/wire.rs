@@ -17,7 +17,7 @@ use fanfare_types::cursor::{BadCursor, Cursor};
 use fanfare_types::hook::HookId;
 use fanfare_types::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_types::message::Ack;
-use fanfare_types::name::{TopicName, TopicPattern};
+use fanfare_types::name::{TopicName, TopicPattern, ValueName};
 use fanfare_types::network::Network;
 use fanfare_types::position::{Epoch, Offset, Position};
 use fanfare_types::rule::{CreatePolicy, Html, Slow};
@@ -281,6 +281,7 @@ texts! {
     String: |text| Ok(text.to_owned());
     TopicName: |name| topic(name, "");
     TopicPattern: |text| pattern(text, "");
+    ValueName: |text| text.parse::<ValueName>().map_err(|why| Malformed::new("", why.to_string()));
     Cursor: |text| text.parse::<Cursor>().map_err(|bad: BadCursor| Malformed::new("", bad.to_string()).code(Code::BadCursor));
     Network: |text| text.parse::<Network>().map_err(|why| Malformed::new("", format!("`{text}`: {why}")));
     // A page token: the number after which the next page starts.

@@ -61,6 +61,7 @@ fn session(
                         | Event::Items(_)
                         | Event::Heartbeat
                         | Event::PatternSubscribed { .. }
+                        | Event::Ended { .. }
                         | Event::Cursor(_) => State::Events(events),
                     };
                     Some((Ok(event.into()), next))

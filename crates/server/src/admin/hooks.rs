@@ -32,6 +32,7 @@ impl HookAdmin for Admin {
             let filter = HookFilter {
                 topics: request.topics,
                 presence: request.presence,
+                ends: request.ends,
             };
             let mut hook = Hook::new(request.name, request.url, filter, secret);
             hook.batch = request.batch.unwrap_or(hook.batch);
@@ -240,9 +241,14 @@ fn reveal(hook: Hook, view: &View) -> HookSecret {
 
 /// Describes a hook for the audit log. The URL is left out, because it may contain a token.
 fn describe(hook: &Hook) -> String {
-    let HookFilter { topics, presence } = &hook.filter;
+    let HookFilter {
+        topics,
+        presence,
+        ends,
+    } = &hook.filter;
     let topics = topics.iter().map(|pattern| format!("topic {pattern}, "));
     let rooms = presence.iter().map(|room| format!("presence {room}, "));
-    let patterns: String = topics.chain(rooms).collect();
+    let ends = ends.iter().map(|pattern| format!("ends {pattern}, "));
+    let patterns: String = topics.chain(ends).chain(rooms).collect();
     format!("{patterns}batch {}, parallel {}", hook.batch, hook.parallel)
 }

@@ -37,6 +37,7 @@ impl Admin {
             history: request.history,
             presence: request.presence,
             delete: request.delete,
+            author: request.author,
             admin: request.admin,
             ..Grants::default()
         };
@@ -66,6 +67,7 @@ fn allowed(row: &KeyRow) -> String {
         ("history", &row.history),
         ("presence", &row.presence),
         ("delete", &row.delete),
+        ("author", &row.author),
     ];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
     let mut parts: Vec<String> = lists

@@ -277,7 +277,7 @@ async fn a_gap_is_at_the_entry_of_its_last_message() {
     let node = filed(&log).await;
     let all = [
         "a.1 1 Deleted",
-        "b.1 2 Trimmed(Count)",
+        "b.1 2 Trimmed(Some(Count))",
         "a.2 0 EpochChanged",
         "b.1 3",
         "a.1 2",
@@ -300,7 +300,10 @@ async fn a_stop_before_a_gap_turns_it_into_a_gap_of_the_pattern() {
     reader.request.until = Some(4);
     let reader = reader.finish(&node).await.unwrap();
     assert_eq!(reader.summary(), ["a.1 1"]);
-    assert_eq!(reader.gaps, [(GapReason::Trimmed(TrimmedBy::Count), 4)]);
+    assert_eq!(
+        reader.gaps,
+        [(GapReason::Trimmed(Some(TrimmedBy::Count)), 4)]
+    );
     assert_eq!(
         (reader.request.after.index, reader.request.after.note),
         (4, 0)

@@ -188,6 +188,7 @@ fn interim_rules(old: Option<&PatternRules>, new: &PatternRules) -> PatternRules
     if interim.rules.class == Some(Class::Ephemeral) {
         let valid = if new.rules.class.is_some() { new } else { old };
         interim.push_after = valid.push_after;
+        (interim.end_after, interim.state) = (valid.end_after, valid.state);
         interim.rules.retain_bytes = valid.rules.retain_bytes;
     }
     interim.normalized()

@@ -163,7 +163,7 @@ fn a_blocked_subscription_falls_behind_and_resumes_inside_the_run() {
 
 #[test]
 fn a_gap_in_the_response_is_the_first_item() {
-    let gap = Gap::new(GapReason::Trimmed(TrimmedBy::Age), at(6, 9), at(7, 1));
+    let gap = Gap::new(GapReason::Trimmed(Some(TrimmedBy::Age)), at(6, 9), at(7, 1));
     let (tail, mut reader) = (tail_of(3), Reader::with_room(9));
     reader.at = at(6, 9);
     let mut subscription = Subscription::default();

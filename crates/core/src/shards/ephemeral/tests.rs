@@ -125,6 +125,7 @@ fn an_expectation_matches_the_head_or_an_empty_topic() {
     let head = Refused {
         code: Code::ExpectationFailed,
         head: Some(at(2)),
+        cause: None,
     };
     assert_eq!(append(Position::NONE).outcome, DraftOutcome::Refused(head));
 }

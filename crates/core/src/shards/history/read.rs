@@ -36,6 +36,7 @@ impl History {
             policy,
             term,
             last_deletion: 0,
+            end: None,
         }
     }
 
@@ -57,7 +58,7 @@ impl History {
             0
         };
         Gap {
-            reason: GapReason::Trimmed(self.trimmed_by.unwrap_or(TrimmedBy::Count)),
+            reason: GapReason::Trimmed(Some(self.trimmed_by.unwrap_or(TrimmedBy::Count))),
             from,
             to,
             missed: Some(to.offset.0.saturating_sub(passed)),

@@ -120,7 +120,7 @@ proptest! {
                     prop_assert_eq!(gap, None);
                 } else {
                     prop_assert_eq!(gap, Some(Gap {
-                        reason: GapReason::Trimmed(plain.by.unwrap()),
+                        reason: GapReason::Trimmed(Some(plain.by.unwrap())),
                         from,
                         to: Position::new(epoch, gone),
                         missed: Some(gone - after),

@@ -7,7 +7,7 @@ use crate::code::Code;
 use crate::fair::Crowded;
 use crate::message::Draft;
 use crate::receipt::Refusal;
-use crate::shard::{Refused, Unreadable};
+use crate::shard::{Cause, Refused, Unreadable};
 
 /// The error detail for a shard whose replicas have diverged, so that no majority agrees.
 pub const REPLICAS_DIFFER: &str = "the shard's replicas differ, and it waits for a majority that agrees: if \
@@ -155,8 +155,14 @@ pub fn no_such_topic() -> Refusal {
 
 /// Converts a refusal from applying a draft into the publisher's error.
 pub fn from_refused(refused: Refused) -> Refusal {
-    let Refused { code, head } = refused;
-    // When a draft is applied, a full key table is the only cause of `Overloaded`.
+    let Refused { code, head, cause } = refused;
+    if let Some(cause) = cause {
+        return Refusal {
+            head,
+            ..from_cause(code, cause)
+        };
+    }
+    // Only a full key table gives `Overloaded` without a cause.
     let detail = match code == Code::Overloaded {
         true => {
             "the limit of idempotency keys is reached: some have to expire first (rule `dedup_age`)"
@@ -166,6 +172,36 @@ pub fn from_refused(refused: Refused) -> Refusal {
     Refusal {
         head,
         ..Refusal::new(code, detail)
+    }
+}
+
+fn from_cause(code: Code, cause: Cause) -> Refusal {
+    let because = |detail: &str| Refusal::new(code, detail);
+    match cause {
+        Cause::Ended(end) => Refusal::topic_ended(end),
+        Cause::Value(value) => Refusal {
+            value: Some(Box::new(value)),
+            ..because("the value is not the expected one").field("expect_value")
+        },
+        Cause::NoEndRule => because(
+            "only a durable topic with the rule `end_after` can end: set it with `fanfare topic set \
+             PATTERN --end-after 30s`",
+        )
+        .field("end"),
+        Cause::NoStateRule => because(
+            "only a durable topic with the rule `state` can have values: set it with `fanfare topic \
+             set PATTERN --state shared`",
+        )
+        .field("set"),
+        Cause::NoValues => because("an ephemeral topic has no values").field("unset"),
+        Cause::OpenTopics => because(
+            "the topic's shard has reached its limit of open topics: end some, or lower `end_after`",
+        )
+        .retry_after(1_000),
+        Cause::TopicValues => because(
+            "the topic's values would exceed 4 MiB: remove some with `unset`, or use several topics",
+        )
+        .field("set"),
     }
 }
 

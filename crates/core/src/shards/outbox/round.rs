@@ -31,7 +31,7 @@ pub enum Disposal {
 
 impl Disposal {
     fn rejected(refusal: &Refusal) -> Self {
-        Self::Rejected(format!("{}: {}", refusal.code, refusal.detail))
+        Self::Rejected(format!("{}: {}", refusal.wire_code(), refusal.detail))
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::outbound::Losses;
 use crate::code::Code;
+use crate::end::EndReason;
 use crate::hook::{HookId, HookTable};
 use crate::message::{Draft, Message};
 use crate::name::TopicName;
@@ -131,6 +132,12 @@ pub enum Command {
     /// Deletes those of these topics that exist, as `Delete` does without an epoch. Requires
     /// feature level 11.
     DeleteTopics { topics: Vec<TopicName> },
+    /// Ends as abandoned those of these topics whose deadline has passed and that still have the rule
+    /// `end_after`, at the time `wall_ms` (E2). Requires feature level 11.
+    EndIdle {
+        topics: Vec<TopicName>,
+        wall_ms: u64,
+    },
 }
 
 /// The owner of a cursor that a message creates.
@@ -210,6 +217,7 @@ impl Command {
             Self::Sweep { topics, .. }
             | Self::Shrink { topics, .. }
             | Self::Cut { topics, .. }
+            | Self::EndIdle { topics, .. }
             | Self::DeleteTopics { topics } => (topics, &[]),
             Self::Announce { rooms, .. } => {
                 announced = rooms;
@@ -293,11 +301,52 @@ pub struct Refused {
     /// The head, for `expectation_failed`. It is [`Position::NONE`] if the topic does not exist, so
     /// that the publisher can use the value as its next expectation.
     pub head: Option<Position>,
+    pub cause: Option<Cause>,
+}
+
+/// The reason for a refusal whose code has several.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The topic has ended.
+    Ended(EndReason),
+    /// The value has this position instead of the expected one, or [`Position::NONE`] if there is none.
+    Value(Position),
+    /// The draft has `end`, but the topic is ephemeral or lacks the rule `end_after`.
+    NoEndRule,
+    /// The draft has `set`, but the topic is ephemeral or lacks the rule `state`.
+    NoStateRule,
+    /// The draft has `unset`, but the topic is ephemeral.
+    NoValues,
+    /// The shard has reached its limit of open topics.
+    OpenTopics,
+    /// The topic's values would exceed their limit.
+    TopicValues,
+}
+
+impl Refused {
+    /// Creates the refusal for a cause. Only `expectation_failed` and `topic_ended` report `head`.
+    pub fn because(cause: Cause, head: Position) -> Self {
+        let code = match cause {
+            Cause::Ended(_) | Cause::Value(_) => Code::ExpectationFailed,
+            Cause::NoEndRule | Cause::NoStateRule | Cause::NoValues => Code::InvalidArgument,
+            Cause::OpenTopics => Code::Overloaded,
+            Cause::TopicValues => Code::LimitExceeded,
+        };
+        Self {
+            code,
+            head: (code == Code::ExpectationFailed).then_some(head),
+            cause: Some(cause),
+        }
+    }
 }
 
 impl From<Code> for Refused {
     fn from(code: Code) -> Self {
-        Self { code, head: None }
+        Self {
+            code,
+            head: None,
+            cause: None,
+        }
     }
 }
 
@@ -319,6 +368,11 @@ pub struct TopicInfo {
     pub forget_after: Option<Duration>,
     /// For a forgotten topic, the running time since its last message.
     pub forgotten: Option<Duration>,
+    /// Set if the topic has ended.
+    pub end: Option<EndReason>,
+    /// The number of its values, and the bytes that they count against its limit.
+    pub values: u64,
+    pub value_bytes: u64,
 }
 
 impl TopicInfo {
@@ -374,5 +428,6 @@ pub(crate) fn expectation_failed(head: Position) -> Refused {
     Refused {
         code: Code::ExpectationFailed,
         head: Some(head),
+        cause: None,
     }
 }

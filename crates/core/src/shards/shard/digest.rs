@@ -345,6 +345,8 @@ impl Digest {
             let (topics, presence) = (&filter.topics, &filter.presence);
             self.numbers([id.0, topics.len() as u64, presence.len() as u64]);
             (topics.iter().chain(presence)).for_each(|pattern| self.text(pattern.as_str()));
+            self.number_if_set(filter.ends.len() as u64);
+            (filter.ends.iter()).for_each(|pattern| self.text(pattern.as_str()));
         }
     }
 

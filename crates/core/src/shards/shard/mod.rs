@@ -43,8 +43,8 @@ pub use block::{
 pub use block_check::BlockCheck;
 pub(crate) use command::expectation_failed;
 pub use command::{
-    Advance, Announcement, Batch, Command, DraftOutcome, Effects, Entry, EpochBlock, Outcome,
-    Reader, Refused, RoomChange, TopicInfo,
+    Advance, Announcement, Batch, Cause, Command, DraftOutcome, Effects, Entry, EpochBlock,
+    Outcome, Reader, Refused, RoomChange, TopicInfo,
 };
 pub use fanfare_types::replica::At;
 pub use outbound::{HookBacklog, HookCursor, Losses, OutboundRow, PushCursor};

@@ -90,6 +90,7 @@ impl Shard {
             policy: Policy::from(&rules),
             term,
             last_deletion: 0,
+            end: None,
         }
     }
 

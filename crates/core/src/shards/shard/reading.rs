@@ -117,7 +117,7 @@ impl Reading {
             return Some(Gap::new(GapReason::EpochChanged, from, to));
         }
         (to.offset > from.offset).then(|| Gap {
-            reason: GapReason::Trimmed(by.unwrap_or(TrimmedBy::Count)),
+            reason: GapReason::Trimmed(Some(by.unwrap_or(TrimmedBy::Count))),
             from,
             to,
             missed: Some(to.offset.0 - from.offset.0),
@@ -161,6 +161,7 @@ impl Reading {
             policy: Policy::from(&self.info.rules),
             term,
             last_deletion: self.extent.last_deletion,
+            end: self.info.end,
         }))
     }
 

@@ -259,6 +259,7 @@ fn grants(granted: &Value, claim: &str) -> Result<Grants, BadToken> {
             "history" => &mut grants.history,
             "presence" => &mut grants.presence,
             "delete" => &mut grants.delete,
+            "author" => &mut grants.author,
             MEMBER_DATA => {
                 let data = member_data(value);
                 let why = |why| wrong(format!("`{claim}.{name}`: {why}"));
@@ -377,6 +378,7 @@ fn lists(grants: &Grants) -> [(&'static str, &[TopicPattern]); 5] {
         ("history", &grants.history),
         ("presence", &grants.presence),
         ("delete", &grants.delete),
+        ("author", &grants.author),
     ]
 }
 

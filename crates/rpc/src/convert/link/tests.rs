@@ -25,6 +25,7 @@ fn attached() -> impl Strategy<Value = Attached> {
         exists: any::<bool>(),
         policy: any_of::policy(),
         last_deletion: number(),
+        end: any_of::end(),
         live: live
     })
 }
@@ -107,6 +108,9 @@ fn topic_info() -> impl Strategy<Value = TopicRow> {
         retain_last: proptest::option::of(number()),
         push_after: proptest::option::of(number().prop_map(Duration::from_nanos)),
         max_payload: proptest::option::of(number()),
+        end: any_of::end(),
+        values: number(),
+        value_bytes: number(),
         newer_rules: any_of::pattern_rules()
     })
 }

@@ -58,6 +58,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             history,
             presence,
             delete,
+            author,
             member_data: _,
             admin,
             open: _,
@@ -69,6 +70,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             history: history.to_wire(),
             presence: presence.to_wire(),
             delete: delete.to_wire(),
+            author: author.to_wire(),
             admin: *admin,
         })
     }
@@ -80,6 +82,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             history,
             presence,
             delete,
+            author,
             admin,
         } = raw.unwrap_or_default();
         Ok(Self::new(Grants {
@@ -88,6 +91,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             history: Wire::from_wire(Unindexed(history))?,
             presence: Wire::from_wire(Unindexed(presence))?,
             delete: Wire::from_wire(Unindexed(delete))?,
+            author: Wire::from_wire(Unindexed(author))?,
             admin,
             ..Grants::default()
         }))

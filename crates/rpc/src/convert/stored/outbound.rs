@@ -28,7 +28,7 @@ wire! {
         name, url, filter in Required, format in Required, batch, parallel, paused, secret, old_secrets, revision, made, changed
     }
     Stamp = pb::HookStamp { wall_ms, by }
-    HookFilter = pb::HookFilter { topics, presence }
+    HookFilter = pb::HookFilter { topics, presence, ends }
     OldSecret = hook::OldSecret { secret, until_ms }
     HookChange = pb::HookChange { url, batch, parallel, paused, rotate, stamp, if_revision }
     Rotation = pb::hook_change::Rotation { secret, wall_ms }

@@ -24,6 +24,7 @@ wire_oneof! {
             shrink_through: ShrinkThrough { topic, stream, through }
             cut: Cut { topics, entry }
             delete_topics: DeleteTopics { topics }
+            end_idle: EndIdle { topics, wall_ms }
             delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms }
             announce: Announce { wall_ms, rooms }
         }

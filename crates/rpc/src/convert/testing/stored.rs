@@ -90,6 +90,10 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
         }),
         vec(topic(), 0..3).prop_map(|topics| Command::DeleteTopics { topics }),
         id(Command::Floor),
+        made!(Command::EndIdle {
+            topics: vec(topic(), 0..3),
+            wall_ms: number()
+        }),
         made!(Command::DeleteMessages {
             topic: topic(),
             epoch: id(Epoch),

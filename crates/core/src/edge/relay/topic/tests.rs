@@ -53,6 +53,7 @@ fn attached_at(offset: u64) -> Attached {
         policy: Policy::default(),
         live: Live::Yes(run(offset + 1, offset)),
         last_deletion: 0,
+        end: None,
     }
 }
 

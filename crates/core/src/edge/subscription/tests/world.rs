@@ -27,6 +27,7 @@ impl Log {
             policy,
             term: Term(1),
             last_deletion: 0,
+            end: None,
         }
     }
 
@@ -41,7 +42,7 @@ impl Log {
         } else if after > self.head() {
             Some((GapReason::PositionAhead, self.head()))
         } else if after.epoch == self.epoch {
-            Some((GapReason::Trimmed(TrimmedBy::Count), base))
+            Some((GapReason::Trimmed(Some(TrimmedBy::Count)), base))
         } else {
             Some((GapReason::EpochChanged, base))
         };

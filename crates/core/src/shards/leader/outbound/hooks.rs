@@ -453,7 +453,7 @@ impl Attempt {
         let (reason, total, count) = match lost.ended > known.ended {
             true => (GapReason::EpochChanged, lost.ended, &mut known.ended),
             false => (
-                GapReason::Trimmed(TrimmedBy::Budget),
+                GapReason::Trimmed(Some(TrimmedBy::Budget)),
                 lost.over_limit,
                 &mut known.over_limit,
             ),

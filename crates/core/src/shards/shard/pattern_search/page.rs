@@ -171,7 +171,7 @@ impl PatternPage {
         if self.search.after.excused_through().is_some() {
             return None;
         } else if forgotten > self.after() {
-            return Some((GapReason::Trimmed(TrimmedBy::Age), forgotten));
+            return Some((GapReason::Trimmed(Some(TrimmedBy::Age)), forgotten));
         } else if let Some(reason) = self.gaps.get(MAX_GAPS) {
             return Some((*reason, self.goal));
         }

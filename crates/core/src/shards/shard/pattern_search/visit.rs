@@ -89,7 +89,7 @@ impl Visit {
         let (offset, stamp) = walk.before;
         if let Some(by) = walk.trimmed_by().filter(|_| stamp.entry > page.after()) {
             let (from, to) = (Position::new(epoch.0, 0), Position { epoch, offset });
-            let gap = Gap::new(GapReason::Trimmed(by), from, to);
+            let gap = Gap::new(GapReason::Trimmed(Some(by)), from, to);
             items.push(matched(stamp.entry, MatchedItem::Gap(gap)));
         }
         let mut previous = 0;

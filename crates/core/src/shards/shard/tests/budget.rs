@@ -128,6 +128,6 @@ fn expired_messages_are_reported_as_age_and_not_as_budget() {
     let trim = trim(&world.shard, content("hi").cost()).unwrap();
     assert_eq!(world.apply(trim), Outcome::Trimmed(0));
     let gap = world.gap("old", pos(101, 0));
-    assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Age));
+    assert_eq!(gap.reason, GapReason::Trimmed(Some(TrimmedBy::Age)));
     assert_eq!(world.resume_from("new", Since::Earliest).start, pos(102, 1));
 }

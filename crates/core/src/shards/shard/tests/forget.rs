@@ -49,7 +49,7 @@ fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
         assert!(all.exists);
         for (from, missed) in [(pos(101, 3), 2), (pos(101, 0), 5), (waiting, 5)] {
             let gap = world.gap("news", from);
-            assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Age));
+            assert_eq!(gap.reason, GapReason::Trimmed(Some(TrimmedBy::Age)));
             assert_eq!((gap.to, gap.missed), (pos(101, 5), Some(missed)));
         }
     };

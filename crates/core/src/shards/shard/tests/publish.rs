@@ -124,6 +124,7 @@ fn a_draft_is_placed_only_if_its_expectation_matches_the_head() {
         DraftOutcome::Refused(Refused {
             code: Code::ExpectationFailed,
             head: Some(head),
+            cause: None,
         })
     };
     assert_eq!(world.place(expecting(pos(101, 1))), failed(Position::NONE));

@@ -43,7 +43,7 @@ fn a_reader_that_waited_too_long_gets_a_retention_gap() {
     world.create("news", retain(2)).unwrap();
     world.publish_many("news", 5);
     let gap = world.gap("news", waiting);
-    assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Count));
+    assert_eq!(gap.reason, GapReason::Trimmed(Some(TrimmedBy::Count)));
     assert_eq!((gap.to, gap.missed), (pos(101, 3), Some(3)));
     let page = world.page("news", waiting);
     assert_eq!(page.gap, Some(gap));

@@ -101,7 +101,7 @@ fn a_cut_takes_the_older_unprotected_messages_of_only_the_topics_that_it_names()
     world.apply(Command::Cut { topics, entry });
     assert_eq!(may_lose(&world), [false, false, true]);
     let gap = world.gap("noisy", firsts[0].before());
-    assert_eq!(gap.reason, GapReason::Trimmed(TrimmedBy::Budget));
+    assert_eq!(gap.reason, GapReason::Trimmed(Some(TrimmedBy::Budget)));
     for (topic, first) in names.into_iter().zip(firsts) {
         let left = world.page(topic, first.before()).messages;
         assert_eq!(left.len(), 1, "{topic}");
