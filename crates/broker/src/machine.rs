@@ -120,6 +120,10 @@ impl StateMachine for ShardMachine {
                             .iter()
                             .filter(|(name, _)| !name.is_of_bench());
                         self.metrics.deleted.add(deleted.count() as u64);
+                        let last = effects.placed.values().filter_map(|run| run.last());
+                        for end in last.filter_map(|message| message.content.meta.end()) {
+                            self.metrics.topics_ended[end as usize].inc();
+                        }
                         self.replica.backlogs.note(&shard, effects);
                         outcome
                     }

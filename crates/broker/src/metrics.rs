@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fanfare_core::end::EndReason;
 use fanfare_core::hook::{HookId, Hooks};
 use fanfare_core::outbound::PushResult;
 use fanfare_core::push::device::Provider;
@@ -47,6 +48,10 @@ pub struct Metrics {
     pub lagging: Counter,
     /// Topics deleted by a command.
     pub deleted: Counter,
+    /// Topics that have ended while this node led their shard, in the order of [`EndReason::ALL`].
+    pub topics_ended: [Counter; EndReason::ALL.len()],
+    /// Topics of the shards led here that have the rule `end_after`, and have not ended.
+    pub open_topics: Gauge,
     /// Topics with an actor.
     pub topics: Gauge,
     /// Tenants that this node has recently measured at their limit of bytes or topics.

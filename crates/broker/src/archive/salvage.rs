@@ -215,9 +215,13 @@ fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
         epoch: stream,
         offset: filed.offset,
     };
-    let (cost, hash) = match &filed.body {
-        Body::Content(content) => (content.cost(), payload_hash(&content.payload)),
-        Body::Deleted | Body::Lost => (0, 0),
+    let (cost, hash, end) = match &filed.body {
+        Body::Content(content) => (
+            content.cost(),
+            payload_hash(&content.payload),
+            content.meta.end(),
+        ),
+        Body::Deleted | Body::Lost => (0, 0, None),
     };
     // Messages before one that is missing were trimmed, or cannot be reached any more.
     let extent = earlier.filter(|row| row.head == head.before());
@@ -238,6 +242,7 @@ fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
         chain: chain_step(filed.chain, filed.offset, hash),
         continues: None,
         seams: Vec::new(),
+        end,
         used_ms: filed.stamp.time_ms.max(1),
         window: Default::default(),
         extent: Extent {

@@ -113,7 +113,11 @@ pub(super) fn add_pattern_rules(rows: &mut [TopicRow], view: &View) {
         row.max_payload = view.rules.max_payload(&row.info.name);
         row.push_after = view.rules.push_after(&row.info.name).filter(|_| is_durable);
         let pattern = view.rules.rules_of(&row.info.name);
-        row.newer_rules = TopicRow::newer_rules_in(&pattern.unwrap_or_default());
+        let mut pattern = pattern.unwrap_or_default();
+        if !is_durable || row.info.name.is_system() {
+            (pattern.end_after, pattern.state) = (None, None);
+        }
+        row.newer_rules = TopicRow::newer_rules_in(&pattern);
     }
 }
 

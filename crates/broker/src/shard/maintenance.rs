@@ -7,7 +7,7 @@ use fanfare_consensus::ProposeError;
 use fanfare_core::budget::{self, memory};
 use fanfare_core::fair::Pool;
 use fanfare_core::leader::{self, Due, Wanted};
-use fanfare_core::shard::{EPOCH_ORIGIN_MS, Entry, Outcome, Secret};
+use fanfare_core::shard::{self, EPOCH_ORIGIN_MS, Entry, Outcome, Secret};
 use fanfare_core::view::{Command, View};
 use fanfare_host::Rng;
 
@@ -69,6 +69,7 @@ impl Maintenance {
             hooks: &view.hooks,
             share: self.share(&view, lead),
             epochs: if wants_epochs { EPOCH_BLOCK_SIZE } else { 0 },
+            wall_ms: lead.clock.wall_ms(),
         };
         let begin = || {
             let epoch_counter = lead.clock.wall_ms().saturating_sub(EPOCH_ORIGIN_MS).max(1);
@@ -122,12 +123,29 @@ impl State {
             command,
         };
         self.tasks.spawn(async move {
-            let done = lead.group.propose(lead.term, entry, PROPOSAL_TIMEOUT).await;
+            let done = propose(&lead, entry).await;
             // A stopped actor needs no maintenance.
-            me.cast(Msg::MaintenanceDone(done.map(|(_, outcome)| outcome)))
-                .ok();
+            me.cast(Msg::MaintenanceDone(done)).ok();
         });
     }
+}
+
+/// Proposes an entry, without the idle topics whose rows cannot be read. A replica would stall at those.
+async fn propose(lead: &Leadership, mut entry: Entry) -> Result<Outcome, ProposeError> {
+    if let shard::Command::EndIdle { topics, .. } = &mut entry.command {
+        let replica = &lead.replica;
+        if replica.load(topics.iter(), true).await.map(drop).is_err() {
+            for topic in std::mem::take(topics) {
+                let is_readable = replica.read_urgently(&topic).await.is_ok();
+                topics.extend(is_readable.then_some(topic));
+            }
+        }
+        if topics.is_empty() {
+            return Err(ProposeError::Unknown);
+        }
+    }
+    let done = lead.group.propose(lead.term, entry, PROPOSAL_TIMEOUT).await;
+    done.map(|(_, outcome)| outcome)
 }
 
 /// Generates a random secret key.

@@ -15,12 +15,13 @@ use crate::dedup::{Dedup, KeyHash, KeyRow, Window, window_ms};
 use crate::gap::{Gap, GapReason, Page, Policy, Resumed, Since};
 use crate::history::{History, Limits};
 use crate::id::Term;
-use crate::message::{Draft, Key, Message};
+use crate::level::KNOWN;
+use crate::message::{Action, Draft, Key, Message};
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
 use crate::remnant::Remnant;
 use crate::rule::Rules;
-use crate::shard::{DraftOutcome, Secret, check_key, expectation_failed};
+use crate::shard::{Cause, DraftOutcome, Refused, Secret, check_key, expectation_failed};
 
 /// One ephemeral stream. Times are running times of the shard, in milliseconds.
 #[derive(Debug)]
@@ -134,6 +135,14 @@ impl Ephemeral {
             },
         };
         let head = self.history.head();
+        if let Some(action) = draft.content.meta.action() {
+            let cause = match action {
+                Action::End(_) => Cause::NoEndRule,
+                Action::Set(_) => Cause::NoStateRule,
+                Action::Unset(_) => Cause::NoValues,
+            };
+            return not_appended(DraftOutcome::Refused(Refused::because(cause, head)));
+        }
         if !draft.is_expected_at(head) {
             let known = Some(head).filter(|head| head.offset != Offset(0));
             let refused = expectation_failed(known.unwrap_or_default());
@@ -146,7 +155,7 @@ impl Ephemeral {
             let row = KeyRow {
                 hash,
                 offset: position.offset,
-                content: draft.content.hash64(),
+                content: draft.content.key_hash(KNOWN),
                 time_ms: now_ms,
             };
             let window = window_ms(&self.rules);
@@ -173,7 +182,15 @@ impl Ephemeral {
         self.window.observe(&self.rules, now_ms);
         let epoch = self.history.epoch();
         let hash = KeyHash::new(&self.secret, &self.name, epoch, key);
-        check_key(&self.keys, &self.window, draft, (epoch, hash), now_ms)?;
+        // No other node reads these keys, so the cluster's feature level does not matter.
+        check_key(
+            &self.keys,
+            &self.window,
+            draft,
+            (epoch, hash),
+            now_ms,
+            KNOWN,
+        )?;
         if self.keys.len() >= Self::MAX_KEYS {
             return Err(DraftOutcome::Refused(Code::Overloaded.into()));
         }

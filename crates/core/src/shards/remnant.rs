@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::end::EndReason;
 use crate::gap::TrimmedBy;
 use crate::history::History;
 use crate::name::TopicName;
@@ -28,6 +29,8 @@ pub struct Remnant {
     pub chain: u128,
     /// The running time of its last use, in milliseconds. No key was stored after it.
     pub used_ms: u64,
+    /// Set if the topic has ended. Requires feature level 11.
+    pub end: Option<EndReason>,
 }
 
 impl Remnant {
@@ -38,6 +41,7 @@ impl Remnant {
             next: history.head().offset.next(),
             chain: history.head_chain(),
             used_ms,
+            end: None,
         }
     }
 

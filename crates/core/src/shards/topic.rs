@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::budget::Rank;
 use crate::dedup::{Narrower, Window};
+use crate::end::EndReason;
 use crate::history::{History, Limits};
 use crate::injected::bug;
 use crate::message::{Content, Message};
@@ -44,6 +45,7 @@ struct RareFields {
     continues: Option<Epoch>,
     seams: Vec<Position>,
     narrower: Option<Narrower>,
+    end: Option<EndReason>,
 }
 
 impl Topic {
@@ -75,12 +77,16 @@ impl Topic {
         let (class, own) = (Class::Durable, RuleLayer::default());
         let mut topic = Self::with_history(class, own, remnant.history());
         topic.used_ms = remnant.used_ms;
+        topic.set_end(remnant.end);
         topic
     }
 
     /// Returns the state that is kept when the topic is forgotten.
     pub(crate) fn remnant(&self) -> Remnant {
-        Remnant::of(&self.history, self.used_ms)
+        Remnant {
+            end: self.end(),
+            ..Remnant::of(&self.history, self.used_ms)
+        }
     }
 
     fn set_rare(&mut self, set: impl FnOnce(&mut RareFields)) {
@@ -117,6 +123,17 @@ impl Topic {
     pub(crate) fn set_own(&mut self, own: RuleLayer) {
         self.set_rare(|rare| rare.own = own);
         self.resolved = None;
+    }
+
+    /// Returns why the topic has ended, if its head is its last position (E1).
+    pub(crate) fn end(&self) -> Option<EndReason> {
+        self.rare.as_ref()?.end
+    }
+
+    pub(crate) fn set_end(&mut self, end: Option<EndReason>) {
+        if end != self.end() {
+            self.set_rare(|rare| rare.end = end);
+        }
     }
 
     /// Returns the stream that this one continues after a repair without a seam.

@@ -59,6 +59,7 @@ impl World {
             },
             rules: &self.rules,
             share: self.share,
+            wall_ms: 0,
             epochs: if lead.topics.wants_epochs() {
                 EPOCHS
             } else {

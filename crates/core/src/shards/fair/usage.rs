@@ -18,6 +18,8 @@ pub enum Pool {
     Topics,
     /// The idempotency keys of a shard's durable topics.
     Keys,
+    /// The topics of a shard that have the rule `end_after`, and have not ended.
+    OpenTopics,
     /// The topics of a shard that have a feed.
     ActiveTopics,
     /// The topics of a shard that have listeners, but do not exist.
@@ -49,6 +51,7 @@ impl Pool {
             Self::Protected => "protected",
             Self::Topics => "topics",
             Self::Keys => "keys",
+            Self::OpenTopics => "open_topics",
             Self::ActiveTopics => "active_topics",
             Self::AbsentTopics => "absent_topics",
             Self::EphemeralTopics => "ephemeral_topics",
@@ -100,6 +103,16 @@ pub struct Usage {
 }
 
 impl Usage {
+    /// Describes a pool that has no reserve, and so does not know who fills it.
+    pub(crate) fn of_total(pool: Pool, fill: Fill) -> Self {
+        Self {
+            pool,
+            fill,
+            prefix: None,
+            trimmed_ago: None,
+        }
+    }
+
     /// Describes a pool that is on its way to the limit. `sample` is a random one of its holders, and
     /// a prefix is named only if it has most of them.
     pub(crate) fn filling(pool: Pool, fill: Fill, sample: &[&str], tenants: &Tenants) -> Self {

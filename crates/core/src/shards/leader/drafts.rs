@@ -11,7 +11,7 @@ use super::waiting::Counts;
 use super::work::{Decision, Response, Standing, Ticket, Work, refuse, verdict};
 use crate::id::Term;
 use crate::injected::bug;
-use crate::level::OUTBOUND;
+use crate::level::{ENDS, OUTBOUND};
 use crate::link::{Redirect, Verdict};
 use crate::receipt::Refusal;
 use crate::rule::{Class, RuleTable};
@@ -187,8 +187,10 @@ impl<T: Ticket> Drafts<T> {
             let refusal = refusals::key_too_old(&work.draft);
             return Some(refuse(work, refusal).into());
         }
+        let has_action = work.draft.content.meta.action().is_some();
         let refusal = match shard.class_of(topic) {
             _ if is_outbox_row && shard.level() < OUTBOUND => refusals::outbox_not_ready(),
+            _ if has_action && shard.level() < ENDS => refusals::actions_not_ready(),
             Class::Ephemeral if is_outbox_row => refusals::outbox_ephemeral(),
             // An earlier draft, admitted while the topic was durable, would be overtaken (C3).
             Class::Ephemeral if self.pending.has(topic) => refusals::class_changing(),
@@ -314,7 +316,7 @@ impl<T: Ticket> Drafts<T> {
                 let both = works.into_iter().zip(placed);
                 let there = both.filter_map(|(work, outcome)| Some((work?, outcome)));
                 let mut all: Vec<_> = there
-                    .map(|(work, outcome)| applied(work, &outcome))
+                    .map(|(work, outcome)| applied(work, &outcome, &self.wanted_rules))
                     .collect();
                 all.sort_by_key(|one| matches!(one, Decision::Ephemeral(_)));
                 all
@@ -406,9 +408,14 @@ impl<T: Ticket> Drafts<T> {
     }
 }
 
-fn applied<T: Ticket>(mut work: Work<T>, outcome: &DraftOutcome) -> Decision<T> {
+fn applied<T: Ticket>(mut work: Work<T>, outcome: &DraftOutcome, rules: &RuleTable) -> Decision<T> {
     match verdict(&work.draft.topic, outcome, Class::Durable) {
-        Some(verdict) => Response { work, verdict }.into(),
+        Some(mut verdict) => {
+            if let Verdict::Placed(receipt) = &mut verdict {
+                receipt.end_after_ms = rules.end_after(&receipt.topic).map(crate::millis);
+            }
+            Response { work, verdict }.into()
+        }
         None => {
             work.ticket.not_placed();
             Decision::Ephemeral(work)

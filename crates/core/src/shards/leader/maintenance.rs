@@ -1,11 +1,13 @@
 //! The commands that a leader proposes by itself, one at a time and the most urgent first.
 //!
 //! These are the shard's first entry, feature levels, rules, hooks, epochs for ephemeral topics,
-//! ticks (log entries that make all replicas drop expired data), and trims to its memory share.
+//! the ends of idle topics, ticks (log entries that make all replicas drop expired data), and trims
+//! to its memory share.
 
 use std::time::Duration;
 
 use crate::hook::Hooks;
+use crate::name::TopicName;
 use crate::rule::RuleTable;
 use crate::shard::{Command, Paging, Secret, Shard, Ticks};
 
@@ -13,6 +15,12 @@ use crate::shard::{Command, Paging, Secret, Shard, Ticks};
 const REPORT_BEGUN_INTERVAL: Duration = Duration::from_secs(5);
 /// A trim frees an extra 1/N of the share, so that not every new message causes another trim.
 const TRIM_HEADROOM_DIVISOR: u64 = 32;
+/// The most topics that one entry ends, and the most bytes of their names, which fit into the
+/// smallest log segment.
+const MAX_ENDED: usize = 256;
+const MAX_ENDED_BYTES: usize = 32 << 10;
+/// The pause after such an entry has failed. An unreadable row must not stop all other maintenance.
+const END_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The state that a shard should have according to the cluster's metadata.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +33,8 @@ pub struct Wanted<'a> {
     pub share: u64,
     /// The number of epochs to reserve for ephemeral streams, or 0 if there are enough.
     pub epochs: u32,
+    /// The leader's wall clock, for the messages that end idle topics.
+    pub wall_ms: u64,
 }
 
 /// The memory use of a shard's ephemeral topics, which only the leader holds.
@@ -55,6 +65,8 @@ pub struct Maintenance {
     backing_off: bool,
     ticks: Ticks,
     report_at: Duration,
+    /// No idle topic is ended before then, unless a proposal succeeds.
+    end_at: Duration,
 }
 
 impl Maintenance {
@@ -67,6 +79,9 @@ impl Maintenance {
     pub fn on_ended(&mut self, failed: bool) {
         self.in_flight = false;
         self.backing_off |= failed;
+        if !failed {
+            self.end_at = Duration::ZERO;
+        }
     }
 
     /// Returns true if the leader should now report to the cluster that the shard has begun.
@@ -111,6 +126,11 @@ impl Maintenance {
             Command::ReserveEpochs(wanted.epochs)
         } else if self.ticks.begin(now, running_ms, shard) {
             Command::Tick
+        } else if now >= self.end_at
+            && let Some(command) = end_idle(running_ms, wanted, shard)
+        {
+            self.end_at = now + END_RETRY_DELAY;
+            command
         } else {
             match over_share(wanted.share, streams, shard) {
                 Some(Due::Propose(command)) => command,
@@ -123,6 +143,22 @@ impl Maintenance {
         self.in_flight = true;
         Some(Due::Propose(command))
     }
+}
+
+/// Returns the command that ends the topics which have been idle for longest, if any is due (E2).
+fn end_idle(running_ms: u64, wanted: &Wanted<'_>, shard: &Shard) -> Option<Command> {
+    // An end cannot be undone, so a rule that is turned off counts before the shard has applied that.
+    let is_behind = shard.rules_version() < wanted.rules.version;
+    let has_rule = |topic: &&TopicName| !is_behind || wanted.rules.end_after(topic).is_some();
+    let mut bytes = 0;
+    let fits = |topic: &&TopicName| {
+        bytes += topic.as_str().len();
+        bytes <= MAX_ENDED_BYTES
+    };
+    let idle = shard.idle_topics(running_ms).filter(has_rule);
+    let topics: Vec<TopicName> = idle.take(MAX_ENDED).take_while(fits).cloned().collect();
+    let wall_ms = wanted.wall_ms;
+    (!topics.is_empty()).then_some(Command::EndIdle { topics, wall_ms })
 }
 
 /// Returns false while a sweep has to catch up with earlier changes of the rules.

@@ -8,7 +8,7 @@ use super::overrun::Overrun;
 use super::protected::Protected;
 use super::refusals;
 use crate::fair::{Crowded, Fill, Pool, Reserve, Tenants, Usage};
-use crate::level::FAIR_POOLS;
+use crate::level::{ENDS, FAIR_POOLS};
 use crate::message::Draft;
 use crate::name::TopicName;
 use crate::receipt::Refusal;
@@ -101,15 +101,22 @@ impl Pools {
             let admitted = self.topics.admit(topic.as_str(), 1, topics);
             admitted.map_err(|crowded| refusals::topics_full(&crowded))?;
         }
+        let mut open = shard.open_fill();
+        open.used += ahead.drafts;
+        if open.is_at_limit() && ahead.of_topic == 0 && shard.would_open(draft) {
+            return Err(refusals::open_topics_full());
+        }
         if adds_key {
             self.keys
                 .refresh(keys, &self.tenants, || shard.key_holders());
             let admitted = self.keys.admit(topic.as_str(), 1, keys);
             admitted.map_err(|crowded| refusals::keys_full(&crowded))?;
         }
-        if let Some(bytes) = shard.protected_growth(draft, ahead.of_topic) {
-            let admitted = self.protected.admit(topic, bytes, &self.tenants);
-            admitted.map_err(|crowded| refusals::protected_full(&crowded))?;
+        if let Some(bytes) = shard.protected_growth(draft, ahead.of_topic)
+            && let Err(crowded) = self.protected.admit(topic, bytes, &self.tenants)
+            && !shard.is_exempt(draft)
+        {
+            return Err(refusals::protected_full(&crowded));
         }
         Ok(())
     }
@@ -158,13 +165,17 @@ impl Pools {
             }
         };
         let ephemeral_share = self.ephemeral_share.unwrap_or(u64::MAX);
-        vec![
+        let mut all = vec![
             trimming(Pool::Disk, stored.disk, self.protected.share()),
             trimming(Pool::Ephemeral, stored.ephemeral, ephemeral_share),
             protected,
             self.topics.usage(Pool::Topics, shard.topic_fill()),
             keys,
-        ]
+        ];
+        if shard.level() >= ENDS {
+            all.push(Usage::of_total(Pool::OpenTopics, shard.open_fill()));
+        }
+        all
     }
 
     /// Keys cannot be deleted once they fill the pool, so their prefix is named before that.

@@ -61,6 +61,17 @@ pub fn outbox_not_ready() -> Refusal {
     Refusal::for_publish(Code::NotReady, detail).retry_after(1_000)
 }
 
+/// The shard has not applied the feature level of ends and values.
+pub(super) fn actions_not_ready() -> Refusal {
+    let detail = "the topic's shard has not reached feature level 11 yet";
+    Refusal::for_publish(Code::NotReady, detail).retry_after(1_000)
+}
+
+/// The draft would open a topic beyond the shard's limit.
+pub(super) fn open_topics_full() -> Refusal {
+    from_cause(Code::Overloaded, Cause::OpenTopics).as_publish()
+}
+
 /// A row of the outbox names an ephemeral topic, which could lose it.
 pub fn outbox_ephemeral() -> Refusal {
     let detail = "the topic is ephemeral, and the outbox publishes only to durable topics";

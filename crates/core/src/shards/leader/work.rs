@@ -131,6 +131,7 @@ pub fn verdict(topic: &TopicName, outcome: &DraftOutcome, class: Class) -> Optio
         reached,
         duplicate,
         dedup_remaining_ms,
+        end_after_ms: None,
     }))
 }
 

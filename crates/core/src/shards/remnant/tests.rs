@@ -14,6 +14,7 @@ fn remnant(epoch: u64, used_ms: u64) -> Remnant {
         next: Offset(epoch + 1),
         chain: 0,
         used_ms,
+        end: None,
     }
 }
 

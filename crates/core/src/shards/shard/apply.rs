@@ -207,6 +207,7 @@ impl Shard {
             Command::TrimThrough { topic, through } => {
                 return Outcome::Deleted(self.trim_through(topic, *through, step));
             }
+            Command::EndIdle { topics, wall_ms } => self.end_idle(topics, *wall_ms, step),
             Command::SetHooks(table) => self.set_hooks(table, step),
             Command::Advance(all) => self.advance_cursors(all, step),
             Command::SetDevices(changes) => self.set_devices(changes, step),
@@ -344,6 +345,7 @@ impl Shard {
         self.retire_rules(table, step.index);
         self.row.rules = table.clone();
         self.apply_push_rules();
+        self.apply_end_rules();
         if !self.is_paged() {
             self.row.sweep = self.topics.keys().next().cloned();
         }

@@ -30,7 +30,8 @@ pub enum Block {
     Tombstones(Vec<Tombstone>),
     /// The remnants of forgotten topics, sorted across all blocks. Requires feature level 5.
     Remnants(Vec<(RemnantKey, Remnant)>),
-    /// Hooks, cursors, devices, announced members and the keys of the outbox. Requires level 10.
+    /// Hooks, cursors, devices, announced members, the keys of the outbox, and the deadlines of open
+    /// topics. Requires level 10.
     Outbound(Vec<OutboundRow>),
     End(End),
 }

@@ -185,6 +185,9 @@ impl Digest {
                     self.number(remnant.next.0);
                     self.number128(remnant.chain);
                     self.number(remnant.used_ms);
+                    if let Some(end) = remnant.end {
+                        self.text(end.as_str());
+                    }
                 }
             }
             Block::Outbound(rows) => rows.iter().for_each(|row| self.outbound_row(row)),
@@ -335,6 +338,10 @@ impl Digest {
             OutboundRow::GoneAddress(device) => {
                 self.number(10);
                 self.bytes(&device.0);
+            }
+            OutboundRow::OpenTopic { topic, deadline_ms } => {
+                self.numbers([11, *deadline_ms]);
+                self.text(topic.as_str());
             }
         }
     }

@@ -6,7 +6,7 @@
 use super::Shard;
 use crate::fair::{Fill, Reserve};
 use crate::level::FAIR_POOLS;
-use crate::message::Draft;
+use crate::message::{Action, Draft};
 use crate::name::TopicName;
 use crate::rule::{Class, CreatePolicy};
 
@@ -86,6 +86,17 @@ impl Shard {
             let hash = self.row.key_hash(&self.dedup, &draft.topic, topic, key);
             self.dedup.contains(hash)
         })
+    }
+
+    /// Returns true if limits of bytes do not refuse a draft, because it finishes something that is
+    /// stored, or because applying refuses it for a reason that its publisher must learn.
+    pub(crate) fn is_exempt(&self, draft: &Draft) -> bool {
+        let name = &draft.topic;
+        let finishes = match draft.content.meta.action() {
+            Some(Action::End(_)) => self.find(name).is_some(),
+            Some(Action::Set(_) | Action::Unset(_)) | None => false,
+        };
+        finishes || self.end_of(name).is_some() || self.missing_rule(draft).is_some()
     }
 
     /// Returns true if a publish would create a topic that has not existed before.

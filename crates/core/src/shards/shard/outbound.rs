@@ -1,9 +1,11 @@
-//! The state of subscribers that are not connected, and of the outbox (docs/adr/024-stored-cursors.md).
+//! The state of subscribers that are not connected, of the outbox (docs/adr/024-stored-cursors.md),
+//! and of writers that may have gone.
 //!
 //! It exists from feature level 10. All of it is in memory and in every checkpoint, and reading it
 //! needs no topic row.
 
 mod devices;
+mod ends;
 mod gone;
 mod hooks;
 mod outbox;
@@ -32,6 +34,7 @@ pub(super) struct Outbound {
     push: push::PushCursors,
     rooms: rooms::Rooms,
     outbox: outbox::OutboxKeys,
+    open: ends::OpenTopics,
 }
 
 /// The rows of a snapshot that are not written yet.
@@ -44,7 +47,8 @@ impl Outbound {
             .chain(self.push.freeze(&self.devices))
             .chain(self.rooms.freeze())
             .chain(self.outbox.freeze())
-            .chain(self.gone.freeze());
+            .chain(self.gone.freeze())
+            .chain(self.open.freeze());
         // Injected bug: the snapshot omits the cursors.
         Box::new(rows.filter(|row| !(bug("B29") && row.is_cursor())))
     }
@@ -83,14 +87,18 @@ impl Outbound {
             OutboundRow::Fence(fence) => self.outbox.fence = *fence,
             OutboundRow::OutboxKey { key, position } => self.outbox.insert(*key, *position),
             OutboundRow::GoneAddress(device) => return self.gone.insert(*device),
+            OutboundRow::OpenTopic { topic, deadline_ms } => {
+                return self.open.set(topic, *deadline_ms);
+            }
         }
         true
     }
 
-    /// Drops the cursors of a topic that is deleted or forgotten.
+    /// Drops the cursors and the deadline of a topic that is deleted or forgotten.
     pub(super) fn end_topic(&mut self, topic: &TopicName) {
         self.hooks.end_topic(topic);
         self.push.end_topic(topic);
+        self.open.remove(topic);
     }
 
     /// Moves all heads to the epoch of a repair. Cursors keep theirs, so their readers get a gap.

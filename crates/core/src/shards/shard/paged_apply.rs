@@ -12,7 +12,7 @@ use crate::code::Code;
 use crate::extent::Retention;
 use crate::history::Limits;
 use crate::level::{ON_DISK, TRIMS_ON_REQUEST};
-use crate::message::{Content, EventName, Message};
+use crate::message::{Action, Content, EventName, Message};
 use crate::millis;
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
@@ -111,6 +111,10 @@ impl Shard {
             topic.used_ms = retention.now_ms.max(1);
             topic.append(entry, content, wall_ms, retention)
         })?;
+        match content.meta.action() {
+            Some(Action::End(end)) => self.record_end(name, *end, step),
+            Some(Action::Set(_) | Action::Unset(_)) | None => self.extend_deadline(name, step),
+        }
         self.note_message(name, &message, step);
         Some(message)
     }
@@ -159,7 +163,7 @@ impl Shard {
             (topic.extent()).is_some_and(|extent| !extent.retains(head, &extent.newest))
         });
         let empty = self.topics.get(name).filter(|_| is_empty == Some(true));
-        let forget_at = empty.and_then(|topic| self.row.review(name, topic).forget_at);
+        let forget_at = empty.and_then(|topic| self.review(name, topic).forget_at);
         if forget_at.is_some_and(|at| at <= self.row.running_ms) && self.may_forget() {
             self.forget(name, step);
         }
@@ -292,6 +296,7 @@ impl Shard {
         if !offsets.iter().all(exists) {
             return Err(expectation_failed(head));
         }
+        let announce_at = announce_at.filter(|_| topic.end().is_none());
         let mut new = offsets.to_vec();
         new.retain(|offset| !topic.extent().is_some_and(|all| all.is_deleted(*offset)));
         new.sort_unstable();

@@ -7,15 +7,17 @@ use std::sync::Arc;
 
 use super::Shard;
 use super::apply::{Step, note_topic};
-use super::command::{Batch, DraftOutcome, expectation_failed};
+use super::command::{Batch, Cause, DraftOutcome, Refused, expectation_failed};
 use super::digest::Digest;
 use crate::code::Code;
 use crate::dedup::{Dedup, KeyHash, KeyRow, Window, window_ms};
+use crate::end::EndReason;
 use crate::history::Limits;
-use crate::level::AUTHORS;
-use crate::message::{Draft, Message};
+use crate::injected::bug;
+use crate::level::{AUTHORS, ENDS};
+use crate::message::{Action, Draft, DraftOptions, Message};
 use crate::position::{Epoch, Position};
-use crate::rule::{Class, CreatePolicy, RuleLayer};
+use crate::rule::{Class, CreatePolicy, RuleLayer, StateRule};
 use crate::topic::Topic;
 
 /// The key of an accepted draft, and the window of its dedup row.
@@ -52,21 +54,23 @@ impl Shard {
         }
     }
 
-    /// Removes the draft's author below the feature level for authors, because older binaries
-    /// ignore it.
+    /// Removes the draft's author and options below their feature levels, because older binaries
+    /// ignore them.
     fn at_feature_level<'a>(&self, draft: &'a Draft) -> Cow<'a, Draft> {
-        if self.row.level >= AUTHORS || draft.content.meta.by().is_none() {
-            return Cow::Borrowed(draft);
+        let mut draft = Cow::Borrowed(draft);
+        if self.row.level < AUTHORS && draft.content.meta.by().is_some() {
+            draft.to_mut().content.sign(None);
         }
-        let mut draft = draft.clone();
-        draft.content.sign(None);
-        Cow::Owned(draft)
+        if self.row.level < ENDS && draft.options().first_member().is_some() {
+            draft.to_mut().set_options(DraftOptions::default());
+        }
+        draft
     }
 
     /// Checks a draft, and creates its topic if the draft is otherwise acceptable.
     ///
-    /// The key is checked before the expectation, so that the retry of a stored conditional publish
-    /// is reported as a duplicate.
+    /// The key is checked first, so that the retry of a stored conditional publish, or of a topic's
+    /// last message, is reported as a duplicate.
     fn admit(&mut self, draft: &Draft, step: &mut Step) -> Result<Option<Keyed>, DraftOutcome> {
         if !self.row.begun {
             return Err(DraftOutcome::Refused(Code::NotReady.into()));
@@ -97,9 +101,8 @@ impl Shard {
         if draft.key.is_some() && draft.key_age_ms >= window_ms(&rules) {
             return refused(Code::IdempotencyExpired);
         }
-        if draft.expect.is_some_and(|expect| expect != Position::NONE) {
-            return Err(DraftOutcome::Refused(expectation_failed(Position::NONE)));
-        }
+        let checked = self.check_conditions(draft, Position::NONE, None);
+        checked.map_err(DraftOutcome::Refused)?;
         if !self.may_hold(self.topic_fill()) {
             return refused(Code::LimitExceeded);
         }
@@ -112,14 +115,14 @@ impl Shard {
     /// Checks a draft whose topic has a row.
     fn admit_known(&mut self, draft: &Draft, step: &Step) -> Result<Option<Keyed>, DraftOutcome> {
         let refused = |code: Code| Err(DraftOutcome::Refused(code.into()));
-        let now = self.row.running_ms;
+        let (now, level) = (self.row.running_ms, self.row.level);
         let Some(topic) = self.topics.get_mut(&draft.topic) else {
             return refused(Code::Internal);
         };
         if topic.class() == Class::Ephemeral {
             return Err(DraftOutcome::Ephemeral);
         }
-        let head = topic.history().head();
+        let (head, end) = (topic.history().head(), topic.end());
         let mut keyed = None;
         if let Some(key) = &draft.key {
             let topic = Arc::make_mut(topic);
@@ -131,19 +134,54 @@ impl Shard {
                 self.residence.mark_changed(topic, step.index);
             }
             let hash = self.row.key_hash(&self.dedup, &draft.topic, topic, key);
-            check_key(&self.dedup, &window, draft, (head.epoch, hash), now)?;
+            check_key(&self.dedup, &window, draft, (head.epoch, hash), now, level)?;
             keyed = Some(Keyed {
                 hash,
                 window_ms: window.ms,
             });
         }
-        if !draft.is_expected_at(head) {
-            return Err(DraftOutcome::Refused(expectation_failed(head)));
-        }
+        let checked = self.check_conditions(draft, head, end);
+        checked.map_err(DraftOutcome::Refused)?;
         if keyed.is_some() && !self.may_hold(self.key_fill()) {
             return refused(Code::Overloaded);
         }
         Ok(keyed)
+    }
+
+    /// Checks a draft against its topic's end and rules, its own expectations, and the limits that
+    /// its action concerns. A topic without a row has the head [`Position::NONE`].
+    fn check_conditions(
+        &self,
+        draft: &Draft,
+        head: Position,
+        end: Option<EndReason>,
+    ) -> Result<(), Refused> {
+        let refused = |cause: Cause| Err(Refused::because(cause, head));
+        // Injected bug: a message is placed after the end.
+        if let Some(end) = end.filter(|_| !bug("B49")) {
+            return refused(Cause::Ended(end));
+        }
+        if let Some(cause) = self.missing_rule(draft) {
+            return refused(cause);
+        }
+        if !draft.is_expected_at(head) {
+            return Err(expectation_failed(head));
+        }
+        if self.open_fill().is_at_limit() && self.would_open(draft) {
+            return refused(Cause::OpenTopics);
+        }
+        Ok(())
+    }
+
+    /// Returns the cause for refusing a durable draft whose action needs a rule that its topic lacks.
+    pub(super) fn missing_rule(&self, draft: &Draft) -> Option<Cause> {
+        let (rules, name) = (&self.row.rules, &draft.topic);
+        match draft.content.meta.action()? {
+            Action::End(_) => rules.end_after(name).is_none().then_some(Cause::NoEndRule),
+            Action::Set(_) => (rules.state(name) == StateRule::Off).then_some(Cause::NoStateRule),
+            // Values outlast their rule, and must still be removable.
+            Action::Unset(_) => None,
+        }
     }
 
     fn place_one(
@@ -154,9 +192,12 @@ impl Shard {
         step: &mut Step,
     ) -> DraftOutcome {
         let now = self.row.running_ms;
-        let message = match self.is_paged() {
-            true => self.append_paged(&draft.topic, &draft.content, wall_ms, step),
-            false => self.append_in_memory(draft, wall_ms, step),
+        let message = if !self.is_paged() {
+            self.append_in_memory(draft, wall_ms, step)
+        } else if draft.options().first_member().is_none() {
+            self.append_paged(&draft.topic, &draft.content, wall_ms, step)
+        } else {
+            self.append_paged(&draft.topic, &draft.message_content(), wall_ms, step)
         };
         let Some(message) = message else {
             return DraftOutcome::Refused(Code::Internal.into());
@@ -167,7 +208,7 @@ impl Shard {
             let row = KeyRow {
                 hash,
                 offset: position.offset,
-                content: draft.content.hash64(),
+                content: draft.content.key_hash(self.row.level),
                 time_ms: now,
             };
             self.dedup.insert(window_ms, row);
@@ -209,10 +250,11 @@ pub(crate) fn check_key(
     draft: &Draft,
     (epoch, hash): (Epoch, KeyHash),
     now_ms: u64,
+    level: u32,
 ) -> Result<(), DraftOutcome> {
     let refused = |code: Code| Err(DraftOutcome::Refused(code.into()));
     match keys.find(hash, now_ms) {
-        Some((row, _)) if !draft.content.is_again(row.content) => {
+        Some((row, _)) if !draft.content.is_again_at(row.content, level) => {
             refused(Code::IdempotencyMismatch)
         }
         Some((row, dedup_remaining_ms)) => Err(DraftOutcome::Duplicate {

@@ -66,8 +66,10 @@ impl Shard {
         }
         let policy = Policy::from(&topic.rules(name, &self.row.rules));
         let gap = |from| self.gap_after(name, &topic, from);
-        let resumed = topic.history().resume_from(since, policy, term, gap);
-        Ok(with_injected_bug(resumed))
+        Ok(with_injected_bug(Resumed {
+            end: topic.end(),
+            ..topic.history().resume_from(since, policy, term, gap)
+        }))
     }
 
     fn resume_absent(&self, name: &TopicName, since: Since, poll: bool, term: Term) -> Resumed {
@@ -236,6 +238,8 @@ impl Shard {
                     create,
                     table.retain_last(name),
                     table.push_after(name),
+                    table.end_after(name),
+                    table.state(name),
                 )
             })
         };
@@ -257,8 +261,8 @@ impl Shard {
         age_ms >= window_ms(&self.rules_of(name))
     }
 
-    /// Returns true if an entry at this running time would drop something. The leader then proposes
-    /// a `Tick`, at most once a second.
+    /// Returns true if an entry at this running time would drop something, or open topics need the
+    /// time recorded. The leader then proposes a `Tick`, at most once a second.
     pub fn needs_tick(&self, running_ms: u64) -> bool {
         let aging = self
             .paging()
@@ -270,6 +274,7 @@ impl Shard {
             device,
             self.dedup.next_expiry(),
             self.tombstones.next_expiry(),
+            self.next_open_tick(),
         ];
         self.row.sweep.is_some() || next.iter().flatten().any(|end| *end <= running_ms)
     }
@@ -344,6 +349,9 @@ impl Shard {
                 .then(|| self.row.rules.forget_after(name))
                 .filter(|_| self.row.rules.retain_last(name) == 0),
             forgotten: None,
+            end: topic.end(),
+            values: 0,
+            value_bytes: 0,
         }
     }
 

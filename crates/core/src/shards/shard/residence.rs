@@ -222,7 +222,10 @@ impl Shard {
 
     /// Returns what a sweep has to do for a topic that a scan has visited.
     pub fn review(&self, name: &TopicName, topic: &Topic) -> Review {
-        self.row.review(name, topic)
+        let mut review = self.row.review(name, topic);
+        // A remnant may be evicted before the deadline, and nobody would then learn of the end.
+        review.forget_at.take_if(|_| self.is_open(name));
+        review
     }
 
     /// Returns the shortest time for which any topic must be unused before it is forgotten.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Topic;
 use crate::dedup::Window;
+use crate::end::EndReason;
 use crate::extent::{Extent, Retention, Stamp};
 use crate::gap::{GapReason, TrimmedBy};
 use crate::history::{History, Record, chain_step};
@@ -34,6 +35,8 @@ pub struct Row {
     pub continues: Option<Epoch>,
     /// The heads at the last repairs, oldest first. Requires feature level 11.
     pub seams: Vec<Position>,
+    /// Set if the topic has ended. Requires feature level 11.
+    pub end: Option<EndReason>,
     pub used_ms: u64,
     pub window: Window,
     pub extent: Extent,
@@ -87,6 +90,7 @@ impl Row {
         topic.set_continues(self.continues);
         self.seams.iter().for_each(|seam| topic.add_seam(*seam));
         topic.set_window(self.window);
+        topic.set_end(self.end);
         topic.used_ms = self.used_ms;
         topic.paged = Some(Box::new(Paged {
             before_buffer: self.extent.newest,
@@ -149,6 +153,7 @@ impl Topic {
             chain: self.history.head_chain(),
             continues: self.continues(),
             seams: self.seams().to_vec(),
+            end: self.end(),
             used_ms: self.used_ms,
             window: self.window(),
             extent: self.extent()?.clone(),

@@ -74,9 +74,7 @@ impl From<&Block> for pb::Block {
             Block::Tombstones(rows) => pbb::Block::Tombstones(pbb::Tombstones {
                 rows: rows.to_wire(),
             }),
-            Block::Remnants(rows) => pbb::Block::Traces(pbb::Traces {
-                rows: remnants_to_pb(rows),
-            }),
+            Block::Remnants(rows) => pbb::Block::Traces(remnants_to_pb(rows)),
             Block::Outbound(rows) => pbb::Block::Offline(rows.into()),
             Block::End(end) => pbb::Block::End(end.into()),
         };
@@ -111,7 +109,7 @@ impl TryFrom<pb::Block> for Block {
             pbb::Block::Tombstones(pbb::Tombstones { rows }) => {
                 Wire::from_wire(Unindexed(rows)).map(Self::Tombstones)
             }
-            pbb::Block::Traces(pbb::Traces { rows }) => remnants(rows).map(Self::Remnants),
+            pbb::Block::Traces(raw) => remnants(raw).map(Self::Remnants),
             pbb::Block::Offline(rows) => rows.try_into().map(Self::Outbound),
             pbb::Block::End(end) => end.try_into().map(Self::End),
         }
@@ -187,36 +185,56 @@ fn keys(mut raw: Bytes) -> Result<Vec<KeyRow>, Malformed> {
     Ok(rows)
 }
 
-fn remnants_to_pb(rows: &[(RemnantKey, Remnant)]) -> Bytes {
+fn remnants_to_pb(rows: &[(RemnantKey, Remnant)]) -> pbb::Traces {
     let mut out = BytesMut::with_capacity(rows.len() * REMNANT);
+    let mut ends = Vec::with_capacity(rows.len());
     for (RemnantKey(key), remnant) in rows {
         let Remnant {
             epoch: Epoch(epoch),
             next: Offset(next),
             chain,
             used_ms,
+            end,
         } = remnant;
         out.put_u128(*key);
         out.put_u64(*epoch);
         out.put_u64(*next);
         out.put_u128(*chain);
         out.put_u64(*used_ms);
+        let end: u32 = end.to_wire();
+        ends.push(end as u8);
     }
-    out.freeze()
+    // Without an end, the block keeps the encoding of earlier levels.
+    if ends.iter().all(|end| *end == 0) {
+        ends.clear();
+    }
+    pbb::Traces {
+        rows: out.freeze(),
+        ends: ends.into(),
+    }
 }
 
-fn remnants(mut raw: Bytes) -> Result<Vec<(RemnantKey, Remnant)>, Malformed> {
+fn remnants(traces: pbb::Traces) -> Result<Vec<(RemnantKey, Remnant)>, Malformed> {
+    let pbb::Traces {
+        rows: mut raw,
+        ends,
+    } = traces;
     if !raw.len().is_multiple_of(REMNANT) {
         return Err(Malformed::new("traces.rows", "ends within a row"));
     }
+    if !ends.is_empty() && ends.len() != raw.len() / REMNANT {
+        return Err(Malformed::new("traces.ends", "has the wrong length"));
+    }
     let mut rows = Vec::with_capacity(raw.len() / REMNANT);
     while raw.has_remaining() {
+        let end: u32 = ends.get(rows.len()).map_or(0, |end| u32::from(*end));
         let key = RemnantKey(raw.get_u128());
         let remnant = Remnant {
             epoch: Epoch(raw.get_u64()),
             next: Offset(raw.get_u64()),
             chain: raw.get_u128(),
             used_ms: raw.get_u64(),
+            end: Wire::from_field(end, "traces.ends")?,
         };
         rows.push((key, remnant));
     }

@@ -1,4 +1,5 @@
-//! Conversions for hooks, devices, their cursors, presence events and the keys of the outbox.
+//! Conversions for hooks, devices, their cursors, presence events, the keys of the outbox, and open
+//! topics.
 
 use std::sync::Arc;
 
@@ -92,6 +93,7 @@ wire_oneof! {
             device_cursor: DeviceCursor { topic, device, after, is_retried }
             room: Room { room, member }
             outbox_key: OutboxKey { key, position }
+            open_topic: OpenTopic { topic, deadline_ms }
         }
         values { Hooks = Hooks, Fence = Fence, GoneAddress = GoneAddress }
     }

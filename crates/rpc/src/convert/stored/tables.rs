@@ -111,6 +111,7 @@ pub fn encode_row(row: &Row) -> Bytes {
         last_deletion: extent.last_deletion,
         lapses: extent.lapses.to_wire(),
         seams: row.seams.iter().copied().map(pb::Position::from).collect(),
+        end: row.end.to_wire(),
     })
 }
 
@@ -159,6 +160,7 @@ pub fn decode_row(value: &Bytes) -> Result<Option<Row>, Malformed> {
         chain: Wire::from_field(raw.chain, "chain")?,
         continues: raw.continues.map(Epoch),
         seams: raw.seams.into_iter().map(Position::from).collect(),
+        end: Wire::from_field(raw.end, "end")?,
         used_ms: newest.time_ms.wrapping_add_signed(raw.used_ms),
         window: Window {
             ms: raw.window_ms,

@@ -181,7 +181,8 @@ pub(crate) fn block() -> impl Strategy<Value = Block> {
         epoch: id(Epoch),
         next: id(Offset),
         chain: any::<u128>(),
-        used_ms: number()
+        used_ms: number(),
+        end: super::end()
     });
     let end = made!(End {
         topics: number(),

@@ -70,6 +70,7 @@ pub(crate) fn row() -> impl Strategy<Value = Row> {
         chain: any::<u128>(),
         continues: option::of(id(Epoch)),
         seams: vec(position(), 0..3),
+        end: super::end(),
         used_ms: number(),
         window: made!(Window {
             ms: number(),

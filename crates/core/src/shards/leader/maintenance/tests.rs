@@ -23,6 +23,7 @@ fn wanted(rules: &RuleTable, share: u64) -> Wanted<'_> {
         rules,
         share,
         epochs: 0,
+        wall_ms: 5,
     }
 }
 

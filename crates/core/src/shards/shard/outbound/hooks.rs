@@ -138,7 +138,11 @@ impl HookCursors {
         shards: u32,
         step: &mut Step,
     ) {
-        for id in self.table.readers(topic) {
+        let is_last = message.content.meta.end().is_some();
+        for (&id, filter) in &self.table.rows {
+            if !(filter.reads(topic) || (is_last && filter.reads_only_end(topic))) {
+                continue;
+            }
             let backlog = self.hooks.entry(id).or_default();
             if backlog.extend(topic, message, (MAX_CURSORS / shards.max(1)) as usize) {
                 step.record_backlog(Reader::Hook(id), topic);

@@ -96,6 +96,11 @@ pub enum OutboundRow {
     },
     /// An address that its provider no longer knows. The oldest comes first.
     GoneAddress(DeviceId),
+    /// A topic that is abandoned from this running time on, unless it gets a message.
+    OpenTopic {
+        topic: TopicName,
+        deadline_ms: u64,
+    },
 }
 
 impl OutboundRow {

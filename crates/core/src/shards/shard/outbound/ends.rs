@@ -1,0 +1,160 @@
+//! Topics that end (E1), and the deadlines of the open ones (E2).
+//!
+//! A topic is *open* from a message under the rule `end_after` until its end. The deadlines are in
+//! memory, so that the leader finds the idle topics without reading a row.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::rows::OutboundRow;
+use crate::chunk_map::ChunkMap;
+use crate::end::{EndReason, MAX_OPEN_TOPICS};
+use crate::fair::Fill;
+use crate::injected::bug;
+use crate::message::{Action, Content, Draft};
+use crate::millis;
+use crate::name::TopicName;
+use crate::shard::{Shard, Step};
+
+/// The shortest and the longest time between entries while a topic is open.
+const MIN_TICK_MS: u64 = 1_000;
+const MAX_TICK_MS: u64 = 32_000;
+/// Within those, it is 1/N of the time until the next deadline.
+const TICK_DIVISOR: u64 = 100;
+
+#[derive(Debug, Default)]
+pub(super) struct OpenTopics {
+    /// The running time from which each is abandoned.
+    deadlines: ChunkMap<TopicName, u64>,
+    /// The same rows, the earliest first. It is derived.
+    order: BTreeSet<(u64, TopicName)>,
+}
+
+impl OpenTopics {
+    /// Sets a deadline. Returns true if the topic had none.
+    pub(super) fn set(&mut self, topic: &TopicName, deadline_ms: u64) -> bool {
+        let old = self.deadlines.insert(topic.clone(), deadline_ms);
+        if let Some(old) = old {
+            self.order.remove(&(old, topic.clone()));
+        }
+        self.order.insert((deadline_ms, topic.clone()));
+        old.is_none()
+    }
+
+    pub(super) fn remove(&mut self, topic: &TopicName) {
+        if let Some(old) = self.deadlines.remove(topic) {
+            self.order.remove(&(old, topic.clone()));
+        }
+    }
+
+    pub(super) fn freeze(&self) -> impl Iterator<Item = OutboundRow> + use<> {
+        let rows = self.deadlines.freeze();
+        rows.map(|(topic, deadline_ms)| OutboundRow::OpenTopic { topic, deadline_ms })
+    }
+}
+
+impl Shard {
+    /// Returns the number of open topics, and this shard's part of the cluster's limit.
+    pub fn open_fill(&self) -> Fill {
+        Fill {
+            used: self.outbound.open.deadlines.len() as u64,
+            limit: MAX_OPEN_TOPICS / u64::from(self.shards.max(1)),
+        }
+    }
+
+    /// Iterates over the open topics whose deadline has passed at a running time, the earliest first.
+    pub fn idle_topics(&self, running_ms: u64) -> impl Iterator<Item = &TopicName> {
+        let all = self.outbound.open.order.iter();
+        all.map_while(move |(deadline_ms, topic)| (*deadline_ms <= running_ms).then_some(topic))
+    }
+
+    pub(in crate::shards::shard) fn is_open(&self, name: &TopicName) -> bool {
+        self.outbound.open.deadlines.get(name).is_some()
+    }
+
+    /// Returns why a topic has ended, even if it was forgotten since. It must be loaded.
+    pub(in crate::shards::shard) fn end_of(&self, name: &TopicName) -> Option<EndReason> {
+        self.find(name)?.end()
+    }
+
+    /// Returns true if storing a draft would add an open topic.
+    pub(crate) fn would_open(&self, draft: &Draft) -> bool {
+        let name = &draft.topic;
+        self.row.rules.end_after(name).is_some()
+            && draft.content.meta.end().is_none()
+            && !self.is_open(name)
+            && self.end_of(name).is_none()
+    }
+
+    /// Returns when the log should next record the running time. A new leader continues from the last
+    /// entry, so without ticks a failover would give a silent topic its whole time again.
+    pub(in crate::shards::shard) fn next_open_tick(&self) -> Option<u64> {
+        let (deadline_ms, _) = self.outbound.open.order.first()?;
+        let now = self.row.running_ms;
+        let interval = deadline_ms.saturating_sub(now) / TICK_DIVISOR;
+        Some(now.saturating_add(interval.clamp(MIN_TICK_MS, MAX_TICK_MS)))
+    }
+
+    /// Moves the deadline of a topic that has got a message, if it has the rule.
+    pub(in crate::shards::shard) fn extend_deadline(&mut self, name: &TopicName, step: &mut Step) {
+        let Some(after) = self.row.rules.end_after(name) else {
+            return;
+        };
+        // A draft is refused at the limit, but the announcement of a deletion is not.
+        if !self.open_fill().is_at_limit() || self.is_open(name) {
+            let deadline_ms = self.row.running_ms.saturating_add(millis(after));
+            self.outbound.open.set(name, deadline_ms);
+            step.digest.number(deadline_ms);
+        }
+    }
+
+    /// Ends a topic whose last message has just been appended.
+    pub(in crate::shards::shard) fn record_end(
+        &mut self,
+        name: &TopicName,
+        end: EndReason,
+        step: &mut Step,
+    ) {
+        if let Some(topic) = self.topics.get_mut(name) {
+            Arc::make_mut(topic).set_end(Some(end));
+        }
+        self.outbound.open.remove(name);
+        step.digest.text(end.as_str());
+    }
+
+    /// Applies [`Command::EndIdle`](crate::shard::Command::EndIdle).
+    pub(in crate::shards::shard) fn end_idle(
+        &mut self,
+        names: &[TopicName],
+        wall_ms: u64,
+        step: &mut Step,
+    ) {
+        let (now, last) = (self.row.running_ms, Action::End(EndReason::Abandoned));
+        let last = Content::empty(last);
+        for name in names {
+            let deadline = self.outbound.open.deadlines.get(name);
+            // Injected bug: a message that has overtaken the entry does not save its topic.
+            if !deadline.is_some_and(|at| *at <= now || bug("B50")) {
+                continue;
+            }
+            self.outbound.open.remove(name);
+            // After an accepted loss of rows, the deadline may be all that is left of a topic.
+            if self.row.rules.end_after(name).is_some()
+                && self.end_of(name).is_none()
+                && let Some(message) = self.append_paged(name, &last, wall_ms, step)
+            {
+                step.record_placed(name, message);
+            }
+        }
+    }
+
+    /// Cancels the deadlines of the topics that no longer have the rule.
+    pub(in crate::shards::shard) fn apply_end_rules(&mut self) {
+        let (rules, open) = (&self.row.rules, &mut self.outbound.open);
+        (open.deadlines).retain(|topic| rules.end_after(topic).is_some());
+        if open.deadlines.len() < open.order.len() {
+            let deadlines = &open.deadlines;
+            (open.order).retain(|(_, topic)| deadlines.get(topic).is_some());
+        }
+    }
+}
