@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use fanfare_consensus::OtherReplica;
 use fanfare_core::extent::{Cuts, Extent};
+use fanfare_core::gap::TrimmedBy;
 use fanfare_core::history::{chain_step, payload_hash};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Offset, Position};
@@ -231,6 +232,7 @@ fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
         oldest: filed.stamp,
         cuts: Cuts {
             offset: filed.offset.before(),
+            offset_by: Some(TrimmedBy::Count),
             ..Cuts::default()
         },
         ..Extent::default()

@@ -1,8 +1,10 @@
-//! Deletes messages at the shard's leader.
+//! Deletes and trims messages at the shard's leader.
 
 use fanfare_core::code::Code;
 use fanfare_core::leader::refusals::from_refused;
 use fanfare_core::link::ReadError;
+use fanfare_core::name::TopicName;
+use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::{Command, Outcome, Refused};
 use fanfare_rpc::topics::Deletion;
@@ -21,11 +23,30 @@ pub(super) async fn execute(leader: &LeaderHandle, deletion: Deletion) -> Result
     };
     let outcome = change(leader, command).await?;
     let Outcome::MessagesDeleted(result) = outcome else {
-        let why = "apply returned the outcome of another command";
-        tracing::error!(?outcome, "{why}");
-        return Err(refused(Code::Internal, why));
+        return Err(unexpected(&outcome));
     };
     result.map_err(|why| ReadError::Refused(explain(why)))
+}
+
+/// Commits a trim up to and including a position.
+pub(super) async fn trim(
+    leader: &LeaderHandle,
+    name: TopicName,
+    through: Position,
+) -> Result<(), ReadError> {
+    let topic = name.clone();
+    let outcome = change(leader, Command::TrimThrough { topic, through }).await?;
+    let Outcome::Deleted(result) = outcome else {
+        return Err(unexpected(&outcome));
+    };
+    (result.map(drop)).map_err(|why| ReadError::Refused(explain(why).topic(name)))
+}
+
+/// Returns the error for an outcome that does not belong to its command, which only a bug causes.
+pub(super) fn unexpected(outcome: &Outcome) -> ReadError {
+    let why = "apply returned the outcome of another command";
+    tracing::error!(?outcome, "{why}");
+    refused(Code::Internal, why)
 }
 
 /// Describes a refusal in terms of a deletion. The titles of these codes are about publishes.
@@ -47,7 +68,7 @@ fn explain(refused: Refused) -> Refusal {
         ),
         (
             Code::NotReady,
-            "the shard has not reached feature level 9 yet: try again",
+            "the shard has not reached the cluster's feature level yet: try again",
         ),
     ];
     let mut refusal = from_refused(refused);

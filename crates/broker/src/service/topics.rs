@@ -17,6 +17,7 @@ use fanfare_core::view::View;
 use fanfare_host::within;
 use fanfare_rpc::topics::{self, TopicCommand, TopicRow};
 
+use super::deletion::{trim, unexpected};
 use super::describe::{get, list};
 use super::{change, confirm, not_found, unreadable};
 use crate::leader_handle::LeaderHandle;
@@ -62,8 +63,7 @@ pub(super) async fn execute(
             (name, Command::Delete { topic, epoch })
         }
         TopicCommand::Trim { name, through } => {
-            let topic = name.clone();
-            (name, Command::TrimThrough { topic, through })
+            return trim(leader, name, through).await.map(|()| Vec::new());
         }
         TopicCommand::Get { name } => {
             confirm(leader).await?;
@@ -96,11 +96,7 @@ pub(super) async fn execute(
         | Outcome::Placed(_)
         | Outcome::MessagesDeleted(_)
         | Outcome::TopicsDeleted(_)
-        | Outcome::Reserved(_)) => {
-            let why = "apply returned the outcome of another command";
-            tracing::error!(?outcome, "{why}");
-            Err(ReadError::Refused(Refusal::new(Code::Internal, why)))
-        }
+        | Outcome::Reserved(_)) => Err(unexpected(&outcome)),
     }
 }
 

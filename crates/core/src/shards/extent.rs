@@ -26,7 +26,8 @@ pub struct Stamp {
 /// The points up to which a stream's messages are gone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cuts {
-    /// The highest offset that is known to be gone, and the limit that removed it.
+    /// The highest offset that is known to be gone, and the limit that removed it, unless it was
+    /// trimmed on request.
     pub offset: Offset,
     pub offset_by: Option<TrimmedBy>,
     /// The lowest `bytes_before` that `retain_bytes` allows.
@@ -139,11 +140,12 @@ impl Extent {
         }
     }
 
-    /// Returns the limit that has removed a message, or `None` if it is retained.
+    /// Returns the limit that has removed a message, or `None` if it is retained or was trimmed on
+    /// request.
     pub fn trimmed_by(&self, offset: Offset, stamp: &Stamp) -> Option<TrimmedBy> {
         let cuts = &self.cuts;
         if offset <= cuts.offset {
-            Some(cuts.offset_by.unwrap_or(TrimmedBy::Count))
+            cuts.offset_by
         } else if stamp.bytes_before < cuts.bytes {
             Some(TrimmedBy::Bytes)
         } else {
@@ -155,7 +157,7 @@ impl Extent {
 
     /// Returns true if a message is not trimmed. It may be deleted.
     pub fn retains(&self, offset: Offset, stamp: &Stamp) -> bool {
-        self.trimmed_by(offset, stamp).is_none()
+        offset > self.cuts.offset && self.trimmed_by(offset, stamp).is_none()
     }
 
     /// Returns true if the message at this offset has been deleted.
@@ -204,9 +206,10 @@ impl Extent {
 
     /// Records a message after `head`. The cuts must be raised before and afterwards.
     pub(crate) fn append(&mut self, head: Offset, stamp: Stamp, cost: u64) {
-        if let Some(by) = self.trimmed_by(head, &self.newest) {
+        if !self.retains(head, &self.newest) {
             if head > self.cuts.offset {
-                (self.cuts.offset, self.cuts.offset_by) = (head, Some(by));
+                let by = self.trimmed_by(head, &self.newest);
+                (self.cuts.offset, self.cuts.offset_by) = (head, by);
             }
             (self.oldest_offset, self.oldest) = (head.next(), stamp);
             self.deletions = None;

@@ -254,6 +254,10 @@ impl Shard {
         self.restore_forgotten(name, step);
         let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
         let head = topic.history().head();
+        // The head of a topic that did not exist yet has another epoch, and precedes all messages.
+        if through.offset == Offset(0) {
+            return Ok(head.epoch);
+        }
         if topic.current_position(through).is_none() {
             return Err(expectation_failed(head));
         }

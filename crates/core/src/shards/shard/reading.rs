@@ -35,7 +35,7 @@ pub struct Reading {
     waiting_from: Epoch,
 }
 
-/// The first retained offset from a wanted one on, and why the one before is gone, if it is.
+/// The first retained offset from a wanted one on, and the limit that removed the one before, if any.
 type Begin = (Offset, Option<TrimmedBy>);
 
 impl Shard {
@@ -117,7 +117,7 @@ impl Reading {
             return Some(Gap::new(GapReason::EpochChanged, from, to));
         }
         (to.offset > from.offset).then(|| Gap {
-            reason: GapReason::Trimmed(Some(by.unwrap_or(TrimmedBy::Count))),
+            reason: GapReason::Trimmed(by),
             from,
             to,
             missed: Some(to.offset.0 - from.offset.0),

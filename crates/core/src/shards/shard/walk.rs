@@ -169,7 +169,7 @@ impl<'a, F: Files> Walk<'a, F> {
         at_least(retained)
     }
 
-    /// Returns the limit that removed the message before the first one, if it is gone.
+    /// Returns the limit that removed the message before the first one, if a limit did.
     pub(super) fn trimmed_by(&self) -> Option<TrimmedBy> {
         self.extent.trimmed_by(self.before.0, &self.before.1)
     }

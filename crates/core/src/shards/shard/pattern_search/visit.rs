@@ -87,9 +87,9 @@ impl Visit {
         };
         let (mut items, mut size) = (Vec::new(), (0, 0));
         let (offset, stamp) = walk.before;
-        if let Some(by) = walk.trimmed_by().filter(|_| stamp.entry > page.after()) {
+        if stamp.entry > page.after() && !extent.retains(offset, &stamp) {
             let (from, to) = (Position::new(epoch.0, 0), Position { epoch, offset });
-            let gap = Gap::new(GapReason::Trimmed(Some(by)), from, to);
+            let gap = Gap::new(GapReason::Trimmed(walk.trimmed_by()), from, to);
             items.push(matched(stamp.entry, MatchedItem::Gap(gap)));
         }
         let mut previous = 0;

@@ -34,6 +34,32 @@ fn a_trimmed_topic_continues_in_its_epoch_and_edges_drop_their_copies() {
 }
 
 #[test]
+fn a_trim_on_request_names_no_limit_until_a_limit_passes_it() {
+    let mut world = World::new();
+    world.rules("a", retain(3));
+    let [first, second, _] = [(); 3].map(|()| world.publish("a"));
+    assert_eq!(trim(&mut world, "a", second), Ok(()));
+    let on_request = GapReason::Trimmed(None);
+    assert_eq!(world.gap("a", first).reason, on_request);
+    assert_eq!(world.page("a", first).gap.unwrap().reason, on_request);
+
+    world.publish_many("a", 3);
+    let by_count = GapReason::Trimmed(Some(TrimmedBy::Count));
+    assert_eq!(world.gap("a", first).reason, by_count);
+}
+
+#[test]
+fn a_trim_through_offset_0_changes_nothing() {
+    let mut world = World::new();
+    let head = world.publish("a");
+    for through in [head.before(), pos(FIRST, 0), Position::NONE] {
+        assert_eq!(trim(&mut world, "a", through), Ok(()));
+        assert!(world.effects.is_empty());
+    }
+    assert_eq!(world.page("a", head.before()).messages.len(), 1);
+}
+
+#[test]
 fn only_a_position_that_the_topic_has_can_be_trimmed() {
     let mut world = World::new();
     let head = world.publish("a");
