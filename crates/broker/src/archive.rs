@@ -20,6 +20,7 @@ mod salvage;
 mod storage;
 mod tables;
 mod transfer;
+mod values;
 
 #[cfg(test)]
 mod tests;

@@ -172,7 +172,7 @@ pub(crate) async fn accept_damage(local: &LocalReplica, view: &View) -> Result<u
         let repair = local.replica.read().next_repair(wall_ms);
         propose(&leader.lead, repair).await?;
         let replica = Arc::clone(&local.replica);
-        let salvage = move || (replica.archive).salvage_rows(&|name| replica.read().ended(name));
+        let salvage = move || replica.salvage_rows();
         let done = run_blocking(archive.storage.disk(), salvage).await;
         topics += done.map_err(|error| Fault::Unavailable(error.to_string()))??;
     }

@@ -12,6 +12,7 @@ mod dump;
 mod early;
 mod fanout;
 mod fast_path;
+mod gauge_guard;
 mod history;
 mod injected;
 mod leader_handle;

@@ -21,7 +21,7 @@ use futures_util::future::BoxFuture;
 
 use crate::archive::{Fault, Reader};
 use crate::metrics::Metrics;
-use crate::replica::Replica;
+use crate::replica::{NamedValue, Replica, named};
 
 /// The number of checksums that a replica keeps, for comparison with replicas that lag.
 const MAX_MARKS: usize = 64;
@@ -59,21 +59,21 @@ impl ShardMachine {
             .iter()
             .any(|rows| rows.verify().is_err())
         {
-            archive.salvage_rows(&|name| self.replica.read().ended(name))?;
+            self.replica.salvage_rows()?;
         }
         Ok(())
     }
 
-    /// Loads the rows of an entry. This blocks.
+    /// Loads the rows and values of an entry. This blocks.
     fn load(&self, entry: &Entry) -> Result<(), Fault> {
-        let Some((names, tables)) = self.replica.missing(entry.command.topics()) else {
-            return Ok(());
-        };
-        names.into_iter().try_for_each(|name| {
-            let row = Reader(&tables, Access::Disk).row(&name)?;
-            self.replica.shard.write().load(name, row);
-            Ok(())
-        })
+        if let Some((names, tables)) = self.replica.missing(entry.command.topics()) {
+            for name in names {
+                let row = Reader(&tables, Access::Disk).row(&name)?;
+                self.replica.shard.write().load(name, row);
+            }
+        }
+        let values: Vec<NamedValue> = entry.command.values().map(named).collect();
+        self.replica.load_values_blocking(&values)
     }
 }
 
@@ -154,14 +154,14 @@ impl StateMachine for ShardMachine {
         self.replica.is_applying.store(true, Ordering::SeqCst);
         if self.replica.read().written().is_none() {
             // The first flush may end before the entry is applied.
-            self.replica
-                .shard
-                .write()
-                .keep_loaded(entry.command.topics());
+            let mut shard = self.replica.shard.write();
+            shard.keep_loaded(entry.command.topics());
+            shard.keep_values_loaded(entry.command.values());
         }
         let missing = self.replica.missing(entry.command.topics());
         let is_overloaded = self.replica.archive.storage.is_overloaded();
-        if missing.is_none() && !is_overloaded {
+        let values: Vec<NamedValue> = entry.command.values().map(named).collect();
+        if missing.is_none() && !is_overloaded && self.replica.missing_values(&values).is_none() {
             return None;
         }
         let names: Vec<TopicName> = missing.map(|(names, _)| names).unwrap_or_default();
@@ -174,7 +174,10 @@ impl StateMachine for ShardMachine {
                 let ended = async { flushes.wait_for(|count| *count == 0).await.is_ok() };
                 within(&*storage.clock, FLUSH_WAIT, ended).await;
             }
-            let loaded = replica.load(names.iter(), true).await.map(drop);
+            let mut loaded = replica.load(names.iter(), true).await.map(drop);
+            if loaded.is_ok() {
+                loaded = replica.load_values(&values).await;
+            }
             let is_blocked = matches!(loaded, Err(Fault::Damaged(_)));
             (replica.archive.is_blocked).store(is_blocked, Ordering::Relaxed);
             if is_blocked {

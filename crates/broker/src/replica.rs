@@ -1,6 +1,8 @@
 //! A replica's state, as the task that applies entries and the readers share it. It loads rows into
 //! `core`'s [`Shard`], and continues the reads that need files outside the shard's lock.
 
+mod values;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,6 +18,7 @@ use crate::archive::{Archive, Fault, Reader, Storage, Tables};
 use crate::outbound::backlogs::Backlogs;
 use crate::pattern_feed::PatternFollowers;
 use crate::watched::WatchedTopics;
+pub(crate) use values::{NamedValue, named};
 
 /// The number of topics that one step of a scan visits under the shard's lock.
 pub(crate) const SCAN_STEP: usize = 1_024;

@@ -7,6 +7,7 @@ mod erasure;
 mod outbound;
 mod pages;
 mod patterns;
+mod state;
 mod topics;
 
 use std::sync::Arc;
@@ -33,6 +34,7 @@ use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::shard::{Command, Entry, Outcome, Reading, RuleImpact, Shard, Unreadable};
+use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
 use fanfare_rpc::peer::{Peer, Read, Replies};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
@@ -42,6 +44,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::archive::{Fault, Reader};
 use crate::deliver::{DeliveryLink, Shards};
 use crate::directory::Directory;
+use crate::gauge_guard::GaugeGuard;
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
 use crate::pattern_link::PatternLink;
@@ -50,7 +53,6 @@ use crate::presence_link::PresenceLink;
 use crate::publish::PublishLink;
 use crate::replica::Replica;
 use crate::shared::Shared;
-use fanfare_host::Gauge;
 use pages::page;
 
 /// The capacity of a link's response channel, in addition to the link's own buffer.
@@ -85,7 +87,7 @@ impl Peer for Service {
         let (reading, read, written) = (Arc::clone(&link), Arc::clone(&link), Arc::clone(&link));
         let tasks = self.shared.deps.tasks().without_panic_handler();
         let reading = async move {
-            let _open = GaugeGuard::new(&shared.deps.metrics.publish_links);
+            let _open = GaugeGuard::new(&shared.deps.metrics.publish_links, 1);
             let read = reading.read(
                 drafts,
                 || shared.deps.now(),
@@ -115,7 +117,7 @@ impl Peer for Service {
         let shared = Arc::clone(&self.shared);
         let reading = Arc::clone(&link);
         self.shared.deps.tasks().spawn(async move {
-            let _open = GaugeGuard::new(&shared.deps.metrics.delivery_links);
+            let _open = GaugeGuard::new(&shared.deps.metrics.delivery_links, 1);
             let tenants = || shared.quotas.tenants();
             reading.read(messages, shards, tenants).await;
         });
@@ -201,6 +203,10 @@ impl Peer for Service {
             }
             page(&local, serving, request, redirect).await
         })
+    }
+
+    fn state(&self, shard: ShardId, request: StateRequest) -> Read<State> {
+        Box::pin(state::read(Arc::clone(&self.shared), shard, request))
     }
 
     fn follow(&self, updates: mpsc::Receiver<FollowUpdate>) -> mpsc::Receiver<Followed> {
@@ -364,10 +370,7 @@ async fn resume_one(
             if !has_begun {
                 return Err(ReadError::Reroute(lead.redirect()));
             }
-            let why = "the topic's head has not reached the requested position yet";
-            return Err(ReadError::Refused(
-                Refusal::new(Code::NotReady, why).topic(request.topic),
-            ));
+            return Err(head_too_low(&request.topic));
         }
         late = tokio::select! { biased;
             () = lead.over.cancelled() => return Err(ReadError::Reroute(lead.redirect())),
@@ -477,18 +480,7 @@ fn not_found(topic: &TopicName) -> ReadError {
     ReadError::Refused(Refusal::new(code, code.title()).topic(topic.clone()))
 }
 
-/// Keeps a gauge incremented until it is dropped.
-struct GaugeGuard<'a>(&'a Gauge);
-
-impl<'a> GaugeGuard<'a> {
-    fn new(gauge: &'a Gauge) -> Self {
-        gauge.inc();
-        Self(gauge)
-    }
-}
-
-impl Drop for GaugeGuard<'_> {
-    fn drop(&mut self) {
-        self.0.dec();
-    }
+fn head_too_low(topic: &TopicName) -> ReadError {
+    let why = "the topic's head has not reached the requested position yet";
+    ReadError::Refused(Refusal::new(Code::NotReady, why).topic(topic.clone()))
 }

@@ -26,6 +26,7 @@ use crate::leadership::Leadership;
 use crate::messages::{BatchResult, Msg, ShardRef};
 use crate::pending::Pending;
 use crate::publish::{Ticket, Work};
+use crate::replica::{NamedValue, named};
 use crate::rounds::{Rounds, Turn};
 use crate::watched::WatchedTopics;
 use active_topics::ActiveTopics;
@@ -183,9 +184,13 @@ impl State {
 
     async fn on_drafts(&mut self, works: Vec<Work>, me: &ShardRef) {
         if works.len() > 1 {
-            // This reads the missing rows together. A failure is reported for each draft below.
+            // This reads the missing rows and values together. A failure is reported for each draft below.
             let topics = works.iter().map(topic_of);
             drop(self.lead.replica.load(topics, true).await);
+            let values: Vec<NamedValue> = works.iter().filter_map(value_of).collect();
+            if !values.is_empty() {
+                drop(self.lead.replica.load_values(&values).await);
+            }
         }
         let view = self.lead.deps.view();
         self.drafts.want_rules(&view.rules);
@@ -201,7 +206,7 @@ impl State {
             let lead = &self.lead;
             let (now, standing) =
                 conditions.get_or_insert_with(|| (lead.clock.now(), lead.standing()));
-            let decision = match lead.replica.read_urgently(&work.draft.topic).await {
+            let decision = match lead.replica.read_for(&work.draft).await {
                 Ok(shard) => {
                     let (now, mut pools) = (*now, lead.pools.lock());
                     let charge = |work: &mut Work, is_behind: bool| -> Result<(), Refusal> {
@@ -391,6 +396,10 @@ impl State {
 
 fn topic_of(work: &Work) -> &TopicName {
     &work.draft.topic
+}
+
+fn value_of(work: &Work) -> Option<NamedValue> {
+    work.draft.changed_value().map(named)
 }
 
 fn end(Response { work, verdict }: Response<Ticket>) {

@@ -4,18 +4,23 @@
 //! update syntax. The functions panic on invalid input.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 pub use fanfare_types::testing::*;
 
+use crate::end::EndReason;
 use crate::fence::Fence;
 use crate::gap::Since;
 use crate::hook::{Hook, HookFilter};
 use crate::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use crate::level::KNOWN;
 use crate::link::{PublishRequest, ResumeRequest};
-use crate::message::{Draft, Key};
+use crate::message::{Action, Draft, Key};
+use crate::name::ValueName;
 use crate::placement::{self, Zones};
+use crate::position::Position;
 use crate::push::device::{Device, PushAddress, WebAddress};
+use crate::rule::{EndAfter, PatternRules, StateRule};
 use crate::secret::Secret;
 use crate::view::{
     Addresses, Bootstrap, Command, NewNode, Node, NodeState, Outcome, Placement, Refusal, Replica,
@@ -36,6 +41,52 @@ pub fn publish_request(seq: u64, draft: Draft) -> PublishRequest {
         timeout_ms: 1_000,
         in_order: false,
     }
+}
+
+pub fn value_name(name: &str) -> ValueName {
+    name.parse().expect("a valid name of a value")
+}
+
+/// Returns the draft as the last message of its topic.
+pub fn ending(end: EndReason, mut draft: Draft) -> Draft {
+    draft.set_options(Action::End(end).into());
+    draft
+}
+
+/// Returns a draft that becomes the value of `name`.
+pub fn setting(topic: &str, name: &str, payload: impl AsRef<[u8]>) -> Draft {
+    let mut draft = draft(topic, payload);
+    draft.set_options(Action::Set(value_name(name)).into());
+    draft
+}
+
+/// Returns an empty draft that removes the value of `name`.
+pub fn unsetting(topic: &str, name: &str) -> Draft {
+    let mut draft = draft(topic, "");
+    draft.set_options(Action::Unset(value_name(name)).into());
+    draft
+}
+
+/// Returns the draft with the condition that its value is at `at`.
+pub fn expecting_value(at: Position, mut draft: Draft) -> Draft {
+    let mut options = draft.options().clone();
+    options.expect_value = Some(at);
+    draft.set_options(options);
+    draft
+}
+
+/// Returns rules that abandon a topic after `secs` without a message.
+pub fn end_after(secs: u64) -> PatternRules {
+    let mut rules = PatternRules::default();
+    rules.end_after = Some(EndAfter::Delay(Duration::from_secs(secs)));
+    rules
+}
+
+/// Returns rules that let every publisher set values.
+pub fn shared_state() -> PatternRules {
+    let mut rules = PatternRules::default();
+    rules.state = Some(StateRule::Shared);
+    rules
 }
 
 pub fn resume_request(name: &str, since: Since) -> ResumeRequest {

@@ -235,7 +235,8 @@ impl Archive {
         .await
     }
 
-    /// Merges all tables of rows, which drops the names of removed topics.
+    /// Merges all tables of rows, which drops the names of removed topics, and all values that were
+    /// removed or replaced.
     pub(crate) async fn erase_rows(self: &Arc<Self>) -> Result<(), Fault> {
         self.erase(|tables| (tables.rows.clone(), tables.row_bytes()))
             .await

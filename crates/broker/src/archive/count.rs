@@ -11,16 +11,20 @@ use fanfare_core::fair::Tenants;
 use fanfare_core::name::TopicName;
 use fanfare_core::shard::Command;
 use fanfare_rpc::convert::stored::tables as format;
-use fanfare_store::{Kind, Measure, Merge, Record, Table};
+use fanfare_store::{Access, Kind, Measure, Merge, Record, Table};
 
 use super::job::{Job, STEP_BYTES};
 use super::merge::{Fate, Purpose, fate};
 use super::read::Extents;
 use super::tables::undecodable;
+use super::values::CurrentStreams;
 use super::{Archive, Fault, Tables};
 
 struct Count {
     tables: Arc<Tables>,
+    /// The records of the tables of rows, until the first that is no value.
+    values: Option<Merge>,
+    streams: CurrentStreams,
     rows: Extents,
     live_rows: Measure,
     messages: Merge,
@@ -34,6 +38,21 @@ struct Count {
 }
 
 impl Count {
+    /// Adds the next value, unless all are counted. Returns the bytes that it has read.
+    fn add_value(&mut self) -> Result<Option<u64>, Fault> {
+        let next = self.values.as_mut().and_then(Iterator::next).transpose();
+        let next = next.map_err(|error| self.tables.fault(&error))?;
+        let Some(Record { key, value }) = next.filter(|next| format::is_value_key(&next.key))
+        else {
+            self.values = None;
+            return Ok(None);
+        };
+        if !value.is_empty() && self.streams.has_value(&key)? {
+            self.live_rows.add(&key, value.len());
+        }
+        Ok(Some((key.len() + value.len()) as u64))
+    }
+
     /// Adds the next row, unless it follows the topic `through`. Returns the bytes that it has read.
     fn add_row(&mut self, through: Option<&[u8]>) -> Result<Option<u64>, Fault> {
         let is_due = |row: &&Record| through.is_none_or(|name| row.key[..] <= *name);
@@ -81,6 +100,10 @@ impl Job for Count {
     fn step(&mut self) -> Result<bool, Fault> {
         let mut read = 0;
         while read < STEP_BYTES {
+            if let Some(bytes) = self.add_value()? {
+                read += bytes;
+                continue;
+            }
             let next = self.waiting.take().map(Ok).or_else(|| self.messages.next());
             let message = next
                 .transpose()
@@ -122,6 +145,8 @@ impl Archive {
         let measures = tables.messages.iter().map(|_| Measure::new(Kind::Messages));
         let count = Count {
             tables: Arc::clone(&tables),
+            values: Some(Merge::new(&tables.rows, &[], Access::Uncached)),
+            streams: CurrentStreams::new(Arc::clone(&tables)),
             rows: Extents::new(Arc::clone(&tables)),
             live_rows: Measure::new(Kind::Rows),
             messages: Merge::readable(&tables.messages, &[]),

@@ -94,10 +94,12 @@ impl Archive {
         self.remove_unused(&directory).map(drop)
     }
 
-    /// Writes the changed rows, and the messages from entry `first` on.
+    /// Writes the changed values and rows, and the messages from entry `first` on.
     fn write_tables(self: &Arc<Self>, flush: &Flush, first: u64) -> io::Result<NewTables> {
         let topics = flush.rows.iter().filter_map(|(_, topic)| topic.as_ref());
-        let bytes = topics.map(|topic| topic.history().bytes()).sum();
+        let values = flush.values.iter().filter_map(|(_, value)| value.as_ref());
+        let sizes = topics.map(|topic| topic.history().bytes());
+        let bytes = sizes.chain(values.map(|value| value.content.cost())).sum();
         // A flush frees space, because it lets the log shrink.
         if !self.storage.volume.has_room_to_free(bytes) {
             let why = "the history would use the space that the log reserves";
@@ -106,6 +108,11 @@ impl Archive {
         let entries = first..=flush.header.applied.index;
         let mut rows = Output::new(self, Kind::Rows, entries.clone());
         let mut messages = Output::new(self, Kind::Messages, entries);
+        for (key, value) in &flush.values {
+            let key = format::value_key(&key.topic, key.stream, key.name.as_str());
+            let record = value.as_deref().map(format::encode_value);
+            rows.add(&key, &record.unwrap_or_default())?;
+        }
         for (name, topic) in &flush.rows {
             let row = topic.as_ref().and_then(|topic| topic.row());
             let value = row.as_ref().map(format::encode_row);

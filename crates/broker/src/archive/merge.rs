@@ -15,6 +15,7 @@ use fanfare_store::{Access, Kind, Merge, Record, Table, plan};
 use super::job::{Job, Output, STEP_BYTES};
 use super::read::{Extents, Reader};
 use super::tables::{bytes_of, entries_of, undecodable};
+use super::values::CurrentStreams;
 use super::{Archive, Fault, Tables};
 
 /// The number of records of a table from which its dead part is estimated.
@@ -65,8 +66,10 @@ struct Rewrite {
 }
 
 enum Filter {
-    /// A removal must stay while an older table may have the row.
-    Rows { keeps_removals: bool },
+    /// A removal must stay while an older table may have the row or the value.
+    NewerRows,
+    /// These include the oldest table, so the rows of their values cost little more to read.
+    OldestRows(Box<CurrentStreams>),
     Messages {
         extents: Box<Extents>,
         /// The key and the extent of the previous record's topic.
@@ -77,8 +80,16 @@ enum Filter {
 impl Filter {
     fn fate(&mut self, Record { key, value }: &Record) -> Result<Fate, Fault> {
         match self {
-            Self::Rows { keeps_removals } if value.is_empty() && !*keeps_removals => Ok(Fate::Drop),
-            Self::Rows { .. } => Ok(Fate::Keep),
+            // Injected bug: a merge loses values.
+            Self::NewerRows | Self::OldestRows(_) if bug("B47") && format::is_value_key(key) => {
+                Ok(Fate::Drop)
+            }
+            Self::NewerRows => Ok(Fate::Keep),
+            Self::OldestRows(streams) => {
+                let is_dead =
+                    value.is_empty() || (format::is_value_key(key) && !streams.has_value(key)?);
+                Ok(if is_dead { Fate::Drop } else { Fate::Keep })
+            }
             Self::Messages { extents, topic } => {
                 let (name, stream, offset) = format::split_message_key(key).map_err(undecodable)?;
                 if topic.0 != name {
@@ -220,12 +231,10 @@ impl Archive {
             tables: Arc::clone(tables),
             input: Merge::new(inputs, &[], Access::Uncached),
             filter: match kind {
-                Kind::Rows => Filter::Rows {
-                    keeps_removals: !tables
-                        .rows
-                        .first()
-                        .is_some_and(|old| Arc::ptr_eq(old, first)),
-                },
+                Kind::Rows if (tables.rows.first()).is_some_and(|old| Arc::ptr_eq(old, first)) => {
+                    Filter::OldestRows(Box::new(CurrentStreams::new(Arc::clone(tables))))
+                }
+                Kind::Rows => Filter::NewerRows,
                 Kind::Messages => Filter::Messages {
                     extents: Box::new(Extents::new(self.deciding(tables))),
                     topic: Box::default(),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use fanfare_core::extent::Extent;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Offset};
@@ -24,11 +25,17 @@ pub(crate) type Rows = (Vec<(TopicName, Row)>, Option<TopicName>);
 
 impl Reader<'_> {
     pub(crate) fn row(&self, name: &TopicName) -> Result<Option<Row>, Fault> {
+        let record = self.newest(name.as_str().as_bytes())?;
+        format::decode_row(&record.unwrap_or_default()).map_err(undecodable)
+    }
+
+    /// Returns the record of a key in the newest table of rows that has one. A removal is empty.
+    pub(super) fn newest(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
         let Self(tables, access) = *self;
         for table in tables.rows.iter().rev() {
-            let found = table.get(name.as_str().as_bytes(), access);
-            if let Some(value) = found.map_err(|error| tables.fault(&error))? {
-                return format::decode_row(&value).map_err(undecodable);
+            let found = table.get(key, access);
+            if let Some(record) = found.map_err(|error| tables.fault(&error))? {
+                return Ok(Some(record));
             }
         }
         Ok(None)
@@ -45,6 +52,7 @@ impl Reader<'_> {
         let prefix = pattern.map_or("", TopicPattern::prefix).as_bytes();
         let next = after.map(|name| [name.as_str().as_bytes(), &[0]].concat());
         let from = next.as_deref().unwrap_or_default().max(prefix);
+        let from = from.max(format::ROWS_FROM);
         let mut rows = Vec::new();
         for (scanned, record) in Merge::new(&tables.rows, from, access).enumerate() {
             let Record { key, value } = record.map_err(|error| tables.fault(&error))?;
@@ -130,6 +138,7 @@ impl Extents {
     /// Like [`Self::peek`], but returns the whole record.
     pub(super) fn peek_record(&mut self, from: &[u8]) -> Result<Option<&Record>, Fault> {
         if self.next.is_none() {
+            let from = from.max(format::ROWS_FROM);
             let begin = || Merge::new(&self.tables.rows, from, Access::Uncached);
             let next = self.rows.get_or_insert_with(begin).next().transpose();
             self.next = next.map_err(|error| self.tables.fault(&error))?;

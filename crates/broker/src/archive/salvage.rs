@@ -97,11 +97,12 @@ impl Archive {
         Ok(())
     }
 
-    /// Replaces the rows that cannot be read by what the tables of messages say about their topics.
+    /// Replaces the rows that cannot be read by what their topics' messages or values say.
     /// Returns the number of rebuilt rows. This blocks.
     ///
     /// A rebuilt row has no rules of its own and no deletions, and its head may be too low, so the
-    /// caller must apply a `Repair` afterwards. `ended` returns the epoch of a name's last deletion.
+    /// caller must apply a `Repair` afterwards. It must also count the values again, of which some may
+    /// be missing or older. `ended` returns the epoch of a name's last deletion.
     pub(crate) fn salvage_rows(
         self: &Arc<Self>,
         ended: &dyn Fn(&TopicName) -> Epoch,
@@ -137,6 +138,16 @@ impl Archive {
             }
             Ok(())
         })?;
+        readable.rows.extend(rebuilt.finish()?);
+        let mut rebuilt = Output::new(self, Kind::Rows, entries.clone());
+        for (name, head) in newest_values(&readable, &lost)? {
+            let key = name.as_str().as_bytes();
+            let is_unknown = Reader(&readable, Access::Disk).newest(key)?.is_none();
+            if is_unknown && head.epoch > ended(&name) {
+                count += 1;
+                rebuilt.add(key, &format::encode_row(&row_without_messages(head)))?;
+            }
+        }
         readable.rows.extend(rebuilt.finish()?);
         let mut output = Output::new(self, Kind::Rows, entries.clone());
         for record in Merge::new(&readable.rows, &[], Access::Uncached) {
@@ -210,6 +221,45 @@ fn newest_rows(
     current.map_or(Ok(()), |(name, row)| visit(&name, row))
 }
 
+/// Returns the position of the newest value of each topic whose name is in one of `ranges`.
+fn newest_values(
+    tables: &Tables,
+    ranges: &[KeyRange],
+) -> Result<BTreeMap<TopicName, Position>, Fault> {
+    let mut newest = BTreeMap::new();
+    for record in Merge::new(&tables.rows, &[], Access::Uncached) {
+        let Record { key, value } = record.map_err(|error| tables.fault(&error))?;
+        if !format::is_value_key(&key) {
+            break;
+        }
+        let (name, stream) = format::split_value_key(&key).map_err(undecodable)?;
+        if ranges.iter().any(|range| range.contains(name))
+            && let Some(value) = format::decode_value(stream, &value).map_err(undecodable)?
+        {
+            let name = format::decode_name(name).map_err(undecodable)?;
+            let head = newest.entry(name).or_insert(value.position);
+            *head = value.position.max(*head);
+        }
+    }
+    Ok(newest)
+}
+
+/// Returns the row of a topic of which only values are left.
+fn row_without_messages(head: Position) -> Row {
+    Row {
+        class: Class::Durable,
+        own: Default::default(),
+        head,
+        chain: 0,
+        continues: None,
+        seams: Vec::new(),
+        end: None,
+        used_ms: 1,
+        window: Default::default(),
+        extent: Extent::empty(head.epoch, head.offset, Some(TrimmedBy::Age), 0),
+    }
+}
+
 /// Returns the row of a topic whose newest message is `filed`.
 fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
     let head = Position {
@@ -266,6 +316,7 @@ fn continued(mut row: Row, older: Option<Row>) -> Row {
         row.seams = older.seams;
         row.extent.deletions = older.extent.deletions;
         row.extent.last_deletion = older.extent.last_deletion;
+        row.extent.values = older.extent.values;
         // No rule may be left that would trim these messages again.
         let (cuts, older) = (&mut row.extent.cuts, older.extent.cuts);
         if older.offset > cuts.offset {

@@ -9,6 +9,7 @@ mod patterns;
 mod reads;
 mod stories;
 mod usage;
+mod values;
 
 use std::collections::BTreeSet;
 use std::path::Path;

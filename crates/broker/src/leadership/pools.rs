@@ -9,32 +9,13 @@ use fanfare_core::fair::Usage;
 use fanfare_core::leader::Bytes;
 use fanfare_core::name::TopicName;
 use fanfare_core::quota::QuotaTable;
-use fanfare_host::{Gauge, within};
+use fanfare_host::within;
 
 use super::Leadership;
 use crate::archive::Fault;
+use crate::gauge_guard::GaugeGuard;
 
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// One leadership's part of a gauge of the node, which it takes back when it is dropped.
-struct Part<'a> {
-    gauge: &'a Gauge,
-    value: u64,
-}
-
-impl Part<'_> {
-    fn set(&mut self, value: u64) {
-        let old = std::mem::replace(&mut self.value, value);
-        self.gauge.add(value.saturating_sub(old));
-        self.gauge.sub(old.saturating_sub(value));
-    }
-}
-
-impl Drop for Part<'_> {
-    fn drop(&mut self) {
-        self.set(0);
-    }
-}
 
 impl Leadership {
     /// Updates the pools for as long as the leadership lasts.
@@ -42,8 +23,7 @@ impl Leadership {
         let updates = async {
             let (mut version, mut views) = (None, self.deps.view.clone());
             let mut quotas = Arc::<QuotaTable>::default();
-            let gauge = &self.deps.metrics.open_topics;
-            let mut open_topics = Part { gauge, value: 0 };
+            let mut open_topics = GaugeGuard::new(&self.deps.metrics.open_topics, 0);
             loop {
                 open_topics.set(self.replica.read().open_fill().used);
                 let view = self.deps.view();

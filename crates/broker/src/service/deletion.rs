@@ -4,22 +4,80 @@ use fanfare_core::code::Code;
 use fanfare_core::leader::refusals::from_refused;
 use fanfare_core::link::ReadError;
 use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
+use fanfare_core::position::{Offset, Position};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::shard::{Command, Outcome, Refused};
+use fanfare_core::shard::{Command, Outcome, Refused, ValueAt};
+use fanfare_core::state::StateRequest;
 use fanfare_rpc::topics::Deletion;
 
-use super::{change, refused};
+use super::{change, confirm, refused, unreadable};
+use crate::archive::Fault;
 use crate::leader_handle::LeaderHandle;
+use crate::leadership::Leadership;
+
+/// The most values that one entry names, so that it fits into the smallest log segment.
+const MAX_VALUES: usize = 256;
 
 /// Commits a deletion, and returns how many of its messages were newly deleted.
 pub(super) async fn execute(leader: &LeaderHandle, deletion: Deletion) -> Result<u64, ReadError> {
+    let mut found = find_values(&leader.lead, &deletion).await?;
+    if found.is_err() {
+        // A deposed leader may not have the messages yet.
+        confirm(leader).await?;
+        found = find_values(&leader.lead, &deletion).await?;
+    }
+    let values = found.map_err(|why| ReadError::Refused(explain(why)))?;
+    if values.len() <= MAX_VALUES {
+        return commit(leader, &deletion, &deletion.offsets, values).await;
+    }
+    let mut deleted = 0;
+    for offsets in deletion.offsets.chunks(MAX_VALUES) {
+        let mut values = values.clone();
+        values.retain(|value| offsets.binary_search(&value.offset).is_ok());
+        deleted += commit(leader, &deletion, offsets, values).await?;
+    }
+    Ok(deleted)
+}
+
+/// Returns those of the messages that are values. All messages must exist by now, or one could become
+/// a value before the deletion is applied.
+async fn find_values(
+    lead: &Leadership,
+    deletion: &Deletion,
+) -> Result<Result<Vec<ValueAt>, Refused>, ReadError> {
+    let (topic, offsets) = (&deletion.topic, &deletion.offsets);
+    let failed = |fault: Fault| unreadable(lead, &fault);
+    let read = {
+        let shard = lead.replica.read_with(topic).await.map_err(failed)?;
+        if let Err(refused) = shard.check_deletion(topic, deletion.epoch, offsets) {
+            return Ok(Err(refused));
+        }
+        (lead.replica).begin_values(&shard, &StateRequest::new(topic.clone()))
+    };
+    let all = lead.replica.read_values(read).await.map_err(failed)?;
+    let values = all.iter().filter_map(|message| {
+        let offset = message.position.offset;
+        offsets.binary_search(&offset).ok()?;
+        let name = message.content.meta.set()?.clone();
+        Some(ValueAt { name, offset })
+    });
+    Ok(Ok(values.collect()))
+}
+
+/// Commits the deletion of some of the messages, of which `values` are values.
+async fn commit(
+    leader: &LeaderHandle,
+    deletion: &Deletion,
+    offsets: &[Offset],
+    values: Vec<ValueAt>,
+) -> Result<u64, ReadError> {
     let command = Command::DeleteMessages {
-        topic: deletion.topic,
+        topic: deletion.topic.clone(),
         epoch: deletion.epoch,
-        offsets: deletion.offsets,
+        offsets: offsets.to_vec(),
         announce: deletion.announce,
         wall_ms: leader.lead.clock.wall_ms(),
+        values,
     };
     let outcome = change(leader, command).await?;
     let Outcome::MessagesDeleted(result) = outcome else {

@@ -96,6 +96,13 @@ pub(crate) struct Retention {
     pub(crate) floor: u64,
 }
 
+/// The number of a topic's values, and the sum of their [`value_cost`](crate::state::value_cost).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ValueTotals {
+    pub count: u64,
+    pub bytes: u64,
+}
+
 /// What a topic's row knows about its messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
@@ -118,6 +125,8 @@ pub struct Extent {
     pub deletions: Option<Arc<Vec<Deletion>>>,
     /// The entry of the last deletion of a message, or 0.
     pub last_deletion: u64,
+    /// The messages that are values, which no cut concerns. Requires feature level 11.
+    pub values: ValueTotals,
 }
 
 impl Extent {
@@ -125,7 +134,7 @@ impl Extent {
     pub const MAX_DELETIONS: usize = 100_000;
 
     /// Returns the extent of a stream that has no messages after `head`.
-    pub(crate) fn empty(stream: Epoch, head: Offset, by: Option<TrimmedBy>, entry: u64) -> Self {
+    pub fn empty(stream: Epoch, head: Offset, by: Option<TrimmedBy>, entry: u64) -> Self {
         Self {
             stream,
             oldest_offset: head.next(),

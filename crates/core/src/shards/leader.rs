@@ -31,6 +31,7 @@ mod listener_timeout;
 mod maintenance;
 pub mod outbound;
 mod overrun;
+mod pending;
 mod pools;
 mod protected;
 pub mod refusals;

@@ -2,6 +2,7 @@
 //! checks it after every step. It must also find each injected bug, which shows that the checks
 //! work.
 
+mod actions;
 mod active_topics;
 mod budget;
 mod client;

@@ -93,6 +93,7 @@ impl World {
             offsets,
             announce: false,
             wall_ms: 0,
+            values: Vec::new(),
         };
         self.trace(|| format!("{command:?}"));
         self.propose(shard, leader, running_ms, command);

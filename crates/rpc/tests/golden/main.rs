@@ -8,6 +8,7 @@ mod log;
 mod v1;
 mod v10;
 mod v11_access;
+mod v11_actions;
 mod v11_devices;
 mod v11_hold;
 mod v11_inherit;

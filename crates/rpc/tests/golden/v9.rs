@@ -46,6 +46,7 @@ fn shard() -> Shard {
         offsets: vec![Offset(3)],
         announce: true,
         wall_ms: 1_767_300_001_000,
+        values: Vec::new(),
     };
     let delete = Command::Delete {
         topic: topic("old"),

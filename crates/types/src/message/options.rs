@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::{Content, ContentType, Draft, Meta, Tags};
 use crate::end::EndReason;
-use crate::name::{ValueName, check_subject};
+use crate::name::{TopicName, ValueName, check_subject};
 use crate::position::{Epoch, Offset, Position};
 
 /// What a message does to its topic, apart from being appended.
@@ -232,6 +232,12 @@ impl Draft {
                 .tags
                 .set_options(options);
         }
+    }
+
+    /// Returns the topic and the name of the value that the draft sets or removes.
+    #[doc(hidden)]
+    pub fn changed_value(&self) -> Option<(&TopicName, &ValueName)> {
+        Some((&self.topic, self.content.meta.action()?.name()?))
     }
 
     /// Removes the author that the publisher asks for, and returns it.

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use fanfare_core::level::ON_DISK;
+use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Offset;
 use fanfare_core::rule::{PatternRules, RuleLayer, RuleTable};
-use fanfare_core::shard::{At, Batch, Command, Entry, Secret, Shard};
+use fanfare_core::shard::{At, Batch, Command, Entry, Secret, Shard, ValueAt};
+use fanfare_core::state::StateRequest;
 use fanfare_core::testing::{draft, topic};
 use fanfare_host::{Rng as _, SeededRng};
 
@@ -57,9 +59,13 @@ impl Log {
     }
 
     pub(super) fn publish(&mut self, name: &str, payload: &str) {
+        self.place(vec![draft(name, payload)]);
+    }
+
+    pub(super) fn place(&mut self, drafts: Vec<Draft>) {
         self.push(Command::Place(Batch {
             wall_ms: self.now_ms + 1,
-            drafts: vec![draft(name, payload)],
+            drafts,
         }));
     }
 
@@ -76,13 +82,25 @@ impl Log {
     }
 
     pub(super) fn delete_message(&mut self, name: &TopicName, offset: u64, announce: bool) {
+        let reading = self.shard.value_reading(&StateRequest::new(name.clone()));
+        let values = reading.map_or_else(Vec::new, |reading| reading.finish(Vec::new()));
+        let values = values.iter().filter_map(|value| {
+            let (name, at) = (value.content.meta.set()?.clone(), value.position.offset);
+            (at.0 == offset).then_some(ValueAt { name, offset: at })
+        });
         self.push(Command::DeleteMessages {
             topic: name.clone(),
             epoch: self.shard.epoch(name).unwrap_or_default(),
             offsets: vec![Offset(offset)],
             announce,
             wall_ms: self.now_ms + 1,
+            values: values.collect(),
         });
+    }
+
+    /// Returns the offset of a durable topic's head.
+    pub(super) fn head(&self, name: &TopicName) -> u64 {
+        self.shard.head(name).unwrap().offset.0
     }
 
     /// Returns a log that begins with all history in memory, and moves it to disk along the way.
@@ -167,7 +185,7 @@ impl Log {
                 self.push(Command::Sweep { topics, settled });
             }
             _ => {
-                let head = self.shard.head(&name).unwrap().offset.0;
+                let head = self.head(&name);
                 self.delete_message(&name, head.saturating_sub(rng.below(8)), rng.below(2) == 0);
             }
         }

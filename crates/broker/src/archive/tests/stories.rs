@@ -45,7 +45,7 @@ async fn three_tables() -> (Node, Log) {
 }
 
 /// Inverts the byte that is `percent` of the way through a file.
-fn corrupt(node: &Node, path: &Path, percent: u64) {
+pub(super) fn corrupt(node: &Node, path: &Path, percent: u64) {
     let file = node.disk.open(path, Open::Write).unwrap();
     let (at, mut byte) = ((file.len().unwrap() - 1) * percent / 100, [0]);
     file.read_exact_at(&mut byte, at).unwrap();

@@ -42,7 +42,7 @@ impl Node {
                 && info.rules.class == Class::Durable
             {
                 *listed.entry(tenant.to_owned()).or_default() += Usage {
-                    bytes: info.bytes,
+                    bytes: info.bytes + info.value_bytes,
                     topics: 1,
                     published: info.head.offset.0,
                 };

@@ -73,7 +73,7 @@ pub enum Plan {
 /// What a tally has found.
 #[derive(Clone, Debug, Default)]
 pub struct Contents {
-    /// The bytes of the rows and of what `retain_last` keeps.
+    /// The bytes of the rows, of the values and of what `retain_last` keeps.
     pub protected: u64,
     /// The topics and prefixes that hold them.
     pub holders: Vec<(String, u64)>,
@@ -136,7 +136,8 @@ impl Tally {
     /// that hold at the checkpoint.
     pub fn begin_topic(&mut self, name: &TopicName, head: Offset, extent: &Extent, row_bytes: u64) {
         self.planner.begin_topic(name);
-        self.planner.add_protected(row_bytes);
+        // The cost of the values is near enough to their size in the files to tell who holds them.
+        self.planner.add_protected(row_bytes + extent.values.bytes);
         self.current = Current {
             stream: extent.stream,
             head,

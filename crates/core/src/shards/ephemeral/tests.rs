@@ -8,7 +8,6 @@ use proptest::prelude::*;
 use super::*;
 use crate::gap::{Answer, TrimmedBy};
 use crate::rule::Class;
-use crate::shard::Refused;
 use crate::testing::{self, aged, expecting};
 
 const EPOCH: u64 = 7;
@@ -252,4 +251,22 @@ fn a_budget_trim_is_reported_and_frees_no_more_than_needed() {
     assert_eq!(answer(&stream, at(1)), Answer::Gap(gap));
     assert_eq!(stream.evict_history(u64::MAX), 7);
     assert_eq!(stream.history().head(), at(10));
+}
+
+#[test]
+fn a_stream_neither_ends_nor_has_values() {
+    let drafts = [
+        (
+            testing::ending(crate::end::EndReason::Done, draft("")),
+            Cause::NoEndRule,
+        ),
+        (testing::setting("cursors", "a", "x"), Cause::NoStateRule),
+        (testing::unsetting("cursors", "a"), Cause::NoValues),
+    ];
+    let mut stream = stream(10);
+    for (draft, cause) in drafts {
+        let refused = DraftOutcome::Refused(Refused::because(cause, at(0)));
+        assert_eq!(stream.append(&draft, 0, 0).outcome, refused);
+    }
+    assert!(stream.history().is_empty());
 }

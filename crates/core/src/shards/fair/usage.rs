@@ -20,6 +20,8 @@ pub enum Pool {
     Keys,
     /// The topics of a shard that have the rule `end_after`, and have not ended.
     OpenTopics,
+    /// The bytes of a shard's values.
+    Values,
     /// The topics of a shard that have a feed.
     ActiveTopics,
     /// The topics of a shard that have listeners, but do not exist.
@@ -52,6 +54,7 @@ impl Pool {
             Self::Topics => "topics",
             Self::Keys => "keys",
             Self::OpenTopics => "open_topics",
+            Self::Values => "values",
             Self::ActiveTopics => "active_topics",
             Self::AbsentTopics => "absent_topics",
             Self::EphemeralTopics => "ephemeral_topics",

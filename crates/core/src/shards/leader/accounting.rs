@@ -133,7 +133,7 @@ pub fn charge_draft<C>(
     }
     let may_add_topic = limits.topics < u64::MAX && !is_behind;
     let amount = Amount {
-        bytes: draft.content.cost(),
+        bytes: draft.content.cost() + shard.value_growth(draft),
         topics: u64::from(may_add_topic && shard.publish_adds_topic(&draft.topic)),
     };
     let refusal = match charge(amount) {

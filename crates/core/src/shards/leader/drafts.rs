@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::maintenance::takes_rules;
+use super::pending::Pending;
 use super::pools::{Ahead, Pools};
 use super::refusals;
-use super::waiting::Counts;
 use super::work::{Decision, Response, Standing, Ticket, Work, refuse, verdict};
 use crate::id::Term;
 use crate::injected::bug;
@@ -58,8 +58,7 @@ pub struct Drafts<T> {
     /// Drafts that have not been proposed yet.
     queue: VecDeque<Work<T>>,
     in_flight: VecDeque<InFlight<T>>,
-    /// The number of durable drafts of each topic that are queued or in flight.
-    pending: Counts,
+    pending: Pending,
     next: u64,
     /// False until the shard has applied its first entries and has its rules. Until then, drafts
     /// are queued without being checked against the shard.
@@ -104,7 +103,7 @@ impl<T: Ticket> Drafts<T> {
                 .max(crate::limit::PAYLOAD),
             queue: VecDeque::new(),
             in_flight: VecDeque::new(),
-            pending: Counts::default(),
+            pending: Pending::default(),
             next: 0,
             is_ready: false,
             lost_majority: false,
@@ -175,7 +174,7 @@ impl<T: Ticket> Drafts<T> {
             } else {
                 // The rules take one entry, which is too short a time to make a publisher retry.
                 self.awaited_rules.get_or_insert(self.wanted_rules.version);
-                self.pending.add(topic);
+                self.pending.add(&work.draft);
                 self.queue.push_back(work);
                 return None;
             };
@@ -193,7 +192,7 @@ impl<T: Ticket> Drafts<T> {
             _ if has_action && shard.level() < ENDS => refusals::actions_not_ready(),
             Class::Ephemeral if is_outbox_row => refusals::outbox_ephemeral(),
             // An earlier draft, admitted while the topic was durable, would be overtaken (C3).
-            Class::Ephemeral if self.pending.has(topic) => refusals::class_changing(),
+            Class::Ephemeral if self.pending.topics.has(topic) => refusals::class_changing(),
             Class::Ephemeral => return Some(Decision::Ephemeral(work)),
             Class::Durable if !standing.has_room => refusals::storage_full(),
             Class::Durable => match standing.history_limit {
@@ -201,12 +200,13 @@ impl<T: Ticket> Drafts<T> {
                 None => {
                     let ahead = Ahead {
                         drafts: self.len() as u64,
-                        of_topic: self.pending.of(topic) as u64,
+                        of_topic: self.pending.topics.of(topic) as u64,
+                        value_bytes: self.pending.value_bytes,
                     };
                     let charged = charge(&mut work, ahead.of_topic > 0);
                     let admitted = charged.and_then(|()| pools.admit(&work.draft, ahead, shard));
                     let Err(refusal) = admitted else {
-                        self.pending.add(&work.draft.topic);
+                        self.pending.add(&work.draft);
                         self.queue.push_back(work);
                         return None;
                     };
@@ -264,7 +264,7 @@ impl<T: Ticket> Drafts<T> {
             };
             if let Err(refusal) = may_go {
                 work.ticket.refuse_later(&refusal);
-                self.pending.remove(&work.draft.topic);
+                self.pending.remove(&work.draft);
                 refused.push(refuse(work, refusal));
                 continue;
             }
@@ -305,7 +305,7 @@ impl<T: Ticket> Drafts<T> {
         let end = self.in_flight.front_mut()?.end.take()?;
         let works = self.in_flight.pop_front()?.works;
         for work in works.iter().flatten() {
-            self.pending.remove(&work.draft.topic);
+            self.pending.remove(&work.draft);
         }
         let count = works.len();
         Some(match end {
@@ -356,7 +356,7 @@ impl<T: Ticket> Drafts<T> {
             .collect();
         expired.extend(unknown(over, "sent to the replicas, but no result in time"));
         for response in &expired {
-            self.pending.remove(&response.work.draft.topic);
+            self.pending.remove(&response.work.draft);
         }
         expired
     }
@@ -385,7 +385,7 @@ impl<T: Ticket> Drafts<T> {
     pub fn take_queue(&mut self) -> Vec<Work<T>> {
         let queue: Vec<_> = self.queue.drain(..).collect();
         for work in &queue {
-            self.pending.remove(&work.draft.topic);
+            self.pending.remove(&work.draft);
         }
         queue
     }

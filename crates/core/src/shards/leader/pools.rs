@@ -21,13 +21,17 @@ mod tests;
 const SAMPLED_TOPICS: u64 = 4_096;
 /// Below their limit, the prefix that has most keys is found among this many of them.
 const SAMPLED_KEYS: usize = 256;
+/// Values may take 1/N of the share. Nothing trims them, so the rest is kept for other publishers.
+const VALUE_DIVISOR: u64 = 2;
 
 /// The drafts that are admitted and not yet answered.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ahead {
     pub(super) drafts: u64,
     /// Those of the same topic.
     pub(super) of_topic: u64,
+    /// The most that they can add to the shard's values.
+    pub(super) value_bytes: u64,
 }
 
 /// An amount for each of the pools that trim.
@@ -106,19 +110,33 @@ impl Pools {
         if open.is_at_limit() && ahead.of_topic == 0 && shard.would_open(draft) {
             return Err(refusals::open_topics_full());
         }
+        let (growth, values) = (shard.value_growth(draft), self.value_fill(shard));
+        let needed = values.used + ahead.value_bytes + growth;
+        if growth > 0 && needed > values.limit && !shard.is_exempt(draft) {
+            return Err(refusals::values_full());
+        }
         if adds_key {
             self.keys
                 .refresh(keys, &self.tenants, || shard.key_holders());
             let admitted = self.keys.admit(topic.as_str(), 1, keys);
             admitted.map_err(|crowded| refusals::keys_full(&crowded))?;
         }
-        if let Some(bytes) = shard.protected_growth(draft, ahead.of_topic)
+        let protected = shard.protected_growth(draft, ahead.of_topic);
+        let bytes = protected.unwrap_or(0) + growth;
+        if (protected.is_some() || growth > 0)
             && let Err(crowded) = self.protected.admit(topic, bytes, &self.tenants)
             && !shard.is_exempt(draft)
         {
             return Err(refusals::protected_full(&crowded));
         }
         Ok(())
+    }
+
+    fn value_fill(&self, shard: &Shard) -> Fill {
+        Fill {
+            used: shard.value_bytes(),
+            limit: self.protected.share() / VALUE_DIVISOR,
+        }
     }
 
     /// Decides whether a room's presence events may create their topic, which `shard` must have loaded.
@@ -174,6 +192,7 @@ impl Pools {
         ];
         if shard.level() >= ENDS {
             all.push(Usage::of_total(Pool::OpenTopics, shard.open_fill()));
+            all.push(Usage::of_total(Pool::Values, self.value_fill(shard)));
         }
         all
     }

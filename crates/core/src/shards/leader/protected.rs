@@ -1,4 +1,4 @@
-//! A leader's estimate of the bytes that no trim can free: rows, and what `retain_last` keeps.
+//! A leader's estimate of the bytes that no trim can free: rows, values, and what `retain_last` keeps.
 //!
 //! A count of the files takes time and misses the write buffer. So the estimate is the last count,
 //! plus what has been admitted since it began.

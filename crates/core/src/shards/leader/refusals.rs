@@ -42,6 +42,14 @@ pub(super) fn protected_full(crowded: &Crowded) -> Refusal {
     Refusal::for_publish(Code::StorageFull, detail).retry_after(5_000)
 }
 
+/// The draft would add to the shard's values, which have their part of its share.
+pub(super) fn values_full() -> Refusal {
+    let detail = "the values of the topic's shard would exceed half of its share of `history.disk`: raise \
+                  that, remove values with `unset`, or delete topics";
+    let refusal = Refusal::for_publish(Code::StorageFull, detail);
+    refusal.field("set").retry_after(5_000)
+}
+
 /// The draft would create a topic beyond the shard's limit.
 pub(super) fn topics_full(crowded: &Crowded) -> Refusal {
     let detail = format!("the topic's shard has reached its limit of topics{crowded}");

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::block::Tombstone;
 use super::classes::may_end_streams;
 use super::command::{
-    Command, Effects, Entry, EpochBlock, Outcome, Reader, Refused, TopicInfo, expectation_failed,
+    Command, Deletion, Effects, Entry, EpochBlock, Outcome, Reader, Refused, TopicInfo,
+    expectation_failed,
 };
 use super::digest::Digest;
 use super::{At, Shard};
@@ -55,7 +56,8 @@ impl Shard {
     ///
     /// # Panics
     ///
-    /// Panics if one of [`Command::topics`] is not loaded, because it would seem not to exist.
+    /// Panics if one of [`Command::topics`] or [`Command::values`] is not loaded, because it would
+    /// seem not to exist.
     pub fn apply(&mut self, at: At, entry: &Entry) -> (Outcome, Effects) {
         self.apply_entry(at, entry, false)
     }
@@ -75,6 +77,10 @@ impl Shard {
         // Drafts are checked when their row turns out to be missing, which saves a lookup for each.
         if !matches!(entry.command, Command::Place(_)) {
             (entry.command.topics()).for_each(|name| self.assert_loaded(name));
+        }
+        for (topic, name) in entry.command.values() {
+            let is_loaded = self.missing_value(topic, name).is_none();
+            assert!(is_loaded, "a value of {topic} is not loaded");
         }
         let outcome = self.perform(&entry.command, &mut step);
         self.start_paging(at.index);
@@ -199,10 +205,16 @@ impl Shard {
                 offsets,
                 announce,
                 wall_ms,
+                values,
             } => {
-                let announce_at = announce.then_some(*wall_ms);
-                let deleted = self.delete_messages(topic, (*epoch, offsets), announce_at, step);
-                return Outcome::MessagesDeleted(deleted);
+                let deletion = Deletion {
+                    epoch: *epoch,
+                    offsets,
+                    values,
+                    announce: *announce,
+                    wall_ms: *wall_ms,
+                };
+                return Outcome::MessagesDeleted(self.delete_messages(topic, &deletion, step));
             }
             Command::TrimThrough { topic, through } => {
                 return Outcome::Deleted(self.trim_through(topic, *through, step));
@@ -301,6 +313,7 @@ impl Shard {
             self.order.change(name, topic.rank(), None);
             newest_index = topic.newest_index();
             self.remove_paged(name, &topic, step.index);
+            self.drop_values(name, &topic);
         }
         self.end_registrations(name, step);
         let counter = self.add_tombstone(name, newest_index);

@@ -116,6 +116,8 @@ pub struct Paging {
     pub repaired_before: Epoch,
     /// True once a `Cut` has been applied. Like a floor, it shows that the shard is short of space.
     pub has_cut: bool,
+    /// The bytes of the values of all topics. Requires feature level 11.
+    pub value_bytes: u64,
 }
 
 /// Rules that have been replaced, and the state of the shard at that moment.

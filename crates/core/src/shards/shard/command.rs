@@ -10,7 +10,7 @@ use crate::code::Code;
 use crate::end::EndReason;
 use crate::hook::{HookId, HookTable};
 use crate::message::{Draft, Message};
-use crate::name::TopicName;
+use crate::name::{TopicName, ValueName};
 use crate::position::{Epoch, Offset, Position};
 use crate::presence::{Member, MemberId};
 use crate::push::device::{DeviceChange, DeviceId};
@@ -95,13 +95,16 @@ pub enum Command {
     /// Trims the messages of all entries below this one, for the disk budget.
     Floor(u64),
     /// Hides messages of the stream `epoch`, or of an earlier epoch up to its seam. With `announce`,
-    /// it also appends a message for each, at the time `wall_ms`.
+    /// it also appends a message for each, at the time `wall_ms`, unless the topic has ended.
     DeleteMessages {
         topic: TopicName,
         epoch: Epoch,
         offsets: Vec<Offset>,
         announce: bool,
         wall_ms: u64,
+        /// Those of the messages that the leader has found to be values. Each that still is one is
+        /// removed, and always announced. Requires feature level 11.
+        values: Vec<ValueAt>,
     },
     /// Installs the patterns of the hooks, unless they are not newer than the shard's. This and the
     /// following commands require feature level 10.
@@ -138,6 +141,22 @@ pub enum Command {
         topics: Vec<TopicName>,
         wall_ms: u64,
     },
+}
+
+/// A value, and the offset of its message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ValueAt {
+    pub name: ValueName,
+    pub offset: Offset,
+}
+
+/// The fields of [`Command::DeleteMessages`], apart from the topic.
+pub(super) struct Deletion<'a> {
+    pub(super) epoch: Epoch,
+    pub(super) offsets: &'a [Offset],
+    pub(super) values: &'a [ValueAt],
+    pub(super) announce: bool,
+    pub(super) wall_ms: u64,
 }
 
 /// The owner of a cursor that a message creates.
@@ -240,6 +259,18 @@ impl Command {
             .iter()
             .chain(drafts.iter().map(|draft| &draft.topic))
             .chain(announced.iter().map(|room| &room.events))
+    }
+
+    /// Returns the values that must be loaded before the command is applied, after their topics.
+    pub fn values(&self) -> impl Iterator<Item = (&TopicName, &ValueName)> {
+        let (mut drafts, mut deleted): (&[Draft], _) = (&[], None);
+        if let Self::Place(batch) = self {
+            drafts = &batch.drafts;
+        } else if let Self::DeleteMessages { topic, values, .. } = self {
+            deleted = Some(values.iter().map(move |value| (topic, &value.name)));
+        }
+        let changed = drafts.iter().filter_map(Draft::changed_value);
+        changed.chain(deleted.into_iter().flatten())
     }
 }
 

@@ -215,6 +215,7 @@ impl Digest {
             self.number(paging.floor);
             self.number(paging.repaired_before.0);
             self.number_if_set(paging.has_cut.into());
+            self.number_if_set(paging.value_bytes);
             paging.aging.iter().for_each(|until| self.number(*until));
             for earlier in &paging.earlier_rules {
                 self.table(&earlier.table);

@@ -94,7 +94,8 @@ impl Shard {
         let name = &draft.topic;
         let finishes = match draft.content.meta.action() {
             Some(Action::End(_)) => self.find(name).is_some(),
-            Some(Action::Set(_) | Action::Unset(_)) | None => false,
+            Some(Action::Unset(value)) => self.value(name, value).is_some(),
+            Some(Action::Set(_)) | None => false,
         };
         finishes || self.end_of(name).is_some() || self.missing_rule(draft).is_some()
     }

@@ -28,6 +28,8 @@ mod rule_changes;
 mod snapshot;
 mod tally;
 mod tombstones;
+mod value_store;
+mod values;
 mod verify;
 mod walk;
 
@@ -44,7 +46,7 @@ pub use block_check::BlockCheck;
 pub(crate) use command::expectation_failed;
 pub use command::{
     Advance, Announcement, Batch, Cause, Command, DraftOutcome, Effects, Entry, EpochBlock,
-    Outcome, Reader, Refused, RoomChange, TopicInfo,
+    Outcome, Reader, Refused, RoomChange, TopicInfo, ValueAt,
 };
 pub use fanfare_types::replica::At;
 pub use outbound::{HookBacklog, HookCursor, Losses, OutboundRow, PushCursor};
@@ -59,6 +61,8 @@ pub use restore::Restore;
 pub use retain::Ticks;
 pub use snapshot::{Frozen, TopicDump};
 pub use tally::Tally;
+pub use value_store::{NewValue, ValueKey, ValueSummary};
+pub use values::ValueReading;
 pub use verify::Sample;
 pub use walk::{Files, NeedsFiles, NoFiles};
 

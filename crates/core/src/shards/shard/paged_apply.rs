@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Shard;
 use super::apply::{Step, note_topic};
 use super::block::{EarlierRules, Paging};
-use super::command::{Refused, expectation_failed};
+use super::command::{Deletion, Refused, expectation_failed};
 use super::paging::newly_protected;
 use crate::code::Code;
 use crate::extent::Retention;
@@ -113,7 +113,14 @@ impl Shard {
         })?;
         match content.meta.action() {
             Some(Action::End(end)) => self.record_end(name, *end, step),
-            Some(Action::Set(_) | Action::Unset(_)) | None => self.extend_deadline(name, step),
+            Some(Action::Set(value)) => {
+                self.change_value(name, value, Some(Arc::clone(&message)), step);
+            }
+            Some(Action::Unset(value)) => self.change_value(name, value, None, step),
+            None => {}
+        }
+        if content.meta.end().is_none() {
+            self.extend_deadline(name, step);
         }
         self.note_message(name, &message, step);
         Some(message)
@@ -275,33 +282,43 @@ impl Shard {
         Ok(head.epoch)
     }
 
-    /// Applies [`Command::DeleteMessages`](super::Command::DeleteMessages). `announce_at` is the
-    /// wall time of the announcements, if there are to be any.
-    pub(super) fn delete_messages(
-        &mut self,
+    /// Checks that a topic has had these messages, and returns its head. It must be loaded.
+    pub fn check_deletion(
+        &self,
         name: &TopicName,
-        (epoch, offsets): (Epoch, &[Offset]),
-        announce_at: Option<u64>,
-        step: &mut Step,
-    ) -> Result<u64, Refused> {
+        epoch: Epoch,
+        offsets: &[Offset],
+    ) -> Result<Position, Refused> {
         if !self.is_paged() {
             return Err(Code::NotReady.into());
         }
         if self.class_of(name) == Class::Ephemeral {
             return Err(Code::InvalidArgument.into());
         }
-        self.restore_forgotten(name, step);
-        let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
+        let topic = self.find(name).ok_or(Code::TopicNotFound)?;
         let head = topic.history().head();
-        let Some(last) = topic.last_offset_of(epoch) else {
-            return Err(expectation_failed(head));
-        };
-        let exists = |offset: &Offset| (Offset(1)..=last).contains(offset);
-        if !offsets.iter().all(exists) {
-            return Err(expectation_failed(head));
+        let has_all = |last: Offset| offsets.iter().all(|at| (Offset(1)..=last).contains(at));
+        if topic.last_offset_of(epoch).is_some_and(has_all) {
+            Ok(head)
+        } else {
+            Err(expectation_failed(head))
         }
-        let announce_at = announce_at.filter(|_| topic.end().is_none());
-        let mut new = offsets.to_vec();
+    }
+
+    /// Applies [`Command::DeleteMessages`](super::Command::DeleteMessages).
+    pub(super) fn delete_messages(
+        &mut self,
+        name: &TopicName,
+        deletion: &Deletion<'_>,
+        step: &mut Step,
+    ) -> Result<u64, Refused> {
+        if self.is_paged() {
+            self.restore_forgotten(name, step);
+        }
+        let head = self.check_deletion(name, deletion.epoch, deletion.offsets)?;
+        let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
+        let has_ended = topic.end().is_some();
+        let mut new = deletion.offsets.to_vec();
         new.retain(|offset| !topic.extent().is_some_and(|all| all.is_deleted(*offset)));
         new.sort_unstable();
         new.dedup();
@@ -316,11 +333,15 @@ impl Shard {
         });
         is_marked.flatten().ok_or(Code::LimitExceeded)?;
         step.effects.erased.push(name.clone());
+        let values = self.delete_values(name, deletion.values, step);
         for &offset in &new {
             step.digest.number(offset.0);
-            let Some(wall_ms) = announce_at else { continue };
+            // Only the announcement tells a reader of the state that its value is gone.
+            if has_ended || !(deletion.announce || values.contains(&offset)) {
+                continue;
+            }
             let content = announcement(Position { offset, ..head });
-            if let Some(message) = self.append_paged(name, &content, wall_ms, step) {
+            if let Some(message) = self.append_paged(name, &content, deletion.wall_ms, step) {
                 step.record_placed(name, message);
             }
         }

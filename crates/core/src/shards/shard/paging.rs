@@ -105,6 +105,11 @@ impl Header {
         extent.unwrap_or_default()
     }
 
+    /// Returns true if a topic has something that does not expire, so that it is never forgotten.
+    pub(super) fn keeps_for_ever(&self, name: &TopicName, topic: &Topic) -> bool {
+        topic.values().count > 0 || self.rules.retain_last(name) > 0
+    }
+
     pub(super) fn review(&self, name: &TopicName, topic: &Topic) -> Review {
         let differs = |stored: &Extent, current: Extent| {
             let mut direct = stored.clone();
@@ -118,7 +123,7 @@ impl Header {
         let stored = topic.extent().filter(|_| has_earlier);
         let current = stored.and_then(|_| self.current_extent(name, topic));
         let is_recreated = self.forgets(topic) || name.is_events();
-        let is_forgettable = is_recreated && self.rules.retain_last(name) == 0;
+        let is_forgettable = is_recreated && !self.keeps_for_ever(name, topic);
         Review {
             is_unsettled: (stored.zip(current)).is_some_and(|(old, new)| differs(old, new)),
             forget_at: is_forgettable.then(|| self.unused_at(name, topic)),

@@ -167,6 +167,9 @@ impl Shard {
         if !draft.is_expected_at(head) {
             return Err(expectation_failed(head));
         }
+        if let Some(cause) = self.value_conflict(draft, head.epoch) {
+            return refused(cause);
+        }
         if self.open_fill().is_at_limit() && self.would_open(draft) {
             return refused(Cause::OpenTopics);
         }

@@ -347,11 +347,11 @@ impl Shard {
                 .row
                 .forgets(topic)
                 .then(|| self.row.rules.forget_after(name))
-                .filter(|_| self.row.rules.retain_last(name) == 0),
+                .filter(|_| !self.row.keeps_for_ever(name, topic)),
             forgotten: None,
             end: topic.end(),
-            values: 0,
-            value_bytes: 0,
+            values: topic.values().count,
+            value_bytes: topic.values().bytes,
         }
     }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::Shard;
 use super::block::{Header, Paging};
 use super::paging::Review;
+use super::value_store::{NewValue, ValueKey, ValueStore};
 use crate::extent::Extent;
 use crate::name::TopicName;
 use crate::topic::{Row, Topic};
@@ -31,6 +32,7 @@ pub(super) struct Residence {
     pinned: u64,
     /// The memory of the deletion marks in the rows that were loaded or written since then.
     mark_bytes: u64,
+    pub(super) values: ValueStore,
 }
 
 impl Residence {
@@ -59,6 +61,8 @@ pub struct Flush {
     pub header: Header,
     /// The changed rows in name order, each with its new messages. `None` is a removal.
     pub rows: Vec<(TopicName, Option<Arc<Topic>>)>,
+    /// The changed values, in the order of their keys.
+    pub values: Vec<(ValueKey, NewValue)>,
 }
 
 impl Shard {
@@ -120,8 +124,9 @@ impl Shard {
     }
 
     /// Drops the rows that are neither changed nor pinned, if they take more memory than `max_rows`
-    /// usual ones.
+    /// usual ones. As many values stay loaded.
     pub fn evict_rows(&mut self, max_rows: u64, is_pinned: impl Fn(&TopicName) -> bool) {
+        self.evict_values(max_rows);
         let unchanged = |shard: &Self| {
             let all = shard.topics.len() + shard.residence.absent.len();
             (all as u64).saturating_sub(shard.residence.changed)
@@ -137,12 +142,12 @@ impl Shard {
         (self.residence.pinned, self.residence.mark_bytes) = (unchanged(self), 0);
     }
 
-    /// Returns the memory of the rows and messages that are not written yet.
+    /// Returns the memory of the rows, messages and values that are not written yet.
     pub fn buffer_bytes(&self) -> u64 {
-        match self.is_paged() {
-            true => self.bytes + self.residence.changed * ROW_BYTES,
-            false => 0,
+        if !self.is_paged() {
+            return 0;
         }
+        self.bytes + self.residence.changed * ROW_BYTES + self.residence.values.changed_bytes()
     }
 
     /// Returns the part of the write buffer that was in memory before the shard was paged.
@@ -159,8 +164,11 @@ impl Shard {
         let removed = removed.map(|(name, _)| (name.clone(), None));
         let mut rows: Vec<_> = changed.chain(removed).collect();
         rows.sort_by(|(one, _), (other, _)| one.cmp(other));
-        let header = self.row.clone();
-        Some(Flush { header, rows })
+        Some(Flush {
+            header: self.row.clone(),
+            rows,
+            values: self.residence.values.unwritten(),
+        })
     }
 
     /// Records that a durable checkpoint has the changes of a flush.
@@ -168,6 +176,7 @@ impl Shard {
         let through = flush.header.applied.index;
         let residence = &mut self.residence;
         (residence.written, residence.converted_bytes) = (Some(through), 0);
+        residence.values.written(through);
         for (name, _) in &flush.rows {
             let changed_at = match self.topics.get_mut(name).map(Arc::make_mut) {
                 None => residence.absent.get_mut(name),

@@ -62,7 +62,7 @@ impl Tally {
             bytes = 0;
         }
         self.tenants[at].1 += Usage {
-            bytes,
+            bytes: bytes + topic.values().bytes,
             topics: 1,
             published: head.0,
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Topic;
 use crate::dedup::Window;
 use crate::end::EndReason;
-use crate::extent::{Extent, Retention, Stamp};
+use crate::extent::{Extent, Retention, Stamp, ValueTotals};
 use crate::gap::{GapReason, TrimmedBy};
 use crate::history::{History, Record, chain_step};
 use crate::message::{Content, Message};
@@ -113,6 +113,12 @@ fn stamp(record: &Record, bytes_before: u64) -> Stamp {
 impl Topic {
     pub(crate) fn extent(&self) -> Option<&Extent> {
         self.paged.as_ref().map(|paged| &paged.extent)
+    }
+
+    pub(crate) fn values(&self) -> ValueTotals {
+        self.extent()
+            .map(|extent| extent.values)
+            .unwrap_or_default()
     }
 
     /// Returns the index of the log entry that appended the newest message, retained or not.

@@ -1,10 +1,11 @@
 //! Conversions for the entries of a shard's log.
 
-use fanfare_core::shard::{Batch, Command, Entry};
+use fanfare_core::name::ValueName;
+use fanfare_core::shard::{Batch, Command, Entry, ValueAt};
 
 use crate::convert::Malformed;
 use crate::convert::content::{self, MetaCache};
-use crate::convert::wire::{Wire, wire_oneof};
+use crate::convert::wire::{Wire, wire, wire_oneof};
 use crate::pb::stored as pb;
 use crate::pb::stored::shard_entry;
 
@@ -25,13 +26,28 @@ wire_oneof! {
             cut: Cut { topics, entry }
             delete_topics: DeleteTopics { topics }
             end_idle: EndIdle { topics, wall_ms }
-            delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms }
+            delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms, values }
             announce: Announce { wall_ms, rooms }
         }
         values {
             Place = Place, SetRules = SetRules, SetLevel = SetLevel, TrimTo = TrimTo, ReserveEpochs = ReserveEpochs,
             Floor = Floor, SetHooks = SetHooks, Advance = Advance, SetDevices = SetDevices
         }
+    }
+}
+
+wire! {
+    ValueAt = shard_entry::ValueAt { name, offset }
+}
+
+impl Wire<String> for ValueName {
+    fn to_wire(&self) -> String {
+        self.as_str().to_owned()
+    }
+
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
+        let name = raw.parse::<Self>();
+        name.map_err(|why| Malformed::new("", why.to_string()))
     }
 }
 

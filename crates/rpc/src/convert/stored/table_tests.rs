@@ -1,5 +1,6 @@
 //! Tests of the keys and values in the tables of a paged shard.
 
+use fanfare_core::message::{Action, Meta};
 use fanfare_core::position::{Epoch, Offset};
 use proptest::prelude::*;
 
@@ -73,4 +74,30 @@ fn an_empty_value_removes_a_row_and_is_no_message() {
     assert_eq!(decode_row(&without_fields).unwrap_err().field, "newest");
     assert_eq!(decode_stamp(&without_fields).unwrap_err().field, "stamp");
     assert_eq!(split_message_key(&[0; 16]).unwrap_err().field, "key");
+}
+
+proptest! {
+    #[test]
+    fn values_round_trip(mut value in testing::message(), name in "[a-z]{1,4}") {
+        let meta = Meta::clone(&value.content.meta);
+        value.content.meta = meta.with_action(Some(Action::Set(name.parse().unwrap()))).into();
+        let stream = value.position.epoch;
+        prop_assert_eq!(decode_value(stream, &encode_value(&value)), Ok(Some(value)));
+        prop_assert_eq!(decode_value(stream, &Bytes::new()), Ok(None));
+    }
+
+    /// A flush writes values and then rows into one table, and a merge reads them side by side.
+    #[test]
+    fn values_sort_by_topic_stream_and_name_and_before_all_rows(
+        one in ("[a!]{1,2}(\\.a)?", 0..3_u64, "[a!]{1,2}"),
+        other in ("[a!]{1,2}(\\.a)?", 0..3_u64, "[a!]{1,2}"),
+    ) {
+        let key = |(topic, stream, name): &(String, u64, String)| {
+            value_key(&topic.parse().unwrap(), Epoch(*stream), name)
+        };
+        prop_assert_eq!(key(&one).cmp(&key(&other)), one.cmp(&other));
+        let (value, row) = (key(&one), one.0.as_bytes());
+        prop_assert!(is_value_key(&value) && !is_value_key(row));
+        prop_assert_eq!(split_value_key(&value), Ok((row, Epoch(one.1))));
+    }
 }

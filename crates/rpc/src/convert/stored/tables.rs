@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use fanfare_core::dedup::Window;
-use fanfare_core::extent::{Cuts, Deletion, Extent, Lapse, Stamp};
-use fanfare_core::message::Content;
+use fanfare_core::extent::{Cuts, Deletion, Extent, Lapse, Stamp, ValueTotals};
+use fanfare_core::message::{self, Content};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::rule::{Class, RuleLayer};
@@ -22,6 +22,8 @@ pub use crate::pb::stored::{RecordsRequest, RecordsResponse, Tables};
 
 /// The length of the zero byte, the stream and the offset at the end of a message's key.
 const KEY_SUFFIX: usize = 17;
+/// In a table of rows, the keys of values sort below this, and those of rows above it.
+pub const ROWS_FROM: &[u8] = &[1];
 
 wire! {
     Stamp = pb::Stamp { entry, time_ms, wall_ms, bytes_before }
@@ -64,6 +66,56 @@ pub fn split_message_key(key: &[u8]) -> Result<(&[u8], Epoch, Offset), Malformed
     let mut numbers = &key[name_len + 1..];
     let (stream, offset) = (Epoch(numbers.get_u64()), Offset(numbers.get_u64()));
     Ok((&key[..name_len], stream, offset))
+}
+
+/// Returns the key of a value. With the start of a name, it returns the prefix of such values' keys.
+pub fn value_key(topic: &TopicName, stream: Epoch, name: &str) -> Vec<u8> {
+    let (topic, stream) = (topic.as_str().as_bytes(), stream.0.to_be_bytes());
+    let parts: [&[u8]; 5] = [&[0], topic, &[0], &stream, name.as_bytes()];
+    parts.concat()
+}
+
+/// Returns true if a key in a table of rows is that of a value.
+pub fn is_value_key(key: &[u8]) -> bool {
+    key < ROWS_FROM
+}
+
+/// Splits the key of a value into the key of its topic's row and its stream.
+pub fn split_value_key(key: &[u8]) -> Result<(&[u8], Epoch), Malformed> {
+    let split = || {
+        let rest = key.strip_prefix(&[0])?;
+        let (topic, rest) = rest.split_at(rest.iter().position(|byte| *byte == 0)?);
+        let stream = rest[1..].first_chunk::<8>()?;
+        Some((topic, Epoch(u64::from_be_bytes(*stream))))
+    };
+    split().ok_or_else(|| Malformed::new("key", "is not that of a value"))
+}
+
+/// Encodes the message that is a value. The result is never empty.
+pub fn encode_value(value: &message::Message) -> Bytes {
+    put(&pb::Value {
+        offset: value.position.offset.0,
+        wall_ms: value.wall_ms,
+        payload: value.content.payload.clone(),
+        meta: Some((&*value.content.meta).into()),
+    })
+}
+
+/// Decodes a value, at a position in the epoch `stream`. `None` means that it was removed. Its payload
+/// is copied, so that it does not keep its block alive.
+pub fn decode_value(stream: Epoch, record: &Bytes) -> Result<Option<message::Message>, Malformed> {
+    if record.is_empty() {
+        return Ok(None);
+    }
+    let raw: pb::Value = take(record)?;
+    let meta = MetaCache::default().read(raw.meta)?;
+    required(meta.set(), "meta.set")?;
+    let payload = Bytes::copy_from_slice(&raw.payload);
+    Ok(Some(message::Message {
+        position: Position::new(stream.0, raw.offset),
+        wall_ms: raw.wall_ms,
+        content: Content { payload, meta },
+    }))
 }
 
 /// Returns the topic that the key of a row names.
@@ -112,6 +164,8 @@ pub fn encode_row(row: &Row) -> Bytes {
         lapses: extent.lapses.to_wire(),
         seams: row.seams.iter().copied().map(pb::Position::from).collect(),
         end: row.end.to_wire(),
+        values: extent.values.count,
+        value_bytes: extent.values.bytes,
     })
 }
 
@@ -148,6 +202,10 @@ pub fn decode_row(value: &Bytes) -> Result<Option<Row>, Malformed> {
         settled: raw.settled,
         deletions: (!raw.deletions.is_empty()).then(|| Arc::new(deletions.collect())),
         last_deletion: raw.last_deletion,
+        values: ValueTotals {
+            count: raw.values,
+            bytes: raw.value_bytes,
+        },
     };
     let own = raw.own.map(|own| RuleLayer::from_field(own, "own"));
     Ok(Some(Row {

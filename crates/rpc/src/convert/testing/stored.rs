@@ -13,7 +13,7 @@ use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::quota::{Quota, QuotaLimit, QuotaTable};
 use fanfare_core::remnant::{Remnant, RemnantKey};
 use fanfare_core::shard::{
-    At, Batch, Block, Command, End, Entry, Header, Secret, Tombstone, TopicRow,
+    At, Batch, Block, Command, End, Entry, Header, Secret, Tombstone, TopicRow, ValueAt,
 };
 use fanfare_core::view::{
     self, Addresses, Bootstrap, NewNode, Node, NodeState, Placement, Repaired, Replica, ShardRow,
@@ -99,7 +99,14 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
             epoch: id(Epoch),
             offsets: vec(id(Offset), 0..3),
             announce: any::<bool>(),
-            wall_ms: number()
+            wall_ms: number(),
+            values: vec(
+                made!(ValueAt {
+                    name: super::parsed("[a-z]{1,4}"),
+                    offset: id(Offset)
+                }),
+                0..3
+            )
         }),
     ];
     made!(Entry {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fanfare_core::dedup::{Narrower, Window};
-use fanfare_core::extent::{Cuts, Deletion, Extent, Lapse, Stamp};
+use fanfare_core::extent::{Cuts, Deletion, Extent, Lapse, Stamp, ValueTotals};
 use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::shard::{EarlierRules, LogSeam, Paging, Repairs};
 use fanfare_core::topic::{Body, Filed, Row};
@@ -55,6 +55,10 @@ fn extent() -> impl Strategy<Value = Extent> {
         settled: number(),
         deletions: option::of(vec(deletion, 1..4).prop_map(Arc::new)),
         last_deletion: number(),
+        values: made!(ValueTotals {
+            count: number(),
+            bytes: number()
+        }),
     })
 }
 
@@ -113,6 +117,7 @@ pub(super) fn paging() -> impl Strategy<Value = Paging> {
         aging: any::<[u64; Paging::TICK_CLASSES]>(),
         repaired_before: id(Epoch),
         has_cut: any::<bool>(),
+        value_bytes: number(),
     })
 }
 

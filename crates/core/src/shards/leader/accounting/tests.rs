@@ -2,10 +2,14 @@
 
 use super::*;
 use crate::code::Code;
+use crate::end::EndReason;
 use crate::quota::QuotaLimit::Max;
 use crate::quota::QuotaTable;
 use crate::shard::tests::World;
-use crate::testing::{draft, keyed, limits, outbox_row, quota, topic};
+use crate::testing::{
+    draft, end_after, ending, keyed, limits, outbox_row, quota, setting, shared_state, topic,
+    unsetting,
+};
 
 const LIMIT: u64 = 120_000;
 const SECOND: Duration = Duration::from_secs(1);
@@ -247,4 +251,34 @@ fn a_full_tenant_can_repeat_what_is_stored_and_waits_for_what_may_be() {
     assert_eq!(code(row(2), false), Some(Code::LimitExceeded));
     assert_eq!(code(row(2), true), Some(Code::Overloaded));
     assert_eq!(code(draft("t.a.x", "x"), true), Some(Code::LimitExceeded));
+}
+
+#[test]
+fn a_value_is_charged_beside_its_message_and_a_full_tenant_can_finish_what_it_has() {
+    let (mut world, tenant) = (World::new(), tenant("t.a", LIMIT));
+    let passes_when_full = |world: &World, draft: Draft| {
+        let full = |_| Err::<(), _>(refusals::full("t.a", Resource::Bytes, LIMIT));
+        charge_draft(&draft, tenant, false, &world.shard, full).is_ok()
+    };
+    world.rules("t.a.>", shared_state());
+    let set = setting("t.a.x", "a", "1");
+    let charged = |world: &World| {
+        let amount = charge_draft(&set, tenant, false, &world.shard, Ok);
+        amount.unwrap().unwrap().bytes
+    };
+    assert_eq!(charged(&world), 2 * set.content.cost() + 1);
+    world.store(set.clone());
+    assert_eq!(charged(&world), set.content.cost());
+    assert!(passes_when_full(&world, unsetting("t.a.x", "a")));
+    assert!(!passes_when_full(&world, unsetting("t.a.x", "b")));
+
+    world.rules("t.a.>", end_after(30));
+    let end = |topic: &str| ending(EndReason::Done, draft(topic, ""));
+    assert!(passes_when_full(&world, end("t.a.x")));
+    assert!(!passes_when_full(&world, end("t.a.new")));
+    world.store(end("t.a.x"));
+    assert!(
+        passes_when_full(&world, draft("t.a.x", "")),
+        "its writer learns of the end"
+    );
 }

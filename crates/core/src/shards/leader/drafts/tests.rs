@@ -129,6 +129,21 @@ fn a_batch_ends_at_its_bytes_or_its_drafts() {
 }
 
 #[test]
+fn an_ack_has_the_time_after_which_its_topic_is_abandoned() {
+    let mut rules = crate::shard::tests::table(1);
+    assert!(rules.put("news".parse().unwrap(), crate::testing::end_after(30)));
+    let mut drafts = drafts([(1, 9_000)]);
+    drafts.want_rules(&rules);
+    let (batch, _) = close(&mut drafts, MS).unwrap();
+    drafts.record_end(batch.id, placed(1));
+    let Some(Decision::Response(response)) = drafts.next_responses(&GOOD).unwrap().pop() else {
+        panic!("the draft has a response");
+    };
+    let verdict = response.verdict;
+    assert!(matches!(verdict, Verdict::Placed(ack) if ack.end_after_ms == Some(30_000)));
+}
+
+#[test]
 fn responses_keep_the_order_of_the_proposals() {
     let mut drafts = drafts([(700 << 10, 9_000), (700 << 10, 9_000), (1, 9_000)]);
     let (first, second) = (close(&mut drafts, MS), close(&mut drafts, MS));

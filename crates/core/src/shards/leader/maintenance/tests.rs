@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::shard::tests::{World, draft, place, table};
+use crate::testing::end_after;
 
 /// Ephemeral streams that hold this many bytes in a few large topics.
 struct Held(u64);
@@ -115,4 +116,42 @@ fn a_begun_shard_is_reported_until_the_cluster_records_it() {
     assert!(reports(1, false));
     assert!(!reports(2, false));
     assert!(!reports(6, true) && reports(6, false));
+}
+
+#[test]
+fn idle_topics_are_ended_in_batches_unless_their_rule_has_been_turned_off() {
+    let mut world = World::new();
+    world.rules("run.>", end_after(30));
+    let drafts = (0..=MAX_ENDED).map(|n| draft(&format!("run.{n}"), "hi"));
+    world.apply(place(drafts.collect()));
+    world.idle(30_000);
+    let ended = |world: &World, rules: &RuleTable| {
+        let (wanted, begin) = (wanted(rules, u64::MAX), || (100, Secret([7; 32])));
+        let mut maintenance = Maintenance::default();
+        maintenance.next(
+            Duration::ZERO,
+            world.now,
+            &wanted,
+            &Held(0),
+            &world.shard,
+            begin,
+        )
+    };
+    let rules = world.shard.header().rules;
+    assert_eq!(
+        end_idle(world.now - 1, &wanted(&rules, 0), &world.shard),
+        None
+    );
+    assert_eq!(
+        end_idle(world.now, &wanted(&table(2), 0), &world.shard),
+        None
+    );
+    for left in [1, 0] {
+        let Some(Due::Propose(command)) = ended(&world, &rules) else {
+            panic!("topics are idle");
+        };
+        world.apply(command);
+        assert_eq!(world.shard.open_fill().used, left);
+    }
+    assert_eq!(ended(&world, &rules), None);
 }

@@ -6,7 +6,7 @@ use crate::code::Code;
 use crate::rule::PatternRules;
 use crate::shard::Command;
 use crate::shard::tests::{SHARDS, World, at_most};
-use crate::testing::{draft, keyed, topic};
+use crate::testing::{draft, end_after, keyed, setting, shared_state, topic, unsetting};
 
 const SHARE: u64 = 1 << 20;
 
@@ -37,9 +37,7 @@ impl Leader {
     }
 
     fn admit(&mut self, draft: &Draft) -> Result<(), Refusal> {
-        let (drafts, of_topic) = (0, 0);
-        let ahead = Ahead { drafts, of_topic };
-        self.pools.admit(draft, ahead, &self.world.shard)
+        self.pools.admit(draft, Ahead::default(), &self.world.shard)
     }
 
     fn publish(&mut self, draft: Draft) -> Result<(), Refusal> {
@@ -177,4 +175,51 @@ fn a_count_replaces_the_estimate_except_for_what_was_admitted_meanwhile() {
     assert!(!leader.pools.protected.wants_count());
     let (stored, _) = leader.flood(|n| metric("noisy", 105 + n, 10_000));
     assert!((104..=106).contains(&stored), "{stored}");
+}
+
+#[test]
+fn values_take_half_of_the_share_and_stop_only_a_set_that_adds_to_them() {
+    let mut world = World::new();
+    world.rules("board.*", shared_state());
+    let mut leader = Leader::new(world);
+    let set = |n: u64| setting(&format!("board.{n}"), "a", [0; 10_000]);
+    let (count, refusal) = leader.flood(set);
+    assert_eq!(
+        (refusal.code, refusal.field.as_deref()),
+        (Code::StorageFull, Some("set"))
+    );
+    let used = leader.world.shard.value_bytes();
+    assert!(
+        used <= SHARE / 2 && used + used / count > SHARE / 2,
+        "{used}"
+    );
+
+    leader.publish(set(0)).unwrap();
+    leader.publish(draft("chat", "hi")).unwrap();
+    leader.publish(unsetting("board.0", "a")).unwrap();
+    let ahead = Ahead {
+        value_bytes: SHARE / 4,
+        ..Ahead::default()
+    };
+    assert!((leader.pools.admit(&set(0), ahead, &leader.world.shard)).is_err());
+    leader.publish(set(0)).unwrap();
+}
+
+#[test]
+fn the_drafts_ahead_count_against_the_limit_of_open_topics() {
+    let mut world = World::new();
+    world.rules("run.>", end_after(30));
+    world.publish("run.open");
+    let ahead = Ahead {
+        drafts: world.shard.open_fill().limit - 1,
+        ..Ahead::default()
+    };
+    let code = |name: &str| {
+        let admitted = Pools::default().admit(&draft(name, "hi"), ahead, &world.shard);
+        admitted.err().map(|refusal| refusal.code)
+    };
+    assert_eq!(
+        ["run.new", "run.open", "chat"].map(code),
+        [Some(Code::Overloaded), None, None]
+    );
 }

@@ -2,6 +2,7 @@
 
 mod budget;
 mod devices;
+mod ends;
 mod erasure;
 mod forget;
 mod hooks;
@@ -17,6 +18,7 @@ mod rule_changes;
 mod snapshots;
 mod trimming;
 mod usage;
+mod values;
 
 use std::time::Duration;
 
@@ -220,6 +222,11 @@ pub(crate) fn place(drafts: Vec<Draft>) -> Command {
 
 pub(crate) fn refused(code: Code) -> DraftOutcome {
     DraftOutcome::Refused(code.into())
+}
+
+/// Returns the outcome of a draft that is refused while its topic has this head.
+pub(crate) fn refused_for(cause: Cause, head: Position) -> DraftOutcome {
+    DraftOutcome::Refused(Refused::because(cause, head))
 }
 
 pub(crate) fn table(version: u64) -> RuleTable {

@@ -45,6 +45,7 @@ impl World {
             offsets: vec![at.offset],
             announce: true,
             wall_ms: 1,
+            values: Vec::new(),
         });
         let Outcome::MessagesDeleted(result) = outcome else {
             panic!("{outcome:?}");
