@@ -1,10 +1,12 @@
 //! Three nodes under load that lose a leader, a follower or all nodes, or whose leader is paused.
 //! No acked message is lost or duplicated, and every missed message is reported as a gap.
 
+mod actions;
 mod barriers;
 mod cold_copies;
 mod differing;
 mod disks;
+mod ends;
 mod failing_disks;
 mod failing_parts;
 mod floods;

@@ -17,6 +17,7 @@ use fanfare_tests::{operator, wait};
 use futures_util::{TryStreamExt as _, stream};
 use serde_json::{Map, Value};
 
+use super::actions;
 use crate::support::TIMEOUT;
 
 pub(super) const STORED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/stored");
@@ -75,6 +76,9 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     }
     let after = verify_and_publish(&edge, &mut expected, &["old level", "new level"]).await;
     after.context("after the upgrade")?;
+    actions::set_rules(&node.node).await?;
+    actions::publish(&node.node, "topic=board.1&set=a", "1").await?;
+    actions::publish(&node.node, "topic=run.1&end=done", "").await?;
 
     // After a scrub the log has no messages, so the restarted node reads them from its files.
     let scrub = operator::fanfare(&["cluster", "scrub"], from_ref(&grpc), TIMEOUT).await?;
@@ -84,6 +88,8 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     let all = ["old level", "new level", "from files"];
     let restarted = verify_and_publish(&edge, &mut expected, &all).await;
     restarted.context("after kill -9")?;
+    assert_eq!(actions::values(&node.node, "board.1").await?, ["a=1"]);
+    actions::ends_as(&node.node, "run.1", "done").await?;
     verify_cursors(8).await
 }
 

@@ -12,6 +12,7 @@ mod limits;
 mod rows;
 mod snapshots;
 mod space;
+mod state;
 mod transfers;
 
 use std::sync::Arc;

@@ -18,6 +18,7 @@ use fanfare_tests::wire::machine;
 use super::super::inboxes::Inboxes;
 use super::super::setup;
 use super::{Backups, client, fill};
+use crate::cluster::actions;
 use crate::support::{TIMEOUT, contains};
 
 impl Backups {
@@ -164,5 +165,33 @@ fn two_commands_at_once_load_each_shard_once_and_a_third_finds_nothing_to_do() -
 
         client(cluster, &[0])?.resume().await?;
         backups.refuses(cluster, &options, &refusal).await
+    })
+}
+
+#[test]
+fn a_restore_keeps_ends_deadlines_and_values_in_the_new_epoch() -> Result<()> {
+    Cluster::run_with(setup(1), async |cluster| {
+        let (backups, node) = (Backups::new()?, cluster.node(0));
+        actions::set_rules(node).await?;
+        let old = actions::publish(node, "topic=board.1&set=a", "1").await?;
+        actions::publish(node, "topic=run.done&end=done", "").await?;
+        actions::publish(node, "topic=run.open", "word").await?;
+        backups.take(cluster).await?;
+        ensure!(backups.intact().await? == 1);
+        actions::publish(node, "topic=board.1&set=a", "lost").await?;
+
+        cluster.start_empty(1).await?;
+        backups.restore(cluster, &newest()).await?;
+        client(cluster, &[0])?.resume().await?;
+        let state = actions::state(node, "board.1").await?;
+        let new = cluster.position("board.1", 1).await?;
+        ensure!(
+            new != old && state[0]["position"] == new && state[0]["data"] == "1",
+            "{state:?}"
+        );
+        let swap = format!("topic=board.1&set=a&expect_value={new}");
+        actions::publish(node, &swap, "2").await?;
+        actions::ends_as(node, "run.done", "done").await?;
+        actions::ends_as(node, "run.open", "abandoned").await
     })
 }
