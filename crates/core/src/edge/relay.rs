@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::end::EndReason;
 use crate::gap::{Answer, Gap, GapReason};
 use crate::link::Run;
 use crate::position::{Offset, Position};
@@ -25,6 +26,22 @@ pub struct Span {
     pub first: Position,
     /// At least 1.
     pub count: u32,
+    /// Set if the last message ends the topic.
+    pub ends: Option<EndReason>,
+}
+
+/// Where and why a stream has ended (E1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicEnd {
+    pub last: Position,
+    pub reason: EndReason,
+}
+
+impl TopicEnd {
+    /// Returns the end that a leader has reported together with this head.
+    pub fn at(last: Position, reason: Option<EndReason>) -> Option<Self> {
+        reason.map(|reason| Self { last, reason })
+    }
 }
 
 impl Span {
@@ -36,6 +53,7 @@ impl Span {
             after: run.after,
             first,
             count,
+            ends: run.messages.last()?.content.meta.end(),
         })
     }
 
@@ -124,6 +142,10 @@ pub trait Follow<R> {
     fn next(&self, at: Position) -> Next<R>;
     /// Returns the position at the end of the tail, if known.
     fn last(&self) -> Option<Position>;
+    /// Returns the topic's end, if it is known. Its last message may have been trimmed or deleted.
+    fn end(&self) -> Option<TopicEnd> {
+        None
+    }
 }
 
 /// Why a run was not appended to a tail.

@@ -4,10 +4,11 @@
 //! `Detached`. Every item is delivered through it, whether the relay or the session's pump drives
 //! it.
 
+use crate::end::EndReason;
 use crate::gap::{Answer, Gap, Page, Policy, Resumed};
 use crate::injected::bug;
 use crate::position::{Offset, Position};
-use crate::relay::{Block, Follow, Next, Span, conflate};
+use crate::relay::{Block, Follow, Next, Span, TopicEnd, conflate};
 use crate::rule::Slow;
 
 /// The destination of items. It never blocks, and items that it does not accept are offered again.
@@ -17,6 +18,11 @@ pub trait Sink<R> {
     fn run(&mut self, span: &Span, run: &R, skip: u32) -> u32;
     /// Writes a gap. Returns false if it was not accepted.
     fn gap(&mut self, gap: &Gap) -> bool;
+    /// Reports that the topic has ended after the last item (E1). Returns true if that ends the
+    /// subscription. Otherwise it continues, and the end may be reported again.
+    fn end(&mut self, _reason: EndReason) -> bool {
+        false
+    }
 }
 
 /// The state of a subscription.
@@ -44,7 +50,7 @@ pub enum Drained {
     /// The relay must advance first, and will then notify the session. If `ahead` is set and stays
     /// set, the subscription is ahead of the relay and should ask the leader for a page.
     Wait { ahead: bool },
-    /// The subscription is not attached.
+    /// The subscription is not attached, or has just ended with its topic.
     Idle,
 }
 
@@ -69,6 +75,8 @@ pub struct Subscription<R> {
     page: Option<(Span, R)>,
     /// True once the subscription has reached the head. Only then can it count as slow.
     settled: bool,
+    /// The topic's end, which may still be ahead.
+    end: Option<TopicEnd>,
 }
 
 impl<R> Default for Subscription<R> {
@@ -80,6 +88,7 @@ impl<R> Default for Subscription<R> {
             due: None,
             page: None,
             settled: false,
+            end: None,
         }
     }
 }
@@ -93,6 +102,12 @@ impl<R: Clone> Subscription<R> {
     /// Returns the position up to which the sink has accepted everything.
     pub fn at(&self) -> Position {
         self.at
+    }
+
+    /// Returns why the topic has ended, if everything up to its last position has been delivered.
+    pub fn end(&self) -> Option<EndReason> {
+        let end = self.end?;
+        (end.last == self.at && self.due.is_none()).then_some(end.reason)
     }
 
     /// Returns the topic's delivery policy.
@@ -117,6 +132,14 @@ impl<R: Clone> Subscription<R> {
             Answer::Recovered(from) => (from, None),
             Answer::Gap(gap) => (gap.from, Some(gap)),
         };
+        // Injected bug: a reader that resumes at the last position is not told of the end.
+        let is_hidden = bug("B52") && resumed.answer == Answer::Recovered(resumed.head);
+        let last = if is_hidden {
+            Position::NONE
+        } else {
+            resumed.head
+        };
+        self.end = TopicEnd::at(last, resumed.end);
         self.at
     }
 
@@ -167,7 +190,9 @@ impl<R: Clone> Subscription<R> {
             }
             Block::Gap(_) => false,
         };
-        if !taken {
+        if taken {
+            self.stops_at_end(sink);
+        } else {
             self.phase = Phase::Behind;
         }
         !taken
@@ -197,6 +222,13 @@ impl<R: Clone> Subscription<R> {
             return Drained::Idle;
         }
         let drained = self.write_available(tail, sink);
+        // Only the relay knows of an end that came after `begin`, and whose message is gone.
+        if !(bug("B52") && self.end.is_some()) {
+            self.end = tail.end().filter(|end| end.last == self.at).or(self.end);
+        }
+        if self.phase == Phase::Detached || self.stops_at_end(sink) {
+            return Drained::Idle;
+        }
         self.phase = if drained == Drained::Head {
             Phase::Live
         } else {
@@ -241,6 +273,10 @@ impl<R: Clone> Subscription<R> {
                 self.at = gap.to;
                 self.due = None;
             }
+            // The tail may already continue with a new stream of the same name.
+            if self.stops_at_end(sink) {
+                return Drained::Idle;
+            }
             if self.skip_ahead(tail) {
                 continue;
             }
@@ -268,6 +304,15 @@ impl<R: Clone> Subscription<R> {
         }
     }
 
+    /// Reports the topic's end if it has been reached. Returns true if the subscription has ended.
+    fn stops_at_end(&mut self, sink: &mut impl Sink<R>) -> bool {
+        let stops = self.end().is_some_and(|reason| sink.end(reason));
+        if stops {
+            self.detach();
+        }
+        stops
+    }
+
     /// Skips a slow session of a conflating topic ahead with one gap. Returns true if it did.
     fn skip_ahead(&mut self, tail: &impl Follow<R>) -> bool {
         if !self.settled || self.policy.slow != Slow::Conflate {
@@ -289,6 +334,9 @@ impl<R: Clone> Subscription<R> {
         let taken = sink.run(span, run, have).min(wanted);
         if taken > 0 {
             self.at = span.position(have + taken - 1);
+        }
+        if span.ends.is_some() {
+            self.end = TopicEnd::at(span.end(), span.ends);
         }
         taken == wanted
     }

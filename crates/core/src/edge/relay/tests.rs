@@ -10,6 +10,7 @@ fn span(after: (u64, u64), first: (u64, u64), count: u32) -> Span {
         after: Position::new(after.0, after.1),
         first: Position::new(first.0, first.1),
         count,
+        ends: None,
     }
 }
 

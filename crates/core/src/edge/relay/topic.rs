@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{AppendError, Block, Follow, Next, Span, Tail};
+use super::{AppendError, Block, Follow, Next, Span, Tail, TopicEnd};
 use crate::gap::{Answer, GapReason, LastDeletion, Page, Policy, Resumed};
 use crate::id::{NodeId, Term};
 use crate::link::{Attached, Ended, Live, Redirect, Run};
@@ -77,6 +77,8 @@ pub struct FollowedTopic<A, R> {
     term: Term,
     /// The tail has no message that was deleted up to this deletion.
     deletion: LastDeletion,
+    /// From the leader's last attach response, or from a later message.
+    end: Option<TopicEnd>,
     /// When the last run arrived.
     pushed: Duration,
 }
@@ -91,6 +93,7 @@ impl<A, R> Default for FollowedTopic<A, R> {
             exists: false,
             term: Term::default(),
             deletion: LastDeletion::NONE,
+            end: None,
             pushed: Duration::ZERO,
         }
     }
@@ -123,6 +126,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
         (self.policy, self.exists) = (attached.policy, attached.exists);
         (self.start, self.term) = (attached.start, attached.term);
+        self.end = TopicEnd::at(attached.head, attached.end);
         self.on_deletion(attached.last_deletion, attached.head);
         effects.extend([Effect::Served(at.clone(), self.term), Effect::SendRules]);
         match attached.live {
@@ -326,14 +330,17 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
 
     /// Returns the resume response for a subscriber at `at`, if the tail alone can determine it.
     pub fn resume_from(&self, at: Position) -> Option<Resumed> {
+        let head = self.tail.resume()?;
+        let end = self.end.filter(|end| end.last == head);
         Some(Resumed {
             answer: self.tail.answer(at)?,
             start: self.start,
-            head: self.tail.resume()?,
+            head,
             exists: self.exists,
             policy: self.policy,
             term: self.term,
             last_deletion: self.deletion.index,
+            end: end.map(|end| end.reason),
         })
     }
 
@@ -398,6 +405,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         match self.tail.push_run(span, run.clone(), bytes) {
             Ok(()) => {
                 (self.exists, self.pushed) = (true, now);
+                self.end = TopicEnd::at(span.end(), span.ends).or(self.end);
                 effects.push(Effect::Offer(Block::Run(span, run)));
                 true
             }
@@ -450,6 +458,10 @@ impl<A, R: Clone> Follow<R> for FollowedTopic<A, R> {
 
     fn last(&self) -> Option<Position> {
         self.tail.last()
+    }
+
+    fn end(&self) -> Option<TopicEnd> {
+        self.end
     }
 }
 

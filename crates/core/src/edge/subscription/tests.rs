@@ -13,6 +13,7 @@ use crate::relay::{AppendError, Tail};
 use crate::shard::tests::pos as at;
 use crate::testing;
 
+mod ends;
 mod world;
 
 type Numbers = Arc<Vec<Position>>;
@@ -25,6 +26,9 @@ struct Reader {
     messages: Vec<Position>,
     gaps: Vec<Gap>,
     wrong: Option<String>,
+    /// True if it stays subscribed to a topic that has ended.
+    stays: bool,
+    ends: Vec<EndReason>,
 }
 
 impl Reader {
@@ -68,6 +72,11 @@ impl Sink<Numbers> for Reader {
         self.room -= 1;
         true
     }
+
+    fn end(&mut self, reason: EndReason) -> bool {
+        self.ends.push(reason);
+        !self.stays
+    }
 }
 
 fn numbers(positions: &[Position]) -> Option<(Span, Numbers)> {
@@ -78,6 +87,7 @@ fn numbers(positions: &[Position]) -> Option<(Span, Numbers)> {
             after: first.before(),
             first,
             count,
+            ends: None,
         },
         Arc::new(positions.to_vec()),
     ))

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::*;
 use crate::code::Code;
-use crate::message::Message;
+use crate::end::EndReason;
+use crate::message::{Action, Content, Message};
 use crate::testing::message;
 
 const NODE: NodeId = NodeId(1);
@@ -236,4 +237,27 @@ fn a_failed_page_causes_a_pause_and_a_late_one_is_ignored() {
         read(&mut followed, 0, refusal()),
         [Effect::Pause, Effect::Attach]
     );
+}
+
+#[test]
+fn an_end_comes_from_the_last_message_or_from_the_leader() {
+    let stopped = Some(EndReason::Stopped);
+    let mut followed = live(0);
+    let mut last = run(1, 2);
+    Arc::make_mut(&mut last.messages[1]).content = Content::empty(Action::End(EndReason::Stopped));
+    receive(&mut followed, last);
+    assert_eq!(followed.end(), TopicEnd::at(at(2), stopped));
+    assert_eq!(followed.resume_from(at(1)).unwrap().end, stopped);
+
+    // The second leader has a copy in which the topic is open.
+    for (attachment, end) in [(2, stopped), (3, None)] {
+        followed.restart(&mut Vec::new());
+        assert!(followed.attach(attachment));
+        let attached = Attached {
+            end,
+            ..attached_at(2)
+        };
+        followed.attached(&attachment, attached, &Whole, NOW, &mut Vec::new());
+        assert_eq!(followed.resume_from(at(2)).unwrap().end, end);
+    }
 }
