@@ -103,10 +103,9 @@ impl<K: Hash + Eq + Clone> Holds<K> {
     /// Records that a draft was refused.
     pub fn note(&mut self, key: &K, turn: Turn, refusal: &Refusal) {
         // A new token may allow it, and may arrive before the drafts behind it are checked.
-        let needs_token = matches!(
-            refusal.code,
-            Code::TokenExpired | Code::Unauthenticated | Code::Forbidden
-        );
+        // A member that is forbidden, such as another user's name, says nothing about those drafts.
+        let needs_token = matches!(refusal.code, Code::TokenExpired | Code::Unauthenticated)
+            || (refusal.code == Code::Forbidden && refusal.field.is_none());
         if !(refusal.is_retryable() || needs_token) || !turn.expects_response {
             return;
         }

@@ -1,5 +1,7 @@
 //! Authorization: what a caller may do. It is checked on every subscribe, resume, poll and publish.
 
+mod options;
+
 use std::fmt;
 use std::sync::Arc;
 

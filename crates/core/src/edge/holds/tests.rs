@@ -123,3 +123,12 @@ fn a_draft_behind_one_that_a_quota_has_refused_names_the_same_limit_and_tenant()
     holds.note(&"news", first(1), &limited);
     assert_eq!(holds.admit(&"news", next(2)), Err(limited));
 }
+
+#[test]
+fn a_forbidden_topic_blocks_later_drafts_and_a_forbidden_name_does_not() {
+    let mut holds = Holds::new(10);
+    holds.note(&"board", next(1), &refusal(Code::Forbidden).field("set"));
+    assert_eq!(holds.admit(&"board", next(2)), Ok(()));
+    holds.note(&"board", next(2), &refusal(Code::Forbidden));
+    assert!(holds.admit(&"board", next(3)).is_err());
+}
