@@ -16,6 +16,7 @@ use fanfare_types::presence::{Join, MemberList, MemberQuery};
 use fanfare_types::receipt::{Receipt, Refusal};
 use fanfare_types::rule::Class;
 use fanfare_types::seek::{Before, StartAt};
+use fanfare_types::state::{State, StateRequest};
 use tokio::sync::mpsc;
 
 pub use crate::admin::cluster::*;
@@ -47,6 +48,9 @@ pub trait Publisher: Send + Sync + 'static {
         caller: Caller,
         drafts: mpsc::Receiver<StreamDraft>,
     ) -> Reply<StreamReplies>;
+
+    /// Returns the cluster's feature level to a caller that may publish.
+    fn feature_level(&self, caller: Caller) -> Reply<u32>;
 }
 
 /// The maximum number of unanswered drafts on a publish stream. At the limit, reading pauses.
@@ -172,12 +176,18 @@ pub struct Disconnect {
     /// The cursor after the last item sent, in text form.
     pub cursor: Option<String>,
     pub detail: String,
+    /// Set if the session ends because its last topic has. The client then gets only the status
+    /// `topic_ended`, which follows [`Event::Ended`].
+    pub end: Option<EndReason>,
 }
 
 /// `fanfare.v1.History`.
 pub trait History: Send + Sync + 'static {
     /// Returns a page of a topic's retained history.
     fn page(&self, caller: Caller, request: HistoryRequest) -> Reply<HistoryPage>;
+
+    /// Returns the values of a durable topic (S1).
+    fn state(&self, caller: Caller, request: StateRequest) -> Reply<State>;
 }
 
 /// A request for a page.

@@ -41,6 +41,9 @@ pub trait TopicAdmin: Send + Sync + 'static {
         announce: bool,
     ) -> Reply<u64>;
 
+    /// Trims a durable topic up to and including a position.
+    fn trim(&self, caller: Caller, topic: TopicName, through: Position) -> Reply<()>;
+
     /// Changes a topic's own rules. With `whole`, replaces all of them, and otherwise only those
     /// that are set in `rules`.
     fn set_rules(

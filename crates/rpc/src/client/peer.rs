@@ -18,6 +18,7 @@ use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::RuleImpact;
+use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc;
@@ -171,6 +172,11 @@ impl Peer for Remote {
     fn page(&self, request: PageRequest) -> Read<Page> {
         let send = async |to: Self, call| to.bulk().page(call).await;
         self.read("page", pb::PageRequest::from(request), send)
+    }
+
+    fn state(&self, shard: ShardId, request: StateRequest) -> Read<State> {
+        let send = async |to: Self, call| to.bulk().state(call).await;
+        self.read("state", pb::StateRequest::from((shard, request)), send)
     }
 
     fn follow(&self, updates: mpsc::Receiver<FollowUpdate>) -> mpsc::Receiver<Followed> {

@@ -18,6 +18,7 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copies, Copy};
 use fanfare_core::shard::RuleImpact;
+use fanfare_core::state::{State, StateRequest};
 use fanfare_core::testing::{self, draft, publish_request};
 use fanfare_core::view::{Command, NodeState, Outcome, View};
 use fanfare_host::Connector;
@@ -63,6 +64,15 @@ fn receipt(draft: &Draft, offset: u64) -> Receipt {
 
 fn message(offset: u64) -> Arc<Message> {
     testing::message(Position::new(7, offset), [b'x'; 100])
+}
+
+/// Returns a state that exceeds the 4 MiB which gRPC accepts by default.
+fn large_state() -> State {
+    let value = |offset| testing::message(Position::new(7, offset), vec![b'x'; 1 << 20]);
+    State {
+        resumed: resumed(5),
+        values: (1..=4).map(value).collect(),
+    }
 }
 
 fn resumed(head: u64) -> Resumed {
@@ -151,6 +161,10 @@ impl Peer for Script {
         let messages = (request.after.offset.0 + 1..=5).map(message).collect();
         let page = testing::page(messages, Position::new(7, 5));
         std::future::ready(Ok(page)).boxed()
+    }
+
+    fn state(&self, _shard: ShardId, _request: StateRequest) -> Read<State> {
+        std::future::ready(Ok(large_state())).boxed()
     }
 
     fn follow(&self, mut updates: mpsc::Receiver<FollowUpdate>) -> mpsc::Receiver<Followed> {

@@ -20,7 +20,6 @@ use crate::public::{Disconnect, Event, Items, Start, SubscribeRequest, Subscribe
 use crate::received::GrpcDisconnect;
 
 wire! {
-    Disconnect = pb::Disconnect { code, advice, retry_after_ms, cursor, detail }
     GrpcDisconnect = pb::Disconnect { code, advice, retry_after_ms, cursor, detail }
 }
 
@@ -271,6 +270,26 @@ impl From<Event> for EncodedResponse {
             Event::Disconnect(end) => pb::subscribe_response::Event::Disconnect(end.into()),
         };
         Self::Plain(pb::SubscribeResponse { event: Some(event) })
+    }
+}
+
+impl From<Disconnect> for pb::Disconnect {
+    fn from(disconnect: Disconnect) -> Self {
+        let Disconnect {
+            code,
+            advice,
+            retry_after_ms,
+            cursor,
+            detail,
+            end: _,
+        } = disconnect;
+        Self {
+            code: code.as_str().to_owned(),
+            advice: advice.as_str().to_owned(),
+            retry_after_ms,
+            cursor: cursor.unwrap_or_default(),
+            detail,
+        }
     }
 }
 

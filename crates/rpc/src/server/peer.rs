@@ -292,4 +292,10 @@ impl Bulk for PeerService {
         let request = PageRequest::try_from(call)?;
         Ok(Response::new(self.peer.page(request).await.into()))
     }
+
+    async fn state(&self, call: Request<pb::StateRequest>) -> Rpc<pb::StateAnswer> {
+        let (_, call) = self.verify_call(call)?;
+        let (shard, request) = call.try_into()?;
+        Ok(Response::new(self.peer.state(shard, request).await.into()))
+    }
 }

@@ -49,6 +49,15 @@ impl Service for PublisherService {
         Ok(Response::new(pb::PublishResponse { receipt }))
     }
 
+    async fn feature_level(
+        &self,
+        request: Request<pb::FeatureLevelRequest>,
+    ) -> Rpc<pb::FeatureLevelResponse> {
+        let ask = |caller, pb::FeatureLevelRequest {}| self.service.feature_level(caller);
+        let level = self.calls.decode_and_handle(request, Ok, ask).await?;
+        Ok(Response::new(pb::FeatureLevelResponse { level }))
+    }
+
     type PublishStreamStream = BoxStream<'static, Result<pb::PublishStreamResponse, Status>>;
 
     async fn publish_stream(

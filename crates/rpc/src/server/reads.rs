@@ -1,9 +1,10 @@
 //! The `fanfare.v1.History` and `fanfare.v1.Presence` services.
 
 use fanfare_core::presence::MemberQuery;
+use fanfare_core::state::StateRequest;
 use tonic::Request;
 
-use crate::convert::history::page_to_pb;
+use crate::convert::history::{page_to_pb, state_to_pb};
 use crate::convert::presence::list_to_pb;
 use crate::pb::v1 as pb;
 use crate::public::{History, HistoryRequest, Presence};
@@ -19,6 +20,15 @@ impl pb::history_server::History for Handler<dyn History> {
             Ok(page_to_pb(&topic, &page))
         };
         self.calls.respond(request, TryFrom::try_from, page).await
+    }
+
+    async fn state(&self, request: Request<pb::StateRequest>) -> Rpc<pb::StateResponse> {
+        let read = |caller, request: StateRequest| async move {
+            let topic = request.topic.clone();
+            let state = self.service.state(caller, request).await?;
+            Ok(state_to_pb(&topic, &state))
+        };
+        self.calls.respond(request, TryFrom::try_from, read).await
     }
 }
 

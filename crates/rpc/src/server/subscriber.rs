@@ -56,6 +56,9 @@ fn session(
                         return Some((Err(status(&refusal, &id)), State::Over));
                     };
                     let next = match &event {
+                        Event::Disconnect(last) if last.end.is_some() => {
+                            return Some((Err(end_status(last, &id)), State::Over));
+                        }
                         Event::Disconnect(end) => State::Ended(Box::new(end_status(end, &id))),
                         Event::Subscribed(_)
                         | Event::Items(_)
@@ -74,16 +77,18 @@ fn session(
     .boxed()
 }
 
-fn end_status(end: &Disconnect, id: &str) -> Status {
+fn end_status(disconnect: &Disconnect, id: &str) -> Status {
     let Disconnect {
         code,
         advice: _,
         retry_after_ms,
         cursor: _,
         detail,
-    } = end;
+        end,
+    } = disconnect;
     let refusal = Refusal {
         retry_after_ms: *retry_after_ms,
+        end: *end,
         ..Refusal::new(*code, detail.clone())
     };
     status(&refusal, id)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::code::{Advice, Code, Outcome};
-use fanfare_core::gap::{Answer, Gap, Page, TrimmedBy};
+use fanfare_core::gap::{Answer, Gap, TrimmedBy};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::link::Run;
 use fanfare_core::message::{Draft, Message};
@@ -36,10 +36,10 @@ use crate::items::{encode_gap, encode_run};
 use crate::pb::v1 as pb;
 use crate::public::Reply;
 use crate::public::{
-    Caller, Changed, ClusterAdmin, ClusterChange, ClusterStatus, Disconnect, Event, History,
-    HistoryPage, HistoryRequest, Items, ListTopics, MAX_STREAM_DRAFTS, Metadata, Publisher, Repair,
-    RepairRequest, Sample, ShardStatus, StreamDraft, StreamReplies, StreamReply, SubscribeRequest,
-    Subscribed, Subscriber, TopicAdmin, TopicDump, Upgraded,
+    Caller, Changed, ClusterAdmin, ClusterChange, ClusterStatus, Disconnect, Event, Items,
+    ListTopics, MAX_STREAM_DRAFTS, Metadata, Publisher, Repair, RepairRequest, Sample, ShardStatus,
+    StreamDraft, StreamReplies, StreamReply, SubscribeRequest, Subscribed, Subscriber, TopicAdmin,
+    TopicDump, Upgraded,
 };
 use crate::testing::{Served, machine, serve, view};
 use crate::topics::{Preview, TopicInfo, TopicRow};
@@ -97,6 +97,10 @@ impl Publisher for Arc<Script> {
         self.callers.lock().push(caller);
         self.withins.lock().push(within);
         std::future::ready(place(&draft)).boxed()
+    }
+
+    fn feature_level(&self, _caller: Caller) -> Reply<u32> {
+        std::future::ready(Ok(11)).boxed()
     }
 
     fn publish_stream(
@@ -172,6 +176,9 @@ impl Subscriber for Arc<Script> {
     fn subscribe(&self, caller: Caller, request: SubscribeRequest) -> Reply<mpsc::Receiver<Event>> {
         self.callers.lock().push(caller);
         let news = topic("news");
+        if request.topics[0].topic == topic("run") {
+            return std::future::ready(Ok(subscribe::ended_session())).boxed();
+        }
         if request.topics[0].topic != news {
             let refusal = Refusal::new(Code::Forbidden, "no grant for it").topic(topic("vault"));
             return std::future::ready(Err(refusal)).boxed();
@@ -209,6 +216,7 @@ impl Subscriber for Arc<Script> {
                 retry_after_ms: Some(400),
                 cursor: Some("C12".to_owned()),
                 detail: "the node is leaving".to_owned(),
+                end: None,
             }),
         ];
         let (tx, rx) = mpsc::channel(events.len());
@@ -222,23 +230,6 @@ impl Subscriber for Arc<Script> {
 impl crate::public::Presence for Arc<Script> {
     fn list(&self, _caller: Caller, _query: MemberQuery) -> Reply<MemberList> {
         Box::pin(async { Ok(MemberList::default()) })
-    }
-}
-
-impl History for Arc<Script> {
-    fn page(&self, _caller: Caller, request: HistoryRequest) -> Reply<HistoryPage> {
-        assert_eq!(request.limit, 100);
-        let page = Page {
-            gap: Some(gap()),
-            start: Position::new(7, 10),
-            ..testing::page(vec![message(10)], Position::new(7, 12))
-        };
-        let page = HistoryPage {
-            page,
-            next: Position::new(7, 10),
-            more: true,
-        };
-        std::future::ready(Ok(page)).boxed()
     }
 }
 
@@ -292,6 +283,11 @@ impl TopicAdmin for Arc<Script> {
         _announce: bool,
     ) -> Reply<u64> {
         std::future::ready(Ok(positions.len() as u64)).boxed()
+    }
+
+    fn trim(&self, _caller: Caller, _topic: TopicName, through: Position) -> Reply<()> {
+        assert_eq!(through, Position::new(7, 9));
+        std::future::ready(Ok(())).boxed()
     }
 
     fn set_rules(

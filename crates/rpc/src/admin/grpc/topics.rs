@@ -164,6 +164,17 @@ impl Service for Handler<dyn TopicAdmin> {
         Ok(Response::new(pb::DeleteMessageResponse { deleted }))
     }
 
+    async fn trim(&self, request: Request<pb::TrimRequest>) -> Rpc<pb::TrimResponse> {
+        let read = |raw: pb::TrimRequest| {
+            let name = topic(&raw.topic, "topic")?;
+            Ok((name, Position::from(required(raw.through, "through")?)))
+        };
+        let trim = |caller, (name, through)| self.service.trim(caller, name, through);
+        let calls = self.calls.without_admin();
+        calls.decode_and_handle(request, read, trim).await?;
+        Ok(Response::new(pb::TrimResponse {}))
+    }
+
     async fn put_rule(&self, request: Request<pb::PutRuleRequest>) -> Rpc<pb::PutRuleResponse> {
         let request = request.map(|raw| Some(PatternChange::Put(raw)));
         self.change_pattern(request).await
@@ -339,6 +350,13 @@ impl PublicClient {
         });
         let response = self.response(self.topics().delete_message(call)).await?;
         Ok(response.deleted)
+    }
+
+    /// Trims a durable topic up to and including a position.
+    pub async fn trim(&self, topic: &TopicName, through: Position) -> Result<(), CallError> {
+        let (topic, through) = (topic.as_str().to_owned(), Some(through.into()));
+        let call = self.admin_request(pb::TrimRequest { topic, through });
+        self.response(self.topics().trim(call)).await.map(drop)
     }
 
     /// Changes a topic's own rules. With `whole`, replaces all of them, and otherwise only those

@@ -105,6 +105,8 @@ async fn reads_return_one_result_per_request() {
         peer.page(page).await.unwrap().messages,
         [message(4), message(5)]
     );
+    let state = StateRequest::new("news".parse().unwrap());
+    assert_eq!(peer.state(ShardId(0), state).await, Ok(large_state()));
     assert_eq!(peer.leader(ShardId(3)).await.leader, Some(NodeId(3)));
     let get = TopicCommand::Get {
         name: "news".parse().unwrap(),

@@ -180,3 +180,19 @@ async fn the_client_requests_a_repair_and_decodes_its_findings() {
     assert_eq!(response.findings.copies[0].1.last.unwrap().index, 80);
     assert!(response.done);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_trim_needs_its_position() {
+    let public = public().await;
+    let result = public
+        .client()
+        .trim(&topic("news"), Position::new(7, 9))
+        .await;
+    assert!(result.is_ok(), "{result:?}");
+    let mut topics = pb::topic_admin_client::TopicAdminClient::new(public.channel.clone());
+    let request = pb::TrimRequest {
+        topic: "news".to_owned(),
+        through: None,
+    };
+    assert_eq!(bad_field(topics.trim(request)).await, "through");
+}

@@ -1,11 +1,65 @@
 //! Tests for the `Subscriber` and `History` services.
 
+use fanfare_core::end::EndReason;
+use fanfare_core::gap::Page;
+use fanfare_core::state::{State, StateRequest};
 use pb::history_client::HistoryClient;
 use pb::start::At::{After, Last, Latest};
 use pb::subscribe_response::Event;
 use pb::subscriber_client::SubscriberClient;
 
 use super::*;
+use crate::public::{History, HistoryPage, HistoryRequest};
+
+impl History for Arc<Script> {
+    fn page(&self, _caller: Caller, request: HistoryRequest) -> Reply<HistoryPage> {
+        assert_eq!(request.limit, 100);
+        let page = Page {
+            gap: Some(gap()),
+            start: Position::new(7, 10),
+            ..testing::page(vec![message(10)], Position::new(7, 12))
+        };
+        let page = HistoryPage {
+            page,
+            next: Position::new(7, 10),
+            more: true,
+        };
+        std::future::ready(Ok(page)).boxed()
+    }
+
+    fn state(&self, _caller: Caller, request: StateRequest) -> Reply<State> {
+        assert_eq!(request.prefix, "m");
+        let state = State {
+            resumed: testing::resumed(Answer::Latest, Position::new(7, 12)),
+            values: vec![message(11), message(10)],
+        };
+        std::future::ready(Ok(state)).boxed()
+    }
+}
+
+/// Returns the last events of a session whose only topic has ended.
+pub(super) fn ended_session() -> mpsc::Receiver<crate::public::Event> {
+    use crate::public::Event;
+    let why = Refusal::topic_ended(EndReason::Stopped);
+    let ended = Event::Ended {
+        topic: topic("run"),
+        end: EndReason::Stopped,
+        cursor: "C12".to_owned(),
+    };
+    let disconnect = Event::Disconnect(Disconnect {
+        code: why.code,
+        advice: Advice::GiveUp,
+        retry_after_ms: None,
+        cursor: Some("C12".to_owned()),
+        detail: why.detail,
+        end: why.end,
+    });
+    let (tx, rx) = mpsc::channel(2);
+    for event in [ended, disconnect] {
+        tx.try_send(event).unwrap();
+    }
+    rx
+}
 
 fn start(name: &str) -> pb::Start {
     pb::Start {
@@ -186,4 +240,35 @@ async fn a_page_has_its_gap_first_and_a_cursor_to_continue_from() {
     ] {
         assert_eq!(bad_field(client.page(bad)).await, field);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_the_last_topic_is_followed_directly_by_the_status() {
+    let public = public().await;
+    let mut events = subscribe(&public, of(vec![start("run")])).await.unwrap();
+    let Some(Event::Ended(ended)) = events.message().await.unwrap().unwrap().event else {
+        panic!("the end is not reported");
+    };
+    assert_eq!(ended.end(), pb::EndReason::Stopped);
+    let status = events.message().await.unwrap_err();
+    assert_eq!(status.code(), tonic::Code::FailedPrecondition);
+    assert_eq!(refusal_in(&status).end, Some(EndReason::Stopped));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_state_keeps_its_order_and_has_the_cursor_of_its_head() {
+    let public = public().await;
+    let mut client = HistoryClient::new(public.channel.clone());
+    let mut request = pb::StateRequest {
+        topic: "news".to_owned(),
+        prefix: "m".to_owned(),
+        ..Default::default()
+    };
+    let state = ok(client.state(request.clone())).await;
+    let positions = Vec::from_iter(state.values.iter().map(|value| value.position));
+    assert_eq!((positions, state.head), (vec![at(11), at(10)], at(12)));
+    let cursor: fanfare_core::cursor::Cursor = state.cursor.parse().unwrap();
+    assert_eq!(cursor.get(&topic("news")), Some(Position::new(7, 12)));
+    request.name = "m1".to_owned();
+    assert_eq!(bad_field(client.state(request)).await, "prefix");
 }
