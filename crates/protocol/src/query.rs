@@ -93,6 +93,8 @@ pub struct ReadQuery {
     pub topics: Vec<TopicName>,
     pub patterns: Vec<TopicPattern>,
     pub cursor: Option<Cursor>,
+    /// True if `Last-Event-ID`, or its parameter for polyfills, has a position for every topic.
+    pub is_reconnect: bool,
     /// The start of topics that are not in the cursor: one for all of them, one for each, or none
     /// for the default.
     pub from: Vec<StartAt>,
@@ -187,8 +189,9 @@ impl ReadQuery {
         Ok(read)
     }
 
-    /// Updates the cursor with the positions in `newer`, and keeps those of other topics.
+    /// Updates the cursor with the positions in the last event's id, and keeps those of other topics.
     pub fn merge_cursor(&mut self, newer: &Cursor) {
+        self.is_reconnect |= self.topics.iter().all(|topic| newer.get(topic).is_some());
         self.cursor.get_or_insert_default().merge(newer);
     }
 
@@ -228,6 +231,7 @@ impl ReadQuery {
             topics,
             patterns: Vec::new(),
             cursor,
+            is_reconnect: false,
             from,
             min_position,
             format,

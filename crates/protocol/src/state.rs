@@ -1,13 +1,15 @@
-//! The JSON body of a response to `GET /v1/state`.
+//! The response to `GET /v1/state`: its body as JSON or HTML, and the poll that continues from it.
 
 use fanfare_types::name::TopicName;
 use fanfare_types::position::Position;
 use fanfare_types::state::State;
 
+use crate::html;
 use crate::json::server_frame::read_items;
 use crate::json::{
-    Malformed, Members, Received, put_list, put_message, put_string, put_string_field,
+    Malformed, Members, Received, put_list, put_message, put_plain, put_string, put_string_field,
 };
+use crate::query::put_encoded;
 
 /// Appends the body of the response. `cursor` is that of the topic at the state's head.
 pub fn put_body(out: &mut Vec<u8>, topic: &TopicName, state: &State, cursor: &str) {
@@ -19,6 +21,24 @@ pub fn put_body(out: &mut Vec<u8>, topic: &TopicName, state: &State, cursor: &st
         put_message(out, topic, message, None);
     });
     out.push(b'}');
+}
+
+/// Appends the values as HTML.
+pub fn put_html(out: &mut Vec<u8>, topic: &TopicName, state: &State) {
+    for message in &state.values {
+        html::put_message(out, topic, message, state.resumed.policy.html);
+    }
+}
+
+/// Returns the URL of the poll for the messages after `cursor`, below the path prefix `base`.
+pub fn next_url(base: &str, topic: &TopicName, cursor: &str) -> String {
+    let mut out = Vec::new();
+    put_plain(&mut out, format_args!("{base}/v1/poll?topic="));
+    put_encoded(&mut out, topic.as_str());
+    put_plain(&mut out, "&cursor=");
+    put_encoded(&mut out, cursor);
+    // Everything in it is ASCII.
+    String::from_utf8(out).unwrap_or_default()
 }
 
 /// The body of the response, as a client received it.

@@ -336,3 +336,48 @@ proptest! {
         let _outcome = PublishQuery::read(&query);
     }
 }
+
+#[test]
+fn only_a_last_event_id_with_every_topic_marks_a_reconnect() {
+    let is_reconnect = |query: String| read(Sse, &query).unwrap().is_reconnect;
+    assert!(is_reconnect(format!("topic=news&lastEventId={C42}")));
+    assert!(!is_reconnect(format!("topic=news&cursor={C42}")));
+    assert!(!is_reconnect(format!(
+        "topic=news&topic=a&lastEventId={C42}"
+    )));
+}
+
+#[test]
+fn a_request_for_a_state_is_read_from_its_own_url() {
+    let query = "topic=a&prefix=%24x.&min_position=7-3";
+    let request = StateQuery::read(query, None).unwrap().request;
+    assert_eq!(request.prefix, "$x.");
+    let url = String::from_utf8(StateQuery::url(&request)).unwrap();
+    let again = StateQuery::read(url.strip_prefix("/v1/state?").unwrap(), None);
+    assert_eq!(again.unwrap().request, request);
+    for (query, field) in [
+        ("name=n", "topic"),
+        ("topic=a&name=n&prefix=", "prefix"),
+        ("topic=a&name=n&name=m", "name"),
+        ("topic=a&name=n..m", "name"),
+        ("topic=a&wait=5", "wait"),
+    ] {
+        let why = StateQuery::read(query, None).unwrap_err();
+        assert_eq!(blame(&why), (Code::InvalidArgument, Some(field)));
+    }
+}
+
+#[test]
+fn a_trim_excludes_the_parameters_of_a_deletion() {
+    let trim = TrimQuery {
+        topic: topic("a"),
+        through: Position::new(7, 0),
+    };
+    assert_eq!(trim.url(), b"/v1/messages?topic=a&through=7-0");
+    let read = DeleteQuery::read("topic=a&through=7-0");
+    assert_eq!(read, Ok(DeleteQuery::Trim(trim)));
+    for more in ["position=7-1", "announce=false"] {
+        let why = DeleteQuery::read(&format!("topic=a&through=7-1&{more}")).unwrap_err();
+        assert_eq!(blame(&why), (Code::InvalidArgument, Some("through")));
+    }
+}

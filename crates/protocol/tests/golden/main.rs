@@ -3,6 +3,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod actions;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 

@@ -287,3 +287,29 @@ fn a_delivered_message_is_a_valid_draft() {
         assert_eq!(refusal.field.as_deref(), Some(field));
     }
 }
+
+#[test]
+fn a_line_keeps_its_options_and_needs_no_data_with_end_or_unset() {
+    let json = r#"{"topic":"a","data":"x","set":"n","expect_value":"7-0","author":"anna"}"#;
+    let draft = line(json).unwrap();
+    let again = line(&round_trip(&draft)).unwrap();
+    assert_eq!(again.options(), draft.options());
+    assert_eq!(draft.options().expect_value, Some(Position::NONE));
+    assert_eq!(draft.options().author.as_deref(), Some("anna"));
+    for json in [
+        r#"{"topic":"a","end":"done"}"#,
+        r#"{"topic":"a","unset":"n"}"#,
+    ] {
+        assert_eq!(stored(&line(json).unwrap()), (ContentType::TEXT, &b""[..]));
+    }
+    for (members, field) in [
+        (r#""set":"n""#, "data"),
+        (r#""end":"done","set":"n""#, "set"),
+        (r#""set":"n","unset":"n""#, "unset"),
+        (r#""end":"done","expect_value":"7-1""#, "expect_value"),
+        (r#""end":"done","author":"$sys""#, "author"),
+    ] {
+        let why = line(&format!(r#"{{"topic":"a",{members}}}"#)).unwrap_err();
+        assert_eq!(blame(&why), (Code::InvalidArgument, Some(field)));
+    }
+}
