@@ -3,6 +3,7 @@
 //! Requests that succeed only because of `insecure_open` are counted and logged here.
 
 pub(crate) mod client;
+mod drafts;
 mod external;
 pub mod token;
 pub(crate) mod withdrawals;
@@ -13,7 +14,6 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::credential::KeyDigest;
 use fanfare_core::grant::{Act, Grants, Rights};
-use fanfare_core::level::AUTHORS;
 use fanfare_core::millis;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
@@ -305,14 +305,6 @@ impl Access {
             }
             _ => Ok(()),
         }
-    }
-
-    /// Returns the author to record in a message: the token's subject, once every node of the
-    /// cluster can read that field.
-    pub(crate) fn author(&self, rights: &Rights) -> Option<Arc<str>> {
-        let subject = rights.subject.as_ref();
-        let subject = subject.filter(|_| self.author && rights.key.is_none())?;
-        (self.view.borrow().level >= AUTHORS).then(|| Arc::clone(subject))
     }
 
     /// Checks that a principal may perform `act` on a topic now.

@@ -1,25 +1,27 @@
-//! Deletes topics and messages on the leader of their shard, and writes the audit log. The caller
-//! has checked the operator's permission.
+//! Deletes and trims topics and messages on the leader of their shard, and writes the audit log.
+//! The caller has checked the operator's permission.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fanfare_core::code::Code;
+use fanfare_core::id::ShardId;
 use fanfare_core::level::{ON_DISK, OUTBOUND, TRIMS_ON_REQUEST};
 use fanfare_core::link::{ReadError, Redirect};
 use fanfare_core::name::TopicName;
-use fanfare_core::position::Epoch;
+use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_host::within;
-use fanfare_rpc::peer::Peer;
+use fanfare_rpc::peer::{Peer, Read};
 use fanfare_rpc::topics::{Deletion, TopicCommand};
 use futures_util::FutureExt as _;
 
 use crate::audit::Operator;
 use crate::directory::no_shards;
 use crate::leader_call::{at_leader, no_leader, outcome_unknown};
+use crate::level::{require_level, require_level_for};
 use crate::state::EdgeState;
 
 /// How long the deletion of a topic waits to learn its size for the audit log.
@@ -143,6 +145,33 @@ pub(crate) async fn clear_topic(
     entry.result.clone()
 }
 
+/// Trims a durable topic up to and including a position.
+pub(crate) async fn trim(
+    state: &EdgeState,
+    operator: &Operator,
+    topic: TopicName,
+    through: Position,
+) -> Result<(), Refusal> {
+    if topic.is_system() && !topic.is_events() {
+        let why = "topics that begin with `$` are reserved for the system";
+        return Err(Refusal::new(Code::InvalidTopic, why).field("topic"));
+    }
+    if through.epoch == Epoch(0) {
+        return Err(Refusal::new(Code::InvalidArgument, "epochs begin at 1").field("through"));
+    }
+    let shard = state.directory.shard_of(&topic).ok_or_else(no_shards)?;
+    require_level_for(&state.deps.view.borrow(), TRIMS_ON_REQUEST, "through")?;
+    let touched = format!("messages up to {through}");
+    let mut entry = AuditEntry::new(operator, "topic trimmed", &topic, touched);
+    let command = TopicCommand::Trim {
+        name: topic.clone(),
+        through,
+    };
+    let ask = |peer: Arc<dyn Peer>| peer.topics(shard, command.clone());
+    entry.result = until_known(state, shard, &topic, ask).await.map(drop);
+    entry.result.clone()
+}
+
 /// Deletes messages, and returns how many were newly deleted.
 pub(crate) async fn delete_messages(
     state: &EdgeState,
@@ -151,44 +180,40 @@ pub(crate) async fn delete_messages(
 ) -> Result<u64, Refusal> {
     let topic = &deletion.topic;
     let shard = state.directory.shard_of(topic).ok_or_else(no_shards)?;
-    check_level(state)?;
+    let what = "messages can only be deleted";
+    require_level(&state.deps.view.borrow(), ON_DISK, what)?;
     let mut entry = AuditEntry::new(operator, "messages deleted", topic, describe(&deletion));
+    let delete = |peer: Arc<dyn Peer>| peer.delete_messages(shard, deletion.clone());
+    let deleted = until_known(state, shard, topic, delete).await;
+    entry.result = deleted.clone().map(drop);
+    deleted
+}
+
+/// Sends a change that has no further effect if it is repeated. While its outcome is unknown, the
+/// next leader is asked again.
+async fn until_known<T: Send + 'static>(
+    state: &EdgeState,
+    shard: ShardId,
+    topic: &TopicName,
+    ask: impl Fn(Arc<dyn Peer>) -> Read<T>,
+) -> Result<T, Refusal> {
     let is_unknown = &AtomicBool::new(false);
-    // Deleting and announcing a message twice has no further effect, so the next leader is asked
-    // again if the outcome is unknown.
-    let retry_unknown = move |result: Result<u64, ReadError>| match result {
+    let retry_unknown = move |result: Result<T, ReadError>| match result {
         Err(ReadError::Refused(why)) if why.code == Code::OutcomeUnknown => {
             is_unknown.store(true, Ordering::Relaxed);
             Err(ReadError::Reroute(Redirect::default()))
         }
         result => result,
     };
-    let delete = |peer: Arc<dyn Peer>| {
-        let response = peer.delete_messages(shard, deletion.clone());
-        response.map(retry_unknown).boxed()
-    };
-    let deleted = at_leader(state, shard, delete, outcome_unknown).await;
-    let deleted = deleted.map_err(|why| {
+    let ask = |peer: Arc<dyn Peer>| ask(peer).map(retry_unknown).boxed();
+    let result = at_leader(state, shard, ask, outcome_unknown).await;
+    result.map_err(|why| {
         // An outage that ends the retries says nothing about the earlier attempt.
         match is_unknown.load(Ordering::Relaxed) && why.is_retryable() {
             true => outcome_unknown().topic(topic.clone()),
             false => why.topic(topic.clone()),
         }
-    });
-    entry.result = deleted.clone().map(drop);
-    deleted
-}
-
-fn check_level(state: &EdgeState) -> Result<(), Refusal> {
-    let level = state.deps.view.borrow().level;
-    if level >= ON_DISK {
-        return Ok(());
-    }
-    let why = format!(
-        "messages can only be deleted from feature level {ON_DISK} on, and the cluster is at \
-         {level}: `fanfare cluster upgrade` raises it once every node runs the new version"
-    );
-    Err(Refusal::new(Code::InvalidArgument, why))
+    })
 }
 
 /// Describes the messages for the audit log.

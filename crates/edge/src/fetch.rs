@@ -5,6 +5,7 @@
 
 mod backward;
 mod snapshot;
+mod values;
 pub(crate) mod waits;
 mod wire;
 
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
+use fanfare_core::end::EndReason;
 use fanfare_core::gap::{Answer, GapReason, Item, Resumed, Since};
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::millis;
@@ -29,6 +31,7 @@ use tokio::sync::Notify;
 use crate::auth::Principal;
 use crate::pattern::{AttachedPattern, PatternStart};
 use crate::presence::Memberships;
+pub use crate::relay::FetchedState;
 use crate::relay::reading::READY_TIMEOUT;
 use crate::session::attach::{
     AttachRequest, Attached, TopicStart, attach_all, in_batches, resume_from,
@@ -41,6 +44,7 @@ use crate::trace::Tracer;
 pub(crate) use backward::fetch_backward;
 pub use backward::{BackwardRequest, BackwardResult};
 pub use snapshot::PollSnapshot;
+pub(crate) use values::fetch_state;
 use waits::{Role, Wait};
 use wire::PollWire;
 
@@ -112,6 +116,8 @@ pub struct FetchResult {
 pub struct FetchedTopic {
     pub topic: TopicName,
     pub resumed: Resumed,
+    /// Set if the topic has ended, and the page's cursor is at its last position (E1).
+    pub end: Option<EndReason>,
 }
 
 /// Everything that a fetch reads from.
@@ -360,7 +366,11 @@ async fn gather(
         delivery
             .clone()
             .begin(None, &topic, source, &resumed, false);
-        topics.push(FetchedTopic { topic, resumed });
+        topics.push(FetchedTopic {
+            topic,
+            resumed,
+            end: None,
+        });
     }
     let mut patterns = Vec::new();
     for attached in sources.patterns {
@@ -410,11 +420,13 @@ async fn gather(
         at_head,
     } = delivery.take_all(|wire| (wire.take(), wire.take_pattern_gaps()));
     for topic in &mut topics {
-        let at = positions.iter().find(|(name, _)| *name == topic.topic);
-        let at = at.map_or(topic.resumed.head, |(_, at)| *at);
+        let Some(progress) = positions.iter().find(|one| one.topic == topic.topic) else {
+            continue;
+        };
+        topic.end = progress.end;
         // For `latest`, the head must remain the position after which the items begin.
         if topic.resumed.answer != Answer::Latest {
-            topic.resumed.head = topic.resumed.head.max(at);
+            topic.resumed.head = topic.resumed.head.max(progress.at);
         }
     }
     let is_empty = items.is_empty() && pattern_gaps.is_empty();

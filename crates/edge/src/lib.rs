@@ -13,6 +13,7 @@ pub mod directory;
 mod erasure;
 pub mod fetch;
 mod leader_call;
+mod level;
 pub mod limits;
 mod metrics;
 mod outbound;
@@ -56,6 +57,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::presence::{MemberList, MemberQuery, members_of};
 use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_core::state::StateRequest;
 use fanfare_rpc::public::TopicAdmin;
 use fanfare_rpc::topics::Deletion;
 use tokio::sync::watch;
@@ -63,7 +65,9 @@ use tokio::sync::watch;
 use auth::{Access, Client, Principal};
 use config::{EdgeConfig, EdgeDeps};
 use directory::Directory;
-use fetch::{BackwardRequest, BackwardResult, FetchRequest, FetchResult, PollSnapshot};
+use fetch::{
+    BackwardRequest, BackwardResult, FetchRequest, FetchResult, FetchedState, PollSnapshot,
+};
 use limits::{Admission, Limiter};
 use presence::Presence;
 use publish::publishers::PublisherId;
@@ -216,6 +220,15 @@ impl Edge {
         fetch::fetch_backward(&self.sessions, principal, request).await
     }
 
+    /// Reads the values of a topic, as of one head that is not older than the request (S1).
+    pub async fn fetch_state(
+        &self,
+        principal: &Principal,
+        request: StateRequest,
+    ) -> Result<Arc<FetchedState>, Refusal> {
+        fetch::fetch_state(&self.sessions, principal, request).await
+    }
+
     /// Returns a bookmark's position, or `None` if it is not from the topic's current epoch.
     pub async fn resolve(
         &self,
@@ -288,6 +301,18 @@ impl Edge {
         deletion::delete_messages(self.state(), &operator, deletion).await
     }
 
+    /// Trims a durable topic up to and including a position.
+    pub async fn trim(
+        &self,
+        principal: &Principal,
+        request_id: &str,
+        topic: TopicName,
+        through: Position,
+    ) -> Result<(), Refusal> {
+        let operator = self.deleter(principal, request_id, &topic)?;
+        deletion::trim(self.state(), &operator, topic, through).await
+    }
+
     /// Deletes a topic. If `epoch` is given, the topic must be in that epoch.
     pub async fn delete_topic(
         &self,
@@ -348,6 +373,13 @@ impl Edge {
             self.deps().clock.sleep(DRAIN_CHECK_INTERVAL).await;
         }
         self.publisher().idle().await;
+    }
+
+    /// Returns the cluster's feature level, once this node knows it.
+    pub fn feature_level(&self) -> Result<u32, Refusal> {
+        let view = self.deps().view.borrow();
+        let level = view.is_bootstrapped().then_some(view.level);
+        level.ok_or_else(directory::no_shards)
     }
 
     /// Returns the number of open sessions.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use fanfare_core::code::Code;
+use fanfare_core::code::{Code, WireCode};
 use fanfare_core::lasting::{self, Request};
 use fanfare_core::leader::accounting::refusals::limit_of;
 use fanfare_core::quota::Resource;
@@ -116,14 +116,15 @@ pub struct Refusals(Vec<Counter>);
 
 impl Default for Refusals {
     fn default() -> Self {
-        Self(Code::ALL.iter().map(|_| Counter::new()).collect())
+        Self(WireCode::all().map(|_| Counter::new()).collect())
     }
 }
 
 impl Refusals {
     /// Counts one refusal.
-    pub fn note(&self, code: Code) {
-        let known = Code::ALL.iter().position(|one| *one == code);
+    pub fn note(&self, code: impl Into<WireCode>) {
+        let code = code.into();
+        let known = WireCode::all().position(|one| one == code);
         if let Some(count) = known.and_then(|at| self.0.get(at)) {
             count.inc();
         }
@@ -131,7 +132,7 @@ impl Refusals {
 
     /// Returns each code with its count.
     pub fn get(&self) -> Vec<(&'static str, u64)> {
-        let codes = Code::ALL.iter().map(|code| code.as_str());
+        let codes = WireCode::all().map(WireCode::as_str);
         codes.zip(self.0.iter().map(Counter::get)).collect()
     }
 }

@@ -17,7 +17,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::grant::{Act, Rights};
+use fanfare_core::grant::Rights;
 use fanfare_core::holds::{Holds, Turn};
 use fanfare_core::id::ShardId;
 use fanfare_core::lasting::Request;
@@ -293,8 +293,7 @@ impl PublishStream {
             Ok(shard) => shard,
             Err(refusal) => return self.refuse(&draft, in_order, refusal),
         };
-        // This overwrites any author in the draft, so that nobody can publish under another name.
-        draft.content.sign(self.shared.access.author(rights));
+        self.shared.access.sign(rights, &mut draft);
         if let Some(receipt) = self.place(shard, &draft, now) {
             return Published(State::Ready(Some(Ok(receipt))));
         }
@@ -372,8 +371,7 @@ impl PublishStream {
     fn check(&self, rights: &Rights, draft: &Draft, now: Duration) -> Result<ShardId, Refusal> {
         let topic = &draft.topic;
         let refuse = |code, why: &str| Refusal::for_publish(code, why).topic(topic.clone());
-        let access = &self.shared.access;
-        let allowed = access.check(rights, &self.client, Act::Publish, topic);
+        let allowed = self.shared.access.check_draft(rights, &self.client, draft);
         allowed.map_err(Refusal::as_publish)?;
         self.shared.check_payload(topic, &draft.content.payload)?;
         if self.shared.draining.borrow().is_some() {

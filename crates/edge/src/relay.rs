@@ -6,6 +6,7 @@
 mod actor;
 mod attach;
 mod attachment;
+mod fetched_state;
 mod filter;
 mod link;
 mod members;
@@ -36,6 +37,7 @@ use crate::state::EdgeState;
 use reading::Reading;
 
 pub(crate) use actor::supervise;
+pub use fetched_state::FetchedState;
 pub use filter::{Filter, RunKeys};
 pub(crate) use members::{LiveReader, MemberKey};
 pub(crate) use run::Block;

@@ -41,4 +41,4 @@ pub use registry::Roster;
 pub(crate) use stats::SessionStats;
 pub(crate) use subscribe::subscribe;
 pub use subscribe::{Mode, Precedence, SubscribeRequest};
-pub use wire::{Flush, Target, Wire};
+pub use wire::{AtEnd, Flush, Target, Wire};

@@ -29,9 +29,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 
 use crate::audit::{AdminGate, DeleteGate, Operator};
-use crate::deletion::{delete_messages, delete_topic};
+use crate::deletion::{delete_messages, delete_topic, trim};
 use crate::directory::no_shards;
 use crate::leader_call::{at_leader, no_leader, outcome_unknown};
+use crate::level::require_level;
 use crate::state::EdgeState;
 pub use defaults::DefaultRules;
 
@@ -109,16 +110,8 @@ impl Topics {
 
     /// Refuses to change a topic's own rules while a node may run a release that cannot apply that.
     fn check_level(&self) -> Result<(), Refusal> {
-        let level = self.state.deps.view.borrow().level;
-        if level >= OWN_RULES {
-            return Ok(());
-        }
-        let why = format!(
-            "the rules that a topic was created with can only be changed from feature level {OWN_RULES} on, \
-             and the cluster is at {level}: `fanfare cluster upgrade` raises it once every node runs the new \
-             version"
-        );
-        Err(Refusal::new(Code::InvalidArgument, why))
+        let what = "the rules that a topic was created with can only be changed";
+        require_level(&self.state.deps.view.borrow(), OWN_RULES, what)
     }
 
     /// Runs a command on the leader of the topic's shard.
@@ -277,6 +270,15 @@ impl TopicAdmin for Topics {
             let operator = (topics.delete_gate)(&caller, &topic)?;
             let deletion = Deletion::new(topic, &positions, announce, "positions")?;
             delete_messages(&topics.state, &operator, deletion).await
+        }
+        .boxed()
+    }
+
+    fn trim(&self, caller: Caller, topic: TopicName, through: Position) -> Reply<()> {
+        let topics = self.clone();
+        async move {
+            let operator = (topics.delete_gate)(&caller, &topic)?;
+            trim(&topics.state, &operator, topic, through).await
         }
         .boxed()
     }

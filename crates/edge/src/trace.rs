@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 
 use fanfare_core::activity::{Activity, ActivityLog, Origin, TraceKind, TracePage, session_id};
-use fanfare_core::code::Code;
+use fanfare_core::code::{Code, WireCode};
 use fanfare_core::gap::{Answer, Gap, GapReason, Resumed, TrimmedBy};
 use fanfare_core::id::NodeId;
 use fanfare_core::name::{TopicName, TopicPattern};
@@ -196,10 +196,11 @@ impl Tracer {
         // These errors may quote the request, which can contain a payload or a token.
         let may_quote = matches!(why.code, Code::InvalidArgument | Code::ProtocolError);
         let detail = &why.detail[..why.detail.floor_char_boundary(MAX_DETAIL_BYTES)];
+        let code = why.wire_code().as_str();
         self.record(Activity {
             detail: (topic.is_some() || !may_quote).then(|| detail.into()),
-            key: Some(self.key((topic, why.code.as_str()))),
-            ..activity(TraceKind::Refused, topic.cloned(), why.code.as_str())
+            key: Some(self.key((topic, code))),
+            ..activity(TraceKind::Refused, topic.cloned(), code)
         });
     }
 
@@ -243,7 +244,7 @@ impl Tracer {
     /// Records the end of a session. `unsent` is the number of bytes that were still queued.
     pub(crate) fn disconnected(
         &self,
-        code: Option<Code>,
+        code: Option<WireCode>,
         positions: Box<[(TopicName, Position)]>,
         unsent: usize,
     ) {
@@ -253,7 +254,7 @@ impl Tracer {
             ..activity(
                 TraceKind::Disconnected,
                 None,
-                code.map_or("client", Code::as_str),
+                code.map_or("client", WireCode::as_str),
             )
         });
     }

@@ -12,7 +12,7 @@ use crate::session::{Event, Flush, Target, Wire};
 
 /// The maximum size of a page's messages including their metadata, unless it has only one. A page
 /// must fit into the 4 MiB that gRPC clients accept.
-const MAX_PAGE_BYTES: usize = 1 << 20;
+pub(super) const MAX_PAGE_BYTES: usize = 1 << 20;
 
 pub(super) struct PollWire {
     items: Vec<FetchedItem>,

@@ -1,10 +1,11 @@
-//! Reads start positions, pages of history and member lists from the cluster, following redirects.
+//! Reads start positions, pages of history, states and member lists, following redirects.
 //!
 //! Pages may come from any replica, and everything else comes from the leader. Concurrent requests
-//! for the head of a topic share one call.
+//! for the head or the state of a topic share one call.
 
 mod pages;
 mod seek;
+mod values;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,9 +19,12 @@ use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
+use fanfare_core::state::StateRequest;
 use fanfare_host::RequestCoalescer;
 use fanfare_rpc::peer::Peer;
+use tokio::sync::oneshot;
 
+use super::fetched_state::FetchedState;
 use crate::state::EdgeState;
 pub(crate) use pages::{PageRead, is_unreadable};
 
@@ -42,6 +46,8 @@ pub(crate) struct Reading {
     /// arrives during a request shares the next one, because a response must not be older than its
     /// request (C22).
     rounds: Arc<RequestCoalescer<(TopicName, bool), Read<Resumed>>>,
+    /// The same for states.
+    states: Arc<RequestCoalescer<StateRequest, Read<Arc<FetchedState>>>>,
 }
 
 impl Reading {
@@ -49,6 +55,7 @@ impl Reading {
         Arc::new(Self {
             state,
             rounds: RequestCoalescer::new(usize::MAX),
+            states: RequestCoalescer::new(usize::MAX),
         })
     }
 
@@ -76,16 +83,26 @@ impl Reading {
             async move { reading.resume_alone(&request, Duration::ZERO).await }
         };
         let tasks = self.state.deps.tracker.without_panic_handler();
-        let Some(response) = self.rounds.join(key, &tasks, ask) else {
-            return Err(not_ready(&topic));
+        let response = self.rounds.join(key, &tasks, ask);
+        self.await_shared(&topic, response).await
+    }
+
+    /// Waits for the response to a request that several callers share.
+    async fn await_shared<T>(
+        &self,
+        topic: &TopicName,
+        response: Option<oneshot::Receiver<Read<T>>>,
+    ) -> Read<T> {
+        let Some(response) = response else {
+            return Err(not_ready(topic));
         };
         tokio::select! {
             biased;
             // The channel closes without a response if the shared request has panicked.
-            response = response => response.unwrap_or_else(|_| Err(not_ready(&topic))),
+            response = response => response.unwrap_or_else(|_| Err(not_ready(topic))),
             // A late caller waits for the current request and the next, so it needs its own
             // timeout.
-            () = self.state.deps.clock.sleep(READY_TIMEOUT) => Err(not_ready(&topic)),
+            () = self.state.deps.clock.sleep(READY_TIMEOUT) => Err(not_ready(topic)),
         }
     }
 

@@ -13,7 +13,7 @@ use fanfare_core::link::Run;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::relay::{Follow, Next, RunStorage, Span};
+use fanfare_core::relay::{Follow, Next, RunStorage, Span, TopicEnd};
 use parking_lot::Mutex;
 
 use super::attachment::Attachment;
@@ -275,6 +275,10 @@ impl Follow<Arc<EdgeRun>> for Relay {
 
     fn last(&self) -> Option<Position> {
         self.followed.lock().last()
+    }
+
+    fn end(&self) -> Option<TopicEnd> {
+        self.followed.lock().end()
     }
 }
 

@@ -113,7 +113,7 @@ impl<W: Wire> Control<W> {
     /// Traces and counts a refusal that the caller has made.
     pub fn refused(&self, topic: Option<&TopicName>, why: &Refusal) {
         let counts = self.handle.delivery.counts();
-        counts.metrics.refusals.note(why.code);
+        counts.metrics.refusals.note(why.wire_code());
         counts.trace(|tracer| tracer.refused(topic, why));
     }
 

@@ -8,8 +8,9 @@ mod output;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use fanfare_core::code::Code;
+use fanfare_core::code::{Code, WireCode};
 use fanfare_core::cursor::Cursor;
+use fanfare_core::end::EndReason;
 use fanfare_core::gap::{Page, Policy};
 use fanfare_core::link::Run;
 use fanfare_core::name::TopicName;
@@ -35,7 +36,7 @@ pub(crate) use output::SessionOutput;
 /// The iterations after which the pump yields to other tasks.
 const MAX_ITERATIONS: usize = 16;
 
-/// Called with a subscription's id and the reason when its topic is no longer available.
+/// Called with a subscription's id and the reason when its topic has ended, or is no longer available.
 type OnLost = Box<dyn Fn(u64, &Refusal) + Send + Sync>;
 
 pub(crate) struct Delivery<W> {
@@ -43,16 +44,24 @@ pub(crate) struct Delivery<W> {
     clock: Arc<dyn Clock>,
     on_lost: OnLost,
     counts: Counts,
-    ended_by: Mutex<Option<Code>>,
+    ended_by: Mutex<Option<WireCode>>,
 }
 
 /// What was taken from the wire, and the session's positions after it.
 pub(crate) struct Taken<T> {
     pub(crate) wire: T,
     pub(crate) cursor: String,
-    pub(crate) positions: Vec<(TopicName, Position)>,
+    pub(crate) positions: Vec<Progress>,
     /// True if every subscription is up to date.
     pub(crate) at_head: bool,
+}
+
+/// How far a topic has been delivered.
+pub(crate) struct Progress {
+    pub(crate) topic: TopicName,
+    pub(crate) at: Position,
+    /// Set if the topic has ended there.
+    pub(crate) end: Option<EndReason>,
 }
 
 /// The reason why the pump has stopped.
@@ -84,6 +93,7 @@ impl<W: Wire> Delivery<W> {
             subs: Vec::new(),
             patterns: None,
             ended: Box::default(),
+            finished: Vec::new(),
             wire,
             cursor,
             places: config.sessions.topics + SPARE_CURSOR_TOPICS,
@@ -136,7 +146,7 @@ impl<W: Wire> Delivery<W> {
             let DrainResult {
                 wanted,
                 blocked,
-                ended,
+                stopped,
             } = state.drain(now, &self.counts, cx.waker());
             if let Some(want) = wanted {
                 let sub = want.sub;
@@ -146,8 +156,8 @@ impl<W: Wire> Delivery<W> {
             }
             let flush = state.flush(now, &self.counts);
             drop(state);
-            if let Some(sub) = ended {
-                self.end_at_gap(sub);
+            for (sub, stop) in stopped {
+                (self.on_lost)(sub, &stop.refusal());
             }
             if flush == Flush::Broken {
                 return Pumped::Broken;
@@ -226,9 +236,13 @@ impl<W: Wire> Delivery<W> {
     /// time.
     pub(crate) fn take_all<T>(&self, take: impl FnOnce(&mut W) -> T) -> Taken<T> {
         let mut state = self.state.lock();
-        let subs = state.subs.iter();
+        let positions = state.subs.iter().map(|sub| Progress {
+            topic: sub.topic.clone(),
+            at: sub.core.at(),
+            end: sub.core.end(),
+        });
         Taken {
-            positions: subs.map(|sub| (sub.topic.clone(), sub.core.at())).collect(),
+            positions: positions.collect(),
             at_head: state.is_at_head(),
             cursor: state.cursor().unwrap_or_default(),
             wire: take(&mut state.wire),
@@ -252,12 +266,6 @@ impl<W: Wire> Delivery<W> {
         &self.counts
     }
 
-    #[cold]
-    fn end_at_gap(&self, sub: u64) {
-        let why = "some messages of this topic are no longer available: subscribe again";
-        (self.on_lost)(sub, &Refusal::new(Code::NotReady, why));
-    }
-
     /// Flushes, releases the lock, and wakes the pump if it has work to do.
     fn settle(&self, mut state: MutexGuard<'_, State<W>>, wake: bool) {
         let flush = state.flush(self.clock.now(), &self.counts);
@@ -274,7 +282,7 @@ impl<W: Wire> Delivery<W> {
         }
         if let Event::Disconnect { why, .. } = &event {
             state.over = true;
-            self.ended_by.lock().get_or_insert(why.code);
+            self.ended_by.lock().get_or_insert(why.wire_code());
         }
         self.counts.trace(|tracer| event.trace(tracer));
         state.wire.send(event);
@@ -303,10 +311,10 @@ impl<W: Wire> LiveReader for Delivery<W> {
         for block in blocks {
             wake |= core.offer(block, &mut sink);
         }
-        if sink.ended {
+        if let Some(stop) = sink.stop {
             core.detach();
             self.settle(state, false);
-            return self.end_at_gap(id);
+            return (self.on_lost)(id, &stop.refusal());
         }
         if moved {
             core.leave_live_phase();

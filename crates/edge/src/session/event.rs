@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::{Code, Outcome};
+use fanfare_core::code::{Outcome, WireCode};
+use fanfare_core::end::EndReason;
 use fanfare_core::gap::Resumed;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::pattern;
@@ -14,8 +15,8 @@ use crate::trace::Tracer;
 
 /// A response to the command with the same `id`, or a notification.
 ///
-/// A session that is not interactive sends only `Subscribed`, `PatternSubscribed`, `Heartbeat`,
-/// `Cursor` and `Disconnect`.
+/// A session that is not interactive sends only `Subscribed`, `PatternSubscribed`, `Ended`,
+/// `Heartbeat`, `Cursor` and `Disconnect`.
 #[derive(Clone, Debug)]
 pub enum Event {
     Welcome(Welcome),
@@ -31,6 +32,12 @@ pub enum Event {
         id: Option<u64>,
         topic: TopicName,
         why: Option<Refusal>,
+    },
+    /// The topic has ended, and its last position was delivered (E1). It is no longer subscribed.
+    Ended {
+        topic: TopicName,
+        reason: EndReason,
+        cursor: String,
     },
     /// Like `Subscribed`, for a pattern.
     PatternSubscribed {
@@ -113,6 +120,9 @@ impl Event {
                 why: Some(why),
                 ..
             } => tracer.refused(Some(topic), why),
+            Self::Ended { topic, reason, .. } => {
+                tracer.refused(Some(topic), &Refusal::topic_ended(*reason))
+            }
             Self::PatternUnsubscribed {
                 pattern,
                 why: Some(why),
@@ -140,14 +150,16 @@ impl Event {
         }
     }
 
-    /// Returns the error code, if the event reports a refusal.
-    pub(super) fn code(&self) -> Option<Code> {
+    /// Returns the error code, if the event reports a refusal. Reading a topic to its end is none.
+    pub(super) fn code(&self) -> Option<WireCode> {
         match self {
-            Self::Disconnect { why, .. } | Self::Error { refusal: why, .. } => Some(why.code),
+            Self::Disconnect { why, .. } => why.end.is_none().then(|| why.wire_code()),
+            Self::Error { refusal, .. } => Some(refusal.wire_code()),
             Self::Unsubscribed { why, .. }
             | Self::PatternUnsubscribed { why, .. }
-            | Self::Left { why, .. } => Some(why.as_ref()?.code),
+            | Self::Left { why, .. } => why.as_ref().map(Refusal::wire_code),
             Self::Welcome(_)
+            | Self::Ended { .. }
             | Self::Subscribed { .. }
             | Self::Joined { .. }
             | Self::Published { .. }

@@ -18,7 +18,7 @@ use fanfare_rpc::roster::SessionTopic;
 use super::backpressure::QueuedBytes;
 use super::pager::PageWanted;
 use super::patterns::Patterns;
-use super::sink::{Counts, CurrentSource, Source, WireSink};
+use super::sink::{Counts, CurrentSource, Source, Stop, WireSink};
 use super::wire::{Flush, Target, Wire};
 use crate::relay::reading::PageRead;
 use crate::relay::{self, EdgeRun};
@@ -94,7 +94,7 @@ impl Sub {
             wire,
             target,
             counts,
-            ended: false,
+            stop: None,
         };
         let source = CurrentSource(&self.source, self.deletion);
         (&mut self.core, source, sink)
@@ -126,11 +126,17 @@ pub(crate) struct SessionStatus {
 /// How many topics a cursor holds beyond the session's limit, for those that the session has left temporarily.
 pub(super) const SPARE_CURSOR_TOPICS: usize = 50;
 
+/// How many topics that have ended stay in the cursor when another one is subscribed. A client that
+/// reads one run after another would otherwise get all of them with each message.
+const ENDED_CURSOR_TOPICS: usize = 8;
+
 pub(super) struct State<W> {
     pub(super) subs: Vec<Sub>,
     pub(super) patterns: Option<Box<Patterns>>,
     /// The last positions of subscriptions that have ended, oldest first, if the session is traced.
     pub(super) ended: Box<[(TopicName, Position)]>,
+    /// The hashes of the topics that have ended and are still in the cursor, oldest first.
+    pub(super) finished: Vec<u64>,
     pub(super) wire: W,
     pub(super) cursor: Cursor,
     /// The maximum number of topics in the cursor.
@@ -284,6 +290,16 @@ impl<W: Wire> State<W> {
         }
     }
 
+    /// Sets the position of a topic that is being subscribed.
+    pub(super) fn enter(&mut self, hash: u64, at: Position) {
+        self.finished.retain(|other| *other != hash);
+        let excess = self.finished.len().saturating_sub(ENDED_CURSOR_TOPICS);
+        for old in self.finished.drain(..excess) {
+            self.cursor.remove(old);
+        }
+        self.cursor.set(hash, at);
+    }
+
     pub(super) fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus> {
         let patterns = || self.patterns.iter().flat_map(|all| all.iter());
         let follows = |topic: &TopicName| {
@@ -329,7 +345,7 @@ impl<W: Wire> State<W> {
     fn drain_topics(&mut self, now: Duration, counts: &Counts) -> DrainResult {
         let wants_cursor = self.wants_cursor();
         let mut wanted: Option<PageWanted> = None;
-        let (mut blocked, mut ended) = (None, None);
+        let (mut blocked, mut stopped) = (None, Vec::new());
         let Self {
             subs, wire, cursor, ..
         } = self;
@@ -338,16 +354,16 @@ impl<W: Wire> State<W> {
             let (id, before) = (sub.id, sub.core.at());
             let (core, source, mut sink) = sub.parts(wire, cursor, wants_cursor, counts);
             let drained = core.drain(&source, &mut sink);
+            if let Some(stop) = sink.stop {
+                core.detach();
+                stopped.push((id, stop));
+            }
             let page = match drained {
                 Drained::Head | Drained::Idle | Drained::Wait { ahead: false } => {
                     (sub.ahead_since, sub.unreadable) = (None, None);
                     false
                 }
                 Drained::Blocked => {
-                    if sink.ended {
-                        core.detach();
-                        ended = Some(id);
-                    }
                     blocked = Some(place + usize::from(core.at() != before));
                     break;
                 }
@@ -380,7 +396,7 @@ impl<W: Wire> State<W> {
         DrainResult {
             wanted,
             blocked: blocked.is_some(),
-            ended,
+            stopped,
         }
     }
 
@@ -398,6 +414,6 @@ pub(super) struct DrainResult {
     pub(super) wanted: Option<PageWanted>,
     /// True if the wire ran out of room, so that there is more to drain after a flush.
     pub(super) blocked: bool,
-    /// A subscription that has ended at a gap.
-    pub(super) ended: Option<u64>,
+    /// The subscriptions that have ended.
+    pub(super) stopped: Vec<(u64, Stop)>,
 }

@@ -38,7 +38,7 @@ pub(crate) enum Msg {
     },
     /// The client has ended the connection. The sender is dropped once all drafts read so far are submitted or refused.
     Closing(oneshot::Sender<()>),
-    /// The topic of this subscription is no longer available.
+    /// The topic of this subscription has ended, or is no longer available.
     Lost(u64, Refusal),
     /// A heartbeat, a timeout or a check of the credentials may be due.
     Tick,

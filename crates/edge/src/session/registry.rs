@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fanfare_core::code::Code;
+use fanfare_core::code::{Code, WireCode};
 use fanfare_core::cursor::Cursor;
 use fanfare_core::millis;
 use fanfare_core::receipt::Refusal;
@@ -356,7 +356,7 @@ impl Drop for Registration {
             session = %self.sessions.name(self.id),
             client = client.as_deref(),
             transport = self.row.stats.transport,
-            code = self.row.output.ended_by().map_or("client", Code::as_str),
+            code = self.row.output.ended_by().map_or("client", WireCode::as_str),
             delivered = self.row.output.delivered(),
             resumed = self.row.stats.resumed.load(Ordering::Relaxed),
             lived_ms = millis(now.saturating_sub(self.row.stats.opened)),

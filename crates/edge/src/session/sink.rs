@@ -2,22 +2,25 @@
 
 use std::sync::Arc;
 
+use fanfare_core::code::Code;
+use fanfare_core::end::EndReason;
 use fanfare_core::gap::{Gap, LastDeletion};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
-use fanfare_core::relay::{Follow, Next, Span};
+use fanfare_core::receipt::Refusal;
+use fanfare_core::relay::{Follow, Next, Span, TopicEnd};
 use fanfare_core::subscription::Sink;
 use fanfare_host::Counter;
 use parking_lot::Mutex;
 
 use super::backpressure::throttled_range;
-use super::wire::{Target, Wire};
+use super::wire::{AtEnd, Target, Wire};
 use crate::metrics::Metrics;
 use crate::relay::{EdgeRun, Lease};
 use crate::trace::Tracer;
 
 pub(crate) enum Source {
-    /// The topic's relay, without an end.
+    /// The topic's relay, which also has future messages.
     Relay(Lease),
     /// Pages of history up to a known head, for a short poll.
     UpTo(Position),
@@ -47,6 +50,13 @@ impl Follow<Arc<EdgeRun>> for CurrentSource<'_> {
 
     fn last(&self) -> Option<Position> {
         self.0.last()
+    }
+
+    fn end(&self) -> Option<TopicEnd> {
+        match self.0 {
+            Source::Relay(relay) => Follow::end(&**relay),
+            Source::UpTo(_) => None,
+        }
     }
 }
 
@@ -79,13 +89,33 @@ impl Counts {
     }
 }
 
+/// Where delivery has ended a subscription. The session's actor then tells the client.
+#[derive(Clone, Copy)]
+pub(super) enum Stop {
+    /// Before a gap that the protocol cannot report.
+    AtGap,
+    AtEnd(EndReason),
+}
+
+impl Stop {
+    #[cold]
+    pub(super) fn refusal(self) -> Refusal {
+        match self {
+            Self::AtGap => {
+                let why = "some messages of this topic are no longer available: subscribe again";
+                Refusal::new(Code::NotReady, why)
+            }
+            Self::AtEnd(reason) => Refusal::topic_ended(reason),
+        }
+    }
+}
+
 /// Passes the items of one subscription to the wire, and advances the cursor.
 pub(super) struct WireSink<'a, W> {
     pub(super) wire: &'a mut W,
     pub(super) target: Target<'a>,
     pub(super) counts: &'a Counts,
-    /// True if a gap was not accepted because it ends the subscription.
-    pub(super) ended: bool,
+    pub(super) stop: Option<Stop>,
 }
 
 impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
@@ -115,7 +145,7 @@ impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
     fn gap(&mut self, gap: &Gap) -> bool {
         if self.wire.ends_at_gap(gap) {
             self.counts.note_gap(self.target.topic, gap);
-            self.ended = true;
+            self.stop = Some(Stop::AtGap);
             return false;
         }
         let taken = self.wire.has_room() && self.wire.queue_gap(&self.target, gap);
@@ -124,5 +154,13 @@ impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
             self.counts.note_gap(self.target.topic, gap);
         }
         taken
+    }
+
+    fn end(&mut self, reason: EndReason) -> bool {
+        let leaves = self.wire.at_end() != AtEnd::Continue;
+        if leaves {
+            self.stop = Some(Stop::AtEnd(reason));
+        }
+        leaves
     }
 }

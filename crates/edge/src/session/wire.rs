@@ -53,6 +53,17 @@ pub enum Flush {
     Broken,
 }
 
+/// What a session does once it has delivered the last position of a topic that has ended (E1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AtEnd {
+    /// It stays subscribed, and sends nothing.
+    Continue,
+    /// It leaves the topic with [`Event::Ended`].
+    Leave,
+    /// Like `Leave`. If no topic, pattern or join remains, it then ends with `topic_ended`.
+    Close,
+}
+
 /// Encodes and queues a session's output for one transport.
 ///
 /// The methods run under the session's lock, often in a relay's task, and must never block.
@@ -98,6 +109,11 @@ pub trait Wire: Send + 'static {
     /// [`Event::Unsubscribed`] and `not_ready`.
     fn ends_at_gap(&self, _gap: &Gap) -> bool {
         false
+    }
+
+    /// Returns how the protocol reports the end of a topic.
+    fn at_end(&self) -> AtEnd {
+        AtEnd::Continue
     }
 
     /// Returns how many messages the last [`queue_run`](Self::queue_run) took but did not queue.

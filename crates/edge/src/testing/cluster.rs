@@ -3,6 +3,7 @@
 //! All nodes share one state. The test decides which node leads, how it responds, and what the
 //! links lose.
 
+mod actions;
 mod admin;
 mod delivery;
 mod node;
@@ -92,6 +93,7 @@ struct Inner {
     /// True if the next resume request panics.
     crashes: bool,
     replicas: replicas::Replicas,
+    actions: actions::Actions,
     /// The topics whose attachments get no response.
     ignored: Vec<TopicName>,
     /// Notified after each entry.
@@ -138,7 +140,10 @@ impl FakeCluster {
     /// Places messages of a type as one batch, and returns the last position.
     pub fn publish_as(&self, topic: &str, kind: &str, payloads: &[&str]) -> Position {
         let draft = |payload: &&str| draft(topic, kind, payload);
-        let drafts = payloads.iter().map(draft).collect();
+        self.publish_drafts(payloads.iter().map(draft).collect())
+    }
+
+    fn publish_drafts(&self, drafts: Vec<Draft>) -> Position {
         let Verdict::Placed(receipt) = self.with(|inner| inner.place(drafts)) else {
             panic!("the messages were not placed")
         };
@@ -166,8 +171,12 @@ impl FakeCluster {
     /// Replaces all rules with those of one pattern.
     pub fn set_rules(&self, pattern: &str, rules: RuleLayer) {
         let mut table = RuleTable::default();
-        table.version = self.with(|inner| inner.index);
         assert!(table.put(pattern.parse().unwrap(), rules));
+        self.replace_rules(table);
+    }
+
+    fn replace_rules(&self, mut table: RuleTable) {
+        table.version = self.with(|inner| inner.index);
         self.with(|inner| inner.apply_to_all(0, &Command::SetRules(table)));
         // Edges receive the new rules when they attach again.
         self.with(|inner| inner.end_all(&Ended::StreamEnded));
@@ -312,6 +321,9 @@ impl Inner {
     fn pass_on(&mut self, effects: Effects) {
         let mut notices = Vec::new();
         for (topic, messages) in effects.placed {
+            for message in &messages {
+                self.actions.apply(&topic, message);
+            }
             let payloads = messages
                 .iter()
                 .map(|message| message.content.payload.clone());
@@ -324,6 +336,7 @@ impl Inner {
             }
         }
         for (topic, _) in effects.deleted {
+            self.actions.delete(&topic);
             if let Some(listeners) = self.listeners.get_mut(&topic) {
                 notices.extend(listeners.end_all(&Ended::StreamEnded));
             }
@@ -355,6 +368,7 @@ impl Inner {
             state.resume_from(&request.topic, request.since, request.poll, self.lead.term);
         let mut resumed = resumed.map_err(unread)?;
         resumed.last_deletion = self.replicas.last_deletion(&request.topic);
+        resumed.end = self.actions.end(&request.topic);
         if request.min_position.is_some_and(|min| resumed.head < min) {
             let refusal = Refusal::new(Code::NotReady, "below `min_position`");
             return Err(ReadError::Refused(refusal));

@@ -371,7 +371,7 @@ fn depth(value: &Value) -> usize {
 }
 
 /// Returns each list of patterns with its name in the claim.
-fn lists(grants: &Grants) -> [(&'static str, &[TopicPattern]); 5] {
+fn lists(grants: &Grants) -> [(&'static str, &[TopicPattern]); 6] {
     [
         ("subscribe", &grants.subscribe),
         ("publish", &grants.publish),

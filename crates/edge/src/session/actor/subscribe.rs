@@ -181,6 +181,13 @@ impl State {
         let Some(topic) = self.output.topic_of(sub) else {
             return;
         };
+        if let Some(reason) = why.end {
+            self.control.on_detached(&topic);
+            if self.output.finish(topic, reason) && self.memberships.is_none() {
+                self.end(why);
+            }
+            return;
+        }
         if !self.stats.interactive {
             return self.end(why);
         }

@@ -3,8 +3,9 @@
 use std::sync::{Arc, Weak};
 use std::task::Waker;
 
-use fanfare_core::code::Code;
+use fanfare_core::code::WireCode;
 use fanfare_core::cursor::PatternPlace;
+use fanfare_core::end::EndReason;
 use fanfare_core::gap::{Answer, Resumed};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::pattern::MAX_PATTERNS;
@@ -18,7 +19,7 @@ use crate::relay::LiveReader;
 use crate::session::event::Event;
 use crate::session::locked::{AHEAD_TIMEOUT, SessionStatus, State, Sub};
 use crate::session::sink::Source;
-use crate::session::wire::Wire;
+use crate::session::wire::{AtEnd, Wire};
 use crate::trace::Tracer;
 
 /// A session's delivery with the type of its wire erased, for the actor and the registry.
@@ -42,6 +43,9 @@ pub(crate) trait SessionOutput: LiveReader {
     /// Stops delivering a topic but keeps it in the cursor, because the client will subscribe
     /// again.
     fn leave(&self, topic: &TopicName);
+    /// Sends [`Event::Ended`] for a topic, which stays in the cursor. Returns true if no topic or
+    /// pattern remains, and the transport closes such a session.
+    fn finish(&self, topic: TopicName, reason: EndReason) -> bool;
     /// Sends [`Event::PatternSubscribed`], and starts delivery.
     fn begin_pattern(&self, id: Option<u64>, attached: AttachedPattern);
     /// Like [`present`](Self::present), for a pattern that is not being delivered.
@@ -72,7 +76,7 @@ pub(crate) trait SessionOutput: LiveReader {
     /// `wanted`.
     fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus>;
     /// Returns the code of the session's [`Event::Disconnect`], if it has sent one.
-    fn ended_by(&self) -> Option<Code>;
+    fn ended_by(&self) -> Option<WireCode>;
 }
 
 impl<W: Wire> SessionOutput for Delivery<W> {
@@ -110,7 +114,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         let sub = state.next_sub;
         state.next_sub += 1;
         let hash = topic.hash64();
-        state.cursor.set(hash, at);
+        state.enter(hash, at);
         let subscribed = Event::Subscribed {
             id,
             topic: topic.clone(),
@@ -164,7 +168,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
     fn present(&self, topic: &TopicName, at: Position) {
         let mut state = self.state.lock();
         if state.subs.iter().all(|sub| sub.topic != *topic) {
-            state.cursor.set(topic.hash64(), at);
+            state.enter(topic.hash64(), at);
         }
     }
 
@@ -179,6 +183,23 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         let mut state = self.state.lock();
         self.counts.trace(|_| state.keep_position(topic));
         state.leave(topic);
+    }
+
+    fn finish(&self, topic: TopicName, reason: EndReason) -> bool {
+        let mut state = self.state.lock();
+        self.counts.trace(|_| state.keep_position(&topic));
+        state.subs.retain(|sub| sub.topic != topic);
+        state.finished.push(topic.hash64());
+        let ended = Event::Ended {
+            topic,
+            reason,
+            cursor: state.cursor.to_string(),
+        };
+        self.put(&mut state, ended);
+        let is_empty = state.subs.is_empty() && state.patterns.is_none();
+        let closes = is_empty && state.wire.at_end() == AtEnd::Close;
+        self.settle(state, true);
+        closes
     }
 
     fn begin_pattern(&self, id: Option<u64>, attached: AttachedPattern) {
@@ -315,7 +336,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         state.status(wanted, named)
     }
 
-    fn ended_by(&self) -> Option<Code> {
+    fn ended_by(&self) -> Option<WireCode> {
         *self.ended_by.lock()
     }
 }

@@ -65,6 +65,7 @@ impl Inner {
         let page = page.map(|(at, page)| self.replicas.hide_deleted(topic, at, page));
         let now = Resumed {
             last_deletion: self.replicas.last_deletion(topic),
+            end: self.actions.end(topic),
             ..now.unwrap()
         };
         let listeners = self.listeners.entry(topic.clone()).or_default();

@@ -1,6 +1,7 @@
 //! One node of the fake cluster, as an edge calls it.
 
 use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches, ShardPlace};
+use fanfare_core::state::{State, StateRequest};
 
 use super::*;
 
@@ -200,6 +201,17 @@ impl Peer for FakeNode {
                 .serve(self.node, &request.topic, request.after, page)
         });
         std::future::ready(page).boxed()
+    }
+
+    fn state(
+        &self,
+        shard: ShardId,
+        request: StateRequest,
+    ) -> BoxFuture<'static, Result<State, ReadError>> {
+        self.cluster.with(|inner| {
+            let state = inner.state(self.node, shard, &request);
+            respond_unless(inner.mute.contains(&self.node), state)
+        })
     }
 
     fn leader(&self, _shard: ShardId) -> BoxFuture<'static, Redirect> {
