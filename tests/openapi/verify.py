@@ -26,6 +26,10 @@ SCHEMATHESIS_CONFIG = """
 include-path = "/v1/poll"
 parameters = { wait = 0 }
 checks.not_a_server_error.expected-statuses = ["2xx", "3xx", "4xx", "503"]
+
+[[operations]]
+include-path = "/v1/state"
+checks.not_a_server_error.expected-statuses = ["2xx", "3xx", "4xx", "503"]
 """
 GENERATOR_CONFIG = '{"post_hooks": [], "content_type_overrides": {"application/x-ndjson": "application/octet-stream"}}'
 

@@ -104,7 +104,7 @@ impl GrpcApi {
         F: Future<Output = Result<T, Refusal>> + Send + 'static,
     {
         let metrics = self.edge.deps().metrics.clone();
-        let count = move |why: &Refusal| metrics.refusals.note(why.code);
+        let count = move |why: &Refusal| metrics.refusals.note(why.wire_code());
         let reply = call(self.clone());
         reply.map(|result| result.inspect_err(count)).boxed()
     }

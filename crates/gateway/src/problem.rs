@@ -76,7 +76,7 @@ pub(crate) fn with_status(refusal: &Refusal, status: StatusCode, id: &RequestId)
 /// Adds the headers that every format of a refusal has.
 pub(crate) fn refusal_response(refusal: &Refusal, mut response: Response) -> Response {
     // The context layer counts responses by this extension.
-    response.extensions_mut().insert(refusal.code);
+    response.extensions_mut().insert(refusal.wire_code());
     let is_unauthorized = response.status() == StatusCode::UNAUTHORIZED;
     let headers = response.headers_mut();
     if let Some(ms) = refusal.retry_after_ms {

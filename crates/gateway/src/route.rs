@@ -158,7 +158,7 @@ impl FailedRequest<'_> {
     /// Renders a refusal, and marks the response so that the context layer counts it.
     pub(crate) fn render(&self, render: RenderError, refusal: &Refusal) -> Response {
         let mut response = render(self, refusal);
-        response.extensions_mut().get_or_insert(refusal.code);
+        response.extensions_mut().get_or_insert(refusal.wire_code());
         response
     }
 

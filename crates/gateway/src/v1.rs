@@ -3,6 +3,7 @@
 
 pub(crate) mod admin;
 mod batch;
+mod cacheable;
 mod delete;
 mod encode;
 mod history;
@@ -20,6 +21,7 @@ mod ready;
 mod revoke;
 mod scripts;
 mod sse;
+mod state;
 mod stream;
 mod ws;
 
@@ -42,5 +44,6 @@ pub(crate) fn add_routes(routes: &mut Routes) {
     revoke::add_routes(routes);
     scripts::add_routes(routes);
     sse::add_routes(routes);
+    state::add_routes(routes);
     ws::add_routes(routes);
 }

@@ -5,7 +5,10 @@ mod client;
 mod restrictions;
 
 use fanfare_core::code::Code;
+use fanfare_core::end::EndReason;
+use fanfare_core::receipt::Refusal;
 use fanfare_core::testing::retain;
+use fanfare_edge::testing::LeaderBehavior;
 use serde_json::{Value, json};
 
 use super::Config;
@@ -207,6 +210,30 @@ async fn a_client_that_stops_reading_gets_3008() {
         last = client.next().await;
     }
     assert_eq!(last, 3008);
+    drop(client);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_channel_that_has_ended_stays_subscribed_and_refuses_publications_for_good() {
+    let fixture = start().await;
+    fixture.cluster.allow_actions();
+    let mut client = Client::connect(&fixture, json!({})).await;
+    let channel = json!({"channel": "run.1"});
+    client.call("subscribe", channel.clone()).await;
+    fixture.cluster.end("run.1", EndReason::Done, "1");
+    assert_eq!(client.next().await["push"]["pub"]["offset"], 1);
+    assert_eq!(
+        client.call("subscribe", channel).await["error"]["code"],
+        105
+    );
+
+    let refusal = Refusal::topic_ended(EndReason::Done).as_publish();
+    fixture
+        .cluster
+        .set_behavior(LeaderBehavior::Refuse(refusal));
+    let reply = api(&fixture, "publish", json!({"channel": "run.1", "data": 2})).await;
+    assert_eq!(reply["error"]["code"], 107);
     drop(client);
     fixture.close().await;
 }

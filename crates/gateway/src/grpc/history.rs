@@ -1,8 +1,9 @@
-//! `fanfare.v1.History`: one page of one topic.
+//! `fanfare.v1.History`: one page of one topic, or its values.
 
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::{Item, Page, Since};
 use fanfare_core::seek::StartAt;
+use fanfare_core::state::{State, StateRequest};
 use fanfare_edge::fetch::{
     BackwardRequest, BackwardResult, FetchRequest, FetchResult, FetchedTopic,
 };
@@ -48,6 +49,14 @@ impl History for GrpcApi {
             };
             let result = api.edge.fetch(&principal, &request).await?;
             Ok(page(&result))
+        })
+    }
+
+    fn state(&self, caller: Caller, request: StateRequest) -> Reply<State> {
+        self.reply(|api| async move {
+            let principal = api.authenticate_reader(&caller).await?;
+            let fetched = api.edge.fetch_state(&principal, request).await?;
+            Ok(fetched.state.clone())
         })
     }
 }

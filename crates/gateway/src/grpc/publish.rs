@@ -40,6 +40,13 @@ impl Publisher for GrpcApi {
         })
     }
 
+    fn feature_level(&self, caller: Caller) -> Reply<u32> {
+        self.reply(|api| async move {
+            api.authenticate(&caller).await?.rights.check_publisher()?;
+            api.edge.feature_level()
+        })
+    }
+
     fn publish_stream(
         &self,
         caller: Caller,
@@ -131,7 +138,7 @@ impl Streaming {
     /// Sends a result. [`run`](Self::run) detects a client that is gone.
     async fn send(&mut self, response: StreamReply) {
         if let Err(why) = &response.result {
-            self.edge.deps().metrics.refusals.note(why.code);
+            self.edge.deps().metrics.refusals.note(why.wire_code());
         }
         self.responses.send(Ok(response)).await.ok();
     }

@@ -16,7 +16,8 @@ use fanfare_core::position::Position;
 use fanfare_core::presence::Join;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::session::{
-    Event, Flush, Mode, Precedence, Pumped, Session, SubscribeRequest, Target, TopicStart, Wire,
+    AtEnd, Event, Flush, Mode, Precedence, Pumped, Session, SubscribeRequest, Target, TopicStart,
+    Wire,
 };
 use fanfare_edge::{Edge, EdgeRun, Encoder};
 use fanfare_protocol::presence::member_data;
@@ -93,7 +94,13 @@ async fn serve(edge: Edge, mut session: Session<GrpcWire>, events: mpsc::Sender<
     };
     let timed_out = async {
         handle.disconnected().await;
-        deps.clock.sleep(CLOSE_TIMEOUT).await;
+        // A slow client of topics that have ended may still have their last messages to read.
+        let timeout = if handle.with_wire(|wire| wire.is_complete) {
+            edge.config().sessions.write_stall
+        } else {
+            CLOSE_TIMEOUT
+        };
+        deps.clock.sleep(timeout).await;
     };
     tokio::select! {
         biased;
@@ -135,6 +142,8 @@ struct GrpcWire {
     events: VecDeque<public::Event>,
     /// True if the call has taken an event since the last flush.
     taken: bool,
+    /// True if the session has ended because all its topics have.
+    is_complete: bool,
 }
 
 impl GrpcWire {
@@ -155,10 +164,17 @@ impl Wire for GrpcWire {
     }
 
     fn queued_bytes(&self) -> usize {
-        use public::Event::{Cursor, Disconnect, Heartbeat, Items, PatternSubscribed, Subscribed};
+        use public::Event::{
+            Cursor, Disconnect, Ended, Heartbeat, Items, PatternSubscribed, Subscribed,
+        };
         let sizes = self.events.iter().map(|event| match event {
             Items(items) => items.encoded.len(),
-            Subscribed(_) | PatternSubscribed { .. } | Cursor(_) | Heartbeat | Disconnect(_) => 0,
+            Subscribed(_)
+            | PatternSubscribed { .. }
+            | Ended { .. }
+            | Cursor(_)
+            | Heartbeat
+            | Disconnect(_) => 0,
         });
         sizes.sum()
     }
@@ -191,6 +207,7 @@ impl Wire for GrpcWire {
     }
 
     fn send(&mut self, event: Event) {
+        self.is_complete |= matches!(&event, Event::Disconnect { why, .. } if why.end.is_some());
         self.events.push_back(match event {
             Event::Subscribed {
                 topic,
@@ -210,6 +227,15 @@ impl Wire for GrpcWire {
                 leaves_out: start.leaves_out,
                 cursor,
             },
+            Event::Ended {
+                topic,
+                reason,
+                cursor,
+            } => public::Event::Ended {
+                topic,
+                end: reason,
+                cursor,
+            },
             Event::Cursor(cursor) => public::Event::Cursor(cursor),
             Event::Heartbeat => public::Event::Heartbeat,
             Event::Disconnect { why, cursor } => public::Event::Disconnect(Disconnect {
@@ -218,6 +244,7 @@ impl Wire for GrpcWire {
                 retry_after_ms: why.retry_after_ms,
                 cursor,
                 detail: why.detail,
+                end: why.end,
             }),
             // Only interactive sessions send these.
             Event::Welcome(_)
@@ -230,6 +257,10 @@ impl Wire for GrpcWire {
             | Event::Pong { .. }
             | Event::Error { .. } => return,
         });
+    }
+
+    fn at_end(&self) -> AtEnd {
+        AtEnd::Close
     }
 
     fn flush(&mut self) -> (bool, Flush) {

@@ -2,7 +2,7 @@
 
 use axum::extract::Request;
 use axum::response::Response;
-use fanfare_core::code::Code;
+use fanfare_core::code::WireCode;
 use http::StatusCode;
 use http::header::{self, HeaderName, HeaderValue};
 
@@ -45,7 +45,7 @@ impl RequestContext {
 
     /// Adds the common headers to the response, and counts it if it is an error.
     pub(crate) fn finish(&self, mut response: Response) -> Response {
-        if let Some(code) = response.extensions().get::<Code>()
+        if let Some(code) = response.extensions().get::<WireCode>()
             && let Some(edge) = self.gateway.started()
         {
             edge.deps().metrics.refusals.note(*code);

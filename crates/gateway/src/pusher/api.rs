@@ -136,7 +136,7 @@ async fn terminate(request: Request) -> Result<Value, Refusal> {
 }
 
 fn render_error(_: &FailedRequest<'_>, refusal: &Refusal) -> Response {
-    let body = json!({"error": refusal.detail, "code": refusal.code.as_str()});
+    let body = json!({"error": refusal.detail, "code": refusal.wire_code().as_str()});
     refusal_response(refusal, respond(status(refusal), &body))
 }
 

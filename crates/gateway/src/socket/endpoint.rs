@@ -133,7 +133,7 @@ impl Endpoint {
         let mut frames = Vec::new();
         (self.put_refusal)(&mut frames, refusal);
         let mut response = self.send(gateway, headers, extensions, frames)?;
-        response.extensions_mut().insert(refusal.code);
+        response.extensions_mut().insert(refusal.wire_code());
         Ok(response)
     }
 

@@ -223,7 +223,7 @@ fn encode_results(
                     },
                 };
                 if let Err(refusal) = &result {
-                    metrics.refusals.note(refusal.code);
+                    metrics.refusals.note(refusal.wire_code());
                 }
                 put_line(&mut out, index, result, id);
                 index += 1;

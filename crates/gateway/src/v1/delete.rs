@@ -1,7 +1,7 @@
-//! `DELETE /v1/messages` and `DELETE /v1/topics`: deletes one message, or a whole topic.
+//! `DELETE /v1/messages` and `DELETE /v1/topics`: deletes one message, trims a topic, or deletes it.
 
 use axum::response::{IntoResponse as _, Response};
-use fanfare_protocol::query::{DeleteMessageQuery, DeleteTopicQuery};
+use fanfare_protocol::query::{DeleteMessageQuery, DeleteQuery, DeleteTopicQuery, TrimQuery};
 use fanfare_rpc::topics::Deletion;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use serde_json::Value;
@@ -12,15 +12,22 @@ use crate::router::Routes;
 
 pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route::delete().for_console();
-    routes.add("/v1/messages", route, |call, _| message(call));
+    routes.add("/v1/messages", route, |call, _| messages(call));
 }
 
-async fn message(call: Call) -> Result<Response, Rejection> {
+async fn messages(call: Call) -> Result<Response, Rejection> {
+    match DeleteQuery::read(call.query())? {
+        DeleteQuery::Message(query) => message(call, query).await,
+        DeleteQuery::Trim(query) => trim(call, query).await,
+    }
+}
+
+async fn message(call: Call, query: DeleteMessageQuery) -> Result<Response, Rejection> {
     let DeleteMessageQuery {
         topic,
         position,
         announce,
-    } = DeleteMessageQuery::read(call.query())?;
+    } = query;
     let name = Value::from(topic.as_str());
     let deletion = Deletion::new(topic, &[position], announce, "position")?;
     let principal = call.authenticate(None).await?;
@@ -29,6 +36,15 @@ async fn message(call: Call) -> Result<Response, Rejection> {
     Ok(deleted(&format!(
         r#""topic":{name},"position":"{position}""#
     )))
+}
+
+async fn trim(call: Call, query: TrimQuery) -> Result<Response, Rejection> {
+    let TrimQuery { topic, through } = query;
+    let name = Value::from(topic.as_str());
+    let principal = call.authenticate(None).await?;
+    let (edge, id) = (call.edge(), &call.context.id.text);
+    edge.trim(&principal, id, topic, through).await?;
+    Ok(deleted(&format!(r#""topic":{name},"through":"{through}""#)))
 }
 
 pub(super) async fn topic(call: Call) -> Result<Response, Rejection> {

@@ -128,6 +128,11 @@ pub(super) fn put_event(out: &mut Vec<u8>, event: Event, carrier: Carrier) {
         Event::Unsubscribed { id, topic, why } => {
             ServerFrame::Unsubscribed(Unsubscribed::new(id, topic, why))
         }
+        Event::Ended {
+            topic,
+            reason,
+            cursor,
+        } => return carrier.put_end(out, &topic, reason, &cursor),
         Event::Joined { id, topic, member } => ServerFrame::Joined { id, topic, member },
         Event::Left { id, topic, why } => ServerFrame::Left(Unsubscribed::new(id, topic, why)),
         Event::Published { id, receipt } => ServerFrame::Ack {

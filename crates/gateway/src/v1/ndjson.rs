@@ -9,7 +9,7 @@ use super::{read, stream};
 use crate::call::Call;
 use crate::route::{Rejection, Route};
 use crate::router::Routes;
-use crate::stream::response;
+use crate::stream::{body, response};
 
 pub(super) fn add_routes(routes: &mut Routes) {
     routes.add("/v1/tail", Route::stream(), |call, _| subscribe(call));
@@ -17,6 +17,6 @@ pub(super) fn add_routes(routes: &mut Routes) {
 
 async fn subscribe(call: Call) -> Result<Response, Rejection> {
     let (query, principal) = read::parse(&call, ReadRoute::Tail).await?;
-    let body = stream::subscribe(&call, principal, query, Carrier::Tail, &[]).await?;
-    Ok(response(body, ndjson::CONTENT_TYPE))
+    let session = stream::subscribe(&call, principal, query, Carrier::Tail, &[]).await?;
+    Ok(response(body(&call, session, ()), ndjson::CONTENT_TYPE))
 }

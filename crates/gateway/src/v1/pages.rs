@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::response::{IntoResponse as _, Response};
-use fanfare_core::code::Code;
+use fanfare_core::code::WireCode;
 use http::header::{self, HeaderName, HeaderValue};
 
 use crate::call::Call;
@@ -27,7 +27,7 @@ pub(super) fn add_routes(routes: &mut Routes) {
         ..Route::get()
     };
     routes.add("/", route, |call, _| home(call));
-    for &code in Code::ALL {
+    for code in WireCode::all() {
         let route = Route {
             public: true,
             while_starting: Some(Box::new(move |_, _, _| text(PLAIN_TEXT, explain(code)))),
@@ -43,7 +43,7 @@ async fn home(call: Call) -> Result<Response, Rejection> {
     Ok(text("text/html; charset=utf-8", HOME))
 }
 
-async fn error_page(call: Call, code: Code) -> Result<Response, Rejection> {
+async fn error_page(call: Call, code: WireCode) -> Result<Response, Rejection> {
     call.authenticate(None).await?;
     let mut page = text(PLAIN_TEXT, explain(code));
     if let Some(ConnectInfo::<SocketAddr>(peer)) = call.extensions.get()
@@ -64,21 +64,22 @@ pub(super) fn text(content_type: &'static str, body: impl Into<Body>) -> Respons
 }
 
 /// Explains an error code.
-fn explain(code: Code) -> String {
+fn explain(code: WireCode) -> String {
     let number = |n: Option<u16>| n.map_or_else(|| "-".to_owned(), |n| n.to_string());
-    let outcome = code.publish_outcome();
+    let base = code.base();
+    let outcome = base.publish_outcome();
     format!(
         "{code}: {title}.\n\n{when}\nWhat to do: {remedy}\nWho can try again: {retry}\n\nHTTP {http}, gRPC \
          {grpc:?}, WebSocket {ws}\nwhen publishing: {outcome}\nadvice: {advice}\n",
         title = code.title(),
         when = code.meaning().when,
         remedy = code.meaning().remedy,
-        retry = code.retry(),
+        retry = base.retry(),
         http = number(code.http()),
-        grpc = code.grpc(),
-        ws = number(code.ws()),
+        grpc = base.grpc(),
+        ws = number(base.ws()),
         outcome = outcome.as_str(),
-        advice = code.advice(outcome).as_str(),
+        advice = base.advice(outcome).as_str(),
     )
 }
 

@@ -113,7 +113,8 @@ fn head_cost(query: &PublishQuery) -> u64 {
         (meta.event, meta.tags) = (query.event.clone(), query.tags.clone());
     }
     let payload = Bytes::new();
-    Content { payload, meta }.cost() + query.topic.as_str().len() as u64 + KEY_AND_TYPE
+    let author = query.options.author.as_deref().map_or(0, str::len);
+    Content { payload, meta }.cost() + (query.topic.as_str().len() + author) as u64 + KEY_AND_TYPE
 }
 
 /// Reads the whole body, or returns `None` if it was cut off.

@@ -1,18 +1,20 @@
 //! `GET /v1/sse`: server-sent events.
 
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::session::Event;
 use fanfare_protocol::query::{BodyFormat, ReadRoute};
 use fanfare_protocol::run::Carrier;
 use fanfare_protocol::sse;
+use http::StatusCode;
+use http::header::CACHE_CONTROL;
 
 use super::{encode, read, stream};
 use crate::call::Call;
 use crate::problem::problem;
 use crate::route::{FailedRequest, Rejection, Route};
 use crate::router::Routes;
-use crate::stream::{response, retry_delay};
+use crate::stream::{body, response, retry_delay};
 
 pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route {
@@ -34,8 +36,14 @@ async fn subscribe(call: Call) -> Result<Response, Rejection> {
         &mut preamble,
         1_000 + call.gateway().deps().rng.below(2_001),
     );
-    let body = stream::subscribe(&call, principal, query, carrier, &preamble).await?;
-    Ok(response(body, sse::CONTENT_TYPE))
+    let has_only_topics = query.patterns.is_empty() && query.joins.joins.is_empty();
+    let may_be_complete = query.is_reconnect && has_only_topics;
+    let session = stream::subscribe(&call, principal, query, carrier, &preamble).await?;
+    // An `EventSource` reconnects after every stream, until it gets this status.
+    if may_be_complete && !session.handle().with_wire(|wire| wire.has_more) {
+        return Ok((StatusCode::NO_CONTENT, [(CACHE_CONTROL, "no-store")]).into_response());
+    }
+    Ok(response(body(&call, session, ()), sse::CONTENT_TYPE))
 }
 
 /// An `EventSource` never reconnects after a status other than 200. A temporary error is therefore
@@ -45,7 +53,7 @@ fn render_error(request: &FailedRequest<'_>, refusal: &Refusal) -> Response {
         return problem(refusal, request.id);
     }
     let delay = retry_delay(request.gateway, refusal);
-    let code = refusal.code;
+    let code = refusal.wire_code();
     let why = refusal.clone().retry_after(delay);
     let body = encode::event(Event::Disconnect { why, cursor: None }, Carrier::Sse);
     let mut response = response(body.into(), sse::CONTENT_TYPE);

@@ -4,32 +4,34 @@ use std::mem::take;
 use std::ops::Range;
 use std::sync::Arc;
 
-use axum::body::Body;
-use fanfare_core::gap::{Gap, GapReason};
+use fanfare_core::gap::{Answer, Gap, GapReason};
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::EdgeRun;
 use fanfare_edge::auth::Principal;
-use fanfare_edge::session::{Event, Flush, Mode, Target, Wire};
+use fanfare_edge::session::{AtEnd, Event, Flush, Mode, Session, Target, Wire};
 use fanfare_protocol::query::ReadQuery;
 use fanfare_protocol::run::Carrier;
 use fanfare_protocol::sse;
 
 use super::{encode, read};
 use crate::call::Call;
-use crate::stream::{self, Output, StreamWire};
+use crate::stream::{Output, StreamWire};
 
-/// Opens a session whose output begins with `preamble`, and returns the response body.
+/// Opens a session whose output begins with `preamble`.
 pub(super) async fn subscribe(
     call: &Call,
     principal: Principal,
     mut query: ReadQuery,
     carrier: Carrier,
     preamble: &[u8],
-) -> Result<Body, Refusal> {
+) -> Result<Session<TextWire>, Refusal> {
+    let mut pairs = call.query().split('&');
     let mut wire = TextWire {
         carrier,
         heartbeat_events: query.heartbeats,
+        is_library: carrier != Carrier::Tail && pairs.any(|pair| pair.starts_with("heartbeat=")),
+        has_more: false,
         output: Output::new(call),
     };
     wire.output.put(|out| out.extend_from_slice(preamble));
@@ -40,14 +42,17 @@ pub(super) async fn subscribe(
     };
     let joins = take(&mut query.joins.joins);
     let request = read::subscribe_request(transport, Mode::Stream { joins: Ok(joins) }, query);
-    let session = call.edge().subscribe(principal, request, wire).await?;
-    Ok(stream::body(call, session, ()))
+    call.edge().subscribe(principal, request, wire).await
 }
 
-struct TextWire {
+pub(super) struct TextWire {
     carrier: Carrier,
     /// Sends heartbeats as SSE events, which a page can observe, instead of comments.
     heartbeat_events: bool,
+    /// True for an event stream with `heartbeat=`, which fanfare's libraries always send.
+    is_library: bool,
+    /// True unless every topic has ended, and was resumed at its last position.
+    pub(super) has_more: bool,
     output: Output,
 }
 
@@ -101,6 +106,15 @@ impl Wire for TextWire {
         if self.heartbeat_events && matches!(event, Event::Heartbeat) {
             return self.output.put(sse::put_heartbeat_event);
         }
+        if let Event::Subscribed { resumed, .. } = &event {
+            let is_at_head = resumed.answer == Answer::Recovered(resumed.head);
+            self.has_more |= resumed.end.is_none() || !is_at_head;
+        }
+        // Pages take `$disconnect` for a failure.
+        let is_complete = matches!(&event, Event::Disconnect { why, .. } if why.end.is_some());
+        if is_complete && self.carrier != Carrier::Tail {
+            return self.output.end();
+        }
         let is_last = matches!(event, Event::Disconnect { .. });
         let carrier = self.carrier;
         // A page that watches for `$heartbeat` must not have to know about `$cursor`.
@@ -112,6 +126,16 @@ impl Wire for TextWire {
         }
         if is_last {
             self.output.end();
+        }
+    }
+
+    fn at_end(&self) -> AtEnd {
+        // Released libraries ignore `$unsubscribed`, and resume without `Last-Event-ID`. They would
+        // reconnect for ever if the stream that they resume at its end closed too.
+        if self.is_library && !self.has_more {
+            AtEnd::Leave
+        } else {
+            AtEnd::Close
         }
     }
 

@@ -68,7 +68,7 @@ impl Backend {
             .deps()
             .metrics
             .refusals
-            .note(failure.why.code);
+            .note(failure.why.wire_code());
         failure.into()
     }
 

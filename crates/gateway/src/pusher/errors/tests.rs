@@ -1,3 +1,5 @@
+use fanfare_core::end::EndReason;
+
 use super::*;
 
 #[test]
@@ -37,4 +39,6 @@ fn the_status_tells_whether_an_event_may_have_been_stored() {
     ] {
         assert_eq!(status(&Refusal::for_publish(code, "")), expected, "{code}");
     }
+    let ended = Refusal::topic_ended(EndReason::Done).as_publish();
+    assert_eq!(status(&ended), 409);
 }

@@ -30,6 +30,7 @@ pub fn hook(row: &HookRow) -> Value {
         "url": row.url,
         "topics": row.topics.iter().map(TopicPattern::as_str).collect::<Value>(),
         "presence": row.presence.iter().map(TopicPattern::as_str).collect::<Value>(),
+        "ends": row.ends.iter().map(TopicPattern::as_str).collect::<Value>(),
         "state": row.state.as_str(),
         "lag": row.lag,
         "oldest_ms": row.oldest_ms,

@@ -102,7 +102,7 @@ async fn create(call: AdminCall) -> Result<Value, Refusal> {
 }
 
 fn describe(row: &TopicRow) -> Value {
-    json!({
+    let mut topic = json!({
         "topic": row.name.as_str(),
         "class": row.class.spelling(),
         "epoch": row.epoch.0,
@@ -112,7 +112,15 @@ fn describe(row: &TopicRow) -> Value {
         "bytes": row.bytes,
         "rules": admin_json::rules(&row.effective_rules()),
         "own": admin_json::rules(&row.own.clone().into()),
-    })
+    });
+    if let Some(end) = row.end {
+        topic["end"] = end.as_str().into();
+    }
+    if row.values > 0 {
+        topic["values"] = row.values.into();
+        topic["value_bytes"] = row.value_bytes.into();
+    }
+    topic
 }
 
 #[cfg(test)]

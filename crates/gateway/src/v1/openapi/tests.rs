@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use fanfare_core::code::Code;
+use fanfare_core::code::WireCode;
 use fanfare_core::rule::DEFINITIONS;
 use http::Request;
 
@@ -32,7 +32,7 @@ async fn the_document_has_every_route_method_error_code_and_rule() {
     assert_eq!(described, served);
 
     let page = &document["paths"]["/v1/errors/{code}"]["get"];
-    let codes: Value = Code::ALL.iter().map(|code| code.as_str()).collect();
+    let codes: Value = WireCode::all().map(WireCode::as_str).collect();
     assert_eq!(page["parameters"][0]["schema"]["enum"], codes);
     assert_eq!(document["info"]["version"], "1");
     for schema in ["Rules", "RuleInput"] {

@@ -3,30 +3,20 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use fanfare_core::gap::Item;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::rule::Html;
 use fanfare_edge::fetch::{FetchResult, FetchedItem, FetchedTopic};
 use fanfare_protocol::query::ReadQuery;
-use http::HeaderValue;
 use parking_lot::Mutex;
+
+use crate::v1::cacheable::Encoded;
 
 /// The number of cached responses. Each slot keeps the last one for the topics that hash to it.
 const SLOTS: usize = 64;
 /// The maximum size of a cached body.
 const MAX_BODY: usize = 64 << 10;
-
-/// The parts of a response that are the same for every client.
-pub(super) struct Encoded {
-    pub(super) content_type: HeaderValue,
-    pub(super) body: Bytes,
-    pub(super) tag: HeaderValue,
-    pub(super) link: HeaderValue,
-    pub(super) cache: HeaderValue,
-    pub(super) vary: Option<HeaderValue>,
-}
 
 struct Entry {
     query: ReadQuery,

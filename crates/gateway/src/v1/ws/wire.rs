@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::name::TopicPattern;
 use fanfare_edge::EdgeRun;
-use fanfare_edge::session::{Event, Flush, Target, Wire};
+use fanfare_edge::session::{AtEnd, Event, Flush, Target, Wire};
 use fanfare_protocol::run::Carrier;
 
 use crate::socket::{Frames, SocketWire};
@@ -70,6 +70,10 @@ impl Wire for WsWire {
         if !is_welcome {
             self.0.release();
         }
+    }
+
+    fn at_end(&self) -> AtEnd {
+        AtEnd::Leave
     }
 
     fn flush(&mut self) -> (bool, Flush) {

@@ -1,9 +1,12 @@
+use bytes::Bytes;
 use fanfare_core::gap::Answer;
 use fanfare_core::testing::{message, resumed, topic};
 use fanfare_protocol::limit::Limits;
 use fanfare_protocol::query::ReadRoute;
+use http::HeaderValue;
 
 use super::*;
+use crate::v1::cacheable::Caching;
 
 fn fetch_result(offset: u64) -> FetchResult {
     let position = Position::new(7, offset);
@@ -14,6 +17,7 @@ fn fetch_result(offset: u64) -> FetchResult {
         topics: vec![FetchedTopic {
             topic: topic("news"),
             resumed: resumed(Answer::Latest, position),
+            end: None,
         }],
         items: vec![(item, Html::Escape)],
         more: false,
@@ -37,9 +41,8 @@ fn identical_polls_share_a_response() {
                 content_type: value.clone(),
                 body: Bytes::new(),
                 tag: value.clone(),
-                link: value.clone(),
-                cache: value,
-                vary: None,
+                link: value,
+                caching: Caching::private(),
             }
         })
     };
