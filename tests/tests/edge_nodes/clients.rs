@@ -47,14 +47,21 @@ fn an_edge_node_deletes_and_disconnects_and_writes_the_audit_log() -> Result<()>
         let position = http::publish(edge, "news", "1").await?;
         let _session = hello(edge, Some(&token("anna", Value::Null))).await?;
         let message = format!("/v1/messages?topic=news&position={position}");
+        let trim = message.replace("position", "through");
         for (method, path, body) in [
             (Method::DELETE, message.as_str(), ""),
+            (Method::DELETE, trim.as_str(), ""),
             (Method::DELETE, "/v1/topics?topic=news", ""),
             (Method::POST, "/v1/disconnect", r#"{"subject":"anna"}"#),
         ] {
             expect_status(&send_as(edge, method, path, None, &[], body).await?, 200)?;
         }
-        let deleted = ["messages deleted", &position, "topic deleted"];
+        let deleted = [
+            "messages deleted",
+            &position,
+            "topic trimmed",
+            "topic deleted",
+        ];
         node.wait_for_log(&deleted).await?;
         let disconnected = ["disconnected", "subject anna", "from=\"127.0.0.1\""];
         node.wait_for_log(&disconnected).await.map(drop)

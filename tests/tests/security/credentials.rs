@@ -93,6 +93,11 @@ fn request(path: &str) -> Vec<u8> {
             ..pb::PageRequest::default()
         }
         .encode_to_vec(),
+        "State" => pb::StateRequest {
+            topic: topic(),
+            ..pb::StateRequest::default()
+        }
+        .encode_to_vec(),
         "List" if path.contains("Presence") => pb::ListMembersRequest {
             topic: topic(),
             ..pb::ListMembersRequest::default()
@@ -112,6 +117,11 @@ fn request(path: &str) -> Vec<u8> {
         "DeleteMessage" => pb::DeleteMessageRequest {
             topic: topic(),
             ..pb::DeleteMessageRequest::default()
+        }
+        .encode_to_vec(),
+        "Trim" => pb::TrimRequest {
+            topic: topic(),
+            through: Some(pb::Position::default()),
         }
         .encode_to_vec(),
         "SetRules" => pb::SetRulesRequest {
@@ -197,7 +207,7 @@ fn s01_every_endpoint_requires_a_credential() -> Result<()> {
     closed(1, async |cluster| {
         let node = cluster.node(0);
         let topic = "topic=orders.new";
-        for route in ["poll", "sse", "tail"] {
+        for route in ["poll", "sse", "tail", "state"] {
             let response = get(cluster, &format!("/v1/{route}?{topic}"), None).await?;
             ensure!(response.status == 401 && response.header("www-authenticate") == "Bearer");
             ensure!(code(&response)? == "unauthenticated", "{route}");

@@ -1,4 +1,4 @@
-//! Who may delete messages and topics.
+//! Who may delete messages, and trim and delete topics.
 
 use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
@@ -11,12 +11,13 @@ use tonic::Code;
 use super::{ask, closed, code, denied, operate, publish, setup};
 use crate::support::{contains, expect_status, now, send_as, signed, token};
 
-/// Publishes a message, and returns the paths that delete it and its topic.
-async fn paths(cluster: &Cluster, topic: &str) -> Result<[String; 2]> {
+/// Publishes a message, and returns the paths that delete it, trim its topic, and delete that.
+async fn paths(cluster: &Cluster, topic: &str) -> Result<[String; 3]> {
     let receipt = publish(cluster, topic, cluster.operator()).await?.json()?;
     let position = receipt["position"].as_str().context("no position")?;
     Ok([
         format!("/v1/messages?topic={topic}&position={position}"),
+        format!("/v1/messages?topic={topic}&through={position}"),
         format!("/v1/topics?topic={topic}"),
     ])
 }

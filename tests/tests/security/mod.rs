@@ -1,5 +1,6 @@
 //! Security tests. The `sNN_` prefix of a name groups the tests of one threat, for use as a filter.
 
+mod actions;
 mod alone;
 mod authors;
 mod closing;

@@ -4,17 +4,21 @@ use ::http::{Method, Request, Response, StatusCode};
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use fanfare_host::Stream;
-use fanfare_tests::cluster::Cluster;
+use fanfare_tests::cluster::{Cluster, authorized};
 use fanfare_tests::wait::{for_metric, until};
-use fanfare_tests::wire::grpc::pb;
+use fanfare_tests::wire::grpc::pb::publisher_client::PublisherClient;
+use fanfare_tests::wire::grpc::{self, pb};
 pub use fanfare_tests::wire::http::metric;
 use fanfare_tests::wire::http::{self, HttpResponse};
+use fanfare_tests::wire::session::Node;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use serde_json::Value;
 use tonic::Code;
+use tonic_types::StatusExt as _;
 
-use super::{TIMEOUT, contains};
+use super::{TIMEOUT, contains, hello, round_trip};
 
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
@@ -94,6 +98,64 @@ pub fn ephemeral() -> pb::Rules {
         class: pb::Class::Ephemeral.into(),
         ..pb::Rules::default()
     }
+}
+
+/// Replaces the rules of a pattern that needs no escaping. They are in force when this returns.
+pub async fn put_rules(edge: &str, token: Option<&str>, pattern: &str, rules: Value) -> Result<()> {
+    let (path, body) = (format!("/v1/rules?pattern={pattern}"), rules.to_string());
+    until("the rules", TIMEOUT, || async {
+        let response = send_as(edge, Method::PUT, &path, token, &[], &body).await?;
+        expect_status(&response, 200)
+    })
+    .await
+}
+
+/// Sends a draft in the form of a batch line on every path, one after another: alone over HTTP, in a
+/// batch, on a WebSocket, and over gRPC. Returns the code of each error, or `stored`.
+pub async fn publish_on_every_path(
+    node: &Node,
+    token: Option<&str>,
+    members: &[(&str, &str)],
+) -> Result<[String; 4]> {
+    let code = |error: &Value| error["code"].as_str().unwrap_or("stored").to_owned();
+    let path = format!("/v1/publish?timeout=30&{}", http::query(members));
+    let headers = [("content-type", "text/plain")];
+    let alone = send_as(&node.edge, Method::POST, &path, token, &headers, "x").await?;
+
+    let mut line = Value::from_iter(members.iter().copied());
+    line["data"] = "x".into();
+    let batch = post_batch(&node.edge, token, &line.to_string()).await?;
+
+    let mut ws = hello(&node.edge, token).await?;
+    let mut frame = line.clone();
+    (frame["type"], frame["id"]) = ("publish".into(), 1.into());
+    let reply = round_trip(&mut ws, frame).await?;
+
+    let text = |name: &str| line[name].as_str().unwrap_or_default().to_owned();
+    let end = format!("END_REASON_{}", text("end").to_uppercase());
+    let draft = pb::Draft {
+        topic: text("topic"),
+        payload: "x".into(),
+        content_type: "text/plain".to_owned(),
+        end: pb::EndReason::from_str_name(&end)
+            .unwrap_or_default()
+            .into(),
+        set: text("set"),
+        unset: text("unset"),
+        author: text("author"),
+        ..pb::Draft::default()
+    };
+    let request = authorized(pb::PublishRequest { draft: Some(draft) }, token)?;
+    let mut publisher = PublisherClient::new(grpc::channel(&node.grpc).await?);
+    let called = match publisher.publish(request).await {
+        Ok(_) => "stored".to_owned(),
+        Err(status) => {
+            let info = status.get_details_error_info();
+            info.context("no error info")?.reason.to_lowercase()
+        }
+    };
+    let (alone, batch) = (alone.json()?, batch.json()?);
+    Ok([code(&alone), code(&batch["error"]), code(&reply), called])
 }
 
 /// Returns the sum of a metric over all nodes.

@@ -50,6 +50,17 @@ pub async fn next_message(session: &mut Session) -> Result<Message> {
     within("a message", TIMEOUT, session.message()).await?
 }
 
+/// Returns the reason why a topic has ended, which must be the next news of the session.
+pub async fn next_end(session: &mut Session) -> Result<String> {
+    loop {
+        match within("the end", TIMEOUT, session.next()).await?? {
+            Some(Seen::Ended { end, .. }) => return Ok(end),
+            Some(Seen::Attached(_) | Seen::Heartbeat) => {}
+            other => bail!("expected an end, got {other:?}"),
+        }
+    }
+}
+
 /// Reads messages whose texts are these numbers, and returns the cursor after them.
 pub async fn read_numbers(session: &mut Session, numbers: RangeInclusive<u64>) -> Result<String> {
     for n in numbers {

@@ -131,6 +131,12 @@ impl Subscription {
                 }
                 note(items.cursor);
             }
+            Event::Ended(ended) => {
+                let end = plain(ended.end());
+                note(ended.cursor);
+                let topic = ended.topic;
+                waiting.push_back(Seen::Ended { topic, end });
+            }
             Event::Heartbeat(_) => waiting.push_back(Seen::Heartbeat),
             Event::Disconnect(end) => {
                 note(end.cursor);
@@ -194,6 +200,9 @@ fn attached(subscribed: &pb::Subscribed) -> Result<Attached> {
 fn seen(item: pb::Item) -> Result<Seen> {
     Ok(match item.item.context("an item without a kind")? {
         pb::item::Item::Message(message) => Seen::Message(Message {
+            end: Some(plain(message.end())).filter(|end| end != "unspecified"),
+            set: Some(message.set).filter(|name| !name.is_empty()),
+            unset: Some(message.unset).filter(|name| !name.is_empty()),
             topic: message.topic,
             position: position(message.position)?,
             time: millis(message.time.context("no time")?)?,

@@ -11,6 +11,11 @@ pub enum Seen {
     Attached(Attached),
     Message(Message),
     Gap(Gap),
+    /// The topic has ended for this reason, and its last position was delivered.
+    Ended {
+        topic: String,
+        end: String,
+    },
     Heartbeat,
     /// The server announced the end of the session.
     Disconnect {
@@ -38,6 +43,9 @@ pub struct Message {
     /// The leader's wall clock, in ms.
     pub time: u64,
     pub event: Option<String>,
+    pub end: Option<String>,
+    pub set: Option<String>,
+    pub unset: Option<String>,
     pub content_type: String,
     pub payload: Vec<u8>,
 }
@@ -113,6 +121,9 @@ impl Seen {
                     position: position(value, "position")?,
                     time: millis(text(value, "time")?.parse()?)?,
                     event: value["event"].as_str().map(str::to_owned),
+                    end: value["end"].as_str().map(str::to_owned),
+                    set: value["set"].as_str().map(str::to_owned),
+                    unset: value["unset"].as_str().map(str::to_owned),
                     content_type: text(value, "content_type")?,
                     payload,
                 }))
@@ -126,6 +137,10 @@ impl Seen {
                 missed: value["missed"].as_u64(),
             })),
             Some("subscribed") => Ok(Self::Attached(Attached::from_json(&topic()?, value)?)),
+            Some("unsubscribed") if value["code"] == "topic_ended" => Ok(Self::Ended {
+                topic: topic()?,
+                end: text(value, "end")?,
+            }),
             Some("heartbeat") => Ok(Self::Heartbeat),
             Some("disconnect") => Ok(Self::Disconnect {
                 code: text(value, "code")?,

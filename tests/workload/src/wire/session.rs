@@ -63,6 +63,8 @@ enum Kind {
         next: String,
         wait: bool,
         attached: BTreeSet<String>,
+        /// The topics whose end has been reported, which every later response repeats.
+        ended: BTreeSet<String>,
     },
     Grpc(Box<Subscription>),
 }
@@ -95,6 +97,7 @@ impl Session {
                     next: format!("/v1/poll?{}", http::query(&pairs)),
                     wait,
                     attached: BTreeSet::new(),
+                    ended: BTreeSet::new(),
                 }
             }
             Transport::Grpc => Kind::Grpc(Box::new(
@@ -177,6 +180,7 @@ impl Session {
                 next,
                 wait,
                 attached,
+                ended,
             } => {
                 if !*wait && !attached.is_empty() {
                     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -185,6 +189,7 @@ impl Session {
                 *next = response.next().context("a poll without `next`")?;
                 let value = response.json()?;
                 take_poll(&value, attached, &mut self.waiting)?;
+                take_ends(&value, ended, &mut self.waiting);
                 self.cursor = value["cursor"].as_str().map(str::to_owned);
             }
             Kind::Grpc(subscription) => {
@@ -235,6 +240,9 @@ fn take_frame(
         Some("subscribed" | "heartbeat" | "disconnect") => {
             waiting.push_back(Seen::from_json(frame)?);
         }
+        Some("unsubscribed") if frame["code"] == "topic_ended" => {
+            waiting.push_back(Seen::from_json(frame)?);
+        }
         Some("unsubscribed" | "error") => {
             waiting.push_back(Seen::Disconnect {
                 code: super::seen::text(frame, "code")?,
@@ -268,4 +276,16 @@ fn take_poll(
         waiting.push_back(Seen::from_json(item)?);
     }
     Ok(())
+}
+
+/// Queues the ends that a poll response is the first to report.
+fn take_ends(value: &Value, ended: &mut BTreeSet<String>, waiting: &mut VecDeque<Seen>) {
+    for (topic, row) in value["topics"].as_object().into_iter().flatten() {
+        if let Some(end) = row["end"].as_str()
+            && ended.insert(topic.clone())
+        {
+            let (topic, end) = (topic.clone(), end.to_owned());
+            waiting.push_back(Seen::Ended { topic, end });
+        }
+    }
 }
