@@ -1,9 +1,12 @@
 //! The error type of [`Client`](crate::Client), with its codes and outcomes.
 
+use fanfare_protocol::json::problem::Problem;
 use fanfare_protocol::spelling::Named;
 use fanfare_types::code::Outcome;
-use fanfare_types::message::BadField;
+use fanfare_types::end::EndReason;
+use fanfare_types::message::{BadField, BadOption};
 use fanfare_types::name::BadTopicName;
+use fanfare_types::position::Position;
 
 use crate::draft_queue::PublishError;
 use crate::endpoint::BadEndpoint;
@@ -66,6 +69,25 @@ impl Error {
             }
             Self::Unknown(_) => Outcome::Unknown,
             Self::Unreachable(_) | Self::Ended | Self::Invalid { .. } => Outcome::NotPlaced,
+        }
+    }
+
+    /// Returns why the topic has ended, if the code is `topic_ended`.
+    pub fn end(&self) -> Option<EndReason> {
+        let problem = self.problem().filter(|problem| problem.is_topic_ended())?;
+        Some(problem.end().unwrap_or(EndReason::Failed))
+    }
+
+    /// Returns the position of the value, if [`expect_value`](crate::Publish::expect_value) named
+    /// another. It is [`Position::NONE`] if there is no value.
+    pub fn value(&self) -> Option<Position> {
+        self.problem()?.value()
+    }
+
+    pub(crate) fn problem(&self) -> Option<&Problem> {
+        match self {
+            Self::Refused(error) => Some(&error.problem),
+            Self::Unknown(_) | Self::Unreachable(_) | Self::Ended | Self::Invalid { .. } => None,
         }
     }
 
@@ -147,6 +169,12 @@ impl From<BadEndpoint> for Error {
 impl From<BadTopicName> for Error {
     fn from(bad: BadTopicName) -> Self {
         Self::invalid("topic", &bad)
+    }
+}
+
+impl From<BadOption> for Error {
+    fn from(BadOption { field, why }: BadOption) -> Self {
+        Self::Invalid { field, why }
     }
 }
 

@@ -24,7 +24,7 @@ use crate::transport::malformed;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct History {
-    /// The newest first. Deleted messages are omitted.
+    /// The newest first. Deleted messages and keepalives are omitted.
     pub messages: Vec<Delivery>,
     /// Whether there may be older messages. This can be true even if `messages` is empty.
     pub more: bool,
@@ -95,7 +95,7 @@ impl ReadHistory {
         let message = |item| match item {
             Received::Message(received) => {
                 let position = received.message.position;
-                Some(Delivery::new(received, position))
+                Some(Delivery::new(received, position)).filter(|one| !one.is_keepalive())
             }
             Received::Gap(_) | Received::Other(_) => None,
         };

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use fanfare_protocol::json::{Reason, ReceivedGap, ReceivedMessage};
 use fanfare_protocol::pattern::PatternGap;
 use fanfare_protocol::spelling::Spelled as _;
+use fanfare_types::end::{EndReason, KEEPALIVE};
 use fanfare_types::message::Content;
-use fanfare_types::name::TopicName;
+use fanfare_types::name::{TopicName, ValueName};
 use fanfare_types::position::Position;
 use serde::de::DeserializeOwned;
 
@@ -72,6 +73,10 @@ impl Item {
             Self::Gap(gap) => gap.to,
         }
     }
+
+    pub(crate) fn is_keepalive(&self) -> bool {
+        matches!(self, Self::Message(message) if message.is_keepalive())
+    }
 }
 
 impl Delivery {
@@ -121,13 +126,34 @@ impl Delivery {
 
     /// Returns the value of a tag, if the message has it.
     pub fn tag(&self, key: &str) -> Option<&str> {
-        let mut tags = self.content.meta.tags.iter();
-        tags.find(|(name, _)| *name == key).map(|(_, value)| value)
+        self.content.meta.tags.get(key)
     }
 
-    /// Returns the subject of the token with which the message was published.
+    /// Returns the subject of the token with which the message was published, or the
+    /// [author](crate::Publish::author) that its publisher named.
     pub fn by(&self) -> Option<&str> {
         self.content.meta.by()
+    }
+
+    /// Returns why the topic has ended, if this is its last message.
+    pub fn end(&self) -> Option<EndReason> {
+        self.content.meta.end()
+    }
+
+    /// Returns the name whose value this message becomes.
+    pub fn set(&self) -> Option<&ValueName> {
+        self.content.meta.set()
+    }
+
+    /// Returns the name whose value this message removes.
+    pub fn unset(&self) -> Option<&ValueName> {
+        self.content.meta.unset()
+    }
+
+    /// Returns whether the message only keeps its topic open. A [`Client`](crate::Client) skips these,
+    /// but a [`PatternSubscriber`](crate::PatternSubscriber) delivers them.
+    pub fn is_keepalive(&self) -> bool {
+        self.event() == Some(KEEPALIVE) && self.content.meta.action().is_none()
     }
 }
 

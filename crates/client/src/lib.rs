@@ -155,14 +155,16 @@ pub use fanfare_rpc::roster::{
 };
 pub use fanfare_rpc::storage::{NodeStorage, ScrubStatus};
 pub use fanfare_types::code::{Advice, Code, Outcome};
+pub use fanfare_types::end::{BadEndReason, EndReason, KEEPALIVE};
 pub use fanfare_types::gap::{BadSince, Since, TrimmedBy};
 pub use fanfare_types::hook::Stamp as HookStamp;
 pub use fanfare_types::hook::retention::HookRetention;
 pub use fanfare_types::id::{Generation, NodeId, ReplicaId, ShardId, Term};
 pub use fanfare_types::message::{
-    Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
+    Ack, Action, BadField, Content, ContentType, Draft, DraftOptions, EventName, Key, Message,
+    Meta, Tags,
 };
-pub use fanfare_types::name::{BadTopicName, TopicName, TopicPattern};
+pub use fanfare_types::name::{BadTopicName, BadValueName, TopicName, TopicPattern, ValueName};
 pub use fanfare_types::network::{BadNetwork, Network};
 pub use fanfare_types::node::{Addresses, NodeState, StoreState};
 pub use fanfare_types::outbound::call::BlockedTopic;
@@ -171,7 +173,7 @@ pub use fanfare_types::position::{BadPosition, Epoch, Offset, Position};
 pub use fanfare_types::presence::MemberData;
 pub use fanfare_types::replica::{Copy, Verdict};
 pub use fanfare_types::rule::{
-    Class, CreatePolicy, Html, PatternRules, PushAfter, RuleLayer, Rules, Slow,
+    Class, CreatePolicy, EndAfter, Html, PatternRules, PushAfter, RuleLayer, Rules, Slow, StateRule,
 };
 pub use fanfare_types::rule_change::{Dropped, RuleChange, RuleImpact, RuleOptions};
 pub use history::{History, ReadHistory};

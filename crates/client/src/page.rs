@@ -5,6 +5,7 @@ use std::future::IntoFuture;
 use fanfare_protocol::json::Received;
 use fanfare_protocol::poll::PollBody;
 use fanfare_protocol::query::put_encoded;
+use fanfare_types::end::EndReason;
 use fanfare_types::gap::Since;
 use fanfare_types::name::TopicName;
 use fanfare_types::position::{Offset, Position};
@@ -27,12 +28,15 @@ const MAX_PAGE_SIZE: u32 = 1_000;
 #[non_exhaustive]
 pub struct Page {
     /// The messages in order, with gaps in place of those that are deleted or no longer retained.
+    /// Keepalives are omitted, so a page may be short.
     pub items: Vec<Item>,
     /// The position of the topic's last message.
     pub head: Position,
     /// Whether there are older messages. To read them, pass the position of the first item to
     /// [`ReadPage::before`].
     pub more: bool,
+    /// Why the topic has ended, if it has, and this page was read without [`ReadPage::before`].
+    pub end: Option<EndReason>,
 }
 
 /// A builder for a history request, returned by [`Client::page`](crate::Client::page). Await it to
@@ -90,17 +94,34 @@ impl ReadPage {
         (Since::After(from), count)
     }
 
-    async fn read(self) -> Result<Page, Error> {
+    async fn read(mut self) -> Result<Page, Error> {
         if !(1..=MAX_PAGE_SIZE).contains(&self.last) {
             return Err(Error::invalid("last", "a page has 1 to 1,000 messages"));
         }
-        let (page, topic) = (&self, &self.topic.clone()?);
+        let wanted = usize::try_from(self.last).unwrap_or(usize::MAX);
+        let mut page = self.read_with_keepalives().await?;
+        let mut max_items = page.items.len();
+        // The first item of a page is the `before` of the next, so only the last page may be empty.
+        while page.more && page.items.iter().all(Item::is_keepalive) {
+            (self.before, self.last) = (page.items.first().map(Item::position), MAX_PAGE_SIZE);
+            let older = self.read_with_keepalives().await?;
+            (page.items, page.more, max_items) = (older.items, older.more, wanted);
+        }
+        page.items.retain(|item| !item.is_keepalive());
+        let surplus = page.items.len().saturating_sub(max_items);
+        page.items.drain(..surplus);
+        page.more |= surplus > 0;
+        Ok(page)
+    }
+
+    async fn read_with_keepalives(&self) -> Result<Page, Error> {
+        let topic = &self.topic.clone()?;
         let edges = &self.requester.endpoints.edges;
         if edges.is_empty() {
             let why = "pages are read over HTTP, but there is no HTTP address";
             return Err(Error::Unreachable(why.to_owned()));
         }
-        let attempt = |address, token| page.read_from_node(address, topic, token);
+        let attempt = |address, token| self.read_from_node(address, topic, token);
         self.requester
             .request_with_retries(topic, edges, attempt)
             .await
@@ -119,6 +140,7 @@ impl ReadPage {
             items: Vec::new(),
             head: Position::NONE,
             more: false,
+            end: None,
         };
         let mut left = count;
         loop {
@@ -133,6 +155,7 @@ impl ReadPage {
             let body = PollBody::read(&body).map_err(malformed)?;
             if let Some(row) = body.topics.first() {
                 page.head = row.head;
+                page.end = row.end.filter(|_| self.before.is_none());
             }
             for item in body.items {
                 match item {

@@ -71,7 +71,8 @@ impl PatternSubscription {
         match event {
             PatternEvent::Item(item) => {
                 self.subscriber.processed();
-                return Ok(Some(item));
+                let is_keepalive = matches!(&item, PatternItem::Message(one) if one.is_keepalive());
+                return Ok((!is_keepalive).then_some(item));
             }
             PatternEvent::Attached { leaves_out, .. } => self.leaves_out = Some(leaves_out),
             PatternEvent::Resuming { why, after } => {

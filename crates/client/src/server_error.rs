@@ -194,6 +194,9 @@ impl ServerError {
             let outcome = problem.outcome.as_ref().and_then(Named::known);
             return code.advice(outcome.unwrap_or(Outcome::None));
         }
+        if problem.is_topic_ended() {
+            return Advice::GiveUp;
+        }
         match self.status {
             // Proxies and CDNs use these for temporary conditions.
             Status::Http(408 | 425 | 429) => Advice::RetryLater,

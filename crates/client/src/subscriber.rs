@@ -212,8 +212,11 @@ impl Subscriber {
         let newer = self.credential.newer().map_err(Stopped::Told)?;
         // This must not wait for a usable token, which the next user may not have yet.
         if self.credential.has_logged_out() {
-            // These were received for the user who has logged out. Public ones are received again.
-            self.queue.retain(|entry| matches!(entry, Entry::Left(_)));
+            // These were received for the user who has logged out. Public ones are received again,
+            // and so is the end that follows them.
+            let is_refusal =
+                |entry: &Entry| matches!(entry, Entry::Left(end) if end.end().is_none());
+            self.queue.retain(is_refusal);
             self.drop_session();
         }
         let (Some(session), Some(token)) = (&mut self.session, newer) else {
@@ -305,6 +308,10 @@ impl Subscriber {
                     self.topics.retain(|topic| *topic != end.topic);
                     self.interests.remove(&end.topic);
                     self.progress.on_topic_ended(&end.topic);
+                    // A node closes a stream without topics, which must not count as a failure.
+                    if self.requested().next().is_none() {
+                        self.drop_session();
+                    }
                     return Some(Event::TopicEnded(end));
                 }
                 Entry::Item(item) if self.options.repeats || self.progress.is_new(&item) => {
@@ -469,6 +476,8 @@ fn stopped(ending: Ending) -> Stopped {
     }
 }
 
+#[cfg(test)]
+mod end_tests;
 #[cfg(test)]
 mod refusal_tests;
 #[cfg(test)]

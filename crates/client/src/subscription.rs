@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fanfare_types::end::EndReason;
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::position::Position;
 use futures_util::{Stream, StreamExt as _};
@@ -95,8 +96,8 @@ impl Subscription {
         }
     }
 
-    /// Returns the next message or gap. It waits through outages, so an error is final. Cancel
-    /// safe.
+    /// Returns the next message or gap. It waits through outages, so an error is final. After the
+    /// last item of a topic that has ended, the error is `topic_ended`. Cancel safe.
     pub async fn next(&mut self) -> Result<Item, Error> {
         if let Some(error) = &self.ended {
             return Err(error.clone());
@@ -115,18 +116,35 @@ impl Subscription {
                     tracing::debug!(topic = %self.topic(), %why, ?after, "connecting again");
                     continue;
                 }
-                Ok(Event::TopicEnded(end)) => return self.end(end.into()),
-                Err(error) => return self.end(error),
+                Ok(Event::TopicEnded(end)) => return self.fail(end.into()),
+                Err(error) => return self.fail(error),
             };
             self.position = item.position();
             self.head = self.head.max(self.position);
-            return Ok(item);
+            if !item.is_keepalive() {
+                return Ok(item);
+            }
         }
     }
 
-    fn end(&mut self, error: Error) -> Result<Item, Error> {
+    /// Like [`next`](Self::next), but returns `None` after the last item of a topic that has ended,
+    /// whatever the [reason](Self::end). Cancel safe.
+    pub async fn try_next(&mut self) -> Result<Option<Item>, Error> {
+        match self.next().await {
+            Err(error) if error.end().is_some() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    fn fail(&mut self, error: Error) -> Result<Item, Error> {
         self.ended = Some(error.clone());
         Err(error)
+    }
+
+    /// Returns why the topic has ended, once the subscription has reported that. Unlike the last
+    /// message, which may have expired, this always has the reason.
+    pub fn end(&self) -> Option<EndReason> {
+        self.ended.as_ref()?.end()
     }
 
     /// Returns the topic.
@@ -146,11 +164,11 @@ impl Subscription {
         self.position
     }
 
-    /// Converts the subscription into a stream, which ends after the first error.
+    /// Converts the subscription into a stream, which ends with its topic, or after the first error.
     pub fn into_stream(self) -> impl Stream<Item = Result<Item, Error>> + Send + Unpin + 'static {
         let next = |mut subscription: Self| async move {
-            let item = subscription.next().await?;
-            Ok(Some((item, subscription)))
+            let item = subscription.try_next().await?;
+            Ok(item.map(|item| (item, subscription)))
         };
         futures_util::stream::try_unfold(self, next).boxed()
     }

@@ -92,6 +92,11 @@ pub(crate) fn subscribed_json(topic: &str, cursor: &str) -> Value {
     json!({"type": "subscribed", "id": 2, "topic": topic, "class": "durable", "answer": "latest", "head": "7-41", "cursor": cursor})
 }
 
+/// Returns the `unsubscribed` frame that follows the last item of a topic that has ended.
+pub(crate) fn ended_json(topic: &str, end: &str) -> Value {
+    json!({"type": "unsubscribed", "topic": topic, "code": "topic_ended", "advice": "give_up", "end": end, "detail": "over"})
+}
+
 /// Returns an `items` frame with one message of `news`.
 pub(crate) fn items_json(offset: u64) -> Value {
     json!({"type": "items", "items": [message_json("news", offset)], "cursor": format!("C{offset}")})

@@ -267,6 +267,9 @@ fn session_event(frame: ServerFrame) -> Result<SessionEvent, Ending> {
 /// Handles the end of a topic. If the reason is temporary, the whole session ends, so that the next
 /// one subscribes to the topic again.
 fn left(end: Unsubscribed) -> Result<SessionEvent, Ending> {
+    if let Some(reason) = end.end {
+        return Ok(SessionEvent::Left(TopicEnd::ended(end.topic, reason)));
+    }
     let (topic, detail) = (end.topic, end.detail.unwrap_or_default());
     let advice = end.advice.as_ref().and_then(Named::known);
     match (advice, end.code) {

@@ -21,7 +21,7 @@ use crate::storage::NodeStorage;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The node refused the call. Follow the code's advice. The outcome applies to a publish.
-    #[error("{}: {}", .0.code, .0.detail)]
+    #[error("{}: {}", .0.wire_code(), .0.detail)]
     Refused(Refusal),
     /// The node refused the call with a code from a newer version. Follow its advice.
     #[error("{}: {}", .0.code, .0.detail)]

@@ -54,12 +54,13 @@ impl SubscribeOptions {
 pub enum Event {
     /// A new session has subscribed to a topic.
     Attached(Attached),
-    /// A message. Each is delivered once, in order within its topic.
+    /// A message. Each is delivered once, in order within its topic. This includes
+    /// [keepalives](crate::KEEPALIVE).
     Message(ReceivedMessage),
     /// Messages that will never be delivered. A gap may be repeated after a reconnect.
     Gap(ReceivedGap),
-    /// A node refused or ended one topic, and the others continue. If the last topic is refused,
-    /// the subscriber stops with [`Stopped::Told`].
+    /// One topic has [ended](TopicEnd::end) after its last item, or a node has refused it. The others
+    /// continue. If the last topic is refused, the subscriber stops with [`Stopped::Told`].
     TopicEnded(TopicEnd),
     /// The session has ended, and the next one starts after a delay.
     Resuming { why: Ending, after: Duration },

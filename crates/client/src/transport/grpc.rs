@@ -10,7 +10,7 @@ use fanfare_rpc::received::{
 };
 use fanfare_types::presence::Join;
 
-use super::{Attached, SessionEvent, SessionRequest, pattern};
+use super::{Attached, SessionEvent, SessionRequest, TopicEnd, pattern};
 use crate::machine::authorize;
 use crate::server_error::Ending;
 
@@ -100,6 +100,7 @@ impl Grpc {
             GrpcEvent::Items { items, cursor } => {
                 SessionEvent::Items(items.into_iter().map(received).collect(), cursor)
             }
+            GrpcEvent::Ended { topic, end, .. } => SessionEvent::Left(TopicEnd::ended(topic, end)),
             GrpcEvent::Heartbeat | GrpcEvent::Other => SessionEvent::Alive,
             GrpcEvent::Disconnect(end) => return Err(end.into()),
         })

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::url::{self, Route};
-use super::{Attached, SessionEvent, SessionRequest, malformed, pattern};
+use super::{Attached, SessionEvent, SessionRequest, TopicEnd, malformed, pattern};
 use crate::endpoint::Address;
 use crate::http::Http;
 use crate::machine::{Machine, StoredFuture};
@@ -90,10 +90,10 @@ impl Poll {
         if !std::mem::replace(&mut self.begun, true) {
             let joined = self.wanted.join.as_ref().map(|_| SessionEvent::Joined);
             self.events.extend(joined);
-            for row in body.topics {
+            for row in &body.topics {
                 let attached = Attached {
-                    topic: row.topic,
-                    answer: row.answer,
+                    topic: row.topic.clone(),
+                    answer: row.answer.clone(),
                     from: row.from,
                     head: row.head,
                 };
@@ -104,6 +104,14 @@ impl Poll {
         self.advance(&body.cursor, body.more);
         self.events
             .push_back(SessionEvent::Items(body.items, Some(body.cursor)));
+        for row in body.topics {
+            if let Some(reason) = row.end {
+                // Each further poll of the topic would report its end again.
+                self.wanted.topics.retain(|(topic, _)| *topic != row.topic);
+                let end = TopicEnd::ended(row.topic, reason);
+                self.events.push_back(SessionEvent::Left(end));
+            }
+        }
     }
 
     fn on_pattern(&mut self, mut body: PatternPollBody) -> Result<(), Ending> {

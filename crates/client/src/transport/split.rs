@@ -68,7 +68,7 @@ struct Part {
     received_at: Duration,
 }
 
-/// A session that consists of several HTTP sessions. It ends when any of them does.
+/// A session that consists of several HTTP sessions. It ends when one that still has topics does.
 pub(crate) struct Split {
     clock: Arc<dyn Clock>,
     parts: Vec<Part>,
@@ -114,6 +114,18 @@ impl Split {
         Some(self.cursor.to_string())
     }
 
+    /// Removes a topic of the last part, and that part if it has no other, because the node closes its
+    /// stream. The subscriber drops the whole session when no topic remains.
+    fn on_left(&mut self, left: &TopicName) {
+        let Some(part) = self.parts.last_mut() else {
+            return;
+        };
+        part.wanted.topics.retain(|(topic, _)| topic != left);
+        if part.wanted.topics.is_empty() && self.parts.len() > 1 {
+            self.parts.pop();
+        }
+    }
+
     /// Returns the next event of any part. The future is boxed because the parts are sessions
     /// themselves. Cancel safe.
     pub(super) fn next(&mut self) -> BoxFuture<'_, Result<SessionEvent, Ending>> {
@@ -136,6 +148,7 @@ impl Split {
                 Ok(SessionEvent::Attached(_, cursor) | SessionEvent::Items(_, cursor)) => {
                     *cursor = self.merge(cursor.take());
                 }
+                Ok(SessionEvent::Left(end)) => self.on_left(&end.topic),
                 Err(Ending::Told(error)) => error.cursor = self.merge(error.cursor.take()),
                 Ok(_) | Err(Ending::NotConnected(_) | Ending::Cut(_)) => {}
             }

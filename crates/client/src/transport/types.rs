@@ -3,8 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use fanfare_protocol::json::note;
 use fanfare_protocol::spelling::{AnswerKind, Named};
-use fanfare_types::code::Code;
+use fanfare_types::code::{Code, WireCode};
+use fanfare_types::end::EndReason;
 use fanfare_types::name::TopicName;
 use fanfare_types::position::Position;
 
@@ -68,10 +70,32 @@ pub struct Attached {
     pub head: Position,
 }
 
-/// A topic that a node ended while the session continues.
+/// A topic that a session no longer delivers: it has [ended](Self::end), or a node has refused it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicEnd {
     pub topic: TopicName,
     pub code: Option<Named<Code>>,
     pub detail: String,
+}
+
+impl TopicEnd {
+    /// Creates the notice that follows the last item of a topic that has ended.
+    pub(crate) fn ended(topic: TopicName, reason: EndReason) -> Self {
+        let detail = "it gets no more messages".to_owned();
+        Self {
+            topic,
+            code: Some(WireCode::TopicEnded.into()),
+            detail: note::append(detail, "end", Some(reason)),
+        }
+    }
+
+    /// Returns why the topic has ended, if the code is `topic_ended`. All its items were delivered
+    /// then. Any other cause, such as `forbidden`, gives `None`.
+    pub fn end(&self) -> Option<EndReason> {
+        if self.code != Some(WireCode::TopicEnded.into()) {
+            return None;
+        }
+        let noted = note::split(&self.detail, "end");
+        Some(noted.map_or(EndReason::Failed, |(_, reason)| reason))
+    }
 }
