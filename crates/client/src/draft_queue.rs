@@ -7,7 +7,7 @@ mod steering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use fanfare_protocol::json::ack::Acked;
+use fanfare_protocol::json::ack::FullAck;
 use fanfare_protocol::spelling::Named;
 use fanfare_types::code::{Advice, Code, Outcome};
 use fanfare_types::message::Draft;
@@ -19,6 +19,7 @@ use crate::windows::TopicWindows;
 
 pub use failure::PublishError;
 pub(crate) use failure::{earlier_failed, too_large};
+use failure::{rules_out, with_upgrade_hint};
 
 /// How long a [`Publisher`](crate::Publisher) retries a draft.
 #[derive(Clone, Copy, Debug)]
@@ -51,10 +52,10 @@ pub(crate) const GRACE: Duration = Duration::from_secs(5);
 
 /// The result of one attempt. If the connection broke, the draft may or may not have been
 /// published.
-pub(crate) type Sent = Result<Acked, Ending>;
+pub(crate) type Sent = Result<FullAck, Ending>;
 
 /// The final outcome of a draft.
-pub(crate) type Report = Result<Acked, PublishError>;
+pub(crate) type Report = Result<FullAck, PublishError>;
 
 #[derive(Debug)]
 struct Entry {
@@ -107,7 +108,7 @@ impl Entry {
         };
         Err(match (self.unknown, self.last_error) {
             (true, _) => PublishError::Unknown(why),
-            (false, Some(Ending::Told(error))) => PublishError::refused(*error),
+            (false, Some(Ending::Told(error))) => PublishError::refused(with_upgrade_hint(*error)),
             (false, _) => PublishError::Unreachable(why),
         })
     }
@@ -282,7 +283,7 @@ impl DraftQueue {
         self.windows.on_request_finished(&topic);
         let ending = match sent {
             Ok(acked) => {
-                let overtaken = self.windows.on_acked(now, (id, row.unknown), &acked);
+                let overtaken = self.windows.on_acked(now, (id, row.unknown), &acked.ack);
                 self.overtaken += u64::from(overtaken);
                 self.windows.pop(&topic);
                 return Some(Ok(acked));
@@ -309,7 +310,9 @@ impl DraftQueue {
                 let unknown = error.problem.publish_outcome() == Outcome::Unknown;
                 if expired || unknown {
                     row.mark_unknown();
-                } else if row.unknown_only_due_to_413 && error.status == Status::Http(413) {
+                } else if (row.unknown_only_due_to_413 && error.status == Status::Http(413))
+                    || rules_out(error, &row.draft)
+                {
                     row.unknown = false;
                 }
                 // The draft is not stored anywhere, so its key is still unused. An age given by the

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use fanfare_host::within;
-use fanfare_rpc::client::Responses;
+use fanfare_rpc::client::{PublicClient, Responses};
 use fanfare_rpc::public::StreamDraft;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
@@ -43,6 +43,8 @@ pub(crate) enum Line {
         /// `None` once the stream is half-closed, before moving to another node.
         drafts: Option<mpsc::Sender<StreamDraft>>,
         responses: ResponseSource,
+        /// The cluster's feature level, if the node was asked for it.
+        level: Option<u32>,
     },
     Http {
         /// `None` while a request is in flight.
@@ -141,16 +143,27 @@ impl ResponseSource {
     }
 }
 
+/// Returns the cluster's feature level, or 0 if the node is too old to report it.
+async fn feature_level(client: &PublicClient) -> Result<u32, Ending> {
+    match client.feature_level().await.map_err(Ending::from) {
+        Err(ending) if ending.is_unknown_request() => Ok(0),
+        result => result,
+    }
+}
+
 impl Line {
-    /// Opens a connection with room for `window` drafts.
+    /// Opens a connection with room for `window` drafts. With `asks_level`, a gRPC connection also
+    /// finds the cluster's feature level.
     pub(crate) async fn open(
         machine: Machine,
         via: Via,
         address: Address,
         header: Option<String>,
         window: usize,
+        asks_level: bool,
     ) -> Result<Self, Ending> {
         let (drafts, rx) = mpsc::channel(window);
+        let mut level = None;
         let responses = match via {
             Via::Http => {
                 return Ok(Self::Http {
@@ -166,10 +179,16 @@ impl Line {
             Via::Grpc => {
                 let bad = |why: &str| Ending::NotConnected(why.to_owned());
                 let client = machine.grpc_with(&address, header.as_deref())?;
-                let opened = within(&*machine.clock, OPEN_TIMEOUT, client.publish_stream(rx)).await;
+                let opening = async {
+                    if asks_level {
+                        level = Some(feature_level(&client).await?);
+                    }
+                    client.publish_stream(rx).await.map_err(Ending::from)
+                };
+                let opened = within(&*machine.clock, OPEN_TIMEOUT, opening).await;
                 let responses =
                     opened.ok_or_else(|| bad(&format!("{address}: no answer in time")))?;
-                let responses = responses.map_err(|error| match error.into() {
+                let responses = responses.map_err(|ending| match ending {
                     Ending::NotConnected(why) => Ending::NotConnected(format!("{address}: {why}")),
                     other @ (Ending::Cut(_) | Ending::Told(_)) => other,
                 })?;
@@ -179,6 +198,7 @@ impl Line {
         Ok(Self::Stream {
             drafts: Some(drafts),
             responses,
+            level,
         })
     }
 

@@ -2,7 +2,9 @@
 //! were never received.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use fanfare_protocol::json::ack::Acked;
 use fanfare_types::message::Key;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -44,6 +46,7 @@ impl Drafts {
             key,
             drafts: self.clone(),
             chain,
+            end_after: None,
         };
         (reporter, pending)
     }
@@ -80,13 +83,22 @@ pub struct Pending {
     key: Option<Key>,
     drafts: Arc<Drafts>,
     chain: Arc<Chain>,
+    end_after: Option<Duration>,
 }
 
 impl Pending {
     /// Waits for the outcome. Do not call this again after it has returned. Cancel safe.
-    pub async fn outcome(&mut self) -> Result<fanfare_protocol::json::ack::Acked, PublishError> {
+    pub async fn outcome(&mut self) -> Result<Acked, PublishError> {
         let report = (&mut self.report).await.unwrap_or(Err(PublishError::Ended));
-        report.inspect_err(|_| self.chain.on_seen())
+        let acked = report.inspect_err(|_| self.chain.on_seen())?;
+        self.end_after = acked.end_after_ms.map(Duration::from_millis);
+        Ok(acked.ack)
+    }
+
+    /// Returns the topic's rule `end_after`, if it has one and [`outcome`](Self::outcome) has returned
+    /// an ack with a position.
+    pub fn end_after(&self) -> Option<Duration> {
+        self.end_after
     }
 
     /// Returns the idempotency key, which identifies the message even before it has a position.

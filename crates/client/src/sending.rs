@@ -7,7 +7,7 @@ use std::fmt;
 use bytes::Bytes;
 use fanfare_host::within;
 use fanfare_protocol::header::{KEY, KEY_AGE};
-use fanfare_protocol::json::ack::Acked;
+use fanfare_protocol::json::ack::FullAck;
 use fanfare_protocol::ndjson;
 use fanfare_protocol::query::put_encoded;
 use fanfare_types::code::{Advice, Code};
@@ -63,6 +63,16 @@ fn path(draft: &Draft, timeouts: &PublishTimeouts) -> String {
     }
     if let Some(expect) = draft.expect {
         put("expect", &expect.to_string());
+    }
+    let options = draft.options();
+    if let Some(action) = &options.action {
+        put(action.member(), action.text());
+    }
+    if let Some(expected) = options.expect_value {
+        put("expect_value", &expected.to_string());
+    }
+    if let Some(author) = &options.author {
+        put("author", author);
     }
     put("timeout", &timeout_secs(timeouts).to_string());
     // Percent-encoding leaves only ASCII.
@@ -131,7 +141,7 @@ pub(crate) async fn send(
             let request = request(&due.draft, timeouts, authorization);
             let sent = match exchange(machine, http, request, timeouts).await {
                 Ok(body) => {
-                    Acked::read(&body).map_err(|why| Ending::Cut(format!("not an ack: {why}")))
+                    FullAck::read(&body).map_err(|why| Ending::Cut(format!("not an ack: {why}")))
                 }
                 Err(Ending::Told(refusal)) => Err(too_large_for_proxy(*refusal).into()),
                 Err(ending) => Err(ending),

@@ -18,6 +18,8 @@ pub(crate) const NO_TOKEN: &str = "the function that fetches the token has not r
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 /// The code for a feature that the cluster is too old for. Only the library creates it.
 pub(crate) const UNSUPPORTED: &str = "unsupported";
+/// What to do about a cluster that is too old.
+pub(crate) const UPGRADE: &str = "upgrade all nodes, then run `fanfare cluster upgrade`";
 /// The text of gRPC's `UNIMPLEMENTED`, whose code does not arrive here.
 pub(crate) const UNIMPLEMENTED: &str = "Operation is not implemented";
 
@@ -106,8 +108,7 @@ impl ServerError {
 
     /// Returns the error that replaces an older node's response to a request that it does not know.
     pub(crate) fn too_old() -> Self {
-        let detail =
-            "the node is too old for this: upgrade all nodes, then run `fanfare cluster upgrade`";
+        let detail = format!("the node is too old for this: {UPGRADE}");
         Self::local(UNSUPPORTED, detail)
     }
 
@@ -166,6 +167,14 @@ impl ServerError {
     /// Returns whether a parameter or frame member with this name was refused.
     pub(crate) fn is_invalid(&self, field: &str) -> bool {
         self.is(Code::InvalidArgument) && self.problem.field.as_deref() == Some(field)
+    }
+
+    /// Returns whether the node does not know a parameter or frame member with this name. Only the text
+    /// shows that, and it is the same in all older releases.
+    pub(crate) fn is_unknown(&self, field: &str) -> bool {
+        let begins_with = |text: &str| self.problem.detail.starts_with(text);
+        self.is_invalid(field)
+            && (begins_with("unknown member") || begins_with("unknown parameter"))
     }
 
     /// True for a final HTTP status without a node's problem document, as a proxy sends it.

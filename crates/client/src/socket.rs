@@ -1,6 +1,7 @@
 //! Publishing over a WebSocket. A task writes the drafts, and the caller reads the responses.
 
 use fanfare_host::Stream;
+use fanfare_protocol::json::ack::FullAck;
 use fanfare_protocol::json::client_frame::ClientFrame;
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_rpc::public::StreamDraft;
@@ -104,7 +105,11 @@ impl Responses {
                 return Ok(Response::Refreshed(response));
             }
             match frame {
-                ServerFrame::Ack { id, ack, .. } => return Ok(Response::Sent(id, Ok(ack))),
+                ServerFrame::Ack {
+                    id,
+                    ack,
+                    end_after_ms,
+                } => return Ok(Response::Sent(id, Ok(FullAck { ack, end_after_ms }))),
                 ServerFrame::Error { id, problem } => {
                     let error = ServerError::new(problem, Status::None);
                     return match id {

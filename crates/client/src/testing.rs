@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fanfare_host::SeededRng;
 use fanfare_host::simulated::PausedClock;
-use fanfare_protocol::json::ack::Acked;
+use fanfare_protocol::json::ack::FullAck;
 use fanfare_protocol::json::{Received, ReceivedMessage};
 use fanfare_protocol::secret::Secret;
 use fanfare_types::message::{Draft, Key, Message};
@@ -55,7 +55,7 @@ pub(crate) fn cut() -> Ending {
 
 /// Returns the code of a draft's refusal, or else the kind of its failure.
 #[track_caller]
-pub(crate) fn failure(outcome: Result<Acked, PublishError>) -> String {
+pub(crate) fn failure<T: std::fmt::Debug>(outcome: Result<T, PublishError>) -> String {
     match outcome.unwrap_err() {
         PublishError::Refused(error) => error.problem.code.to_string(),
         PublishError::Unreachable(_) => "unreachable".to_owned(),
@@ -69,8 +69,8 @@ pub(crate) fn problem(code: &str, advice: &str) -> String {
     json!({"code": code, "outcome": "not_placed", "advice": advice, "detail": "no"}).to_string()
 }
 
-pub(crate) fn acked(topic: &str, offset: u64) -> Acked {
-    Acked::read(ack_json(topic, offset).as_bytes()).unwrap()
+pub(crate) fn acked(topic: &str, offset: u64) -> FullAck {
+    FullAck::read(ack_json(topic, offset).as_bytes()).unwrap()
 }
 
 pub(crate) fn ack_json(topic: &str, offset: u64) -> String {

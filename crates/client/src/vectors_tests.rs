@@ -139,10 +139,10 @@ fn courses() {
 fn report(of: Report) -> Value {
     match of {
         Ok(acked) => {
-            json!({"outcome": "acked", "position": acked.position.unwrap().to_string()})
+            json!({"outcome": "acked", "position": acked.ack.position.unwrap().to_string()})
         }
         Err(PublishError::Unknown(_)) => json!({"outcome": "unknown"}),
-        Err(error) => json!({"outcome": "not_placed", "code": failure(Err(error))}),
+        Err(error) => json!({"outcome": "not_placed", "code": failure::<()>(Err(error))}),
     }
 }
 

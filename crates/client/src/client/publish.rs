@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_host::Clock;
 use fanfare_protocol::json::ack::Acked;
-use fanfare_types::message::{Ack, Content, Draft, Key, Meta, Tags};
+use fanfare_types::end::EndReason;
+use fanfare_types::message::{Ack, Content, Draft, Key, Meta, OptionTexts, Tags};
 use fanfare_types::name::TopicName;
 use fanfare_types::position::Position;
 use futures_util::FutureExt as _;
@@ -62,6 +63,11 @@ impl Client {
             key: None,
             expect: None,
             ack: Ack::Committed,
+            end: None,
+            set: None,
+            unset: None,
+            expect_value: None,
+            author: None,
         }
     }
 
@@ -196,6 +202,7 @@ async fn forward(
 }
 
 /// A builder for a message, returned by [`Client::publish`]. Await it to publish the message.
+#[derive(Clone)]
 #[must_use = "a message is published when this is awaited"]
 pub struct Publish {
     client: Client,
@@ -206,6 +213,11 @@ pub struct Publish {
     key: Option<Bytes>,
     expect: Option<Position>,
     ack: Ack,
+    end: Option<EndReason>,
+    set: Option<String>,
+    unset: Option<String>,
+    expect_value: Option<Position>,
+    author: Option<String>,
 }
 
 impl Publish {
@@ -243,6 +255,38 @@ impl Publish {
         self
     }
 
+    /// Ends the topic with this message. The topic needs the rule `end_after`.
+    pub fn end(mut self, reason: EndReason) -> Self {
+        self.end = Some(reason);
+        self
+    }
+
+    /// Makes this message the value of a name. The topic needs the rule `state`.
+    pub fn set(mut self, name: impl fmt::Display) -> Self {
+        self.set = Some(name.to_string());
+        self
+    }
+
+    /// Removes the value of a name, if there is one. The message is published either way.
+    pub fn unset(mut self, name: impl fmt::Display) -> Self {
+        self.unset = Some(name.to_string());
+        self
+    }
+
+    /// With [`set`](Self::set) or [`unset`](Self::unset), publishes the message only if the value has
+    /// this position. With [`Position::NONE`], there must be no value.
+    pub fn expect_value(mut self, position: Position) -> Self {
+        self.expect_value = Some(position);
+        self
+    }
+
+    /// Names the user whom readers see as the message's [`by`](crate::Delivery::by), and whose erasure
+    /// deletes it. This needs the grant `author` for the topic, or `admin`.
+    pub fn author(mut self, subject: impl fmt::Display) -> Self {
+        self.author = Some(subject.to_string());
+        self
+    }
+
     /// Queues the message without waiting for its ack. Messages keep the order of these calls. The
     /// call waits only while the publisher has no room for more messages in flight. Once the future
     /// has been polled, the message is published even if the future is dropped.
@@ -265,7 +309,14 @@ impl Publish {
             event: self.event.map(|name| name.parse()).transpose()?,
             tags: Tags::new(self.tags)?,
         };
-        Ok(Draft {
+        let options = OptionTexts {
+            end: self.end.map(EndReason::as_str),
+            set: self.set.as_deref(),
+            unset: self.unset.as_deref(),
+            expect_value: self.expect_value,
+            author: self.author.as_deref(),
+        };
+        let mut draft = Draft {
             topic: self.topic?,
             content: Content {
                 payload: bytes,
@@ -275,7 +326,9 @@ impl Publish {
             key_age_ms: 0,
             ack: self.ack,
             expect: self.expect,
-        })
+        };
+        draft.set_options(options.parse()?);
+        Ok(draft)
     }
 }
 

@@ -1,13 +1,17 @@
-//! The error type of a publisher, and the refusals that the library creates itself.
+//! The error type of a publisher, the refusals that the library creates itself, and what it concludes
+//! from those of a node.
 
 use fanfare_types::code::Code;
 use fanfare_types::limit::MAX_PAYLOAD;
 use fanfare_types::message::Draft;
+use fanfare_types::position::Offset;
 use fanfare_types::receipt::Refusal;
 
-use crate::server_error::{ServerError, Status};
+use crate::server_error::{ServerError, Status, UPGRADE};
 
 const EARLIER_FAILED: &str = "earlier_failed";
+/// The members that carry the options of a draft.
+const OPTIONS: [&str; 5] = ["end", "set", "unset", "expect_value", "author"];
 
 /// The reason why a draft was not acked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,4 +70,30 @@ pub(crate) fn too_large(draft: &Draft) -> Option<PublishError> {
     let refusal = Refusal::for_publish(Code::PayloadTooLarge, why).topic(draft.topic.clone());
     let error = ServerError::new(refusal.into(), Status::None);
     Some(PublishError::refused(error))
+}
+
+/// Returns whether a definite refusal also settles the earlier attempts that got no response (B27).
+///
+/// A shard checks the key first, so a stored attempt would have made this one a duplicate, or
+/// `idempotency_expired`. A delayed attempt meets the same refusal, because an end lasts and a replaced
+/// value never returns. The absence of a value can return, so an offset of 0 proves nothing.
+pub(super) fn rules_out(refusal: &ServerError, draft: &Draft) -> bool {
+    let expected = draft.options().expect_value;
+    let replaces_value = expected.is_some_and(|at| at.offset != Offset(0));
+    refusal.problem.is_topic_ended() || (replaces_value && refusal.problem.value().is_some())
+}
+
+/// Returns the refusal that a node gives for this option below its feature level.
+pub(super) fn below_level(member: &str) -> ServerError {
+    let why = format!("the cluster is too old for `{member}`: {UPGRADE}");
+    let refusal = Refusal::for_publish(Code::InvalidArgument, why).field(member);
+    ServerError::new(refusal.into(), Status::None)
+}
+
+/// Says what to do if a node of an older release has refused an option as unknown.
+pub(super) fn with_upgrade_hint(mut refusal: ServerError) -> ServerError {
+    if let Some(member) = OPTIONS.into_iter().find(|name| refusal.is_unknown(name)) {
+        refusal.problem.detail = below_level(member).problem.detail;
+    }
+    refusal
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fanfare_types::code::Outcome;
 
+use super::failure::below_level;
 use super::{DraftQueue, Entry, Report};
 use crate::server_error::{Ending, ServerError, Status};
 
@@ -120,6 +121,17 @@ impl DraftQueue {
                 row.last_error = Some(error.clone().into());
                 reports.push((id, self.end(row)));
             }
+        }
+        reports
+    }
+
+    /// Fails the waiting drafts that have options, because the cluster's feature level lacks those.
+    pub(crate) fn refuse_options(&mut self) -> Vec<(u64, Report)> {
+        let member = |(id, row): (&u64, &Entry)| Some((*id, row.draft.options().first_member()?));
+        let refused: Vec<(u64, &str)> = self.waiting.iter().filter_map(member).collect();
+        let mut reports = Vec::new();
+        for (id, member) in refused {
+            reports.extend(self.cancel(|other| *other == id, &below_level(member)));
         }
         reports
     }

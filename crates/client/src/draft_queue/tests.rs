@@ -1,6 +1,9 @@
 //! Tests of how drafts are sent, retried and failed. The shared vectors (`vectors_tests`) cover the
 //! rules that all libraries have.
 
+use fanfare_types::end::EndReason;
+use fanfare_types::message::OptionTexts;
+use fanfare_types::position::Position;
 use fanfare_types::receipt::Refusal;
 
 use super::*;
@@ -149,7 +152,7 @@ fn an_oversized_draft_is_refused_before_it_is_sent() {
     large.content.payload = vec![b'x'; (1 << 20) + 1].into();
     let error = too_large(&large).unwrap();
     assert!(error.to_string().contains("64 KiB"), "{error}");
-    assert_eq!(failure(Err(error)), "payload_too_large");
+    assert_eq!(failure::<()>(Err(error)), "payload_too_large");
 }
 
 #[test]
@@ -168,4 +171,59 @@ fn the_drafts_of_a_rejected_batch_do_not_time_out_while_the_queue_moves() {
         unacked.on_http_ack(now);
     }
     assert!(unacked.is_empty());
+}
+
+/// Returns a draft that sets a value if that has this position.
+fn replacing(expected: Position) -> Draft {
+    let options = OptionTexts {
+        set: Some("votes"),
+        expect_value: Some(expected),
+        ..OptionTexts::default()
+    };
+    let mut draft = draft("board", Some("k"));
+    draft.set_options(options.parse().unwrap());
+    draft
+}
+
+/// Returns how a draft fails if its first response is lost, and its retry gets this refusal.
+fn after_lost_response(draft: Draft, refusal: Refusal) -> String {
+    let mut unacked = unacked();
+    let id = unacked.push(draft, S);
+    unacked.next_due(S).unwrap();
+    assert!(unacked.on_broken("cut", S).is_empty());
+    unacked.next_due(S).unwrap();
+    let refusal = ServerError::new(refusal.as_publish().into(), Status::None);
+    failure(unacked.on_sent(id, Err(refusal.into()), S, 0).unwrap())
+}
+
+#[test]
+fn only_a_refusal_that_lasts_settles_an_attempt_without_a_response() {
+    let at = |offset| Position::new(7, offset);
+    let ended = Refusal::topic_ended(EndReason::Stopped);
+    let other_head = Refusal::new(Code::ExpectationFailed, "");
+    let other_value = Refusal {
+        value: Some(Box::new(at(42))),
+        ..other_head.clone()
+    };
+    let cases = [
+        (draft("run", Some("k")), ended, "topic_ended"),
+        (replacing(at(41)), other_value.clone(), "expectation_failed"),
+        (replacing(at(0)), other_value, "unknown"),
+        (replacing(at(41)), other_head, "unknown"),
+    ];
+    for (draft, refusal, expected) in cases {
+        assert_eq!(after_lost_response(draft, refusal), expected);
+    }
+}
+
+#[test]
+fn an_option_that_an_older_node_does_not_know_is_explained() {
+    let mut unacked = unacked();
+    let id = unacked.push(replacing(Position::NONE), S);
+    unacked.next_due(S).unwrap();
+    let unknown = Refusal::for_publish(Code::InvalidArgument, "unknown member").field("set");
+    let unknown = ServerError::new(unknown.into(), Status::None);
+    let report = unacked.on_sent(id, Err(unknown.into()), S, 0).unwrap();
+    let text = report.unwrap_err().to_string();
+    assert!(text.contains("`fanfare cluster upgrade`"), "{text}");
 }

@@ -8,7 +8,7 @@ fn the_first_unobserved_failure_is_kept() {
     let (reporter, mut pending) = take();
     reporter.finish(unknown("observed"), true);
     let outcome = futures_util::FutureExt::now_or_never(pending.outcome());
-    assert_eq!(outcome, Some(unknown("observed")));
+    assert_eq!(outcome.unwrap().err(), unknown("observed").err());
     drop(pending);
     assert_eq!(drafts.take_unobserved(), None);
 

@@ -2,6 +2,7 @@
 //! connection, and reports their outcomes.
 
 mod connection;
+mod level;
 mod results;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ use crate::server_error::{Ending, ServerError};
 use crate::socket;
 use crate::stamp::Stamp;
 use crate::tokens::Interest;
+use level::LevelCheck;
 
 /// While nodes respond, a draft that has used up its timeout in the channel still gets this long
 /// for one attempt.
@@ -58,8 +60,9 @@ pub(super) struct PublishTask {
     denied_call: u64,
     /// A connection is due, but there is no token for it.
     awaits_token: bool,
-    /// Nothing is sent, because the connection is about to change its token.
+    /// Nothing is sent, because the connection is about to change its token, or to be replaced.
     is_paused: bool,
+    level: LevelCheck,
     /// When the response to a `refresh` is overdue.
     refresh_due: Option<Duration>,
     /// Why no node was reached, until one responds.
@@ -95,6 +98,7 @@ impl PublishTask {
             denied_call: 0,
             awaits_token: false,
             is_paused: false,
+            level: LevelCheck::Idle,
             refresh_due: None,
             unreachable: None,
             acked_at: Duration::ZERO,
@@ -217,6 +221,7 @@ impl PublishTask {
             interest: job.interest,
             login: job.login,
         };
+        self.note_options(&job.draft);
         let id = self.unacked.push(job.draft, taken);
         if let Some(why) = &self.unreachable {
             self.unacked.set_last_error(id, why);
@@ -236,7 +241,7 @@ impl PublishTask {
         if matches!(self.line, Line::Http { work: None, .. }) && self.http_fallback.is_over(now) {
             self.go_down(now);
         }
-        self.is_paused = !self.follow_token(now);
+        self.is_paused = !(self.follow_token(now) && self.follow_level(now));
         self.awaits_token = false;
         if matches!(self.line, Line::Down { at } if at <= now) && self.unacked.has_waiting() {
             self.connect(now);

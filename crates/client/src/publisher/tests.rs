@@ -1,6 +1,9 @@
 //! Tests of a publisher against a scripted gRPC endpoint and a fake HTTP node.
 
 mod batches;
+mod levels;
+
+use std::sync::atomic::AtomicU32;
 
 use fanfare_rpc::public::{self, Caller, StreamDraft, StreamReplies, StreamReply};
 use fanfare_rpc::server::publisher_routes;
@@ -9,6 +12,8 @@ use fanfare_types::position::Position;
 use fanfare_types::receipt::{Receipt, Refusal};
 use fanfare_types::testing::receipt;
 use futures_util::future::{BoxFuture, FutureExt as _};
+use hyper::body::Incoming;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
@@ -38,6 +43,8 @@ struct Node {
     got: Arc<Mutex<Vec<Draft>>>,
     /// The credentials of each stream.
     shown: Arc<Mutex<Vec<String>>>,
+    /// The feature level. With 0, the node lacks the call for it.
+    level: Arc<AtomicU32>,
 }
 
 type Reply<T> = BoxFuture<'static, Result<T, Refusal>>;
@@ -49,6 +56,10 @@ impl public::Publisher for Node {
 
     fn publish(&self, _: Caller, _: Draft, _: Duration) -> Reply<Receipt> {
         unreachable!("a publisher uses only streams")
+    }
+
+    fn feature_level(&self, _: Caller) -> Reply<u32> {
+        std::future::ready(Ok(self.level.load(Ordering::SeqCst))).boxed()
     }
 
     fn publish_stream(
@@ -97,6 +108,7 @@ fn node(script: Script) -> Served {
         script,
         got: Arc::default(),
         shown: Arc::default(),
+        level: Arc::default(),
     };
     let routes = publisher_routes(
         Arc::new(node.clone()),
@@ -105,7 +117,14 @@ fn node(script: Script) -> Served {
         TaskTracker::new(),
         1 << 20,
     );
-    let service = TowerToHyperService::new(routes.into_axum_router());
+    let router = TowerToHyperService::new(routes.into_axum_router());
+    let level = node.level.clone();
+    let service = service_fn(move |mut request: http::Request<Incoming>| {
+        if level.load(Ordering::SeqCst) == 0 && request.uri().path().ends_with("/FeatureLevel") {
+            *request.uri_mut() = http::Uri::from_static("http://node/fanfare.v1.Publisher/Unknown");
+        }
+        router.call(request)
+    });
     let server = Server::start(move |_, stream| {
         Builder::new(TokioExecutor::new())
             .serve_connection(TokioIo::new(stream), service.clone())

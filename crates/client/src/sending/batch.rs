@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fanfare_protocol::json::ack::Acked;
+use fanfare_protocol::json::ack::FullAck;
 use fanfare_protocol::json::draft::put_line;
 use fanfare_protocol::json::problem::Problem;
 use fanfare_protocol::limit::Limits;
@@ -149,7 +149,7 @@ fn read_line(line: &[u8]) -> Option<(usize, Sent)> {
     let line: Value = serde_json::from_slice(line).ok()?;
     let index = usize::try_from(line.get("index")?.as_u64()?).ok()?;
     if let Some(ack) = line.get("ack") {
-        let ack = Acked::read(ack.to_string().as_bytes()).ok()?;
+        let ack = FullAck::read(ack.to_string().as_bytes()).ok()?;
         return Some((index, Ok(ack)));
     }
     let error = line.get("error")?;

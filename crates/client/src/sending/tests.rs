@@ -16,3 +16,19 @@ fn a_draft_is_a_request() {
     assert_eq!(request.headers()["content-type"], "text/plain");
     assert_eq!(request.headers()["authorization"], "Bearer x");
 }
+
+#[test]
+fn the_options_of_a_draft_are_in_its_url() {
+    let options = fanfare_types::message::OptionTexts {
+        set: Some("a&b"),
+        expect_value: Some("7-41".parse().unwrap()),
+        author: Some("anna k"),
+        ..Default::default()
+    };
+    let mut sent = draft("board", None);
+    sent.set_options(options.parse().unwrap());
+    assert_eq!(
+        path(&sent, &PublishTimeouts::default()),
+        "/v1/publish?topic=board&set=a%26b&expect_value=7-41&author=anna%20k&timeout=5"
+    );
+}

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use fanfare_core::holds::{Holds, Turn};
 use fanfare_host::{Rng as _, SeededRng};
+use fanfare_protocol::json::ack::FullAck;
 use fanfare_types::code::{Code, Outcome};
 use fanfare_types::message::{Draft, Key};
 use fanfare_types::receipt::Refusal;
@@ -31,17 +32,16 @@ struct Node {
 }
 
 impl Node {
-    fn place(&mut self, draft: &Draft) -> Acked {
+    fn place(&mut self, draft: &Draft) -> FullAck {
         let row = (draft.topic.clone(), draft.key.clone().unwrap());
         let found = self.log.iter().position(|one| *one == row);
         let at = found.unwrap_or_else(|| {
             self.log.push(row);
             self.log.len() - 1
         });
-        Acked {
-            duplicate: found.is_some(),
-            ..acked(draft.topic.as_str(), at as u64)
-        }
+        let mut acked = acked(draft.topic.as_str(), at as u64);
+        acked.ack.duplicate = found.is_some();
+        acked
     }
 
     fn respond(&mut self, due: &Due, rng: &SeededRng) -> Sent {

@@ -8,6 +8,7 @@ use fanfare_host::{Connector, Tasks};
 use fanfare_types::message::Draft;
 use fanfare_types::presence::{MemberList, MemberQuery};
 use fanfare_types::receipt::Receipt;
+use fanfare_types::state::StateRequest;
 use futures_util::StreamExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,7 +23,7 @@ use crate::pb::v1::presence_client::PresenceClient;
 use crate::pb::v1::publisher_client::PublisherClient;
 use crate::pb::v1::subscriber_client::SubscriberClient;
 use crate::public::{HistoryRequest, StreamDraft, SubscribeRequest};
-use crate::received::{CallError, GrpcEvent, GrpcPage, GrpcPatternEvent};
+use crate::received::{CallError, GrpcEvent, GrpcPage, GrpcPatternEvent, GrpcState};
 
 use super::channel::{ClientSettings, Dialer, MAX_MESSAGE};
 
@@ -93,6 +94,18 @@ impl PublicClient {
         Ok(required(receipt, "receipt")?.try_into()?)
     }
 
+    /// Returns the cluster's feature level. A node of a release before level 11 lacks this call, and
+    /// ignores the [options](Draft::options) of a draft.
+    pub async fn feature_level(&self) -> Result<u32, CallError> {
+        let within = self.settings.long_timeout;
+        let mut call = self.request(pb::FeatureLevelRequest {});
+        call.set_timeout(within);
+        let mut client = PublisherClient::new(self.channel.clone());
+        let pb::FeatureLevelResponse { level } =
+            await_response(within, client.feature_level(call)).await?;
+        Ok(level)
+    }
+
     /// Opens a publish stream (C3).
     ///
     /// Drafts queued before this method returns may be sent before the node has accepted the call.
@@ -137,6 +150,17 @@ impl PublicClient {
             HistoryClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
         let page = await_response(within, client.page(call)).await?;
         Ok(page.try_into()?)
+    }
+
+    /// Returns the values of a topic.
+    pub async fn state(&self, request: StateRequest) -> Result<GrpcState, CallError> {
+        let within = self.settings.long_timeout;
+        let mut call = self.request(pb::StateRequest::from(request));
+        call.set_timeout(within);
+        let mut client =
+            HistoryClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
+        let state = await_response(within, client.state(call)).await?;
+        Ok(state.try_into()?)
     }
 
     /// Returns the members of a topic.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::future::FutureExt as _;
 
 use super::PublishTask;
+use super::level::LevelCheck;
 use crate::credential::{Cause, Credential, Refreshed, Switch};
 use crate::line::{Line, ResponseSource, Via};
 use crate::reconnect::Next;
@@ -181,18 +182,25 @@ impl PublishTask {
         };
         let header = token.header();
         self.credential.on_connect(token);
-        let opening = Line::open(setup.machine.clone(), via, address, header, self.window);
+        let (machine, asks_level) = (setup.machine.clone(), self.level == LevelCheck::Due);
+        let opening = Line::open(machine, via, address, header, self.window, asks_level);
         self.line = Line::Opening(opening.boxed());
     }
 
     pub(super) fn on_open(&mut self, line: Line) {
-        if let Line::Stream { responses, .. } = &line {
+        if let Line::Stream {
+            responses, level, ..
+        } = &line
+        {
             self.unreachable = None;
             self.reading = Some(self.credential.reading());
             self.reconnect.on_good(self.now());
             if let ResponseSource::Ws(socket) = responses {
                 self.http_fallback.on_open();
                 self.credential.on_welcome(socket.expires_in_ms);
+            }
+            if let Some(level) = level {
+                self.on_level(*level);
             }
         }
         self.unacked.release();
