@@ -8,14 +8,17 @@ use std::sync::{Arc, OnceLock};
 use fanfare_types::name::TopicName;
 use parking_lot::Mutex;
 
-use crate::draft_queue::{PublishError, earlier_failed};
+use crate::draft_queue::{PublishError, Report, earlier_failed};
 use crate::operations::Operations;
 
 /// Failures that the application has not seen are remembered for about this many topics.
 const MAX_BROKEN: usize = 10_000;
 
+/// Receives the outcome of each message of a chain, on the publisher's task.
+type Listener = Box<dyn Fn(&Report) + Send + Sync>;
+
 /// A sequence of messages in which a failure stops the later ones.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Chain {
     /// If true, any failure breaks the chain. If false, an invalid message fails without breaking
     /// it.
@@ -28,6 +31,7 @@ pub(crate) struct Chain {
     seen: AtomicBool,
     /// A message was refused for lack of room.
     overflowed: AtomicBool,
+    listener: Option<Listener>,
 }
 
 impl Chain {
@@ -36,6 +40,31 @@ impl Chain {
             is_strict: true,
             ..Self::default()
         }
+    }
+
+    /// Creates a strict chain whose listener is responsible for reporting its failures.
+    pub(crate) fn with_listener(listener: impl Fn(&Report) + Send + Sync + 'static) -> Self {
+        Self {
+            listener: Some(Box::new(listener)),
+            ..Self::strict()
+        }
+    }
+
+    /// Records the outcome of a message. `leaves_hole` means that a failure is not its own fault.
+    pub(crate) fn on_report(&self, report: &Report, leaves_hole: bool) {
+        if let Err(error) = report
+            && (leaves_hole || self.is_strict)
+        {
+            self.on_broken(error);
+        }
+        if let Some(listener) = &self.listener {
+            listener(report);
+        }
+    }
+
+    /// Returns whether its writer has told the application of its failure, so that `flush` need not.
+    pub(crate) fn is_reported_by_writer(&self) -> bool {
+        self.listener.is_some() || (self.is_strict && self.is_seen())
     }
 
     pub(crate) fn failure(&self) -> Option<&PublishError> {
@@ -69,7 +98,7 @@ impl Chain {
 }
 
 /// The chain that the next message of each topic joins.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Chains(Mutex<HashMap<TopicName, Arc<Chain>>>);
 
 impl Chains {

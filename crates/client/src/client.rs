@@ -7,6 +7,7 @@ mod pattern;
 mod presence;
 mod publish;
 mod refresh;
+mod run;
 mod writer;
 
 use std::fmt;
@@ -42,6 +43,7 @@ use crate::transport::Transport;
 pub use many::{IntoPublish, PublishManyError};
 pub use pattern::SubscribePattern;
 pub use publish::Publish;
+pub use run::{EndRun, OpenRun, Run};
 pub use writer::{Write, Writer};
 
 /// How long a message waits for subscriptions that were requested before it.
@@ -266,7 +268,7 @@ impl Client {
         }
     }
 
-    /// Ends all subscriptions and visits, and stops accepting messages.
+    /// Ends all subscriptions and visits, aborts all runs, and stops accepting messages.
     ///
     /// Pending messages get 5 s to finish. After that, those that were sent fail with
     /// [`Error::Unknown`], and the others with [`Error::Ended`]. Returns the result of

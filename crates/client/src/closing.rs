@@ -1,4 +1,4 @@
-//! Signals that a client is closed, either by the application or because it has no valid token.
+//! Signals that a client, a subscription or a writer cannot continue, and why.
 
 use std::sync::{Arc, OnceLock};
 
@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
 
-/// The closed state of a client. Clones share it.
+/// Whether something is closed. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct Closing {
     over: CancellationToken,
@@ -14,18 +14,23 @@ pub(crate) struct Closing {
 }
 
 impl Closing {
-    /// Closes the client. Only the first reason is kept.
+    /// Closes it. Only the first reason is kept.
     pub(crate) fn close(&self, why: Error) {
         self.why.get_or_init(|| why);
         self.over.cancel();
     }
 
-    /// Returns the reason, if the client is closed.
+    /// Returns the reason, if it is closed.
     pub(crate) fn why(&self) -> Option<Error> {
         self.why.get().cloned()
     }
 
-    /// Waits until the client is closed. Cancel safe.
+    /// Returns a token that is cancelled when it closes. Cancelling the token closes nothing.
+    pub(crate) fn token(&self) -> CancellationToken {
+        self.over.child_token()
+    }
+
+    /// Waits until it is closed. Cancel safe.
     pub(crate) async fn closed(&self) -> Error {
         self.over.cancelled().await;
         self.why().unwrap_or(Error::Ended)

@@ -122,7 +122,8 @@ struct Readme;
 
 pub use admin::*;
 pub use client::{
-    Client, IntoPublish, Publish, PublishManyError, Subscribe, SubscribePattern, Write, Writer,
+    Client, EndRun, IntoPublish, OpenRun, Publish, PublishManyError, Run, Subscribe,
+    SubscribePattern, Write, Writer,
 };
 pub use delete::DeleteMessage;
 #[expect(deprecated, reason = "the former names stay available")]

@@ -18,7 +18,7 @@ use crate::operations::{Operations, Ticket};
 const MAX_UNOBSERVED: usize = 1_000;
 
 /// The drafts of a publisher that have no outcome.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Drafts {
     pub(crate) open: Arc<Operations>,
     pub(crate) chains: Chains,
@@ -54,7 +54,7 @@ impl Drafts {
     /// Returns the first unobserved failure since the last call.
     pub(crate) fn take_unobserved(&self) -> Option<PublishError> {
         let mut unobserved = std::mem::take(&mut *self.unobserved.lock()).into_iter();
-        let (error, chain) = unobserved.find(|(_, chain)| !is_reported_by_writer(chain))?;
+        let (error, chain) = unobserved.find(|(_, chain)| !chain.is_reported_by_writer())?;
         chain.on_seen();
         Some(error)
     }
@@ -64,17 +64,13 @@ impl Drafts {
             return;
         };
         let mut unobserved = self.unobserved.lock();
-        unobserved.retain(|(_, chain)| !is_reported_by_writer(chain));
+        unobserved.retain(|(_, chain)| !chain.is_reported_by_writer());
         let is_covered =
             |(_, other): &(_, Arc<Chain>)| !other.is_strict || Arc::ptr_eq(other, chain);
         if unobserved.len() < MAX_UNOBSERVED && !unobserved.iter().any(is_covered) {
             unobserved.push((error, chain.clone()));
         }
     }
-}
-
-fn is_reported_by_writer(chain: &Chain) -> bool {
-    chain.is_strict && chain.is_seen()
 }
 
 /// A handle to the outcome of a submitted message.
@@ -159,11 +155,7 @@ impl Reporter {
         let Some(sender) = self.report.take() else {
             return;
         };
-        if let Err(error) = &report
-            && (leaves_hole || self.chain.is_strict)
-        {
-            self.chain.on_broken(error);
-        }
+        self.chain.on_report(&report, leaves_hole);
         if let Err(report) = sender.send(report) {
             self.drafts.on_unobserved(report, &self.chain);
         }

@@ -205,7 +205,7 @@ async fn forward(
 #[derive(Clone)]
 #[must_use = "a message is published when this is awaited"]
 pub struct Publish {
-    client: Client,
+    pub(super) client: Client,
     topic: Result<TopicName, Error>,
     payload: Payload,
     event: Option<String>,
@@ -255,7 +255,8 @@ impl Publish {
         self
     }
 
-    /// Ends the topic with this message. The topic needs the rule `end_after`.
+    /// Ends the topic with this message. The topic needs the rule `end_after`. To write a whole topic
+    /// that ends, use [`Client::open`].
     pub fn end(mut self, reason: EndReason) -> Self {
         self.end = Some(reason);
         self
@@ -297,6 +298,26 @@ impl Publish {
     pub async fn submit(self) -> Result<Pending, Error> {
         let client = self.client.clone();
         client.submit(self.draft()?).await
+    }
+
+    /// Returns a message with the same topic and options.
+    pub(super) fn with_payload(&self, payload: impl Into<Payload>) -> Self {
+        Self {
+            payload: payload.into(),
+            ..self.clone()
+        }
+    }
+
+    /// Publishes the message in a series of its own. It waits for room, so that any number of callers
+    /// can do this at once, and then for the ack. The result also has the rule `end_after`.
+    pub(super) async fn send_alone(
+        self,
+        series: Series,
+    ) -> Result<(Acked, Option<Duration>), Error> {
+        let client = self.client.clone();
+        let now = client.0.settings.machine.clock.now();
+        let mut pending = client.submit_when_room(self.draft()?, &series, now).await?;
+        Ok((pending.outcome().await?, pending.end_after()))
     }
 
     pub(super) fn draft(self) -> Result<Draft, Error> {

@@ -4,6 +4,7 @@ mod history;
 mod holes;
 mod logout;
 mod recovery;
+mod runs;
 mod tokens;
 
 use futures_util::StreamExt as _;

@@ -15,23 +15,20 @@ use futures_util::future::BoxFuture;
 use super::publish::Series;
 use super::{Client, Publish};
 use crate::chain::Chain;
+use crate::closing::Closing;
 use crate::error::Error;
 use crate::payload::Payload;
 use crate::pending::Pending;
 
 impl Client {
-    /// Returns a writer that streams messages to a topic, such as the tokens of an LLM response.
+    /// Returns a writer for messages that belong together, in a topic that continues after them. For a
+    /// topic that ends, such as an LLM response, use [`open`](Self::open).
     pub fn stream(&self, topic: impl fmt::Display) -> Writer {
-        Writer {
-            client: self.clone(),
-            topic: topic.to_string(),
-            series: Series {
-                chain: Arc::new(Chain::strict()),
-                login: self.0.tokens.login(),
-            },
-            failure: None,
-            is_conditional: false,
-        }
+        let series = Series {
+            chain: Arc::new(Chain::strict()),
+            login: self.0.tokens.login(),
+        };
+        Writer::new(self.publish(topic, ""), series, Closing::default())
     }
 }
 
@@ -39,17 +36,34 @@ impl Client {
 /// nothing more is sent, and every later call returns that failure.
 #[must_use = "a writer does nothing until it is written to"]
 pub struct Writer {
-    client: Client,
-    topic: String,
+    /// The topic and the author of each message.
+    template: Publish,
     series: Series,
-    /// The failure of a message that was never queued, or the error for writing after the end.
-    failure: Option<Error>,
+    /// Closed by the failure of a message that was never queued, or by the writer's run.
+    failure: Closing,
+    pub(super) has_ended: bool,
     /// The last message may be refused because of `expect`, its key, its size or malformed JSON, so
     /// the next one must wait for its ack.
     is_conditional: bool,
 }
 
 impl Writer {
+    pub(super) fn new(template: Publish, series: Series, failure: Closing) -> Self {
+        Self {
+            template,
+            series,
+            failure,
+            has_ended: false,
+            is_conditional: false,
+        }
+    }
+
+    /// Names the [author](Publish::author) of all later messages.
+    pub fn author(mut self, subject: impl fmt::Display) -> Self {
+        self.template = self.template.author(subject);
+        self
+    }
+
     /// Writes a message. Awaiting the result waits for room, but not for the ack.
     pub fn write(&mut self, payload: impl Into<Payload>) -> Write<'_> {
         Write::new(self, payload.into())
@@ -63,17 +77,31 @@ impl Writer {
 
     /// Waits until all messages written so far are acked. Cancel safe.
     pub async fn flush(&mut self) -> Result<(), Error> {
-        self.series.chain.open.wait_for_earlier().await;
+        self.wait_for_acks().await?;
         self.check()
     }
 
+    /// Like `flush`, but also after the end.
+    pub(super) async fn wait_for_acks(&self) -> Result<(), Error> {
+        self.series.chain.open.wait_for_earlier().await;
+        self.check_failure()
+    }
+
     fn check(&self) -> Result<(), Error> {
+        self.check_failure()?;
+        if self.has_ended {
+            return Err(Error::invalid("stream", "it has ended: begin another one"));
+        }
+        Ok(())
+    }
+
+    fn check_failure(&self) -> Result<(), Error> {
         let chain = &self.series.chain;
         if let Some(failure) = chain.failure() {
             chain.on_seen();
             return Err(failure.clone().into());
         }
-        self.failure.clone().map_or(Ok(()), Err)
+        self.failure.why().map_or(Ok(()), Err)
     }
 
     async fn send(&mut self, message: Publish) -> Result<Pending, Error> {
@@ -82,16 +110,19 @@ impl Writer {
             false => self.check()?,
         }
         let submitted = async {
+            let client = message.client.clone();
             let draft = message.draft()?;
             let Content { payload, meta } = &draft.content;
             let is_malformed = meta.content_type.is_json() && !is_json(payload);
             let is_doubtful = is_malformed || payload.len() > fanfare_types::limit::PAYLOAD;
             self.is_conditional = draft.expect.is_some() || draft.key.is_some() || is_doubtful;
-            let now = self.client.0.settings.machine.clock.now();
-            self.client.submit_when_room(draft, &self.series, now).await
+            let now = client.0.settings.machine.clock.now();
+            client.submit_when_room(draft, &self.series, now).await
         };
         let submitted = submitted.await;
-        self.failure = submitted.as_ref().err().cloned();
+        if let Err(error) = &submitted {
+            self.failure.close(error.clone());
+        }
         self.check()?;
         submitted
     }
@@ -108,7 +139,7 @@ pub struct Write<'a, T = ()> {
 impl<'a, T> Write<'a, T> {
     fn new(writer: &'a mut Writer, payload: Payload) -> Self {
         Self {
-            message: writer.client.publish(&writer.topic, payload),
+            message: writer.template.with_payload(payload),
             writer,
             output: PhantomData,
         }
@@ -156,8 +187,7 @@ impl<'a> IntoFuture for Write<'a, Acked> {
         async move {
             self.writer.flush().await?;
             let mut last = self.writer.send(self.message).await?;
-            let why = "it has ended: begin another one";
-            self.writer.failure = Some(Error::invalid("stream", why));
+            self.writer.has_ended = true;
             Ok(last.outcome().await?)
         }
         .boxed()

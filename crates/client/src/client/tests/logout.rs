@@ -167,3 +167,33 @@ async fn a_deletion_is_not_sent_again_for_the_next_user() {
         assert_eq!(edge.uris().len(), 1);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_topic_does_not_overtake_the_messages_that_a_logout_has_dropped() {
+    let edge = FakeEdge::start(|_| {
+        let mut body = json!({"items": [message(41), message(42)], "more": false, "cursor": "C"});
+        body["topics"]["news"] =
+            json!({"answer": "recovered", "from": "7-40", "head": "7-42", "end": "done"});
+        respond(200, &body.to_string())
+    });
+    let app = App::new(client(&[&edge]).transports([Transport::LongPoll]));
+    let mut news = app.read_one().await;
+    app.switch_to("").await;
+    assert_eq!(next(&mut news).await, "7-42 news m42");
+    assert_eq!(next(&mut news).await, "topic_ended");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_logout_aborts_a_run() {
+    let edge = FakeEdge::start(|_| {
+        let mut ack: serde_json::Value = ack_json("run", 1).parse().unwrap();
+        ack["end_after_ms"] = json!(30_000);
+        respond(200, &ack.to_string())
+    });
+    let app = App::of_anna(&edge);
+    let mut run = app.client.open("run").await.unwrap();
+    app.switch_to("").await;
+    timeout(LATENCY, run.signal().cancelled()).await.unwrap();
+    assert_eq!(run.fail("").await.unwrap_err().code(), "signed_out");
+    assert_eq!(edge.uris().len(), 1);
+}
