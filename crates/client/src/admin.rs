@@ -5,6 +5,7 @@ mod patterns;
 mod quotas;
 mod revocations;
 mod snapshots;
+mod state;
 mod tenants;
 
 use std::collections::BTreeSet;
@@ -64,6 +65,16 @@ fn explain_older_node(error: AdminError) -> AdminError {
             AdminError::Refused(ServerError::too_old().into())
         }
         AdminError::NoAnswer(_) | AdminError::Refused(_) | AdminError::Unreachable(_) => error,
+    }
+}
+
+/// Fails at a node of a release before feature level 11, which would ignore the newer fields of a request
+/// and report success. A newer node checks the level itself.
+async fn reject_older_node(client: &PublicClient) -> Result<(), CallError> {
+    match client.feature_level().await {
+        // A refusal also shows that the node has this call.
+        Ok(_) | Err(CallError::Refused(_) | CallError::Other(_)) => Ok(()),
+        Err(error @ (CallError::NotSent(_) | CallError::NoAnswer(_))) => Err(error),
     }
 }
 
@@ -424,8 +435,14 @@ impl Admin {
     /// Creates an API key that is valid on every node. This response is the only place where its
     /// secret appears.
     pub async fn create_key(&self, wanted: &NewKey) -> Result<MadeKey, AdminError> {
-        self.call_with_retries(async |client| client.create_key(wanted.clone()).await)
-            .await
+        self.call_with_retries(async |client| {
+            if !wanted.author.is_empty() {
+                reject_older_node(&client).await?;
+            }
+            client.create_key(wanted.clone()).await
+        })
+        .await
+        .map_err(explain_older_node)
     }
 
     /// Returns all API keys, sorted by name, without their secrets.

@@ -8,6 +8,7 @@ mod presence;
 mod publish;
 mod refresh;
 mod run;
+mod state;
 mod writer;
 
 use std::fmt;
@@ -44,6 +45,7 @@ pub use many::{IntoPublish, PublishManyError};
 pub use pattern::SubscribePattern;
 pub use publish::Publish;
 pub use run::{EndRun, OpenRun, Run};
+pub use state::{ChangeValue, StateStore, UpdateValue};
 pub use writer::{Write, Writer};
 
 /// How long a message waits for subscriptions that were requested before it.

@@ -1,8 +1,8 @@
-//! Deletes a message or a topic: over HTTP, or over gRPC if there is no HTTP address.
+//! Deletes a message or a topic, or trims a topic: over HTTP, or over gRPC if there is no HTTP address.
 
 use std::future::IntoFuture;
 
-use fanfare_protocol::query::{DeleteMessageQuery, DeleteTopicQuery};
+use fanfare_protocol::query::{DeleteMessageQuery, DeleteTopicQuery, TrimQuery};
 use fanfare_types::code::Code;
 use fanfare_types::name::TopicName;
 use fanfare_types::position::Position;
@@ -13,7 +13,7 @@ use crate::endpoint::Address;
 use crate::error::Error;
 use crate::http::Http;
 use crate::requester::Requester;
-use crate::server_error::Ending;
+use crate::server_error::{Ending, ServerError};
 use crate::transport::malformed;
 
 /// A builder for a deletion, returned by [`Client::delete_message`](crate::Client::delete_message).
@@ -75,15 +75,32 @@ pub(crate) async fn delete_topic(requester: &Requester, topic: TopicName) -> Res
     }
 }
 
+/// Deletes the messages of a topic up to and including a position.
+pub(crate) async fn trim(
+    requester: &Requester,
+    topic: TopicName,
+    through: Position,
+) -> Result<(), Error> {
+    match delete(requester, &Target::Trim(TrimQuery { topic, through })).await {
+        // An older node has the route, but only for single messages.
+        Err(Error::Refused(error)) if error.is_unknown("through") => {
+            Err(Error::Refused(ServerError::too_old().into()))
+        }
+        result => result,
+    }
+}
+
 /// What to delete.
 enum Target {
     Message(DeleteMessageQuery),
     Topic(DeleteTopicQuery),
+    Trim(TrimQuery),
 }
 
 async fn delete(requester: &Requester, target: &Target) -> Result<(), Error> {
     let (Target::Message(DeleteMessageQuery { topic, .. })
-    | Target::Topic(DeleteTopicQuery { topic, .. })) = target;
+    | Target::Topic(DeleteTopicQuery { topic, .. })
+    | Target::Trim(TrimQuery { topic, .. })) = target;
     let is_grpc = requester.endpoints.edges.is_empty();
     let addresses = requester.endpoints.addresses(is_grpc);
     let attempt = |address, token| send(requester, is_grpc, address, token, target);
@@ -106,12 +123,14 @@ async fn send(
                 .await
                 .map(drop),
             Target::Topic(query) => client.delete(&query.topic, query.epoch).await,
+            Target::Trim(query) => client.trim(&query.topic, query.through).await,
         };
         return response.map_err(Ending::from);
     }
     let url = match target {
         Target::Message(query) => query.url(),
         Target::Topic(query) => query.url(),
+        Target::Trim(query) => query.url(),
     };
     let mut http = Http::new(requester.machine.clone(), address);
     let body = http.delete(&url, token.as_deref()).await?;

@@ -14,7 +14,8 @@
 //! A client authenticates with an API key ([`Client::token`]), or with tokens that it fetches as
 //! needed ([`Client::token_from`]), so that a service can run for weeks. [`Client::join`],
 //! [`Client::members`] and [`Client::who`] provide presence, and [`Client::subscribe_pattern`]
-//! follows all topics that match a pattern. [`Client::admin`] manages rules and users, and
+//! follows all topics that match a pattern. [`Client::open`] writes a topic that ends, and
+//! [`Client::state`] follows the values of a topic. [`Client::admin`] manages rules and users, and
 //! [`Admin`] manages a cluster.
 //!
 //! `Client` is built on two lower-level types, which follow the rules for clients (protocol section
@@ -107,7 +108,9 @@ mod survey;
 mod task_status;
 mod token_request;
 mod tokens;
+mod topic_state;
 mod transport;
+mod values;
 mod windows;
 
 #[cfg(test)]
@@ -122,8 +125,8 @@ struct Readme;
 
 pub use admin::*;
 pub use client::{
-    Client, EndRun, IntoPublish, OpenRun, Publish, PublishManyError, Run, Subscribe,
-    SubscribePattern, Write, Writer,
+    ChangeValue, Client, EndRun, IntoPublish, OpenRun, Publish, PublishManyError, Run, StateStore,
+    Subscribe, SubscribePattern, UpdateValue, Write, Writer,
 };
 pub use delete::DeleteMessage;
 #[expect(deprecated, reason = "the former names stay available")]
@@ -177,6 +180,7 @@ pub use fanfare_types::rule::{
     Class, CreatePolicy, EndAfter, Html, PatternRules, PushAfter, RuleLayer, Rules, Slow, StateRule,
 };
 pub use fanfare_types::rule_change::{Dropped, RuleChange, RuleImpact, RuleOptions};
+pub use fanfare_types::state::StateRequest;
 pub use history::{History, ReadHistory};
 pub use item::{Delivery, Item, PatternItem, distance};
 pub use line::Via;
@@ -200,7 +204,9 @@ pub use subscriber::{
 };
 pub use subscription::Subscription;
 pub use token_request::{TokenReason, TokenRequest};
+pub use topic_state::TopicState;
 pub use transport::{Attached, BadTransport, TopicEnd, Transport};
+pub use values::Values;
 
 /// The former name of [`DisconnectRequest`].
 pub use self::DisconnectRequest as DisconnectWish;

@@ -21,12 +21,12 @@ assert_impl!([Send + Sync + Unpin + UnwindSafe + RefUnwindSafe]
     Address, AdminError, Attached, BadEndpoint, BadProgress, BadTransport, Begun, Change, ReconnectPolicy,
     Delivery, Ending, Endpoints, Error, Event, FixedToken, Item, Made, Mark, Member, MemberPage,
     Next, OpsResponse, Page, PublishTimeouts, Payload, Progress, PublishError, PublishOptions, Status,
-    Stopped, SubscribeOptions, ServerError, TopicEnd, Transport, Via, Visit,
+    Stopped, SubscribeOptions, ServerError, TopicEnd, TopicState, Transport, Via, Visit,
     probe::Answered, probe::BadTarget, probe::Silence, probe::Target, probe::Waited,
 );
 assert_impl!([Send + Sync + Unpin]
     Admin, Client, Everywhere, Join, Machine, Members, Pending, Probe, Publish, Publisher, ReadPage,
-    Subscribe, Subscriber, Subscription, Who, fanfare_client::DeleteMessage,
+    Subscribe, Subscriber, Subscription, Who, fanfare_client::DeleteMessage, Run, StateStore, Writer,
 );
 assert_impl!([Send + Unpin] Live);
 
@@ -52,6 +52,17 @@ assert_send!(
     Client::join(any(), "topic"),
     Client::who(any(), "topic"),
     Client::members(any(), "topic"),
+    Client::open(any(), "topic"),
+    Client::stop(any(), "topic"),
+    Client::state(any(), "topic"),
+    Client::read_state(any(), any()),
+    Client::trim(any(), "topic", any()),
+    Run::write(any(), "text"),
+    Run::end(any(), "text"),
+    StateStore::next(any()),
+    StateStore::set(any(), "name", "text"),
+    StateStore::update(any(), "name", |_: Option<u64>| 1),
+    Subscription::try_next(any()),
     Client::refresh_token(any()),
     Client::flush(any()),
     Client::close(any()),

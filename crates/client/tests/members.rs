@@ -80,6 +80,23 @@ assert_fields! {
     TopicEnd { topic: TopicName, code: Option<Named<Code>>, detail: String }
 }
 
+// Messages, and what a node responds to them.
+assert_fields! {
+    Draft {
+        topic: TopicName, content: Content, key: Option<Key>, key_age_ms: u64, ack: Ack,
+        expect: Option<Position>,
+    }
+    Meta { content_type: ContentType, event: Option<EventName>, tags: Tags }
+    Problem {
+        code: Named<Code>, outcome: Option<Named<Outcome>>, advice: Option<Named<Advice>>,
+        detail: String, field: Option<String>, topic: Option<TopicName>, head: Option<Position>,
+        retry_after_ms: Option<u64>, request_id: Option<String>,
+    }
+    StateRequest {
+        topic: TopicName, name: Option<ValueName>, prefix: String, min_position: Option<Position>,
+    }
+}
+
 #[test]
 fn the_former_session_filter_keeps_its_topic() {
     let former = SessionsWish {

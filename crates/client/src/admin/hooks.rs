@@ -5,14 +5,19 @@ pub use fanfare_rpc::hooks::{
     NewHook,
 };
 
-use super::{Admin, explain_older_node};
+use super::{Admin, explain_older_node, reject_older_node};
 use crate::server_error::AdminError;
 
 impl Admin {
     /// Creates a webhook, which receives every matching message that is acknowledged after this
     /// returns. This response is the only place where its secret appears.
     pub async fn create_hook(&self, hook: &NewHook) -> Result<HookSecret, AdminError> {
-        let call = self.call_with_retries(async |client| client.create_hook(hook.clone()).await);
+        let call = self.call_with_retries(async |client| {
+            if !hook.ends.is_empty() {
+                reject_older_node(&client).await?;
+            }
+            client.create_hook(hook.clone()).await
+        });
         call.await.map_err(explain_older_node)
     }
 

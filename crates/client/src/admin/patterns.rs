@@ -20,7 +20,8 @@ impl Admin {
         of: &TopicPattern,
         rules: &PatternRules,
     ) -> Result<(), AdminError> {
-        // An older node would ignore `inherit` in `PutRule`, and drop the messages that it keeps.
+        // An older node would ignore `inherit`, `end_after` and `state` in `PutRule`. Without `inherit`,
+        // it would also drop the messages that this keeps.
         if rules.level() >= INHERITS {
             let change = self.change_pattern(of, Some(rules), RuleOptions::default());
             return change.await.map(drop);

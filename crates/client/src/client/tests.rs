@@ -5,6 +5,7 @@ mod holes;
 mod logout;
 mod recovery;
 mod runs;
+mod state;
 mod tokens;
 
 use futures_util::StreamExt as _;

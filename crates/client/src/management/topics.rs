@@ -99,6 +99,12 @@ pub struct RuleSet {
     /// Whether the unset rules of a pattern come from less specific patterns.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inherit: Option<bool>,
+    /// Lets the topics of a pattern end, and abandons one after this time without a message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub end_after: Option<String>,
+    /// Lets the topics of a pattern keep values: `shared`, `own` or `off`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<String>,
 }
 
 /// A pattern and its rules.
@@ -152,6 +158,13 @@ pub struct Topic {
     pub head: String,
     pub messages: u64,
     pub bytes: u64,
+    /// Why it has ended, if it has.
+    pub end: Option<String>,
+    /// The number of its values, and the bytes that they count against its limit.
+    #[serde(default)]
+    pub values: u64,
+    #[serde(default)]
+    pub value_bytes: u64,
     /// The rules in effect.
     pub rules: RuleSet,
     /// The rules that it was created with.

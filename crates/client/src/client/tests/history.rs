@@ -3,14 +3,19 @@
 use http_body_util::BodyExt as _;
 
 use super::*;
-use crate::{Admin, AdminError, PatternRules, RuleLayer, TopicPattern};
+use crate::{
+    Admin, AdminError, NewKey, PatternRules, RuleLayer, StateRequest, StateRule, TopicPattern,
+};
 
 #[tokio::test(start_paused = true)]
 async fn the_admin_calls_that_an_older_node_lacks_are_refused_as_unsupported() {
     let older = FakeEdge::routes(|_, uri| {
         // An empty message answers the ping that precedes each call.
         let mut response = respond(200, "\0\0\0\0\0");
-        if uri.contains("TopicAdmin") {
+        if ["TopicAdmin", "History", "FeatureLevel"]
+            .iter()
+            .any(|part| uri.contains(part))
+        {
             response = respond(200, "");
             let unimplemented = http::HeaderValue::from_static("12");
             response.headers_mut().insert("grpc-status", unimplemented);
@@ -28,7 +33,22 @@ async fn the_admin_calls_that_an_older_node_lacks_are_refused_as_unsupported() {
     let admin = Admin::new(machine(), &endpoints);
     let mut rules = PatternRules::default();
     rules.retain_last = Some(1);
+    let mut with_state = PatternRules::default();
+    with_state.state = Some(StateRule::Shared);
+    let mut key = NewKey::new("backend");
+    key.author = vec![TopicPattern::all()];
+    let request = StateRequest::new("news".parse().unwrap());
     let errors = [
+        admin.state(&request).await.unwrap_err(),
+        admin
+            .trim(&request.topic, Position::new(7, 1))
+            .await
+            .unwrap_err(),
+        admin.create_key(&key).await.unwrap_err(),
+        admin
+            .put_pattern(&TopicPattern::all(), &with_state)
+            .await
+            .unwrap_err(),
         admin.defaults().await.unwrap_err(),
         admin.set_defaults(&RuleLayer::default()).await.unwrap_err(),
         admin
@@ -45,10 +65,19 @@ async fn the_admin_calls_that_an_older_node_lacks_are_refused_as_unsupported() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn history_is_unsupported_on_an_older_node() {
+async fn history_state_and_trimming_are_unsupported_on_an_older_node() {
     let older = FakeEdge::start(|_| respond(404, &problem("no_route", "give_up")));
     let error = client(&[&older]).history("news").await.unwrap_err();
     assert_eq!(error.code(), "unsupported");
+    let error = client(&[&older]).state("news").await.err().unwrap();
+    assert_eq!(error.code(), "unsupported");
+
+    let unknown =
+        json!({"code": "invalid_argument", "field": "through", "detail": "unknown parameter"});
+    let older = FakeEdge::start(move |_| respond(400, &unknown.to_string()));
+    let error = client(&[&older]).trim("news", Position::new(7, 1)).await;
+    assert_eq!(error.unwrap_err().code(), "unsupported");
+    assert_eq!(older.uris(), ["/v1/messages?topic=news&through=7-1"]);
 }
 
 #[tokio::test(start_paused = true)]

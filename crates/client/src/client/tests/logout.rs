@@ -197,3 +197,24 @@ async fn a_logout_aborts_a_run() {
     assert_eq!(run.fail("").await.unwrap_err().code(), "signed_out");
     assert_eq!(edge.uris().len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_logout_clears_the_values_of_a_store() {
+    let edge = FakeEdge::requests(|_, request| match user(request) {
+        "" => refusal("unauthenticated", "reauthenticate"),
+        _ if request.uri.starts_with("/v1/state") => super::state::state_at(41),
+        _ => silent_after(&[SUBSCRIBED]),
+    });
+    let app = App::of_anna(&edge);
+    let mut store = app.client.state("news").await.unwrap();
+    assert_eq!(store.values().len(), 1);
+    app.switch_to("").await;
+    assert!(store.values().is_empty());
+    let error = loop {
+        match store.next().await {
+            Ok(values) => assert!(values.is_empty()),
+            Err(error) => break error,
+        }
+    };
+    assert_eq!(error.code(), "unauthenticated");
+}
