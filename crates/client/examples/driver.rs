@@ -174,8 +174,8 @@ impl Driver {
                         }
                     };
                     let ended = end.run_until_cancelled(read).await;
-                    // A subscription that ended because the client was closed has not failed.
-                    match ended.filter(|error| *error != Error::Ended) {
+                    // A subscription that ended with its topic or its client has not failed.
+                    match ended.filter(|error| *error != Error::Ended && error.end().is_none()) {
                         Some(error) => print_line(&failure("done", &name, &error)),
                         None => print_line(&json!({"saw": "done", "as": name})),
                     }
@@ -352,6 +352,9 @@ fn shown(name: &str, message: &Delivery) -> Value {
     if let Some(event) = message.event() {
         line["event"] = json!(event);
     }
+    if let Some(action) = meta.action() {
+        line[action.member()] = json!(action.text());
+    }
     if !meta.tags.is_empty() {
         line["tags"] = meta
             .tags
@@ -399,6 +402,21 @@ fn publish(client: &Client, topic: &str, command: &Value) -> Result<Publish, Fai
     }
     if let Some(head) = position(command, "expect")? {
         wanted = wanted.expect(head);
+    }
+    if let Some(reason) = text(command, "end") {
+        wanted = wanted.end(reason.parse()?);
+    }
+    if let Some(name) = text(command, "set") {
+        wanted = wanted.set(name);
+    }
+    if let Some(name) = text(command, "unset") {
+        wanted = wanted.unset(name);
+    }
+    if let Some(value) = position(command, "expect_value")? {
+        wanted = wanted.expect_value(value);
+    }
+    if let Some(subject) = text(command, "author") {
+        wanted = wanted.author(subject);
     }
     if text(command, "ack") == Some("none") {
         wanted = wanted.ack(Ack::None);

@@ -106,7 +106,11 @@ fn single_draft(visit: &MockRequest) -> Value {
         false => text(),
     };
     let mut draft = json!({"data": data, "content_type": content_type});
-    for name in ["topic", "event", "ack", "expect"] {
+    let options = ["end", "set", "unset", "expect_value", "author"];
+    for name in ["topic", "event", "ack", "expect"]
+        .into_iter()
+        .chain(options)
+    {
         if let Some(value) = visit.query(name).first() {
             draft[name] = json!(value);
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use fanfare_core::code::Code;
+use fanfare_core::code::WireCode;
 use fanfare_tests::port::free_port;
 use futures_util::StreamExt as _;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
@@ -138,8 +138,8 @@ impl MockRequest {
 
     /// Responds with a problem document and the HTTP status of its code.
     pub(super) fn refuse(self, problem: &Value) {
-        let code = Code::by_name(problem["code"].as_str().unwrap_or_default());
-        let status = code.and_then(Code::http).unwrap_or(503);
+        let code = WireCode::by_name(problem["code"].as_str().unwrap_or_default());
+        let status = code.and_then(WireCode::http).unwrap_or(503);
         let mut body = problem.clone();
         body["status"] = json!(status);
         body["type"] = json!(format!(

@@ -19,6 +19,7 @@ mod socket;
 mod spelling;
 mod steps;
 mod torture;
+mod websocket;
 mod witness;
 
 use std::process::ExitCode;

@@ -15,10 +15,11 @@ use super::batch::Batch;
 use super::door::{Kind, MockListener, MockRequest};
 use super::driver::Driver;
 use super::json::{millis, text};
-use super::link::{Link, ReceivedFrame};
+use super::link::Link;
 use super::script::{self, Script};
 use super::socket::{Pieces, Splitter};
 use super::spelling;
+use super::websocket::ReceivedFrame;
 
 /// The timeout of a step, long enough for a busy machine. Transcripts set their own if it matters.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -9,10 +9,11 @@ use tokio::time::{Instant, sleep};
 
 use super::door::{Kind, MockRequest};
 use super::json::{positions, substitute, text, without};
-use super::link::{Link, ReceivedFrame};
+use super::link::Link;
 use super::player::{Player, timeout_of};
 use super::script::{self, step_of};
 use super::spelling::subscribed;
+use super::websocket::ReceivedFrame;
 
 /// The lifetime of a connection that is closed soon after it opens.
 const SHORT_LIFETIME: Duration = Duration::from_millis(30);
