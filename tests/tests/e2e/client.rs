@@ -1,13 +1,39 @@
-//! The Rust client against three nodes, one of which dies.
+//! The Rust client against real nodes, one of which dies.
+
+mod ends;
+mod state;
 
 use anyhow::{Result, bail};
-use fanfare_client::{Item, Position, Since, Subscription, distance};
+use fanfare_client::{
+    Admin, Client, Endpoints, Item, Position, Since, Subscription, Transport, distance,
+};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::within;
+use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::machine;
 use serde_json::json;
 
 use crate::support::TIMEOUT;
+
+/// Returns a client of the node at this index that uses only one transport, also for publishing.
+fn client_over(cluster: &Cluster, at: usize, transport: Transport) -> Result<Client> {
+    let node = cluster.node(at);
+    let endpoints = if transport == Transport::Grpc {
+        Endpoints::read(&[], &[format!("http://{}", node.grpc)])?
+    } else {
+        Endpoints::read(&[format!("http://{}", node.edge)], &[])?
+    };
+    Ok(Client::with(machine::current(), endpoints).transports([transport]))
+}
+
+/// Sets the rules of a pattern, and returns an admin client once all shards use them.
+async fn with_rule(cluster: &Cluster, pattern: &str, rules: pb::Rules) -> Result<Admin> {
+    cluster.put_rule(pattern, rules).await?;
+    let endpoints = Endpoints::read(&[], &[format!("http://{}", cluster.node(0).grpc)])?;
+    let admin = Admin::new(machine::current(), &endpoints);
+    admin.await_rules().await?;
+    Ok(admin)
+}
 
 /// The next message as text, and its offset.
 async fn next(subscription: &mut Subscription) -> Result<(String, u64)> {
