@@ -119,6 +119,7 @@ def show(name: str, item: Message | Gap) -> None:
     members |= {"by": item.by} if item.by else {}
     members |= {"event": item.event} if item.event else {}
     members |= {"tags": dict(item.tags)} if item.tags else {}
+    members |= {name: getattr(item, name) for name in ("end", "set", "unset") if getattr(item, name)}
     print(json.dumps({"saw": "message", **members}), flush=True)
 
 
@@ -211,7 +212,8 @@ async def main() -> None:
                 tasks.add(asyncio.create_task(read(made, command, released)))
             case "publish":
                 names = ("key", "event", "tags", "expect", "ack")
-                options = {name: command[name] for name in names if name in command}
+                newer = ("end", "set", "unset", "expect_value", "author")
+                options = {name: command[name] for name in names + newer if name in command}
                 if "type" in command:
                     options["content_type"] = command["type"]
                 try:
