@@ -43,6 +43,23 @@ export const stories = {
     assert.match(await node.cli("outbox", "status"), /^ok on n1: 0 waiting, \d+ failed\n.*SELECT/);
   },
 
+  async "a row ends a topic, changes a value or names its author, and one for an ended topic fails alone"(t, postgres) {
+    const { database, node } = await startWithTables(t, postgres, "actions");
+    await node.cli("topic", "set", "run.*", "--end-after=1h");
+    await node.cli("topic", "set", "board", "--state=own");
+    await database.sql(`INSERT INTO fanfare_outbox (topic, data, ends, set_name, unset_name, author) VALUES
+      ('run.1', '1', 'done', NULL, NULL, NULL), ('run.1', '2', NULL, NULL, NULL, NULL), ('run.2', '3', 'abandoned', NULL, NULL, NULL),
+      ('board', '4', '', 'a', '', 'anna'), ('board', '5', NULL, 'b', NULL, NULL), ('board', '6', NULL, NULL, 'b', NULL),
+      ('plain', '7', NULL, 'a', NULL, NULL)`);
+    await database.drained();
+    const [{ items: values }] = await node.call("state", { topic: "board" });
+    assert.deepEqual(values.map(({ set, data, by }) => [set, data, by]), [["a", 4, "anna"]]);
+    const [{ items: run }] = await node.call("poll", { topic: "run.1", from: "earliest" });
+    assert.deepEqual(run.map(({ data, end }) => [data, end]), [[1, "done"]]);
+    const failed = await database.rows("SELECT error FROM fanfare_outbox ORDER BY data::text");
+    assert.deepEqual(failed.map(({ error }) => error.split(": ")[0]), ["topic_ended", "forbidden", "invalid_argument"]);
+  },
+
   async "rows are exempt from a tenant's rate, and one over its quota fails alone"(t, postgres) {
     const { database, node } = await startWithTables(t, postgres, "quota");
     await node.cli("quota", "set", "t.*.>", "--topics=1", "--rate=1");

@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { metric, range, remarks, until } from "../support.js";
-import { startNode, startWithTables } from "./node.js";
+import { fanfare, startNode, startWithTables } from "./node.js";
 import { launch } from "./postgres.js";
-import { insert, manualExamples, payloads, retainAll, status } from "./shop.js";
+import { insert, manualExamples, messages, payloads, retainAll, status } from "./shop.js";
 
 /** The first schema that was released, which databases still have. */
 const FIRST_SCHEMA = readFileSync(new URL("first-schema.sql", import.meta.url), "utf8");
@@ -110,6 +110,18 @@ export const stories = {
     await status(node, { state: "ok", waiting: 0 });
     assert.deepEqual(await payloads(node, "first"), [1, 2]);
     assert.ok(!(await hasRemark(node, /outbox/)));
+  },
+
+  async "an older table gets the optional columns while the relay runs, and keeps its privileges"(t, postgres) {
+    const database = await postgres.database("older");
+    await database.sql(`${FIRST_SCHEMA} GRANT SELECT, UPDATE, DELETE ON fanfare_outbox, fanfare_outbox_queue TO fanfare; ${insert("older", 1)}`);
+    const node = await startNode(t, database.url());
+    await database.drained();
+    // By default, psql continues after the statements that fail because their objects exist.
+    await database.sql(`\\set ON_ERROR_STOP 0\n${await fanfare({}, "outbox", "schema")}`);
+    await database.sql("INSERT INTO fanfare_outbox (topic, data, author) VALUES ('older', '2', 'anna')");
+    await database.drained();
+    assert.deepEqual((await messages(node, "older")).map(({ data, by }) => [data, by]), [[1, undefined], [2, "anna"]]);
   },
 
   async "the statements of ORMs work with the manual's privileges, also with `data` as jsonb"(t, postgres) {

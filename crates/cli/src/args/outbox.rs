@@ -22,6 +22,9 @@ Examples:
 Then set `outbox.url` on every storage node, and publish in any transaction:
   INSERT INTO fanfare_outbox (topic, data) VALUES ('orders.7', '{\"paid\":true}');
 
+To add the columns `ends`, `set_name`, `unset_name` and `author` to an older table:
+  fanfare outbox schema | grep '^ALTER TABLE' | psql \"$DATABASE_URL\"
+
 Requires PostgreSQL 13 or later. This command connects to nothing.")]
     Schema {
         /// Print JSON, with the statements in `sql`.

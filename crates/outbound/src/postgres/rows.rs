@@ -84,8 +84,8 @@ fn columns(raw: &SimpleQueryRow) -> Result<Columns, Refusal> {
     };
     let topic = column(0, Code::InvalidTopic, Code::InvalidTopic)?.unwrap_or_default();
     let data = column(1, Code::InvalidPayload, Code::PayloadTooLarge)?.unwrap_or_default();
-    let event = column(2, Code::InvalidArgument, Code::InvalidArgument)?;
-    let tags = column(3, Code::InvalidArgument, Code::InvalidArgument)?.unwrap_or("null");
+    let optional = |index| column(index, Code::InvalidArgument, Code::InvalidArgument);
+    let tags = optional(3)?.unwrap_or("null");
     let tags: Option<BTreeMap<String, String>> = serde_json::from_str(tags).map_err(|_| {
         let why = r#"`tags` must be an object of strings, such as {"shop":"7"}"#;
         Refusal::new(Code::InvalidArgument, why)
@@ -93,7 +93,11 @@ fn columns(raw: &SimpleQueryRow) -> Result<Columns, Refusal> {
     Ok(Columns {
         topic: topic.to_owned(),
         data: data.to_owned(),
-        event: event.map(str::to_owned),
+        event: optional(2)?.map(str::to_owned),
         tags: tags.into_iter().flatten().collect(),
+        ends: optional(4)?.map(str::to_owned),
+        set_name: optional(5)?.map(str::to_owned),
+        unset_name: optional(6)?.map(str::to_owned),
+        author: optional(7)?.map(str::to_owned),
     })
 }

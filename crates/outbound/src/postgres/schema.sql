@@ -8,6 +8,9 @@ CREATE TABLE fanfare_outbox (
   error text
 );
 
+-- These columns are optional. For a table that exists already, run only this statement.
+ALTER TABLE fanfare_outbox ADD COLUMN IF NOT EXISTS ends text, ADD COLUMN IF NOT EXISTS set_name text, ADD COLUMN IF NOT EXISTS unset_name text, ADD COLUMN IF NOT EXISTS author text;
+
 -- The order of the rows. Numbering them in their own table would make serializable transactions fail.
 CREATE TABLE fanfare_outbox_queue (
   seq bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -17,6 +20,7 @@ CREATE TABLE fanfare_outbox_queue (
 CREATE INDEX fanfare_outbox_queue_seq_idx ON fanfare_outbox_queue (seq) WHERE taken;
 
 -- Whoever may insert can publish to every topic, so no role keeps what default privileges gave it.
+-- Tables that have been used keep their privileges if these statements run again.
 DO $$ DECLARE inherited record; BEGIN
   FOR inherited IN
     SELECT DISTINCT c.oid::regclass::text AS relation,
@@ -24,6 +28,7 @@ DO $$ DECLARE inherited record; BEGIN
     FROM pg_class c, aclexplode(c.relacl)
     WHERE grantee <> c.relowner AND c.oid IN ('fanfare_outbox'::regclass, 'fanfare_outbox_queue'::regclass,
       pg_get_serial_sequence('fanfare_outbox_queue', 'seq')::regclass)
+      AND pg_sequence_last_value(pg_get_serial_sequence('fanfare_outbox_queue', 'seq')::regclass) IS NULL
   LOOP
     EXECUTE 'REVOKE ALL ON ' || inherited.relation || ' FROM ' || inherited.holder;
     RAISE WARNING USING MESSAGE = 'revoked the default privileges of ' || inherited.holder || ' on ' || inherited.relation,

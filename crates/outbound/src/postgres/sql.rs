@@ -9,12 +9,20 @@ use fanfare_core::outbox::{Disposal, MAX_BYTES, RowId};
 /// The first half of the advisory lock's key. The second is the table's OID.
 const LOCK_CLASS: i32 = i32::from_be_bytes(*b"fanf");
 /// The columns of a message, each with the size above which it is invalid and is not fetched.
-pub(super) const COLUMNS: [(&str, usize); 4] = [
+pub(super) const COLUMNS: [(&str, usize); 8] = [
     ("topic", 1 << 10),
     ("data", MAX_PAYLOAD),
     ("event", 1 << 10),
     ("tags", 32 << 10),
+    ("ends", 1 << 10),
+    ("set_name", 1 << 10),
+    ("unset_name", 1 << 10),
+    ("author", 1 << 10),
 ];
+/// The columns that the tables of older releases lack. PostgreSQL looks a name up in the table first
+/// and then in the enclosing query, so one statement reads both kinds of table.
+const ABSENT_COLUMNS: &str = "SELECT NULL::text AS ends, NULL::text AS set_name, \
+                              NULL::text AS unset_name, NULL::text AS author";
 /// The maximum number of characters in `error`, which may quote the row.
 const MAX_ERROR: usize = 500;
 
@@ -111,11 +119,14 @@ fn select(settings: &str) -> String {
         format!("{name} IS NULL, CASE WHEN {size} <= {max} THEN {name}::text END")
     });
     let columns = columns.join(", ");
+    let names = COLUMNS.map(|(name, _)| name).join(", ");
     format!(
         "{settings} {USE_INDEXES} {RAW_TEXT}
         SELECT q.seq, q.key, o.key IS NOT NULL, {columns}
         FROM fanfare_outbox_queue q
-        LEFT JOIN LATERAL (SELECT * FROM fanfare_outbox WHERE key = q.key LIMIT 1) o ON true"
+        LEFT JOIN LATERAL (
+          SELECT present.* FROM ({ABSENT_COLUMNS}) missing,
+            LATERAL (SELECT key, {names} FROM fanfare_outbox WHERE key = q.key LIMIT 1) present) o ON true"
     )
 }
 

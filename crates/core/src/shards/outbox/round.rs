@@ -8,7 +8,7 @@ use crate::leader::accounting::refusals::is_undecided;
 use crate::message::{Draft, Key};
 use crate::receipt::Refusal;
 
-/// The refusals that are the row's fault. After any other, the row is published again.
+/// The codes that are always the row's fault.
 const PERMANENT: [Code; 6] = [
     Code::InvalidArgument,
     Code::InvalidPayload,
@@ -17,6 +17,14 @@ const PERMANENT: [Code; 6] = [
     Code::PayloadTooLarge,
     Code::TopicNotFound,
 ];
+
+/// Returns true if the row is set aside. After any other refusal, it is published again.
+fn is_permanent(refusal: &Refusal) -> bool {
+    // Only `unset` makes room for values, and such rows would wait behind this one.
+    let are_values_full =
+        refusal.code == Code::StorageFull && refusal.field.as_deref() == Some("set");
+    PERMANENT.contains(&refusal.code) || refusal.end.is_some() || are_values_full
+}
 
 /// Why a row leaves the queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +96,7 @@ impl Round {
         for (at, result) in results.iter().enumerate() {
             match result {
                 Err(refusal) if is_undecided(refusal) => undecided.push(at),
-                Err(refusal) if !PERMANENT.contains(&refusal.code) => return Vec::new(),
+                Err(refusal) if !is_permanent(refusal) => return Vec::new(),
                 Ok(()) | Err(_) => {}
             }
         }
@@ -104,7 +112,7 @@ impl Round {
         for (id, result) in self.pending.into_iter().zip(results) {
             match result {
                 Ok(()) => rows.push((id, Disposal::Published)),
-                Err(refusal) if PERMANENT.contains(&refusal.code) => {
+                Err(refusal) if is_permanent(&refusal) => {
                     rows.push((id, Disposal::rejected(&refusal)));
                 }
                 Err(refusal) => error = error.or_else(|| Some(explain(&refusal))),

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use super::*;
 use crate::code::Code;
+use crate::end::EndReason;
+use crate::message::Draft;
 use crate::receipt::Refusal;
 
 const POLL: Duration = Duration::from_millis(100);
@@ -82,12 +84,75 @@ fn rows_are_published_only_in_the_term_in_which_they_were_read() {
     }
 }
 
+/// Returns the draft of a row with these texts in `ends`, `set_name`, `unset_name` and `author`.
+fn draft_of(texts: [&str; 4]) -> Result<Draft, Refusal> {
+    let [ends, set_name, unset_name, author] = texts.map(|text| Some(text.to_owned()));
+    let columns = Columns {
+        topic: "a".to_owned(),
+        data: "1".to_owned(),
+        event: Some(String::new()),
+        tags: vec![("shop".to_owned(), "7".to_owned())],
+        ends,
+        set_name,
+        unset_name,
+        author,
+    };
+    columns.into_draft(crate::message::Key::of_outbox([0; 16], fence()))
+}
+
 #[test]
-fn an_empty_event_counts_as_none() {
-    let mut row = row(1, "a");
-    row.columns.as_mut().unwrap().as_mut().unwrap().event = Some(String::new());
-    let (_, drafts) = Round::new(fence(), vec![row], Some(Term(3)));
-    assert!(drafts[0].content.meta.event.is_none());
+fn an_empty_column_counts_as_none() {
+    let draft = draft_of([""; 4]).unwrap();
+    assert!(draft.content.meta.event.is_none());
+    assert_eq!(draft.options().first_member(), None);
+}
+
+#[test]
+fn a_row_can_end_its_topic_change_a_value_and_name_its_author() {
+    let meta = |texts| draft_of(texts).unwrap().content.meta;
+    assert_eq!(meta(["done", "", "", ""]).end(), Some(EndReason::Done));
+    assert_eq!(meta(["", "", "x", ""]).unset().unwrap().as_str(), "x");
+    let draft = draft_of(["", "x", "", "anna"]).unwrap();
+    assert_eq!(draft.content.meta.set().unwrap().as_str(), "x");
+    assert_eq!(draft.content.meta.tags.get("shop"), Some("7"));
+    assert_eq!(draft.options().author.as_deref(), Some("anna"));
+}
+
+#[test]
+fn the_error_of_a_row_names_its_column() {
+    for (texts, code, column) in [
+        (["over", "", "", ""], Code::InvalidArgument, "`ends`"),
+        (["abandoned", "", "", ""], Code::Forbidden, "`ends`"),
+        (["", "a b", "", ""], Code::InvalidArgument, "`set_name`"),
+        (["", "x", "x", ""], Code::InvalidArgument, "`unset_name`"),
+        (["", "", "", "$key"], Code::InvalidArgument, "`author`"),
+    ] {
+        let refusal = draft_of(texts).unwrap_err();
+        assert_eq!(refusal.code, code);
+        assert!(refusal.detail.starts_with(column), "{}", refusal.detail);
+    }
+}
+
+#[test]
+fn an_ended_topic_and_full_values_do_not_stop_later_rows_but_a_full_disk_does() {
+    let rows = Vec::from_iter((1..=3).map(|seq| row(seq, "a")));
+    let (round, _) = Round::new(fence(), rows, Some(Term(3)));
+    let full = |detail: &str| Refusal::for_publish(Code::StorageFull, detail);
+    let Settlement { rows, error } = round.settle([
+        Err(Refusal::topic_ended(EndReason::Stopped)),
+        Err(full("values").field("set")),
+        Err(full("disk")),
+    ]);
+    let [
+        (_, Disposal::Rejected(ended)),
+        (_, Disposal::Rejected(values)),
+    ] = &rows[..]
+    else {
+        panic!("{rows:?}");
+    };
+    assert!(ended.starts_with("topic_ended: "), "{ended}");
+    assert_eq!(values, "storage_full: values");
+    assert_eq!(error.as_deref(), Some("storage_full: disk"));
 }
 
 #[test]
