@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use fanfare_client::{
-    BlockedTopic, HookList, HookRetention, HookRow, HookSecret, HookStamp, HookUpdate, NewHook,
+    Admin, BlockedTopic, HookList, HookRetention, HookRow, HookSecret, HookStamp, HookUpdate,
+    NewHook, TopicPattern,
 };
 use fanfare_core::rule;
 use fanfare_server::admin_json;
@@ -52,6 +53,7 @@ pub fn run(command: &HookCommand) -> Result<(), Failure> {
 fn create(args: &CreateHook) -> Result<(), Failure> {
     let mut hook = NewHook::new(&args.name, args.endpoint.trim());
     hook.topics = token::patterns("--topic", &args.topic)?;
+    hook.ends = token::patterns("--ends", &args.ends)?;
     hook.presence = token::patterns("--presence", &args.presence)?;
     (hook.batch, hook.parallel) = (args.limits.batch, args.limits.parallel);
     run_admin(&args.common.connection, async |_, admin| {
@@ -66,8 +68,28 @@ fn create(args: &CreateHook) -> Result<(), Failure> {
         if created.retention.len() > MAX_RULES {
             output::note("  `fanfare topic rules` shows the other patterns");
         }
+        warn_of_endless(&admin, &hook.ends).await;
         Ok(())
     })
+}
+
+/// Warns of the patterns of `--ends` whose topics cannot end, for which the hook would stay silent.
+async fn warn_of_endless(admin: &Admin, ends: &[TopicPattern]) {
+    if ends.is_empty() {
+        return;
+    }
+    // The hook exists by now, so a failure here must not fail the command.
+    let Ok(mut ruled) = admin.patterns().await else {
+        return;
+    };
+    ruled.retain(|(_, rules)| rules.end_delay().is_some());
+    for pattern in ends {
+        if !ruled.iter().any(|(other, _)| other.overlaps(pattern)) {
+            output::note(&format!(
+                "warning: no topic of `{pattern}` can end yet: run `fanfare topic set '{pattern}' --end-after 30s`"
+            ));
+        }
+    }
 }
 
 fn describe_retention(rule: &HookRetention) -> String {
@@ -166,7 +188,9 @@ fn cells(hook: &HookRow) -> [String; 7] {
 /// Returns the lines below the table, with the values that are too long for a column.
 fn details(hook: &HookRow) -> Vec<String> {
     let rooms = hook.presence.iter().map(|room| format!("presence {room}"));
-    let patterns = Vec::from_iter(hook.topics.iter().map(ToString::to_string).chain(rooms));
+    let ends = hook.ends.iter().map(|pattern| format!("ends {pattern}"));
+    let topics = hook.topics.iter().map(ToString::to_string);
+    let patterns = Vec::from_iter(topics.chain(ends).chain(rooms));
     let url = Some(&hook.url).filter(|url| !url.is_empty());
     let error = hook.last_error.as_ref();
     let blocked = BlockedTopic::describe(&hook.blocked, hook.blocked_topics);
@@ -196,7 +220,7 @@ fn the_details_omit_absent_values_and_count_the_topics_that_they_do_not_name() {
     let filter = HookFilter {
         topics: vec!["orders.>".parse().unwrap()],
         presence: vec!["hall".parse().unwrap()],
-        ends: Vec::new(),
+        ends: vec!["run.>".parse().unwrap()],
     };
     let url = "https://shop.example/hook".to_owned();
     let hook = Hook::new("shop".to_owned(), url, filter, Secret::default());
@@ -210,7 +234,7 @@ fn the_details_omit_absent_values_and_count_the_topics_that_they_do_not_name() {
     });
     let text = "
 shop
-  receives    orders.>, presence hall
+  receives    orders.>, ends run.>, presence hall
   URL         https://shop.example/hook
   blocked at  orders.7 9-42 and 4 more";
     assert_eq!(details(&row).join("\n"), text);

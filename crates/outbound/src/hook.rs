@@ -60,12 +60,13 @@ impl HookClient {
         let timestamp = (wall_ms / 1_000).to_string();
         let sign = |secret| signature(secret, &id, &timestamp, &body);
         let signatures = Vec::from_iter(request.hook.secrets(wall_ms).map(sign)).join(" ");
-        let headers = [
+        let mut headers = vec![
             ("content-type", "application/json"),
-            ("webhook-id", &id),
-            ("webhook-timestamp", &timestamp),
-            ("webhook-signature", &signatures),
+            ("webhook-id", id.as_str()),
+            ("webhook-timestamp", timestamp.as_str()),
+            ("webhook-signature", signatures.as_str()),
         ];
+        headers.extend(request.traceparent().map(|value| ("traceparent", value)));
         self.post(&request.hook.url, &headers, body).await
     }
 

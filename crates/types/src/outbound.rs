@@ -81,6 +81,30 @@ impl HookRequest {
         let half = u128::from_be_bytes(std::array::from_fn(|at| hash[at]));
         format!("msg_{half:032x}")
     }
+
+    /// Returns the first valid W3C trace context among the tags `traceparent` of the messages.
+    pub fn traceparent(&self) -> Option<&str> {
+        let HookBody::Items { messages, .. } = &self.body else {
+            return None;
+        };
+        let tags = messages.iter().map(|message| &message.content.meta.tags);
+        tags.filter_map(|tags| tags.get("traceparent"))
+            .find(|value| is_traceparent(value))
+    }
+}
+
+/// Returns true for version `00`, a trace ID and a parent ID that are not zero, and the flags.
+fn is_traceparent(value: &str) -> bool {
+    let is_hex = |part: &str, length: usize| {
+        let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        part.len() == length && part.bytes().all(is_digit)
+    };
+    let is_id = |part: &str, length| is_hex(part, length) && part.bytes().any(|byte| byte != b'0');
+    let parts = Vec::from_iter(value.split('-'));
+    let ["00", trace, parent, flags] = parts[..] else {
+        return false;
+    };
+    is_id(trace, 32) && is_id(parent, 16) && is_hex(flags, 2)
 }
 
 /// One attempt to hand a notification to the provider of a device.
@@ -170,3 +194,6 @@ pub struct PushEvent {
     /// The provider's error, or why the notification was skipped.
     pub detail: Option<String>,
 }
+
+#[cfg(test)]
+mod tests;

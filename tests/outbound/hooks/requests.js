@@ -42,6 +42,29 @@ export function requests(cluster) {
     assert.deepEqual(hook.items().map(({ topic, data }) => [topic, data]), [["only.new", 2]]);
   });
 
+  test("--ends sends only last messages, also that of an abandoned topic", async (t) => {
+    await setRules(cluster, "runs.*", { end_after: "1h" });
+    await setRules(cluster, "runs.silent", { end_after: "1s" });
+    const hook = await createHook(t, cluster, "runs", ["--ends=runs.*"]);
+    for (const topic of ["runs.open", "runs.silent", "runs.done"]) await publish(cluster, topic, 1);
+    await edge.publish({ topic: "runs.done", data: 2, end: "done" });
+    await until("both ends", () => hook.items().length >= 2);
+    assert.deepEqual((await reaches(hook, { lag: 0 })).ends, ["runs.*"]);
+    const ends = hook.items().map(({ topic, end, data }) => [topic, end, data]).sort();
+    assert.deepEqual(ends, [["runs.done", "done", 2], ["runs.silent", "abandoned", ""]]);
+  });
+
+  test("a request has the first valid trace context of its messages", async (t) => {
+    const hook = await createHook(t, cluster, "traced", ["--topic=traced.*", "--batch=10"]);
+    const context = (digit) => `00-${digit.repeat(32)}-${digit.repeat(16)}-01`;
+    const traced = (topic, digits) => [...digits].map((digit) => ({ topic, data: digit, tags: { traceparent: context(digit) } }));
+    await change(cluster, "pause", "traced");
+    await edge.publish(...traced("traced.1", "0ab"), ...traced("traced.2", "0"));
+    await cluster.cli("hook", "resume", "traced");
+    await reaches(hook, { lag: 0 });
+    assert.deepEqual(["traced.1", "traced.2"].map((topic) => hook.attempts(topic)[0].headers.traceparent), [context("a"), undefined]);
+  });
+
   test("a batch has one topic, at most --batch items, and at most 1 MiB", async (t) => {
     await setRules(cluster, "batch.large", { retain_bytes: "16MiB" });
     const hook = await createHook(t, cluster, "batch", ["--topic=batch.*", "--batch=1000"]);

@@ -64,10 +64,11 @@ The patterns cannot be changed: create another hook."
 /// Create a hook and print its secret. It cannot be shown again.
 #[derive(Debug, Group)]
 #[command(
-    group(ArgGroup::new("patterns").required(true).multiple(true).args(["topic", "presence"])),
+    group(ArgGroup::new("patterns").required(true).multiple(true).args(["topic", "ends", "presence"])),
     after_help = "\
 Examples:
   fanfare hook create orders https://app.example/hook --topic 'orders.>'
+  fanfare hook create runs https://app.example/runs --ends 'run.>'
   fanfare hook create rooms https://app.example/rooms --presence 'chat.*'
 
 The hook receives the durable messages that are published from now on, in order for each topic. A \
@@ -86,6 +87,10 @@ pub struct CreateHook {
     /// Send the messages of these topics. Separate patterns with commas.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub topic: Vec<String>,
+    /// Send only the last message of these topics, which has the member `end`. They need the rule
+    /// `end_after`. Separate patterns with commas.
+    #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
+    pub ends: Vec<String>,
     /// Send the presence events of these rooms. Separate patterns with commas.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub presence: Vec<String>,

@@ -22,7 +22,8 @@ pub struct HookRetention {
 impl HookFilter {
     /// Returns the limits that apply to some of the hook's topics, the shortest age first.
     pub fn retention(&self, table: &RuleTable) -> Vec<HookRetention> {
-        let topics = self.topics.iter().flat_map(|own| rules_within(own, table));
+        let patterns = self.topics.iter().chain(&self.ends);
+        let topics = patterns.flat_map(|own| rules_within(own, table));
         let rooms = self.presence.iter().map(|room| (room, Rules::of_events()));
         let both = (topics.map(|row| (row, false))).chain(rooms.map(|row| (row, true)));
         let mut all = Vec::from_iter(both.map(|((pattern, rules), presence)| HookRetention {

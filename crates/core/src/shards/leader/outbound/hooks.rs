@@ -268,7 +268,7 @@ impl Endpoint {
             .is_some_and(|settings| Arc::ptr_eq(settings, &sent.settings))
     }
 
-    /// Drops the waiting lanes of topics that have ended. A paused or throttled hook may never get
+    /// Drops the waiting lanes of topics that are gone. A paused or throttled hook may never get
     /// to them, so they would accumulate without limit.
     fn prune(&mut self, scope: &Scope<'_>, hook: HookId) {
         let Some(shard) = self.shards.get_mut(&scope.id()) else {
@@ -277,9 +277,9 @@ impl Endpoint {
         if shard.lanes.len() as u64 <= 2 * scope.shard.hook_backlog(hook).rows + SPARE_LANES {
             return;
         }
-        let has_ended = |topic: &TopicName| scope.shard.hook_cursor(hook, topic).is_none();
+        let is_gone = |topic: &TopicName| scope.shard.hook_cursor(hook, topic).is_none();
         self.gate.retain(|(id, lane)| {
-            let is_stale = *id == scope.id() && lane.as_ref().is_some_and(has_ended);
+            let is_stale = *id == scope.id() && lane.as_ref().is_some_and(is_gone);
             if is_stale {
                 shard.remove(lane);
             }

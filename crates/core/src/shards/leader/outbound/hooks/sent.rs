@@ -15,7 +15,7 @@ pub(in crate::shards::leader::outbound) struct Sent {
     pub(super) step: Advance,
     pub(super) items: u32,
     pub(super) first: Option<Position>,
-    /// The number of messages that its gap reports as trimmed.
+    /// The number of messages that its gap reports as trimmed by a limit. A trim on request is no loss.
     pub(super) trimmed: u64,
 }
 
@@ -29,7 +29,7 @@ impl Sent {
             ),
             HookBody::Lost { reason, missed, .. } => (1, None, Some((*reason, *missed))),
         };
-        let trimmed = gap.filter(|(reason, _)| matches!(reason, GapReason::Trimmed(_)));
+        let trimmed = gap.filter(|(reason, _)| matches!(reason, GapReason::Trimmed(Some(_))));
         Self {
             settings,
             step,
