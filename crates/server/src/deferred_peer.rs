@@ -17,6 +17,7 @@ use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
 use fanfare_core::shard::RuleImpact;
+use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
 use fanfare_rpc::peer::{Peer, Read, Replies, no_known_leader};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
@@ -97,6 +98,10 @@ impl Peer for DeferredPeer {
 
     fn page(&self, request: PageRequest) -> Read<Page> {
         self.read(|peer| peer.page(request))
+    }
+
+    fn state(&self, shard: ShardId, request: StateRequest) -> Read<State> {
+        self.read(|peer| peer.state(shard, request))
     }
 
     fn follow(&self, updates: mpsc::Receiver<FollowUpdate>) -> mpsc::Receiver<Followed> {

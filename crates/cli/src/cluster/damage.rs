@@ -92,8 +92,8 @@ impl Damage {
                 ask::count(topics, "topic")
             ),
             (None, true) => "Messages that no replica can read can be given up: they are \
-                             permanently lost, and subscribers are notified. To do this: \
-                             --accept-data-loss"
+                             permanently lost, and subscribers are notified. Values in a damaged \
+                             file may be lost or older. To do this: --accept-data-loss"
                 .to_owned(),
             (None, false) => format!(
                 "There may be a sound copy on {}, from which it is healed. Start the nodes that are \

@@ -43,7 +43,13 @@ pub fn remedy(refusal: &Refusal) -> Option<&'static str> {
     if quota_field(refusal).is_some() {
         return None;
     }
+    let is_about_values = refusal.field.as_deref() == Some("set");
     Some(match refusal.code {
+        // Like a quota, the limit of one topic's values concerns only its own users.
+        Code::LimitExceeded if is_about_values => return None,
+        Code::StorageFull if is_about_values => {
+            "Remove values with `unset`, delete topics that have some, or raise `history.disk`"
+        }
         Code::LimitExceeded => {
             "The shard has reached its limit of topics: delete some, or let unused ones go sooner \
              with `fanfare topic set PATTERN --forget-after 1d`"

@@ -14,6 +14,8 @@ use crate::remarks::{Remarks, TRIM_REMARK_TIME};
 
 /// The number of prefixes that a remark names.
 const MAX_PREFIXES: usize = 3;
+/// Values never expire, so they are reported from this fraction of their limit.
+const VALUES_REPORTED_FROM: f64 = 0.9;
 
 #[derive(Debug, Default)]
 pub(crate) struct PoolGauges {
@@ -34,6 +36,12 @@ pub(super) fn is_history_full(usage: &Usage) -> bool {
 
 fn ratio(usage: &Usage) -> f64 {
     usage.fill.used as f64 / usage.fill.limit.max(1) as f64
+}
+
+/// Returns true if a pool of a shard refuses, or is about to.
+fn needs_remark(usage: &Usage) -> bool {
+    let is_nearly_full = usage.pool == Pool::Values && ratio(usage) >= VALUES_REPORTED_FROM;
+    is_nearly_full || (usage.fill.is_at_limit() && !usage.pool.trims())
 }
 
 impl PoolGauges {
@@ -75,7 +83,7 @@ impl PoolGauges {
                 if let (Some(ago), Some(prefix)) = (usage.trimmed_ago, &usage.prefix) {
                     let until = (now + TRIM_REMARK_TIME).saturating_sub(ago);
                     trims.insert((usage.pool, shard), (prefix.clone(), until));
-                } else if usage.fill.is_at_limit() && !usage.pool.trims() {
+                } else if needs_remark(usage) {
                     reported
                         .entry(usage.pool)
                         .or_default()
@@ -157,6 +165,17 @@ fn remark(pool: Pool, prefixes: &[Option<String>]) -> String {
             "in {shards} of its shards, idempotency keys{under} have reached their limit. Such a \
              shard refuses new ones with `overloaded`, those of the fullest prefix first. Lower \
              `dedup_age`, or find the publisher with `fanfare clients`"
+        ),
+        Pool::OpenTopics => format!(
+            "in {shards} of its shards, open topics with `end_after`{under} have reached their \
+             limit. Such a shard refuses the first message of further ones with `overloaded`. Let \
+             writers end their topics, or lower `end_after`"
+        ),
+        Pool::Values => format!(
+            "in {shards} of its shards, values{under} have reached 90% of their limit, which is half \
+             of the share of `history.disk`. At the limit, such a shard refuses a `set` that adds \
+             to them with `storage_full`. Remove values with `unset`, delete topics, or raise \
+             `history.disk` on all nodes"
         ),
         Pool::ActiveTopics => format!(
             "in {shards} of its shards, topics that are ephemeral or have subscribers{under} have \

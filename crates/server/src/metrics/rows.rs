@@ -3,6 +3,7 @@
 use super::{Metrics, Row, Series, Value, metric_rows};
 use crate::gauges::NodeGauges;
 use crate::telemetry;
+use fanfare_core::end::EndReason;
 use fanfare_core::quota::Resource;
 use fanfare_http::ConnectionMetrics;
 
@@ -33,6 +34,7 @@ fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
                                                    say";
         deleted: Counter "topics_deleted", "Topics of the shards led here that were deleted, with all their messages";
         topics: Gauge "topic_actors", "Topics of this node that are in use";
+        open_topics: Gauge "open_topics", "Topics of the shards led here that have the rule `end_after` and have not ended";
         tenants_full: Gauge "tenants_full",
             "Tenants that this node has found at their quota of bytes or topics within the last minute";
         members: Gauge "presence_members", "Members of the topics whose `$members` this node leads";
@@ -60,7 +62,7 @@ fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
         bad_blocks: Counter "history_bad_blocks", "Blocks of history files that were found damaged";
         healed_blocks: Counter "history_healed_blocks", "Damaged blocks that were restored from other replicas";
         restarts: Counter "actor_restarts", "Parts of the process that failed and were restarted";
-    } except outbound)
+    } except outbound, topics_ended)
 }
 
 fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
@@ -202,7 +204,13 @@ impl Metrics {
             let labels = vec![("limit", limit.name().to_owned())];
             (labels, self.edge.quota_refusals.get(*limit))
         };
+        let ended = |reason: &EndReason| -> Series {
+            let labels = vec![("reason", reason.as_str().to_owned())];
+            (labels, self.broker.topics_ended[*reason as usize].get())
+        };
         let rest = metric_rows! {
+            EndReason::ALL.iter().map(ended).collect() => Counters "topics_ended",
+                "Topics of the shards led here that have ended, by reason";
             Resource::ALL.iter().map(refused).collect() => Counters "quota_refusals",
                 "Messages and new topics of this node's clients that a quota has refused, by limit";
             self.cleartext.open.get() => Gauge "cleartext_connections",

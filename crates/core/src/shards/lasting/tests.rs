@@ -45,3 +45,11 @@ fn a_rare_publisher_that_is_always_refused_is_reported_until_the_refusals_end() 
     );
     assert_eq!(watch.report(SECONDS(150)), []);
 }
+
+#[test]
+fn the_full_values_of_a_shard_concern_the_operator_but_not_those_of_one_topic() {
+    let of_values = |code| Refusal::for_publish(code, "full").field("set");
+    assert_eq!(remedy(&of_values(Code::LimitExceeded)), None);
+    let advice = remedy(&of_values(Code::StorageFull)).unwrap();
+    assert!(advice.contains("`unset`"), "{advice}");
+}

@@ -42,6 +42,22 @@ fn a_full_pool_is_reported_with_its_prefixes_until_it_has_room() {
 }
 
 #[test]
+fn values_are_reported_shortly_before_their_limit_and_open_topics_at_theirs() {
+    let metrics = Metrics::default();
+    for (pool, first, words) in [
+        (Pool::Values, 90, "`unset`"),
+        (Pool::OpenTopics, 100, "`end_after`"),
+    ] {
+        assert_eq!(report(&metrics, 0, &[usage(pool, first - 1, "t.a")]), "");
+        let remark = report(&metrics, 0, &[usage(pool, first, "t.a")]);
+        assert!(
+            remark.contains(words) && remark.contains("`t.a`"),
+            "{remark}"
+        );
+    }
+}
+
+#[test]
 fn keys_on_their_way_to_the_limit_are_reported_until_they_reach_it_or_slow_down() {
     let metrics = Metrics::default();
     let keys = |used| usage(Pool::Keys, used, "t.noisy");
