@@ -1,12 +1,13 @@
-//! `fanfare backup`: exports topics, their rules, their retained messages and their quotas as JSON
-//! lines for `fanfare restore`.
+//! `fanfare backup`: exports topics with their rules, values, retained messages, ends and quotas as
+//! JSON lines for `fanfare restore`.
 
+mod contents;
 pub mod marker;
 
 use fanfare_client::{
     Admin, AdminError, Class, PatternRules, Quota, Received, RuleLayer, TopicPattern, TopicRow,
 };
-use fanfare_core::rule::{CreatePolicy, RuleTable};
+use fanfare_core::rule::{CreatePolicy, RuleTable, StateRule};
 use fanfare_server::admin_json;
 use serde_json::{Value, json};
 
@@ -17,6 +18,7 @@ use crate::progress::Progress;
 use crate::scan::{self, Page, Topics};
 use crate::topic::{default_layer, defaults, rules_json};
 use crate::{connection, output, quota};
+use contents::Contents;
 use marker::Marker;
 
 /// The state of a cluster that no export has. Both commands print this.
@@ -43,7 +45,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
         let mut topics = Topics::new(&client, pattern.as_ref());
         while let Some(rows) = topics.next_page().await? {
             let write = async |page: Page<'_>| {
-                export.page(&page)?;
+                export.page(page)?;
                 progress.update(|| export.describe());
                 Ok(())
             };
@@ -62,8 +64,15 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
             let gaps = count(export.gaps, "gap");
             output::note(&format!("{gaps}: messages expired during the export"));
         }
+        if export.without_rule > 0 {
+            output::note(&format!(
+                "warning: the rule `state` or `end_after` is off for {} with values or an end. A \
+                 restore of those needs the rule",
+                count(export.without_rule, "topic")
+            ));
+        }
         output::note(&format!(
-            "{LACKS}, and a restore gives its messages new positions, times and authors. To back up \
+            "{LACKS}, and a restore gives its messages new positions and times. To back up \
              a whole cluster, use `fanfare snapshot create`"
         ));
         Ok(())
@@ -117,6 +126,13 @@ fn topic_line(row: &TopicRow) -> Value {
     json!({ "type": "topic", "topic": row.info.name.as_str(), "own": own })
 }
 
+fn contents_of(Page { row, state, .. }: &Page<'_>) -> Contents {
+    let head = state.map_or(row.info.head, |state| state.head);
+    let values = state.map(|state| state.values.as_slice());
+    let name = row.info.name.clone();
+    Contents::new(name, head, values.unwrap_or_default(), row.end)
+}
+
 /// The state of a running export.
 #[derive(Default)]
 struct Export {
@@ -126,6 +142,10 @@ struct Export {
     /// The line of the latest durable topic that has items. Restoring it again changes nothing,
     /// whereas creating an ephemeral topic would end its stream.
     last_topic: Option<Value>,
+    /// The topic that is being written.
+    contents: Option<Contents>,
+    /// The number of topics that have values or an end, but no longer the rule for that.
+    without_rule: u64,
     topics: u64,
     messages: u64,
     gaps: u64,
@@ -186,6 +206,10 @@ impl Export {
     /// Writes a topic's own rules.
     fn topic(&mut self, row: &TopicRow) -> Result<(), Failure> {
         self.topics += 1;
+        let name = &row.info.name;
+        let lacks_rule = (row.values > 0 && self.table.state(name) == StateRule::Off)
+            || (row.end.is_some() && self.table.end_after(name).is_none());
+        self.without_rule += u64::from(lacks_rule);
         // Under the explicit policy, clients cannot use even an empty topic unless it is restored.
         if row.own != RuleLayer::default() || self.table.create == CreatePolicy::Explicit {
             self.line(topic_line(row))?;
@@ -193,21 +217,31 @@ impl Export {
         Ok(())
     }
 
-    fn page(&mut self, page: &Page<'_>) -> Result<(), Failure> {
+    fn page(&mut self, page: Page<'_>) -> Result<(), Failure> {
         if page.is_first {
             self.topic(page.row)?;
         }
-        if page.items.is_empty() {
+        let contents = self.contents.get_or_insert_with(|| contents_of(&page));
+        let mut items = contents.page(page.items);
+        if page.is_last {
+            items.extend(contents.finish());
+            self.contents = None;
+        }
+        self.items(page.row, &items)
+    }
+
+    fn items(&mut self, row: &TopicRow, items: &[Received]) -> Result<(), Failure> {
+        if items.is_empty() {
             return Ok(());
         }
-        if page.row.info.class == Class::Durable {
-            self.last_topic = Some(topic_line(page.row));
+        if row.info.class == Class::Durable {
+            self.last_topic = Some(topic_line(row));
         }
         if !self.has_begun {
             self.line(self.filler())?;
         }
         let mut lines = Vec::new();
-        for item in &page.items {
+        for item in items {
             match item {
                 Received::Message(_) => self.messages += 1,
                 // The gap stays in the backup, so that every position is accounted for.

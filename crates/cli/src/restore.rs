@@ -3,10 +3,12 @@
 
 mod batch;
 mod completeness;
+mod fingerprint;
 mod line;
 mod lookup;
 mod policy;
 mod preflight;
+mod publishing;
 mod quotas;
 mod repeats;
 mod report;
@@ -17,12 +19,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use fanfare_client::{
-    AdminError, Code, ContentType, Draft, EventName, Pending, PublishOptions, Publisher, Received,
+    AdminError, Code, Content, EventName, Pending, PublishOptions, Publisher, Received,
     ReceivedMessage, RuleLayer, TopicName, TopicPattern,
 };
 use fanfare_core::credential::check_subject;
+use fanfare_core::message::Action;
 use fanfare_core::quota::QuotaTable;
 use fanfare_core::rule::{CreatePolicy, RuleTable};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -41,15 +43,8 @@ use completeness::Completeness;
 use line::Line;
 use repeats::Repeats;
 use report::{Report, Row};
-use topic_state::Decision;
 
-/// Maximum number of unacknowledged messages.
-const MAX_PENDING: usize = 256;
-/// The same after a payload above the usual limit, so that a node's queue for a shard holds them.
-const MAX_PENDING_LARGE: usize = 4;
-/// Interval between notes about a stall.
-const STALL_NOTE_INTERVAL: Duration = Duration::from_secs(5);
-/// How many topics are created or looked up at once. A lookup holds a page of about 1 MiB at most.
+/// How many topics are created or looked up at once. A lookup holds a state of 4 MiB at most.
 const CONCURRENT_TOPICS: usize = 32;
 /// How long a batch waits for more lines, so that slow input is still restored as it arrives.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
@@ -92,6 +87,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             only,
             progress: Progress::start(&clock),
             by,
+            can_name_authors: false,
             client: RetryingAdmin {
                 admin,
                 clock,
@@ -108,6 +104,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             pending: VecDeque::new(),
         };
         run.report.unrevoked = preflight::check(&run.client, args, &run.only).await?;
+        run.can_name_authors = preflight::can_name_authors(&run.client).await?;
         let read = if args.file == "-" {
             run.read(Lines::text(tokio::io::stdin())).await
         } else {
@@ -156,8 +153,9 @@ struct Run<'a> {
     only: Vec<TopicPattern>,
     /// Those of `only` that no reported topic has matched.
     unmatched: Vec<TopicPattern>,
-    /// The subject of this command's token, which becomes the author of the messages.
+    /// The subject of this command's token, which becomes the author of messages that name none.
     by: Option<Arc<str>>,
+    can_name_authors: bool,
     client: RetryingAdmin,
     publisher: Publisher,
     table: RuleTable,
@@ -192,7 +190,7 @@ impl Run<'_> {
             }
             let bytes = tokio::select! { biased;
                 bytes = lines.next() => bytes,
-                () = clock.sleep_until(due), if !self.batch.is_empty() => {
+                () = clock.sleep_until(due), if !self.batch.is_empty() && !self.awaits_end() => {
                     self.flush().await?;
                     continue;
                 }
@@ -216,6 +214,9 @@ impl Run<'_> {
             });
             if let Received::Message(message) = line.item {
                 self.completeness.record_message();
+                if !self.batch.has_room_for(&message.topic) {
+                    self.flush().await?;
+                }
                 self.add_message(message, bytes.len());
                 continue;
             }
@@ -227,6 +228,15 @@ impl Run<'_> {
                 done => done?,
             }
         }
+    }
+
+    /// Returns true if the last message is of a topic that a pause in the input would abandon, and if
+    /// the rest of that topic is sure to follow.
+    fn awaits_end(&self) -> bool {
+        let is_open = |last: &ReceivedMessage| {
+            last.message.content.meta.end().is_none() && self.table.end_after(&last.topic).is_some()
+        };
+        self.completeness.is_inside_export() && self.batch.messages.last().is_some_and(is_open)
     }
 
     /// Restores a line that is not a message.
@@ -272,7 +282,7 @@ impl Run<'_> {
             && !tenants.iter().any(|tenant| tenant.topics().matches(name))
     }
 
-    fn add_message(&mut self, message: ReceivedMessage, size: usize) {
+    fn add_message(&mut self, mut message: ReceivedMessage, size: usize) {
         for (tenant, excepted) in &mut self.report.excepted_tenants {
             *excepted += u64::from(tenant.topics().matches(&message.topic));
         }
@@ -293,7 +303,11 @@ impl Run<'_> {
             // The topic is in the backup, even if none of its messages remain.
             self.unmatched
                 .retain(|wanted| !wanted.matches(&message.topic));
-            return;
+            // The end belongs to the topic, and not to the author of its last message.
+            let Some(end) = message.message.content.meta.end() else {
+                return;
+            };
+            message.message.content = Content::empty(Action::End(end));
         }
         self.messages += 1;
         self.batch.add_message(message, size);
@@ -376,75 +390,6 @@ impl Run<'_> {
             self.topics.entry(name).or_default().state = state;
         }
         Ok(())
-    }
-
-    /// Publishes a message of an open topic, if it is missing there.
-    async fn message(&mut self, mut message: ReceivedMessage) -> Result<(), Failure> {
-        let name = message.topic.clone();
-        let row = self.topics.entry(name.clone()).or_default();
-        let position = message.message.position;
-        row.is_unordered |= row.last_read.replace(position) >= Some(position);
-        row.bytes += message.message.content.cost();
-        // Set the author first, because it counts towards the size of the message.
-        message.message.content.sign(self.by.clone());
-        let decision = row.state.decide(&message, self.args.append);
-        match decision {
-            Decision::Present => row.there += 1,
-            Decision::Expired => (row.there, row.gone) = (row.there + 1, row.gone + 1),
-            Decision::Missing if row.failed.is_some() => row.left += 1,
-            Decision::Missing => {
-                let mut draft = Draft::new(name.clone(), ContentType::default(), Bytes::new());
-                draft.content = message.message.content;
-                let max_pending = match draft.content.payload.len() > fanfare_core::limit::PAYLOAD {
-                    true => MAX_PENDING_LARGE,
-                    false => MAX_PENDING,
-                };
-                let taken = self.publisher.submit(draft).await;
-                let taken = taken.map_err(|e| Failure::Unsuccessful(e.to_string()))?;
-                self.pending.push_back((name, taken));
-                while self.pending.len() >= max_pending {
-                    self.outcome().await;
-                }
-            }
-            Decision::Conflict | Decision::NoRoom => {
-                row.left += 1;
-                row.why = Some(decision);
-            }
-        }
-        Ok(())
-    }
-
-    async fn outcome(&mut self) {
-        let Some((name, mut pending)) = self.pending.pop_front() else {
-            return;
-        };
-        let mut quiet = 0;
-        let outcome = loop {
-            tokio::select! { biased;
-                outcome = pending.outcome() => break outcome,
-                () = self.client.clock.sleep(STALL_NOTE_INTERVAL) => {
-                    quiet += STALL_NOTE_INTERVAL.as_secs();
-                    let why = self.publisher.trouble();
-                    let why = why.unwrap_or_else(|| "no node has responded yet".to_owned());
-                    output::note(&format!("still waiting after {quiet} s: {why}"));
-                }
-            }
-        };
-        let row = self.topics.entry(name).or_default();
-        match outcome {
-            Ok(acked) => {
-                row.restored += 1;
-                if let Some(at) = acked.position {
-                    let (first, last) = row.at.unwrap_or((at, at));
-                    row.mixed |= at < last;
-                    row.at = Some((first.min(at), last.max(at)));
-                }
-            }
-            Err(error) => {
-                row.left += 1;
-                row.failed.get_or_insert(error.to_string());
-            }
-        }
     }
 
     /// Waits for the messages in flight, then reports and forgets the open topics, except `keep`.

@@ -1,11 +1,12 @@
-//! Walks over topics and their retained messages one page at a time, so that memory does not grow
-//! with their number.
+//! Walks over topics, their values and their retained messages one page at a time, so that memory
+//! does not grow with their number.
 
 use std::time::Duration;
 
 use fanfare_client::{
-    Admin, AdminError, Code, Machine, Position, Received, TopicPattern, TopicRow,
+    Admin, AdminError, Code, Machine, Position, Received, TopicPattern, TopicRow, TopicState,
 };
+use fanfare_core::state::StateRequest;
 use futures_util::future::try_join_all;
 
 use crate::connection::RetryingAdmin;
@@ -13,7 +14,7 @@ use crate::failure::{Failure, is_refusal};
 
 /// How long a request is retried during an outage.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
-/// How many topics are read at once. A page has about 1 MiB at most.
+/// How many topics are read at once. A page has about 1 MiB at most, and a state 4 MiB.
 const CONCURRENT_READS: usize = 16;
 /// The maximum number of items in a page.
 const PAGE_SIZE: u32 = 1_000;
@@ -74,9 +75,13 @@ pub struct Page<'a> {
     pub items: Vec<Received>,
     /// Whether this is the topic's first page. Every topic has one, even if it is empty.
     pub is_first: bool,
+    pub is_last: bool,
+    /// The topic's values, if it has any. They were read before its first page.
+    pub state: Option<&'a TopicState>,
 }
 
-/// Calls `visit` with the pages of each topic in order, at least up to the head in its row.
+/// Calls `visit` with the pages of each topic in order, at least up to the head of its state, or
+/// else of its row.
 pub async fn for_each_page(
     client: &RetryingAdmin,
     rows: &[TopicRow],
@@ -85,29 +90,47 @@ pub async fn for_each_page(
     for rows in rows.chunks(CONCURRENT_READS) {
         // Most topics fit into one page. No request is left open while `visit` runs, since it may
         // wait for a pipe for longer than the request's timeout.
-        let first = rows
-            .iter()
-            .map(|row| read(client, row, row.info.start.before()));
-        for (row, mut page) in rows.iter().zip(try_join_all(first).await?) {
+        let first = rows.iter().map(|row| async move {
+            let state = read_state(client, row).await?;
+            let head = state.as_ref().map_or(row.info.head, |state| state.head);
+            let page = read(client, row, row.info.start.before(), head).await;
+            page.map(|page| (state, head, page))
+        });
+        for (row, (state, head, mut page)) in rows.iter().zip(try_join_all(first).await?) {
             let mut is_first = true;
             loop {
                 let (items, next) = page;
-                let is_last = items.is_empty() || next >= row.info.head;
+                let is_last = items.is_empty() || next >= head;
                 visit(Page {
                     row,
                     items,
                     is_first,
+                    is_last,
+                    state: state.as_ref(),
                 })
                 .await?;
                 if is_last {
                     break;
                 }
                 is_first = false;
-                page = read(client, row, next).await?;
+                page = read(client, row, next, head).await?;
             }
         }
     }
     Ok(())
+}
+
+/// Reads the values of a topic, unless its row says that it has none.
+pub async fn read_state(
+    client: &RetryingAdmin,
+    row: &TopicRow,
+) -> Result<Option<TopicState>, AdminError> {
+    if row.values == 0 {
+        return Ok(None);
+    }
+    let request = StateRequest::new(row.info.name.clone());
+    let state = client.call(async |admin| admin.state(&request).await);
+    unless_deleted(row, state.await)
 }
 
 /// Reads the items after a position, and returns them with the position to continue from.
@@ -115,14 +138,19 @@ async fn read(
     client: &RetryingAdmin,
     row: &TopicRow,
     after: Position,
+    head: Position,
 ) -> Result<(Vec<Received>, Position), AdminError> {
-    if after >= row.info.head {
+    if after >= head {
         return Ok((Vec::new(), after));
     }
     let page = client.call(async |admin| admin.read(&row.info.name, after, PAGE_SIZE).await);
-    match page.await {
-        // The topic was deleted after it was listed.
-        Err(error) if is_refusal(&error, Code::TopicNotFound) => Ok((Vec::new(), after)),
+    Ok(unless_deleted(row, page.await)?.unwrap_or((Vec::new(), after)))
+}
+
+/// Returns `None` if the topic was deleted after it was listed.
+fn unless_deleted<T>(row: &TopicRow, read: Result<T, AdminError>) -> Result<Option<T>, AdminError> {
+    match read {
+        Err(error) if is_refusal(&error, Code::TopicNotFound) => Ok(None),
         Err(error) if is_refusal(&error, Code::Forbidden) => {
             let name = &row.info.name;
             crate::output::note(&format!(
@@ -130,6 +158,6 @@ async fn read(
             ));
             Err(error)
         }
-        page => page,
+        read => read.map(Some),
     }
 }

@@ -1,6 +1,8 @@
-//! Command lines and parts of a cluster overview, for tests.
+//! Command lines, messages and parts of a cluster overview, for tests.
 
-use fanfare_client::{NodeOverview, Overview, ReplicaOverview, ShardOverview};
+use fanfare_client::{
+    NodeOverview, Overview, Received, ReceivedMessage, ReplicaOverview, ShardOverview,
+};
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::view::{NodeState, StoreState};
 
@@ -8,6 +10,21 @@ use fanfare_core::view::{NodeState, StoreState};
 pub fn args<T: clap::Args>(line: &[&str]) -> T {
     let command = T::augment_args(clap::Command::new("fanfare").no_binary_name(true));
     T::from_arg_matches(&command.try_get_matches_from(line).unwrap()).unwrap()
+}
+
+/// Returns a text message of the topic `board`. `action` is empty, or a text such as `set a`.
+pub fn message_with(epoch: u64, offset: u64, text: &str, action: &str) -> ReceivedMessage {
+    let mut line = serde_json::json!({
+        "type": "message", "topic": "board", "position": format!("{epoch}-{offset}"),
+        "time": "2026-01-01T00:00:00.000Z", "content_type": "text/plain", "data": text,
+    });
+    if let Some((member, value)) = action.split_once(' ') {
+        line[member] = value.into();
+    }
+    let Ok(Received::Message(message)) = Received::read(&line.to_string()) else {
+        panic!("not a message: {line}");
+    };
+    message
 }
 
 /// Returns an overview of the healthy nodes with these IDs, and of these shards.

@@ -37,6 +37,10 @@ impl Batch {
     }
 
     pub fn is_full(&self) -> bool {
-        self.topics.len() >= MAX_TOPICS || self.bytes >= MAX_BYTES
+        self.bytes >= MAX_BYTES
+    }
+
+    pub fn has_room_for(&self, topic: &TopicName) -> bool {
+        self.topics.len() < MAX_TOPICS || self.topics.contains(topic)
     }
 }

@@ -43,6 +43,11 @@ impl Completeness {
         self.messages = 0;
     }
 
+    /// Returns true if an end marker is still to come.
+    pub fn is_inside_export(&self) -> bool {
+        self.begin.is_some()
+    }
+
     /// Returns why the file is incomplete, and what to do about it.
     pub fn error(&self) -> Option<String> {
         let begin = self.unfinished.or(self.begin)?;

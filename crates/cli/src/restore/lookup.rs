@@ -1,12 +1,12 @@
 //! Reads what a topic has before a restore, and what it retains after one.
 
-use fanfare_client::{AdminError, Received, RuleLayer, TopicName};
+use fanfare_client::{AdminError, Received, ReceivedMessage, RuleLayer, TopicName};
 use fanfare_core::rule::RuleTable;
 
 use super::report::Row;
 use super::topic_state::TopicState;
 use crate::connection::RetryingAdmin;
-use crate::topic;
+use crate::{scan, topic};
 
 /// Number of messages at each end of a topic that are compared with the backup.
 const COMPARED_MESSAGES: u32 = 100;
@@ -22,10 +22,10 @@ pub async fn count_trimmed(
     let Some(current) = current.await? else {
         return Ok(());
     };
-    row.trimmed = (row.there - row.gone + row.restored).saturating_sub(current.retained());
+    let messages = (row.there + row.restored).saturating_sub(row.leading_values);
+    row.trimmed = messages.saturating_sub(row.gone + current.retained());
     let rules = &current.info.rules;
-    row.exceeds_rules =
-        row.there + row.restored > rules.retain_count || row.bytes > rules.retain_bytes;
+    row.exceeds_rules = messages > rules.retain_count || row.bytes > rules.retain_bytes;
     Ok(())
 }
 
@@ -41,10 +41,18 @@ pub async fn read_state(
         return Ok(TopicState::empty(&rules));
     };
     let (rules, head, retained) = (&row.info.rules, row.info.head, row.retained());
-    if retained == 0 {
+    if retained == 0 && row.values == 0 && row.end.is_none() {
         return Ok(TopicState::empty(rules));
     }
     let mut state = TopicState::held(rules, head, retained, row.info.bytes);
+    if row.end.is_some() {
+        state.record_end();
+    }
+    let values = scan::read_state(client, &row).await?;
+    for message in values.into_iter().flat_map(|state| state.values) {
+        let topic = name.clone();
+        state.record_value(&ReceivedMessage { topic, message });
+    }
     let first = row.info.start.before();
     let mut last = first;
     last.offset.0 = head

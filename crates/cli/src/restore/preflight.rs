@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use fanfare_client::{Admin, Quota, Received, Resource, RevocationQuery, TenantName, TopicPattern};
+use fanfare_client::{
+    Admin, AdminError, Quota, Received, Resource, RevocationQuery, TenantName, TopicPattern,
+};
+use fanfare_core::level::NAMED_AUTHORS;
 use fanfare_core::quota::QuotaTable;
 
 use crate::args::Restore;
@@ -68,6 +71,15 @@ pub async fn check(
         );
     }
     Ok(unrevoked)
+}
+
+/// Returns true if a publish can name its author. The grant `admin`, which a restore needs anyway,
+/// allows that.
+pub async fn can_name_authors(client: &RetryingAdmin) -> Result<bool, AdminError> {
+    match client.call(Admin::feature_level).await {
+        Err(AdminError::Refused(why)) if why.problem.code.as_str() == "unsupported" => Ok(false),
+        level => Ok(level? >= NAMED_AUTHORS),
+    }
 }
 
 /// Returns the first page of revoked tenants, or none if they cannot be listed.

@@ -1,9 +1,10 @@
 //! Recognizes the messages that a file has more than once, as when overlapping exports are joined.
 
 use std::collections::HashSet;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use fanfare_client::ReceivedMessage;
+
+use super::fingerprint::{hash, without_action};
 
 /// How many messages are remembered. A repetition of a later one is reported as out of order.
 const MAX_MESSAGES: usize = 1_000_000;
@@ -16,16 +17,15 @@ pub struct Repeats {
 impl Repeats {
     /// Records a message, and returns true if it has been recorded before.
     pub fn is_repeat(&mut self, ReceivedMessage { topic, message }: &ReceivedMessage) -> bool {
-        // The position alone is not enough, because another cluster may have used it too.
-        let mut hash = DefaultHasher::new();
-        (
-            topic,
-            message.position,
-            message.wall_ms,
-            message.content.hash64(),
-        )
-            .hash(&mut hash);
-        let hash = hash.finish();
+        // The position alone is not enough, because another cluster may have used it too. But a later
+        // export may have only the end of a last message, and a replaced value without its name.
+        let hash = match message.content.meta.end() {
+            Some(end) => hash((topic, message.position, end)),
+            None => {
+                let content = without_action(&message.content).hash64();
+                hash((topic, message.position, message.wall_ms, content))
+            }
+        };
         if self.seen.len() < MAX_MESSAGES {
             !self.seen.insert(hash)
         } else {
@@ -39,6 +39,16 @@ mod tests {
     use fanfare_client::Received;
 
     use super::*;
+    use crate::testing::message_with;
+
+    #[test]
+    fn a_later_export_repeats_a_replaced_value_and_the_end_of_a_deleted_message() {
+        let mut repeats = Repeats::default();
+        assert!(!repeats.is_repeat(&message_with(7, 1, "x", "set a")));
+        assert!(repeats.is_repeat(&message_with(7, 1, "x", "")));
+        assert!(!repeats.is_repeat(&message_with(7, 2, "bye", "end done")));
+        assert!(repeats.is_repeat(&message_with(7, 2, "", "end done")));
+    }
 
     #[test]
     fn a_repeat_has_the_same_topic_position_time_and_content() {

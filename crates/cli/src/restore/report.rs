@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_client::{Position, TenantName, TopicName};
+use fanfare_client::{Message, Position, TenantName, TopicName};
 use serde_json::json;
 
 use super::topic_state::{Decision, TopicState};
@@ -19,7 +19,10 @@ pub struct Row {
     /// How many of those have since expired under the topic's retention rules.
     pub gone: u64,
     pub restored: u64,
-    /// The size of all messages in the backup, with their original authors.
+    /// The number of values before the backup's first other message. Trimming their messages loses
+    /// nothing.
+    pub leading_values: u64,
+    /// The size of all messages after those, with their original authors.
     pub bytes: u64,
     /// The oldest messages of the backup, which retention has trimmed to make room for its newest.
     pub trimmed: u64,
@@ -40,6 +43,18 @@ pub struct Row {
     pub is_unordered: bool,
 }
 
+impl Row {
+    /// Records the next message of the backup.
+    pub fn record_read(&mut self, message: &Message) {
+        self.is_unordered |= self.last_read.replace(message.position) >= Some(message.position);
+        if self.bytes == 0 && message.content.meta.set().is_some() {
+            self.leading_values += 1;
+        } else {
+            self.bytes += message.content.cost();
+        }
+    }
+}
+
 /// The sums over the topics that have been reported.
 #[derive(Default)]
 pub struct Report {
@@ -56,6 +71,8 @@ pub struct Report {
     mixed: u64,
     /// The number of messages that were deleted before the backup was made.
     pub deleted: u64,
+    /// The number of messages that were published without their original author.
+    pub lost_authors: u64,
     /// The number of lines that repeat an earlier message.
     pub repeated: u64,
     /// The number of messages that were left out for each subject of `--except-by`.
@@ -177,10 +194,14 @@ impl Report {
             );
         }
         if self.restored > 0 {
-            output::note(
-                "restored messages have new positions, times and authors, so `fanfare erase` does not \
-                 find them by their former authors",
-            );
+            output::note("restored messages have new positions and times");
+        }
+        if self.lost_authors > 0 {
+            output::note(&format!(
+                "warning: the authors of {} are lost, so `fanfare erase` does not find them. To keep \
+                 authors, run `fanfare cluster upgrade` before a restore",
+                count(self.lost_authors, "message")
+            ));
         }
         output::note(&format!(
             "{}. A new cluster with the old secret accepts revoked tokens until you revoke them again. \
@@ -212,15 +233,19 @@ fn skipped_note(name: &TopicName, row: &Row, missing: u64) -> String {
     if let Some(why) = &row.failed {
         return format!("{messages} skipped: {why}");
     }
-    match row.why {
-        Some(Decision::NoRoom) => format!(
+    if row.state.has_ended() {
+        format!(
+            "{messages} skipped: the topic has ended. To replace it, delete it and run this again"
+        )
+    } else if row.why == Some(Decision::NoRoom) {
+        format!(
             "{messages} skipped: its rules leave no room beside its other messages. Raise them with \
              `fanfare topic set {name} --retain-count … --retain-bytes …`, and run this again"
-        ),
-        Some(Decision::Conflict | Decision::Present | Decision::Expired | Decision::Missing)
-        | None => format!(
+        )
+    } else {
+        format!(
             "{messages} skipped: the topic has other messages. `--append --topic {name}` adds the backup after them"
-        ),
+        )
     }
 }
 

@@ -80,7 +80,7 @@ impl Run<'_> {
                 }
                 let own = layer_of(line, "own")?;
                 // The creations of a batch run first, so this one would overtake the earlier lines.
-                if self.batch.topics.contains(&name) {
+                if self.batch.topics.contains(&name) || !self.batch.has_room_for(&name) {
                     self.flush().await?;
                 }
                 self.batch.add_creation(name, own);
