@@ -1,6 +1,8 @@
 //! `fanfare message delete`: deletes one message, or all messages of one author.
 
-use fanfare_client::{Class, Code, Position, Reason, Received, TopicPattern};
+use std::collections::BTreeSet;
+
+use fanfare_client::{Class, Code, Position, Reason, Received, TopicName, TopicPattern};
 use fanfare_core::credential::check_subject;
 use serde_json::json;
 
@@ -11,6 +13,9 @@ use crate::failure::{Failure, is_refusal, or_usage_error};
 use crate::progress::Progress;
 use crate::scan::{self, Page, Topics};
 use crate::{connection, output, topic};
+
+/// The maximum number of messages that one request deletes.
+const MAX_POSITIONS: usize = 1_000;
 
 pub fn run(MessageCommand::Delete(args): &MessageCommand) -> Result<(), Failure> {
     match &args.by {
@@ -49,8 +54,8 @@ fn delete_by(args: &DeleteMessage, author: &str) -> Result<(), Failure> {
         };
         // The matches could exceed memory, so they are counted first and then found again.
         if !args.yes {
-            let totals = search.run(Action::Count).await?;
-            let Some(what) = totals.preview(author, args.announce) else {
+            let totals = search.run(Action::Count, args.announce).await?;
+            let Some(what) = totals.preview(author) else {
                 return report(&search, &totals, args.common.json);
             };
             require_confirmation(&format!("this deletes {what}")).await?;
@@ -89,10 +94,10 @@ fn report(search: &Search<'_>, totals: &Totals, is_json: bool) -> Result<(), Fai
 }
 
 /// What a search does with the messages that it finds.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Action {
     Count,
-    Delete { announce: bool },
+    Delete,
 }
 
 /// The result of a search.
@@ -101,7 +106,8 @@ struct Totals {
     /// The number of durable topics that were read, and of ephemeral ones that were not.
     searched: u64,
     ephemeral: u64,
-    /// The number of messages that were found or deleted, and of their topics.
+    /// The number of messages that were found or deleted, and of their topics. A value counts even if
+    /// its message is trimmed.
     messages: u64,
     topics: u64,
     /// The number of messages that announcements would push beyond `retain_count`.
@@ -111,9 +117,9 @@ struct Totals {
 }
 
 impl Totals {
-    fn preview(&self, author: &str, announce: bool) -> Option<String> {
+    fn preview(&self, author: &str) -> Option<String> {
         let mut text = format!("{} by {author}", self.describe());
-        if announce && self.displaced > 0 {
+        if self.displaced > 0 {
             let displaced = count(self.displaced, "old message");
             text += &format!(", and the announcements trim {displaced} (see --retain-count)");
         }
@@ -136,23 +142,25 @@ pub struct Search<'a> {
 impl Search<'_> {
     /// Describes what [`Self::delete`] would remove, if anything.
     pub async fn preview(&self, announce: bool) -> Result<Option<String>, Failure> {
-        let totals = self.run(Action::Count).await?;
-        Ok(totals.preview(self.author, announce))
+        let totals = self.run(Action::Count, announce).await?;
+        Ok(totals.preview(self.author))
     }
 
     /// Deletes the messages, and prints the result.
     pub async fn delete(&self, announce: bool, is_json: bool) -> Result<(), Failure> {
-        report(self, &self.run(Action::Delete { announce }).await?, is_json)
+        report(self, &self.run(Action::Delete, announce).await?, is_json)
     }
 
-    async fn run(&self, action: Action) -> Result<Totals, Failure> {
+    async fn run(&self, action: Action, announce: bool) -> Result<Totals, Failure> {
         let mut totals = Totals::default();
         let mut progress = Progress::start(&self.client.clock);
         let verb = match action {
             Action::Count => "found",
-            Action::Delete { .. } => "deleted",
+            Action::Delete => "deleted",
         };
         let (mut is_topic_counted, mut room) = (false, 0);
+        // The author's values in the current topic.
+        let mut values = BTreeSet::new();
         let mut topics = Topics::new(self.client, Some(&self.pattern));
         while let Some(mut rows) = topics.next_page().await? {
             let listed = rows.len();
@@ -163,11 +171,25 @@ impl Search<'_> {
                     totals.searched += 1;
                     is_topic_counted = false;
                     room = (page.row.info.rules.retain_count).saturating_sub(page.row.retained());
+                    values = self.values(&page);
                 }
-                let messages = self.visit(&page, action, &mut totals).await?;
+                let mut positions = self.messages(&page, &mut totals);
+                positions.retain(|position| !values.contains(position));
+                let mut announced = if announce { positions.len() as u64 } else { 0 };
+                // Deleting a value is always announced. That comes last, because it can trim the
+                // messages of the pages that are still to be read.
+                if page.is_last {
+                    positions.extend(&values);
+                    announced += values.len() as u64;
+                }
+                let mut messages = positions.len() as u64;
+                if action == Action::Delete {
+                    let name = &page.row.info.name;
+                    messages = self.remove(name, &positions, announce, &mut totals).await?;
+                }
                 totals.messages += messages;
-                totals.displaced += messages.saturating_sub(room);
-                room = room.saturating_sub(messages);
+                totals.displaced += announced.saturating_sub(room);
+                room = room.saturating_sub(announced);
                 if messages > 0 && !std::mem::replace(&mut is_topic_counted, true) {
                     totals.topics += 1;
                 }
@@ -182,13 +204,15 @@ impl Search<'_> {
         Ok(totals)
     }
 
-    /// Applies `action` to the author's messages in a page, and returns their number.
-    async fn visit(
-        &self,
-        page: &Page<'_>,
-        action: Action,
-        totals: &mut Totals,
-    ) -> Result<u64, Failure> {
+    /// Returns the positions of the author's values, which the history may have lost long ago.
+    fn values(&self, page: &Page<'_>) -> BTreeSet<Position> {
+        let all = page.state.iter().flat_map(|state| &state.values);
+        let own = all.filter(|value| value.content.meta.by() == Some(self.author));
+        own.map(|value| value.position).collect()
+    }
+
+    /// Returns the positions of the author's messages in a page.
+    fn messages(&self, page: &Page<'_>, totals: &mut Totals) -> Vec<Position> {
         let mut positions = Vec::new();
         for item in &page.items {
             match item {
@@ -206,26 +230,37 @@ impl Search<'_> {
                 Received::Other(_) => {}
             }
         }
-        let (Action::Delete { announce }, false) = (action, positions.is_empty()) else {
-            return Ok(positions.len() as u64);
-        };
-        let name = &page.row.info.name;
-        let deleted = self
-            .client
-            .call(async |admin| admin.delete_messages(name, &positions, announce).await);
-        match deleted.await {
-            // The count in the response is too low after a retry, and these are all gone now.
-            Ok(_) => Ok(positions.len() as u64),
-            Err(error) if is_refusal(&error, Code::TopicNotFound) => Ok(0),
-            Err(error) if is_refusal(&error, Code::ExpectationFailed) => {
-                totals.is_incomplete = true;
-                Ok(0)
-            }
-            Err(error) => {
-                let done = totals.describe();
-                output::note(&format!("stopped at {name}, after deleting {done}"));
-                Err(error.into())
+        positions
+    }
+
+    /// Deletes messages of a topic, and returns their number.
+    async fn remove(
+        &self,
+        name: &TopicName,
+        positions: &[Position],
+        announce: bool,
+        totals: &mut Totals,
+    ) -> Result<u64, Failure> {
+        let mut removed = 0;
+        for positions in positions.chunks(MAX_POSITIONS) {
+            let deleted = self
+                .client
+                .call(async |admin| admin.delete_messages(name, positions, announce).await);
+            match deleted.await {
+                // The count in the response is too low after a retry, and these are all gone now.
+                Ok(_) => removed += positions.len() as u64,
+                Err(error) if is_refusal(&error, Code::TopicNotFound) => break,
+                Err(error) if is_refusal(&error, Code::ExpectationFailed) => {
+                    totals.is_incomplete = true;
+                    break;
+                }
+                Err(error) => {
+                    let done = totals.describe();
+                    output::note(&format!("stopped at {name}, after deleting {done}"));
+                    return Err(error.into());
+                }
             }
         }
+        Ok(removed)
     }
 }

@@ -13,8 +13,8 @@ Examples:
   fanfare erase anna --search 'chat.>' --announce --yes --no-scrub
   fanfare erase --tenant t.acme
 
-This revokes the user's tokens, and removes their push devices, presence events, own topics, messages \
-and trace. It then scrubs the nodes' files. Close the user's account first, so that they get no new token.
+This revokes the user's tokens, and removes their push devices, presence events, own topics, messages, \
+values and trace. It then scrubs the nodes' files. Close the user's account first, so that they get no new token.
 
 With --tenant, it revokes the tokens of that tenant, removes its topics from all push devices, and \
 deletes its topics and presence events, before the scrub. Its quota, its rules and its users' traces stay.
@@ -31,7 +31,7 @@ pub struct Erase {
     /// Delete the matching topics entirely, with the messages and presence events of all users. Can be repeated.
     #[arg(long, value_name = "PATTERN", value_delimiter = ',')]
     pub own_topics: Vec<String>,
-    /// Search these topics for the user's messages. Can be repeated.
+    /// Search these topics for the user's messages and values. Can be repeated.
     #[arg(
         long,
         value_name = "PATTERN",

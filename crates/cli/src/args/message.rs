@@ -24,6 +24,9 @@ Examples:
 Readers get a gap with the reason `deleted` in place of a message. Only messages of durable topics \
 can be deleted. `fanfare cluster scrub` then erases them from the disks.
 
+A message that is a value is also removed from the topic's state, even if it was trimmed. That is \
+always announced.
+
 One message needs the permission `delete` for its topic, or `admin`. --by needs `admin`, and \
 `history` for the topics. If it is interrupted, run it again.")]
     Delete(DeleteMessage),
