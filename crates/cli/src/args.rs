@@ -13,6 +13,7 @@ mod presence;
 mod quota;
 mod rules;
 mod snapshot;
+mod state;
 mod token;
 mod topic;
 
@@ -37,6 +38,7 @@ pub use presence::*;
 pub use quota::*;
 pub use rules::*;
 pub use snapshot::*;
+pub use state::*;
 pub use token::*;
 pub use topic::*;
 
@@ -66,6 +68,7 @@ pub enum Command {
     Cluster(Cluster),
     Pub(Publish),
     Sub(Subscribe),
+    State(State),
     Members(Members),
     Topic(Topic),
     #[command(subcommand)]
@@ -327,6 +330,9 @@ Examples:
   fanfare pub news @picture.png --type image/png
   tail -f access.log | fanfare pub log -
   fanfare pub news tick --rate 10 --count 100
+  fanfare pub board.7 '{\"column\": 2}' --set card-3   # needs the rule `state`
+  fanfare pub run.42 '' --end stopped   # needs the rule `end_after`
+  make | fanfare pub run.43 - --end done
 
 Prints the position of each message once it is stored. If the response is lost, the message is \
 retried with the same idempotency key, so it is never stored twice.
@@ -336,9 +342,8 @@ pub struct Publish {
     /// Topic name, such as `news` or `chat.7`.
     pub topic: String,
     /// Message payload. Use `@FILE` to read it from a file, or `-` to publish each line of standard
-    /// input as a message.
-    #[arg(default_value = "-")]
-    pub data: String,
+    /// input as a message. Default: `-`, but an empty text with --unset, or with --end in a terminal.
+    pub data: Option<String>,
     /// Idempotency key. Multiple messages get `KEY-1`, `KEY-2` and so on. Default: a random key for
     /// each message.
     #[arg(long)]
@@ -352,6 +357,8 @@ pub struct Publish {
     /// Tag, as `KEY:VALUE`. Can be repeated.
     #[arg(long = "tag", value_name = "TAG")]
     pub tags: Vec<String>,
+    #[command(flatten)]
+    pub options: MessageOptions,
     /// When to acknowledge a message: `committed`, once it is replicated to a majority, or `none`,
     /// as soon as a node has received it.
     #[arg(long, default_value = "committed", value_parser = ["committed", "none"])]
@@ -386,7 +393,10 @@ Examples:
 
 If the connection drops, the command reconnects and prints the messages it missed. With a cursor \
 file, it also resumes after a restart. If messages are no longer available, it prints a gap \
-instead.")]
+instead.
+
+Once all its topics have ended, the command exits: with 0 if all are `done`, and otherwise with 1. \
+It exits with 0 if --count or --until-head is reached first. Keepalives are not printed.")]
 pub struct Subscribe {
     /// Topics to subscribe to, up to the nodes' `edge.max_topics` (100 by default). Optional with
     /// --join. A pattern, in quotes, follows all matching durable topics from their next message

@@ -8,6 +8,7 @@ use fanfare_client::{
     Address, Admin, AdminError, Advice, Clock, Code, Endpoints, Error, FixedToken, Machine,
     ServerError, Status, Tokens, ask_ops,
 };
+use fanfare_core::code::WireCode;
 use fanfare_server::config::shown_path;
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
@@ -254,7 +255,8 @@ pub fn is_final(advice: Advice) -> bool {
 pub fn refused(server_error: &ServerError) -> Failure {
     let problem = &server_error.problem;
     let code = problem.code.as_str().to_owned();
-    let title = problem.code.known().map(|known| known.title().to_owned());
+    let known = WireCode::by_name(&code);
+    let title = known.map(|known| known.title().to_owned());
     let mut detail = match (problem.detail.as_str(), title) {
         ("", Some(title)) => title,
         ("", None) => "the node gave no reason".to_owned(),
@@ -270,7 +272,7 @@ pub fn refused(server_error: &ServerError) -> Failure {
     {
         detail.push_str(&format!(" (`{field}`)"));
     }
-    if let (Status::Http(status), None) = (server_error.status, problem.code.known()) {
+    if let (Status::Http(status), None) = (server_error.status, known) {
         detail.push_str(&format!(" (HTTP {status}: is this a fanfare node?)"));
     }
     Failure::Refused { code, detail }

@@ -1,6 +1,6 @@
 //! `fanfare errors`: explains error codes, which can be looked up by name or number.
 
-use fanfare_core::code::{Code, Meaning, Outcome};
+use fanfare_core::code::{Code, Meaning, Outcome, WireCode};
 use serde_json::{Value, json};
 
 use crate::args::Errors;
@@ -33,7 +33,7 @@ pub fn run(args: &Errors) -> Result<(), Failure> {
 
 fn all(json: bool) -> Result<(), Failure> {
     if json {
-        return output::lines(Code::ALL.iter().copied().map(as_json));
+        return output::lines(WireCode::all().map(as_json));
     }
     let paint = Painter::stdout();
     let head = format!(
@@ -41,13 +41,14 @@ fn all(json: bool) -> Result<(), Failure> {
         "CODE", "HTTP", "WS", "ADVICE"
     );
     output::line(&paint.style(Style::Faint, &head))?;
-    for code in Code::ALL {
-        let advice = code.advice(code.publish_outcome()).as_str();
+    for code in WireCode::all() {
+        let base = code.base();
+        let advice = base.advice(base.publish_outcome()).as_str();
         let name = paint.style(Style::Strong, &format!("{:<21}", code.as_str()));
         output::line(&format!(
             "{name} {:>4}  {:>4}  {advice:<15} {}",
             or_dash(code.http()),
-            or_dash(code.ws()),
+            or_dash(base.ws()),
             code.title()
         ))?;
     }
@@ -55,7 +56,7 @@ fn all(json: bool) -> Result<(), Failure> {
 }
 
 /// Returns the error codes that match a name or a number.
-fn find(query: &str) -> Result<Vec<Code>, Failure> {
+fn find(query: &str) -> Result<Vec<WireCode>, Failure> {
     let name = query.trim().to_lowercase().replace('-', "_");
     // Clients report an error without a code as `http_N` or `close_N`.
     let digits = ["http_", "close_"]
@@ -63,8 +64,8 @@ fn find(query: &str) -> Result<Vec<Code>, Failure> {
         .find_map(|prefix| name.strip_prefix(prefix))
         .unwrap_or(&name);
     if let Ok(wanted) = digits.parse::<u16>() {
-        let has = |code: &&Code| code.http() == Some(wanted) || code.ws() == Some(wanted);
-        let found: Vec<Code> = Code::ALL.iter().filter(has).copied().collect();
+        let has = |code: &WireCode| code.http() == Some(wanted) || code.base().ws() == Some(wanted);
+        let found: Vec<WireCode> = WireCode::all().filter(has).collect();
         return match found.is_empty() {
             false => Ok(found),
             true => Err(Failure::Usage(format!(
@@ -73,7 +74,7 @@ fn find(query: &str) -> Result<Vec<Code>, Failure> {
             ))),
         };
     }
-    match Code::by_name(&name) {
+    match WireCode::by_name(&name) {
         Some(code) => Ok(vec![code]),
         None => Err(Failure::Usage(unknown(query, &name))),
     }
@@ -94,8 +95,7 @@ fn explain_foreign_status(number: u16) -> &'static str {
 }
 
 fn unknown(query: &str, name: &str) -> String {
-    let mut near: Vec<(f64, &str)> = Code::ALL
-        .iter()
+    let mut near: Vec<(f64, &str)> = WireCode::all()
         .map(|code| (strsim::jaro_winkler(name, code.as_str()), code.as_str()))
         .filter(|(similarity, _)| *similarity > 0.7)
         .collect();
@@ -126,18 +126,19 @@ fn grpc(code: Code) -> String {
     out
 }
 
-fn text(code: Code, paint: Painter) -> String {
+fn text(code: WireCode, paint: Painter) -> String {
     let Meaning { when, remedy } = code.meaning();
-    let publish = code.publish_outcome();
+    let base = code.base();
+    let publish = base.publish_outcome();
     let row = |label: &str, text: &str| {
         let label = paint.style(Style::Faint, &format!("{label:<12}"));
         format!("{label}{}", wrap(text, 12, WIDTH))
     };
-    let numbers = [("HTTP", code.http()), ("WebSocket close", code.ws())]
+    let numbers = [("HTTP", code.http()), ("WebSocket close", base.ws())]
         .into_iter()
         .filter_map(|(name, number)| Some(format!("{name} {}", number?)));
-    let numbers: Vec<String> = numbers.chain([format!("gRPC {}", grpc(code))]).collect();
-    let advice = match (code.advice(Outcome::None), code.advice(publish)) {
+    let numbers: Vec<String> = numbers.chain([format!("gRPC {}", grpc(base))]).collect();
+    let advice = match (base.advice(Outcome::None), base.advice(publish)) {
         (reader, publisher) if reader == publisher => reader.as_str().to_owned(),
         (reader, publisher) => format!(
             "{} for publishers, otherwise {}",
@@ -151,7 +152,7 @@ fn text(code: Code, paint: Painter) -> String {
         String::new(),
         row("When", when),
         row("Do", remedy),
-        row("Try again", code.retry()),
+        row("Try again", base.retry()),
         row("Publishing", placed(publish)),
         row("Advice", &advice),
         row("Numbers", &numbers.join(", ")),
@@ -167,21 +168,22 @@ fn placed(outcome: Outcome) -> &'static str {
     }
 }
 
-fn as_json(code: Code) -> Value {
+fn as_json(code: WireCode) -> Value {
     let Meaning { when, remedy } = code.meaning();
-    let publish = code.publish_outcome();
+    let base = code.base();
+    let publish = base.publish_outcome();
     json!({
         "code": code.as_str(),
         "title": code.title(),
         "when": when,
         "do": remedy,
-        "try_again": code.retry(),
+        "try_again": base.retry(),
         "outcome": publish.as_str(),
-        "advice": code.advice(Outcome::None).as_str(),
-        "advice_to_publishers": code.advice(publish).as_str(),
+        "advice": base.advice(Outcome::None).as_str(),
+        "advice_to_publishers": base.advice(publish).as_str(),
         "http": code.http(),
-        "ws": code.ws(),
-        "grpc": grpc(code),
+        "ws": base.ws(),
+        "grpc": grpc(base),
     })
 }
 
@@ -193,14 +195,16 @@ mod tests {
     #[test]
     fn a_code_is_found_however_it_is_written() {
         for query in ["no_quorum", "NO_QUORUM", "no-quorum", " no_quorum "] {
-            assert_eq!(find(query).unwrap(), [Code::NoQuorum]);
+            assert_eq!(find(query).unwrap(), [WireCode::Plain(Code::NoQuorum)]);
         }
-        assert_eq!(find("4501").unwrap(), [Code::TokenExpired]);
+        assert_eq!(find("4501").unwrap(), [WireCode::Plain(Code::TokenExpired)]);
         assert_eq!(
             find("close_1013").unwrap(),
-            [Code::Overloaded, Code::SlowConsumer]
+            [Code::Overloaded, Code::SlowConsumer].map(WireCode::Plain)
         );
-        assert!(find("http_503").unwrap().contains(&Code::NotReady));
+        assert!(find("http_503").unwrap().contains(&Code::NotReady.into()));
+        assert_eq!(find("topic_ended").unwrap(), [WireCode::TopicEnded]);
+        assert!(find("409").unwrap().contains(&WireCode::TopicEnded));
     }
 
     #[test]
@@ -215,17 +219,17 @@ mod tests {
     #[test]
     fn each_code_has_a_page_and_an_object() {
         let paint = Painter::plain();
-        for code in Code::ALL {
-            let page = text(*code, paint);
+        for code in WireCode::all() {
+            let page = text(code, paint);
             assert!(
-                page.contains(code.retry().split(' ').next().unwrap()),
+                page.contains(code.base().retry().split(' ').next().unwrap()),
                 "{page}"
             );
             assert!(
                 page.lines().all(|line| line.chars().count() <= WIDTH + 20),
                 "{page}"
             );
-            let object = as_json(*code);
+            let object = as_json(code);
             assert_eq!(object["code"], code.as_str());
             assert!(object["do"].is_string() && object["grpc"].is_string());
         }

@@ -43,6 +43,7 @@ mod scan;
 mod serve;
 mod sessions;
 mod snapshot;
+mod state;
 mod subscribe;
 mod table;
 #[cfg(test)]
@@ -88,6 +89,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Cluster(args) => cluster::run(&args),
         Command::Pub(args) => publish::run(args),
         Command::Sub(args) => subscribe::run(args),
+        Command::State(args) => state::run(&args),
         Command::Members(args) => members::run(&args),
         Command::Topic(args) => topic::run(args.command),
         Command::Quota(command) => quota::run(command),

@@ -119,11 +119,11 @@ struct Run {
 impl Run {
     fn new(args: &Publish, template: Template, to: Destination) -> Self {
         let clock = to.machine.clock.clone();
-        let now = clock.now();
+        let (now, lines) = (clock.now(), template.reads_lines());
         Self {
             to,
             template,
-            lines: args.data == "-",
+            lines,
             json: args.json,
             clock,
             began: now,
@@ -131,7 +131,7 @@ impl Run {
                 .rate
                 .and_then(|rate| Duration::try_from_secs_f64(1.0 / rate).ok()),
             next: now,
-            shows: std::io::stderr().is_terminal() && (args.count > 1 || args.data == "-"),
+            shows: std::io::stderr().is_terminal() && (args.count > 1 || lines),
             shown_at: now,
             sent: 0,
             acked: 0,
@@ -198,6 +198,7 @@ impl Run {
             }
             self.show();
         }
+        self.end_topic(publisher).await?;
         match publisher.overtaken() {
             0 => {}
             some => output::note(&format!(
@@ -206,6 +207,26 @@ impl Run {
             )),
         }
         self.end()
+    }
+
+    /// Publishes the end after the lines of stdin, unless readers would then miss one for good.
+    async fn end_topic(&mut self, publisher: &Publisher) -> Result<(), Failure> {
+        let Some(draft) = self.template.after_lines(self.sent + 1)? else {
+            return Ok(());
+        };
+        if self.acked < self.sent || self.io_failure.is_some() {
+            output::note("--end was not sent, because not all of the input was published");
+            return Ok(());
+        }
+        self.sent += 1;
+        let outcome = match publisher.submit(draft).await {
+            Ok(mut pending) => pending.outcome().await,
+            Err(error) => Err(error),
+        };
+        let shown = self.on_outcome(outcome);
+        // No input is left that a refusal could have kept from being read.
+        self.over = false;
+        shown
     }
 
     /// Warns about the first payload that looks like text but is not UTF-8.

@@ -1,6 +1,7 @@
 //! `fanfare sub`: prints messages and gaps to stdout, and connection events to stderr. The cursor
 //! file is saved after items are printed.
 
+mod ends;
 mod joins;
 mod sources;
 
@@ -12,14 +13,17 @@ use fanfare_client::{
     AnswerKind, Attached, Client, Code, Event, Item, PatternEvent, PatternItem, Progress, Received,
     ReceivedMessage, Stopped, SubscribeOptions, TopicEnd, TopicPattern, Transport,
 };
+use fanfare_core::end::KEEPALIVE;
 use fanfare_core::gap::Since;
 use fanfare_core::limit::MAX_TOPICS;
+use fanfare_core::message::Content;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Offset, Position};
 use fanfare_core::seek::StartAt;
 use fanfare_server::config::Edge;
 use futures_util::future::FutureExt as _;
 
+use self::ends::Ends;
 use self::sources::{SourceEvent, Sources, is_pattern};
 use crate::args::Subscribe;
 use crate::cursor_file::CursorFile;
@@ -161,6 +165,8 @@ async fn print(
     let mut left = args.count;
     let mut heads = Heads::new(args);
     let mut begun = BTreeSet::new();
+    let patterns = args.topics.iter().filter(|name| is_pattern(name)).count();
+    let mut ends = Ends::new(args.topics.len() - patterns);
     let terminal = std::io::stderr().is_terminal();
     while left != Some(0) && !heads.reached() {
         let event = next(subscriber, cursor_file).await?;
@@ -179,6 +185,12 @@ async fn print(
             }
         };
         let item = match event {
+            Event::Message(message) if is_keepalive(&message.message.content) => {
+                heads.at(&message.topic, message.message.position);
+                subscriber.processed();
+                cursor_file.processed();
+                continue;
+            }
             Event::Message(message) => {
                 left = left.map(|n| n - 1);
                 Received::Message(message)
@@ -194,18 +206,20 @@ async fn print(
                 cursor_file.attached();
                 continue;
             }
-            // Fail if a topic ends before it is attached. If it ends later, print a note and
-            // continue.
-            Event::TopicEnded(end) if !begun.contains(&end.topic) => {
+            // Fail if a topic is refused before it is attached. If that happens later, print a note
+            // and continue.
+            Event::TopicEnded(end) if end.end().is_none() && !begun.contains(&end.topic) => {
                 return Err(refused(args, end));
             }
             Event::TopicEnded(end) => {
-                let code = end
-                    .code
-                    .map_or_else(String::new, |code| format!(" {code}:"));
-                output::note(&format!("`{}` ended:{code} {}", end.topic, end.detail));
+                output::note(&ends.record(&end));
                 heads.ended(&end.topic);
                 cursor_file.processed();
+                match ends.result() {
+                    Some(_) if patterns > 0 => subscriber.drop_topics(),
+                    Some(result) if !heads.reached() => return result,
+                    Some(_) | None => {}
+                }
                 continue;
             }
             Event::Resuming { why, after } => {
@@ -230,6 +244,12 @@ async fn print(
         cursor_file.processed();
     }
     Ok(())
+}
+
+/// Returns true for a message that only keeps its topic open.
+fn is_keepalive(Content { meta, .. }: &Content) -> bool {
+    let event = meta.event.as_ref();
+    event.is_some_and(|event| event.as_str() == KEEPALIVE) && meta.action().is_none()
 }
 
 /// Prints the start of a pattern, or a gap that names no topic.
@@ -389,7 +409,7 @@ fn attached_note(attached: &Attached) -> String {
 }
 
 /// Formats a message or a gap.
-fn line(item: &Received, json: bool) -> String {
+pub fn line(item: &Received, json: bool) -> String {
     if json {
         let mut out = Vec::new();
         item.put(&mut out);
@@ -398,7 +418,10 @@ fn line(item: &Received, json: bool) -> String {
     match item {
         Received::Message(ReceivedMessage { topic, message }) => {
             let payload = payload(&message.content);
-            format!("{} {topic} {payload}", message.position)
+            let action = message.content.meta.action();
+            let action = action.map(|action| format!(" [{} {}]", action.member(), action.text()));
+            let action = action.unwrap_or_default();
+            format!("{} {topic} {payload}{action}", message.position)
         }
         Received::Gap(gap) => Item::Gap(gap.clone()).to_string(),
         Received::Other(kind) => format!("-- {kind}"),
@@ -406,7 +429,7 @@ fn line(item: &Received, json: bool) -> String {
 }
 
 /// Formats a payload on one line, with control characters escaped.
-fn payload(content: &fanfare_core::message::Content) -> String {
+pub fn payload(content: &Content) -> String {
     let bytes = &content.payload;
     let Ok(text) = std::str::from_utf8(bytes) else {
         let content_type = content.meta.content_type.as_str();

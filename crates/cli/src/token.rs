@@ -147,6 +147,7 @@ fn read_grants(typed: &args::Grants) -> Result<Grants, Failure> {
         history: patterns("--history", &typed.history)?,
         presence: patterns("--presence", &typed.presence)?,
         delete: patterns("--delete", &typed.delete)?,
+        author: patterns("--author", &typed.author)?,
         admin: typed.admin,
         ..Grants::default()
     })
@@ -299,19 +300,27 @@ fn shown(rights: &Rights, now: u64) -> String {
     text
 }
 
-fn granted(grants: &Grants) -> [(&'static str, Vec<&str>); 5] {
+fn granted(grants: &Grants) -> [(&'static str, Vec<&str>); 6] {
     lists([
         &grants.subscribe,
         &grants.publish,
         &grants.history,
         &grants.presence,
         &grants.delete,
+        &grants.author,
     ])
 }
 
 /// Pairs the name of each permission with its patterns.
-fn lists(all: [&[TopicPattern]; 5]) -> [(&'static str, Vec<&str>); 5] {
-    let names = ["subscribe", "publish", "history", "presence", "delete"];
+fn lists(all: [&[TopicPattern]; 6]) -> [(&'static str, Vec<&str>); 6] {
+    let names = [
+        "subscribe",
+        "publish",
+        "history",
+        "presence",
+        "delete",
+        "author",
+    ];
     std::array::from_fn(|at| {
         (
             names[at],

@@ -14,6 +14,7 @@ use fanfare_client::{Admin, Code, PatternRules, Spelled as _, TopicInfo, TopicRo
 use fanfare_core::millis;
 use fanfare_core::name::{BadTopicName, TopicName, TopicPattern};
 use fanfare_core::rule::{self, CreatePolicy, Definition, RuleLayer};
+use fanfare_core::state::MAX_TOPIC_BYTES;
 use serde_json::{Value, json};
 
 use crate::args::{RuleFlags, TopicCommand};
@@ -115,6 +116,17 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
             connection::run_admin(&common.connection, async |_, admin| match &forget {
                 Some(pattern) => change::forget(&admin, pattern, yes, common.json).await,
                 None => print_rules(&admin.patterns().await?, common.json),
+            })
+        }
+        TopicCommand::Trim {
+            topic,
+            position,
+            yes,
+            common,
+        } => {
+            let name = name(&topic)?;
+            connection::run_admin(&common.connection, async |_, admin| {
+                change::trim(&admin, &name, position, yes, common.json).await
             })
         }
         TopicCommand::Delete { topic, yes, common } if topic.contains(['*', '>']) => {
@@ -226,13 +238,24 @@ fn info_text(row: &TopicRow) -> String {
         let own = PatternRules::from(row.own.clone());
         text.push_str(&format!("\nown    {own} (overrides the rules of patterns)"));
     }
+    if let Some(end) = row.end {
+        text.push_str(&format!("\nend    {end}"));
+    }
+    if row.values > 0 {
+        let (values, bytes) = (row.values, row.value_bytes);
+        text.push_str(&format!(
+            "\nvalues {values}, with {bytes} of at most {MAX_TOPIC_BYTES} bytes"
+        ));
+    }
     if let Some(unused) = row.forgotten {
         text.push_str(&format!(
-            "\nstate  forgotten: no message for {}. It is no longer listed; the next message brings it back, \
-             after {}",
-            format_rounded(unused),
-            info.head
+            "\nstate  forgotten: no message for {}. It is no longer listed",
+            format_rounded(unused)
         ));
+        if row.end.is_none() {
+            let head = info.head;
+            text.push_str(&format!("; the next message brings it back, after {head}"));
+        }
     }
     text
 }
@@ -249,7 +272,7 @@ fn format_rounded(time: Duration) -> String {
 
 fn info_json(row: &TopicRow) -> Value {
     let info = &row.info;
-    json!({
+    let mut json = json!({
         "name": info.name.as_str(),
         "class": info.class.spelling(),
         "epoch": info.epoch.0,
@@ -259,7 +282,15 @@ fn info_json(row: &TopicRow) -> Value {
         "rules": rules_json(&row.effective_rules()),
         "own": rules_json(&PatternRules::from(row.own.clone())),
         "forgotten_ms": row.forgotten.map(millis),
-    })
+    });
+    if let Some(end) = row.end {
+        json["end"] = json!(end.as_str());
+    }
+    if row.values > 0 {
+        json["values"] = json!(row.values);
+        json["value_bytes"] = json!(row.value_bytes);
+    }
+    json
 }
 
 /// Converts rules to a JSON object.

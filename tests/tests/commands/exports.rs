@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::support::{contains, piped, piped_with, succeeds, token, with_secret};
 
 /// Restores a file with this text.
-async fn restore(node: &Node, text: &str, flags: &[&str]) -> Result<CommandOutput> {
+pub(super) async fn restore(node: &Node, text: &str, flags: &[&str]) -> Result<CommandOutput> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(&file, text)?;
     let path = file.path().to_string_lossy();

@@ -189,6 +189,10 @@ pub struct Grants {
     /// Allow deleting these topics, and any message in them. Separate patterns with commas.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub delete: Vec<String>,
+    /// Allow naming any author when publishing to these topics, which also needs --publish.
+    /// Separate patterns with commas.
+    #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
+    pub author: Vec<String>,
     /// Allow administration of the cluster and its topics.
     #[arg(long)]
     pub admin: bool,

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args as Group, Subcommand};
+use fanfare_core::position::Position;
 use fanfare_core::quota::TenantName;
 
 use super::{CommonArgs, ConnectionArgs, RuleFlags, age};
@@ -38,7 +39,7 @@ pub enum TopicCommand {
         #[command(flatten)]
         common: CommonArgs,
     },
-    /// Show the positions, size and rules of a topic.
+    /// Show the positions, size and rules of a topic, and its end or the size of its state.
     #[command(after_help = "Example:\n  fanfare topic show news")]
     Show {
         /// Name of the topic.
@@ -68,6 +69,8 @@ Examples:
   fanfare topic set 'user.*' --forget-after 30d
   fanfare topic set 'profile.*' --retain-last 1
   fanfare topic set 'user.*.inbox' --push-after 10s
+  fanfare topic set 'run.>' --end-after 30s --retain-age 1d
+  fanfare topic set 'board.*' --state shared
   fanfare topic set 'documents.>' --max-payload 1MiB --retain-bytes 64MiB
   fanfare topic set 'tenant.big.>' --retain-age 365d --inherit
 
@@ -164,6 +167,27 @@ and, in a terminal, asks for confirmation.")]
         #[command(flatten)]
         common: CommonArgs,
     },
+    /// Remove the messages of a durable topic up to and including a position.
+    #[command(after_help = "\
+Examples:
+  fanfare topic trim doc.7 1042-17
+  fanfare topic trim doc.7 1042-17 --yes    # does not ask in a terminal
+
+Readers and hooks that are behind get a gap with the reason `trimmed`. The topic keeps its head, \
+its values and its end. `fanfare cluster scrub` then erases the messages from the disks.
+
+It needs the permission `delete` for the topic, or `admin`, and can be repeated.")]
+    Trim {
+        /// Name of the topic.
+        topic: String,
+        /// Position of the last message to remove, such as 1042-17.
+        position: Position,
+        /// Do not ask for confirmation before messages are dropped.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
     /// Delete a topic and its messages, or all topics that match a pattern.
     #[command(after_help = "\
 Examples:
@@ -171,7 +195,8 @@ Examples:
   fanfare topic delete news --yes       # for scripts
   fanfare topic delete 'user.anna.>'    # counts, asks, then deletes
 
-Subscribers are notified that the topic has ended.
+Its values are deleted too, and its name can be used again even if it had ended. Subscribers are \
+notified.
 
 With a pattern, a script must pass --yes. If the command is interrupted, run it again.")]
     Delete {
@@ -200,7 +225,7 @@ pub struct ApplyOptions {
     pub yes: bool,
 }
 
-/// Export topics, with their messages and rules, as JSON Lines.
+/// Export topics, with their messages, values and rules, as JSON Lines.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -211,7 +236,7 @@ Messages published during the export may be missing. Use `fanfare restore` to im
 last line has an end marker, by which a restore notices that a file is truncated.
 
 An export lacks API keys, revocations, hooks, push devices and idempotency keys, and a restore \
-gives its messages new positions, times and authors. To back up a whole cluster, use \
+gives its messages new positions and times. To back up a whole cluster, use \
 `fanfare snapshot create`.")]
 pub struct Backup {
     /// Export only topics that match this pattern.
@@ -233,11 +258,12 @@ Examples:
   fanfare restore all.jsonl --except-by anna --except-by ben  # erased users
   fanfare restore all.jsonl --except-tenant t.acme            # an erased tenant
 
-Messages get new positions, times and authors. Messages that already exist are \
-skipped, so you can rerun an interrupted restore.
+Messages get new positions and times. From feature level 11, they keep their authors. Messages \
+that already exist are skipped, so you can rerun an interrupted restore. A topic needs its rule \
+`state` or `end_after` for its values or its end.
 
-Messages that the backup lacks are never dropped. A topic that contains other messages is skipped \
-unless you pass --append, which adds only what fits. Otherwise, a topic that cannot hold the whole \
+A topic that contains other messages is skipped \
+unless you pass --append, which adds only what fits, and the values that the topic lacks. Otherwise, a topic that cannot hold the whole \
 backup keeps its newest messages. The exit code is 1 if anything was skipped, or if a topic's \
 rules are too small for the backup.
 

@@ -1,15 +1,19 @@
 //! Builds the drafts of `fanfare pub` from its flags, and reads their payloads from an argument, a
 //! file or stdin.
 
+use std::io::IsTerminal as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use fanfare_client::{Spelled as _, is_json};
-use fanfare_core::message::{Ack, ContentType, Draft, Key, Meta, Tags};
+use fanfare_core::end::EndReason;
+use fanfare_core::message::{
+    Ack, Action, BadOption, Content, ContentType, Draft, DraftOptions, Key, Meta, OptionTexts, Tags,
+};
 use fanfare_core::name::TopicName;
 use tokio::io::Stdin;
 
-use crate::args::Publish;
+use crate::args::{MessageOptions, Publish};
 use crate::failure::{Failure, or_usage_error};
 use crate::text::{self, Lines};
 
@@ -20,6 +24,32 @@ pub(super) struct Template {
     key: Option<String>,
     /// True if the message number is appended to the key.
     numbered: bool,
+    /// Only the last message gets this.
+    end: Option<EndReason>,
+    /// The number of messages, unless they are the lines of stdin.
+    count: Option<u64>,
+}
+
+/// Returns the argument DATA, or its default.
+fn data(args: &Publish) -> &str {
+    let MessageOptions { end, unset, .. } = &args.options;
+    // An end cannot be undone, so input that may be waiting in a pipe is published before it.
+    let is_empty = unset.is_some() || (end.is_some() && std::io::stdin().is_terminal());
+    let default = if is_empty { "" } else { "-" };
+    args.data.as_deref().unwrap_or(default)
+}
+
+fn read_options(flags: &MessageOptions) -> Result<DraftOptions, Failure> {
+    let texts = OptionTexts {
+        end: flags.end.as_deref(),
+        set: flags.set.as_deref(),
+        unset: flags.unset.as_deref(),
+        expect_value: flags.expect_value,
+        author: flags.author.as_deref(),
+    };
+    texts.parse().map_err(|BadOption { field, why }| {
+        Failure::Usage(format!("--{}: {why}", field.replace('_', "-")))
+    })
 }
 
 impl Template {
@@ -29,7 +59,7 @@ impl Template {
         if args.rate.is_some_and(is_invalid) {
             return wrong("--rate: must be above 0");
         }
-        let stdin = args.data == "-";
+        let stdin = data(args) == "-";
         if stdin && args.count != 1 {
             return wrong(
                 "--count: cannot be used with standard input, where each line is one message",
@@ -54,16 +84,28 @@ impl Template {
         let mut draft = Draft::new(topic, ContentType::default(), Bytes::new());
         draft.content.meta = Arc::new(meta);
         draft.ack = Ack::spelled(&args.ack).unwrap_or_default();
+        draft.set_options(read_options(&args.options)?);
+        let end = draft.content.meta.end();
+        if end.is_some() {
+            set_end(&mut draft, None);
+        }
         let template = Self {
             draft,
             named_type: or_usage_error("--type", named.transpose())?,
             key: args.key.clone(),
             numbered: stdin || args.count > 1,
+            end,
+            count: (!stdin).then_some(args.count),
         };
         // Validate the longest possible key now, so that the command does not fail halfway.
         let longest = if stdin { u64::MAX } else { args.count };
         template.key_of(longest)?;
         Ok(template)
+    }
+
+    /// Returns true if each line of stdin is a message.
+    pub(super) fn reads_lines(&self) -> bool {
+        self.count.is_none()
     }
 
     /// Returns true unless `--type` names something other than UTF-8 text or JSON.
@@ -99,8 +141,31 @@ impl Template {
         });
         draft.content.payload = payload;
         draft.key = self.key_of(number)?;
+        if self.end.is_some() && self.count == Some(number) {
+            set_end(&mut draft, self.end);
+        }
         Ok(draft)
     }
+
+    /// Returns the empty message that ends the topic after the lines of stdin, if it should end.
+    pub(super) fn after_lines(&self, number: u64) -> Result<Option<Draft>, Failure> {
+        let Some(end) = self.end.filter(|_| self.reads_lines()) else {
+            return Ok(None);
+        };
+        let mut draft = self.draft(number, Bytes::new())?;
+        set_end(&mut draft, Some(end));
+        // The type, event and tags describe the lines.
+        let options = draft.options().clone();
+        draft.content = Content::empty(Action::End(end));
+        draft.set_options(options);
+        Ok(Some(draft))
+    }
+}
+
+fn set_end(draft: &mut Draft, end: Option<EndReason>) {
+    let mut options = draft.options().clone();
+    options.action = end.map(Action::End);
+    draft.set_options(options);
 }
 
 /// Detects the content type of a payload: JSON, UTF-8 text or bytes.
@@ -121,7 +186,7 @@ pub(super) enum Source {
 
 impl Source {
     pub(super) async fn open(args: &Publish, is_text: bool) -> Result<Self, Failure> {
-        let payload = match args.data.as_str() {
+        let payload = match data(args) {
             "-" => {
                 let stdin = tokio::io::stdin();
                 return Ok(Self::Lines(match is_text {
@@ -196,6 +261,33 @@ mod tests {
     }
 
     #[test]
+    fn only_the_last_message_ends_the_topic() {
+        let flags = ["--end", "done", "--author", "anna", "--event", "word"];
+        let template = |line: &[&str]| Template::read(&args(&[line, &flags[..]].concat())).unwrap();
+        let end_of = |template: &Template, number| {
+            let draft = template.draft(number, Bytes::new()).unwrap();
+            assert_eq!(draft.options().author.as_deref(), Some("anna"));
+            draft.content.meta.end()
+        };
+        let twice = template(&["run.1", "x", "--count", "2"]);
+        assert_eq!(end_of(&twice, 1), None);
+        assert_eq!(end_of(&twice, 2), Some(EndReason::Done));
+        assert!(twice.after_lines(3).unwrap().is_none());
+
+        let lines = template(&["run.1", "-", "--type", "application/json"]);
+        assert_eq!(end_of(&lines, 1), None);
+        let last = lines.after_lines(2).unwrap().unwrap();
+        assert_eq!(last.content, Content::empty(Action::End(EndReason::Done)));
+        assert_eq!(last.options().author.as_deref(), Some("anna"));
+    }
+
+    #[test]
+    fn removing_a_value_needs_no_data() {
+        assert_eq!(data(&args(&["board", "--unset", "a"])), "");
+        assert_eq!(data(&args(&["board", "--set", "a"])), "-");
+    }
+
+    #[test]
     fn wrong_usage_names_the_flag() {
         let long = "k".repeat(127);
         for (line, flag) in [
@@ -204,6 +296,11 @@ mod tests {
             (&["news", "x", "--tag", "lang"], "--tag"),
             (&["news", "x", "--type", "json"], "--type"),
             (&["news", "x", "--rate", "0"], "--rate"),
+            (&["news", "x", "--end", "over"], "--end"),
+            (&["news", "x", "--set", "a b"], "--set"),
+            (&["news", "x", "--set", "a", "--unset", "a"], "--unset"),
+            (&["news", "x", "--expect-value", "7-1"], "--expect-value"),
+            (&["news", "x", "--author", ""], "--author"),
             (&["news", "-", "--count", "2"], "--count"),
             (&["news", "x", "--count", "10", "--key", &long], "--key"),
         ] {

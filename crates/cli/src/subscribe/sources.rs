@@ -201,6 +201,13 @@ impl Sources {
         }
     }
 
+    /// Continues with the patterns alone. The positions of the topics are still saved.
+    pub fn drop_topics(&mut self) {
+        self.progress();
+        self.sources
+            .retain(|source| matches!(source, Source::Pattern(..)));
+    }
+
     /// Returns what to save in the cursor file.
     pub fn progress(&mut self) -> &Saved {
         for source in &self.sources {

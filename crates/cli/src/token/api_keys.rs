@@ -26,19 +26,19 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
             (request.subscribe, request.publish) = (grants.subscribe, grants.publish);
             (request.history, request.presence) = (grants.history, grants.presence);
             (request.delete, request.admin) = (grants.delete, grants.admin);
-            request.lifetime = expires;
+            (request.author, request.lifetime) = (grants.author, expires);
             if expires == Some(Duration::ZERO) {
                 let why = "--expires: must be above 0";
                 return Err(Failure::Usage(why.to_owned()));
             }
             connection::run_admin(&connection, async |_, admin| {
                 let made: MadeKey = admin.create_key(&request).await?;
-                // An older node ignores the field, and creates a key that cannot delete.
-                if made.row.delete != request.delete {
+                if let Some(flag) = ignored_flag(&request, &made.row) {
                     admin.revoke_key(&request.name).await?;
-                    let why = "--delete: this node does not support it. Upgrade all nodes, then \
-                               run `fanfare cluster upgrade`";
-                    return Err(Failure::Unsuccessful(why.to_owned()));
+                    return Err(Failure::Unsuccessful(format!(
+                        "{flag}: this node does not support it. Upgrade all nodes, then run \
+                         `fanfare cluster upgrade`"
+                    )));
                 }
                 if json {
                     let mut object = shown_json(&made.row);
@@ -85,13 +85,20 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
     }
 }
 
-fn granted(key: &KeyRow) -> [(&'static str, Vec<&str>); 5] {
+/// An older node ignores a permission that it does not know, and creates the key without it.
+fn ignored_flag(request: &NewKey, made: &KeyRow) -> Option<&'static str> {
+    let delete = (made.delete != request.delete).then_some("--delete");
+    delete.or((made.author != request.author).then_some("--author"))
+}
+
+fn granted(key: &KeyRow) -> [(&'static str, Vec<&str>); 6] {
     lists([
         &key.subscribe,
         &key.publish,
         &key.history,
         &key.presence,
         &key.delete,
+        &key.author,
     ])
 }
 

@@ -1,9 +1,9 @@
-//! Changes that may drop messages: setting or deleting rules, and deleting a topic. Their impact is
-//! reported, and must be confirmed on a terminal.
+//! Changes that may drop messages: setting or deleting rules, and trimming or deleting a topic. Their
+//! impact is reported, and must be confirmed on a terminal.
 
 use fanfare_client::{
-    Admin, AdminError, Code, PatternRules, RuleChange, RuleImpact, RuleLayer, RuleOptions,
-    TopicName, TopicPattern, TopicRow,
+    Admin, AdminError, Code, PatternRules, Position, RuleChange, RuleImpact, RuleLayer,
+    RuleOptions, TopicName, TopicPattern, TopicRow,
 };
 use fanfare_core::rule::RuleTable;
 use serde_json::{Value, json};
@@ -141,6 +141,22 @@ pub async fn forget(
     print_result(impact, &line, json)
 }
 
+/// Removes a topic's messages up to and including a position.
+pub async fn trim(
+    admin: &Admin,
+    name: &TopicName,
+    through: Position,
+    yes: bool,
+    json: bool,
+) -> Result<(), Failure> {
+    // They are not counted, because the permission `delete` does not allow describing the topic.
+    let act = format!("this drops all messages of {name} up to and including {through}");
+    confirm(&act, yes).await?;
+    admin.trim(name, through).await?;
+    let line = json!({ "topic": name.as_str(), "through": through.to_string(), "deleted": true });
+    output::result(json, line, format!("{name} trimmed through {through}"))
+}
+
 /// Deletes a topic.
 pub async fn delete(admin: &Admin, name: &TopicName, yes: bool, json: bool) -> Result<(), Failure> {
     // An ephemeral topic may not be found here, and can still be deleted.
@@ -152,7 +168,13 @@ pub async fn delete(admin: &Admin, name: &TopicName, yes: bool, json: bool) -> R
         messages,
         ..RuleImpact::default()
     };
-    confirm_drop(Some(impact), yes).await?;
+    let values = held.map_or(0, |row| row.values);
+    if values > 0 {
+        let (values, dropped) = (count(values, "value"), describe_dropped(impact));
+        confirm(&format!("this drops {values} and {dropped}"), yes).await?;
+    } else {
+        confirm_drop(Some(impact), yes).await?;
+    }
     admin.delete(name, None).await?;
     if json {
         let line = json!({ "name": name.as_str(), "deleted": true, "dropped": dropped(impact) });
@@ -160,6 +182,9 @@ pub async fn delete(admin: &Admin, name: &TopicName, yes: bool, json: bool) -> R
     }
     if messages > 0 {
         output::note(&format!("dropped {}", count(messages, "message")));
+    }
+    if values > 0 {
+        output::note(&format!("dropped {}", count(values, "value")));
     }
     output::line(&format!("{name} deleted"))
 }

@@ -22,6 +22,7 @@ pub struct Totals {
     /// How many of the topics have messages.
     losing: u64,
     messages: u64,
+    values: u64,
     /// The number of rooms that have presence events.
     rooms: u64,
 }
@@ -36,11 +37,15 @@ impl Totals {
         self.topics += 1;
         self.losing += u64::from(row.retained() > 0);
         self.messages += row.retained();
+        self.values += row.values;
     }
 
     pub fn describe(&self) -> String {
         let topics = count(self.topics, "topic");
-        let text = format!("{topics} with {}", count(self.messages, "message"));
+        let mut text = format!("{topics} with {}", count(self.messages, "message"));
+        if self.values > 0 {
+            text += &format!(" and {}", count(self.values, "value"));
+        }
         match self.rooms {
             0 => text,
             rooms => format!("{text} and the presence events of {}", count(rooms, "room")),

@@ -1,0 +1,65 @@
+//! `fanfare state`: prints the values of a topic.
+
+use fanfare_client::{Client, Message, Received, ReceivedMessage, TopicName, TopicState};
+use fanfare_core::state::StateRequest;
+use serde_json::json;
+
+use crate::args::State;
+use crate::ask::count;
+use crate::failure::Failure;
+use crate::port::Port;
+use crate::{connection, output, subscribe, topic};
+
+pub fn run(args: &State) -> Result<(), Failure> {
+    let request = StateRequest {
+        topic: topic::name(&args.topic)?,
+        name: args.name.clone(),
+        prefix: args.prefix.clone().unwrap_or_default(),
+        min_position: args.min_position,
+    };
+    let (connection, is_json) = (&args.common.connection, args.common.json);
+    if !connection.has_only_http() {
+        return connection::run_admin(connection, async |_, admin| {
+            print(&request.topic, admin.state(&request).await?, is_json)
+        });
+    }
+    let mut endpoints = connection::endpoints(connection)?;
+    endpoints.grpc.clear();
+    connection::run_authenticated(&connection.token, async |machine| {
+        let endpoints = connection::prefer_responsive(&machine, endpoints).await;
+        let addresses = endpoints.edges.clone();
+        let client = Client::with(machine.clone(), endpoints).timeout(connection::CONNECT_TIMEOUT);
+        let done = match client.read_state(&request).await {
+            Ok(state) => print(&request.topic, state, is_json),
+            Err(error) => Err(connection::failed(connection, Port::Http, error)),
+        };
+        Port::Http.explain(&machine, &addresses, done).await
+    })
+}
+
+fn print(topic: &TopicName, state: TopicState, is_json: bool) -> Result<(), Failure> {
+    if is_json {
+        return output::line(&as_json(topic, state));
+    }
+    output::lines(state.values.iter().map(line))?;
+    let values = count(state.values.len() as u64, "value");
+    output::note(&format!("{values} as of {}", state.head));
+    Ok(())
+}
+
+fn line(value: &Message) -> String {
+    let name = value.content.meta.set().map_or("", |name| name.as_str());
+    let payload = subscribe::payload(&value.content);
+    format!("{} {name} {payload}", value.position)
+}
+
+/// The items are joined as text, because parsing them would change large numbers in payloads.
+fn as_json(topic: &TopicName, state: TopicState) -> String {
+    let (name, head, cursor) = (json!(topic.as_str()), state.head, json!(state.cursor));
+    let item = |message| {
+        let topic = topic.clone();
+        subscribe::line(&Received::Message(ReceivedMessage { topic, message }), true)
+    };
+    let items = Vec::from_iter(state.values.into_iter().map(item)).join(",");
+    format!(r#"{{"topic":{name},"head":"{head}","cursor":{cursor},"items":[{items}]}}"#)
+}
