@@ -76,12 +76,12 @@ describe("the console", () => {
     const url = `http://127.0.0.1:${endpoint.address().port}/hook?tenant=${"long".repeat(15)}`;
     const env = { FANFARE_GRPC: n1.grpc, FANFARE_TOKEN: ADMIN };
     const hook = (...args) => promisify(execFile)(process.env.FANFARE_BIN, ["hook", ...args], { env });
-    await hook("create", "archive", url, "--topic=archive.>", "--presence=lobby.*");
+    await hook("create", "archive", url, "--topic=archive.>", "--ends=run.>", "--presence=lobby.*");
     await hook("pause", "archive");
     await hook("create", "shipping", url, "--topic=shipments.*");
     await n2.publish(...range(3, (data) => ({ topic: "shipments.7", data })));
     await tab.see("StatefailingLag3");
-    assert.match((await tab.texts(".card")).join(), /^shippingStatefailingLag3.*Last error.*503.*fanfare hook resume archive/);
+    assert.match((await tab.texts(".card")).join(), /^shippingStatefailingLag3.*Last error.*503.*fanfare hook resume archive.*Endsrun\.>/);
     await tab.audit("hooks");
     status = 204;
     await hook("set", "shipping", "--url", `${url}-fixed`);
@@ -173,6 +173,28 @@ describe("the console", () => {
     await tab.go("rules");
     await tab.see("retain_age: 30d");
     await tab.audit("rules");
+  });
+
+  test("pages through a topic's state, deletes a value, and shows why a topic has ended", async () => {
+    await n1.call("rules", { pattern: "board.*" }, { method: "PUT", body: '{"state":"shared"}' });
+    await n1.call("rules", { pattern: "run.*" }, { method: "PUT", body: '{"end_after":"1h"}' });
+    const positions = await n2.publish(...range(27, (data) => ({ topic: "board.7", set: `card-${data + 10}`, data })));
+    await tab.go("topics", { topic: "board.7", tab: "state" });
+    await tab.see("27 values as of");
+    await tab.click("Next");
+    await tab.see("sets card-36");
+    assert.deepEqual(await tab.texts("pre"), ["25", "26"]);
+    await tab.audit("state");
+    await tab.click(`Delete message ${positions[26]}`);
+    await tab.confirm("Delete");
+    await tab.see("26 values as of");
+    await tab.enter("Name begins with", "card-2");
+    await tab.see("10 values as of");
+
+    await n2.publish({ topic: "run.7", end: "failed" });
+    await tab.go("topics", { topic: "run.7", tab: "rules" });
+    await tab.see("ended: failed");
+    await tab.page.getByRole("row", { name: "end_after 1h run.*" }).waitFor();
   });
 
   test("shows hostile names and payloads as text", async () => {

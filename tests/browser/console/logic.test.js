@@ -25,6 +25,10 @@ test("an expired token is the cause only if the client did not resume", () => {
   assert.deepEqual(findings(...expired, subscribed("latest", "1-9")), ["Expired token", "Subscribed without history"]);
 });
 
+test("the end of a topic is no failure", () => {
+  assert.deepEqual(findings(subscribed("recovered", "1-6"), { kind: "refused", topic, code: "topic_ended" }), ["No failure found"]);
+});
+
 test("trimmed history is found without a gap", () => {
   assert.deepEqual(findings(disconnected("client", "1-4")), ["Offline"]);
   assert.deepEqual(findings(disconnected("client", "1-3")), ["Trimmed history"]);

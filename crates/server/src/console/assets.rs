@@ -30,6 +30,7 @@ const FILES: &[(&str, &str)] = files![
     "samples.js",
     "sessions.js",
     "sign-in.js",
+    "state.js",
     "tasks.js",
     "tenant-rates.js",
     "tenant-revocations.js",

@@ -70,6 +70,8 @@ export function subscribedNames(events, sessions) {
 /** Returns true if an event kept messages from the user. @param {TraceEvent} event @param {TraceEvent[]} later */
 function isFailure({ kind, code = "", topic }, later) {
   if (kind === "gap") return true;
+  // A reader gets this code after the topic's last message.
+  if (code === "topic_ended") return false;
   const failed = kind === "refused" || (kind === "disconnected" && code in CAUSES);
   if (!failed) return false;
   // Repeated polls are one event, so a polling client that got a new token has no new subscription.

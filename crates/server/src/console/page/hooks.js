@@ -33,6 +33,7 @@ function hookCard(hook) {
     stampRow("Created", hook.made_ms, hook.made_by),
     stampRow("URL or secret changed", hook.changed_ms, hook.changed_by),
     patternRow("Topics", hook.topics),
+    patternRow("Ends", hook.ends ?? []),
     patternRow("Presence", hook.presence));
 }
 

@@ -37,13 +37,17 @@ function payload(message) {
   return [block, preview !== text && row(expand)];
 }
 
+/** @param {string} end */
+export const endBadge = (end) => badge(end === "done" || end === "stopped" ? "plain" : "warn", `ended: ${end}`);
+
 /** @param {string} topic @param {Message} message @param {() => void} onDeleted */
 function confirmDeletion(topic, message, onDeleted) {
-  const { position } = message;
+  const { position, set } = message;
   const announce = input({ type: "checkbox" });
   confirmAction("Delete", `Delete message ${position}?`, [
     ...payload(message),
     h("p", {}, "This cannot be undone. Readers get a gap in its place."),
+    set && h("p", {}, "If it is the current value of ", code(set), ", that is removed too, and clients are always told."),
     h("label", { class: "check" }, announce, h("span", {}, "Tell clients that already have it, with a ", code("$deleted"), " event")),
   ], async () => {
     await request("v1/messages", { topic, position, announce: String(announce.checked) }, { method: "DELETE" });
@@ -52,14 +56,17 @@ function confirmDeletion(topic, message, onDeleted) {
 }
 
 /** @param {string} topic @param {Message} message @param {() => void} onDeleted */
-function messageItem(topic, message, onDeleted) {
-  const { position, event, by, tags = {}, content_type, data_base64 } = message;
+export function messageItem(topic, message, onDeleted) {
+  const { position, event, end, set, unset, by, tags = {}, content_type, data_base64 } = message;
   const remove = button("Delete", () => confirmDeletion(topic, message, onDeleted),
     { class: "small danger", "aria-label": `Delete message ${position}` });
   const details = row(
     h("strong", {}, code(position)),
     time(message.time),
     event && badge("plain", event),
+    end && endBadge(end),
+    set && h("span", {}, "sets ", code(set)),
+    unset && h("span", {}, "unsets ", code(unset)),
     by && h("span", {}, "by ", userLink(by)),
     h("span", { class: "hint" }, content_type.split(";")[0], data_base64 !== undefined && ", as Base64"),
     ...Object.entries(tags).map(([key, value]) => code(`${key}:${value}`)));

@@ -21,6 +21,8 @@ const MEANINGS = {
   html: "Whether payloads are escaped in HTML responses",
   forget_after: "When an unused topic is no longer listed",
   push_after: "How long a notification may stay unseen before it is pushed",
+  end_after: "How long the topic may get no message before it ends as abandoned",
+  state: "Whether the newest value of each name is kept, and who may change it",
 };
 
 /** @param {string} name @param {string | number | boolean} value */
@@ -28,6 +30,9 @@ function valueText(name, value) {
   if (typeof value !== "number") return String(value);
   return name === "retain_bytes" || name === "max_payload" ? bytes(value) : count(value);
 }
+
+/** @param {Rules[string] | undefined} value */
+const isOn = (value) => value !== undefined && value !== "off";
 
 /** @param {Rules} rules @param {Record<string, (name: string) => Child>} [columns] */
 const ruleTable = (rules, columns) => table(Object.keys(MEANINGS).filter((name) => name in rules), {
@@ -46,6 +51,9 @@ export function topicRulesCard(name, signal) {
     const applying = matching.slice(Math.max(0, matching.findLastIndex(({ inherit }) => !inherit)));
     /** @type {Rules} */
     const effective = Object.assign({}, defaults, ...applying, topic?.rules);
+    // No topic has both rules: the more specific one hides the other.
+    const deciding = applying.findLast((set) => isOn(set.end_after) || isOn(set.state));
+    if (deciding) delete effective[isOn(deciding.state) ? "end_after" : "state"];
     /** @param {string} rule */
     function source(rule) {
       if (topic && rule in topic.own) return "this topic";

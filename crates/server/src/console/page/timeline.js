@@ -12,6 +12,7 @@ const KINDS = {
   connected: ["good", "Connected"],
   subscribed: ["good", "Subscribed"],
   refused: ["bad", "Refused"],
+  ended: ["plain", "Topic ended"],
   gap: ["warn", "Gap"],
   disconnected: ["plain", "Disconnected"],
   device: ["plain", "Device"],
@@ -32,7 +33,8 @@ function description({ kind, code, position, detail }) {
 
 /** @param {TraceEvent} event */
 function eventItem(event) {
-  const [usual, title] = KINDS[event.kind] ?? ["plain", event.kind];
+  const kind = event.kind === "refused" && event.code === "topic_ended" ? "ended" : event.kind;
+  const [usual, title] = KINDS[kind] ?? ["plain", kind];
   const tone = event.kind === "disconnected" && event.code !== "client" ? "warn" : usual;
   const source = [event.node, event.transport, event.session, event.address, event.client].filter(Boolean).join(" · ");
   const positions = Object.entries(event.positions ?? {}).map(([topic, position]) => h("span", {}, topicLink(topic), " ", code(position)));

@@ -1,16 +1,17 @@
 // The list of topics, with a search by prefix.
 
 import { request } from "./api.js";
-import { empty, field, form, h, heading, input, submit, table } from "./dom.js";
+import { empty, field, form, h, heading, input, row, submit, table } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { PAGE_SIZE, pagedList } from "./list.js";
+import { endBadge } from "./messages.js";
 import { href, topicLink } from "./routes.js";
 
 const TYPING_PAUSE_MS = 250;
 
 /** @param {Topic[]} topics */
 const topicTable = (topics) => table(topics, {
-  Topic: ({ topic }) => topicLink(topic),
+  Topic: ({ topic, end }) => (end ? row(topicLink(topic), endBadge(end)) : topicLink(topic)),
   Class: (topic) => topic.class,
   Messages: ({ messages }) => count(messages),
   Size: (topic) => bytes(topic.bytes),

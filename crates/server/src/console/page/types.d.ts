@@ -42,6 +42,9 @@ interface Message {
   position: string;
   time: string;
   event?: string;
+  end?: string;
+  set?: string;
+  unset?: string;
   by?: string;
   tags?: Record<string, string>;
   content_type: string;
@@ -53,6 +56,7 @@ interface Hook {
   name: string;
   url: string;
   topics: string[];
+  ends?: string[];
   presence: string[];
   state: "ok" | "paused" | "failing";
   lag: number;
@@ -70,13 +74,14 @@ interface Hook {
 type AdminResponses = { [Name in keyof Admin as `v1/${Name}`]: Awaited<ReturnType<Admin[Name]>> };
 
 /** The response of each route. */
-interface Responses extends Omit<AdminResponses, "v1/rules"> {
+interface Responses extends Omit<AdminResponses, "v1/rules" | "v1/hooks"> {
   overview: Overview;
   "v1/history": { items: Message[]; more: boolean; before?: string };
   "v1/members": { count: number; guests: number; members: { id: string; data?: unknown }[]; more: boolean };
   "v1/messages": { deleted: boolean };
   "v1/poll": { items: unknown[]; more: boolean; cursor: string };
   "v1/publish": { position: string };
+  "v1/state": { head: string; items: (Message & { set: string })[] };
   "v1/rules": { rules: (Rules & { pattern: string })[]; defaults: Rules; create: string };
   "v1/hooks": { hooks: Hook[]; missing_shards: number[] };
 }
