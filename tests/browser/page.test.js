@@ -83,6 +83,35 @@ test("it begins with sample messages in all four cards, and a button ends them",
   await context.close();
 });
 
+test("the score is there although its last goal is older than the messages that the card loads", async () => {
+  const [edge] = cluster.edges;
+  await until("the rule", async () => (await fetch(`${edge}/v1/rules?pattern=demo.score`, { method: "PUT", body: '{"state":"shared"}' })).ok);
+  const goal = { method: "POST", body: '{"home":7,"away":1,"text":"Goal"}', headers: { "Content-Type": "application/json" } };
+  await until("the goal", async () => (await fetch(`${edge}/v1/publish?topic=demo.score&set=score`, goal)).ok);
+  for (let minute = 1; minute <= 5; minute += 1) await publish(edge, "demo.score", `minute ${minute}`);
+  const { page, errors, context } = await open(browser, edge);
+  await page.locator("#goals", { hasText: "7 : 1" }).waitFor();
+  assert.equal(await page.locator("#score-list li", { hasText: "Goal" }).count(), 0);
+  assert.deepEqual(errors, []);
+  await context.close();
+});
+
+test("an AI response is stopped from a second tab, and is abandoned when its writer is killed", async () => {
+  const [first, second] = [await open(browser, cluster.edges[0]), await open(browser, cluster.edges[1])];
+  const bothSee = (id, hasText) => Promise.all([first, second].map(({ page }) => page.locator(id, { hasText }).waitFor()));
+  for (const [{ page }, button, result] of [[second, "#reply-stop", "Stopped."], [first, "#reply-kill", "Abandoned."]]) {
+    await first.page.locator("#reply-ask").click();
+    await bothSee("#reply-state", "Writing");
+    await bothSee("#reply-text", "Each word");
+    await page.locator(button).click();
+    await bothSee("#reply-state", result);
+    assert.equal(await first.page.locator("#reply-text").textContent(), await second.page.locator("#reply-text").textContent());
+  }
+  // The browser reports the refusal by which the writer learns of the Stop.
+  assert.deepEqual([...first.errors, ...second.errors].filter((error) => !/topic_ended|status of 409/.test(error)), []);
+  await Promise.all([first.context.close(), second.context.close()]);
+});
+
 test("a card's details fold away, and have its place in the topic", async () => {
   const { page, errors, context } = await open(browser, cluster.edges[0]);
   await live(page);

@@ -59,6 +59,7 @@ const FILES: &[File] = files! {
     "track.js": SCRIPT,
     "publish.js": SCRIPT,
     "push.js": SCRIPT,
+    "reply.js": SCRIPT,
     "figures.js": SCRIPT,
     "say.js": SCRIPT,
 };

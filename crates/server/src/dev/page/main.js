@@ -10,6 +10,7 @@ import { score } from "./score.js";
 import { chat } from "./chat.js";
 import { invite } from "./here.js";
 import { offerPush } from "./push.js";
+import { offerReply } from "./reply.js";
 import { track } from "./track.js";
 
 const nodes = new Nodes(["bell", "score", "chat", "track"].map((name) => `demo.${name}`));
@@ -48,6 +49,7 @@ const begin = () => {
   }
   invite(nodes, "demo.chat");
   offerPush(nodes.list.map(({ base }) => base));
+  offerReply(nodes.list.map(({ base }) => base));
   publisher.begin();
 };
 nodes.addEventListener("change", begin);

@@ -1,9 +1,12 @@
 // Publishes from the page over HTTP: each draft has a key, and is sent again with it to another node until its outcome is
 // known. Sample messages begin with the page, at a gentle rate; `/?quiet` opens it without them.
 
+import { admin } from "/v1/client/admin.js";
+import { connect } from "/v1/client/index.js";
 import { at, count, pause, put } from "./say.js";
 import { key } from "./chat.js";
 import { PEOPLE } from "./here.js";
+import { SCORE } from "./score.js";
 
 // A forgotten tab does not publish for ever.
 const BUSY = 10 * 60 * 1000;
@@ -22,6 +25,7 @@ const pick = (list) => list[Math.floor(Math.random() * list.length)];
 const places = ["harbour", "ring road", "old bridge", "market square", "station", "mill lane"];
 
 // `next` makes the next message of a card; `s` is the last one that it showed when the page began, kept up to date.
+// `nameOf` returns the name of the value that a message sets, if any.
 const acts = {
   bell: {
     every: 4000,
@@ -30,15 +34,16 @@ const acts = {
   score: {
     every: 3200,
     next(s) {
-      if (!(s.minute < 90)) Object.assign(s, { home: 0, away: 0, minute: 0 });
+      if (!(s.minute < 90 && s.home >= 0)) return Object.assign(s, { home: 0, away: 0, minute: 0, text: "Kick-off" });
       s.minute += 1;
       const goal = Math.random();
       if (goal < 0.12) s.home += 1;
       else if (goal < 0.22) s.away += 1;
       s.text = goal < 0.12 ? "Goal for Rovers!" : goal < 0.22 ? "Goal for United!"
         : pick(["Corner for United", "Rovers attack", "Shot goes wide", "Great save!", "Throw-in for United", "Free kick for Rovers"]);
-      return s;
+      return goal < 0.22 ? s : { minute: s.minute, text: s.text };
     },
+    nameOf: (data) => (data.home === undefined ? null : SCORE),
   },
   chat: {
     every: 2600,
@@ -78,18 +83,31 @@ export class Publisher {
     setTimeout(() => { if (this.run === run) this.toggle(); }, BUSY);
   }
 
-  async keep(run, story, { every, next }) {
+  async keep(run, story, { every, next, nameOf }) {
     // It goes on from what the card shows, once that is known.
     while (story.cursor === null) await pause(100);
-    const state = { ...story.last };
+    const hasState = nameOf !== undefined && (await this.allowState(story.topic));
+    const state = { ...story.value, ...story.last };
     for (let sent = 0; this.run === run; sent += 1) {
-      if (!document.hidden) await this.publish(story.topic, next(state));
+      if (!document.hidden) {
+        const data = next(state);
+        await this.publish(story.topic, data, hasState ? nameOf(data) : null);
+      }
       await pause(every * (0.7 + 0.6 * Math.random()) * (sent < FIRST ? 0.25 : 1));
     }
   }
 
+  /** Gives a topic the rule `state`. Returns false if that fails, as it does with the data of an older release. */
+  async allowState(topic) {
+    const client = connect(this.nodes.list.map(({ base }) => base));
+    const isSet = await admin(client).setRule(topic, { state: "shared" }, { mayDrop: false }).then(() => true, () => false);
+    void client.close();
+    return isSet;
+  }
+
   /** One draft to its end: acked, refused, or unknown after a minute. */
-  async publish(topic, data) {
+  async publish(topic, data, set) {
+    const query = new URLSearchParams(set ? { topic, set } : { topic });
     const text = typeof data === "string";
     const [name, born] = [key(), performance.now()];
     let number = this.nodes.next(null);
@@ -97,7 +115,7 @@ export class Publisher {
     for (let tries = 0; performance.now() - born < PATIENCE; tries += 1) {
       const age = String(Math.round(performance.now() - born));
       try {
-        const answer = await fetch(`${this.nodes.node(number).base}/v1/publish?topic=${topic}`, {
+        const answer = await fetch(`${this.nodes.node(number).base}/v1/publish?${query}`, {
           method: "POST",
           body: text ? data : JSON.stringify(data),
           headers: { "Content-Type": text ? "text/plain; charset=utf-8" : "application/json", "Idempotency-Key": name, "Idempotency-Age": age },

@@ -1,11 +1,15 @@
 // A live score by long polling: a poll waits at the node until there is something, and its answer's
-// cursor is the next one's question.
+// cursor is the next one's question. The score itself is a value in the topic's state.
 
-import { at, el, put } from "./say.js";
+import { above, at, el, put } from "./say.js";
 import { FIRST, Story } from "./story.js";
 
 const WAIT = 20;
 const SLACK = 6000;
+export const SCORE = "score";
+
+/** The position that the board reflects. Replayed messages are older, and must not change it. */
+let boardAt = null;
 
 export function score(nodes) {
   return new Story("score", nodes, (link) => void polls(link), show);
@@ -18,11 +22,40 @@ async function polls(link) {
   while (!link.over) {
     const page = await poll(link, first ? 0 : WAIT);
     if (!page || link.over) return;
+    if ((boardAt === null || page.items.some(mayHideScore)) && !(await loadScore(link))) return;
     const stand = page.topics[story.topic];
     if (first) link.answered({ ...stand, cursor: page.items.length > 0 ? null : page.cursor });
     link.items(page.items, page.cursor);
     first = first && page.more;
   }
+}
+
+const mayHideScore = ({ type, event, unset }) => type === "gap" || event === "$deleted" || unset === SCORE;
+
+/** Reads the score, however long ago it was set. Returns false if the link has ended. */
+async function loadScore(link) {
+  const { story } = link;
+  try {
+    story.meter.asked();
+    const signal = AbortSignal.any([link.signal, AbortSignal.timeout(SLACK)]);
+    const answer = await fetch(`${link.base}/v1/state?topic=${story.topic}&name=${SCORE}`, { signal, cache: "no-store" });
+    const text = await answer.text();
+    story.meter.got(text);
+    const body = JSON.parse(text);
+    if (answer.ok) showScore(story, body.items[0]?.data, body.head);
+    // The data of an older release has no state until `fanfare cluster upgrade`.
+    else if (body.advice === "give_up") boardAt = "0-0";
+    else link.lost(body.code, { wait: body.retry_after_ms });
+  } catch {
+    link.lost("cut");
+  }
+  return !link.over;
+}
+
+function showScore(story, score, position) {
+  boardAt = position;
+  story.value = score;
+  put(at("goals"), typeof score?.home === "number" ? `${score.home} : ${score.away}` : "– : –");
 }
 
 async function poll(link, wait) {
@@ -50,7 +83,7 @@ async function poll(link, wait) {
 
 function show(message, story) {
   const { data } = message;
-  if (typeof data?.home === "number") put(at("goals"), `${data.home} : ${data.away}`);
+  if (typeof data?.home === "number" && above(message.position, boardAt)) showScore(story, data, message.position);
   const minute = data?.minute === undefined ? "" : `${data.minute}′`;
   const text = data?.text ?? (typeof data === "string" ? data : JSON.stringify(data));
   story.put(el("li", { "data-position": message.position }, el("b", {}, minute), ` ${text}`));

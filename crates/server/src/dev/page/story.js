@@ -61,6 +61,7 @@ export class Story extends EventTarget {
     this.position = null;
     this.link = null;
     this.last = null;
+    this.value = null;
     this.failures = 0;
     this.resumes = 0;
     this.turn = 0;
