@@ -1,6 +1,7 @@
 //! The admin client, which manages topics, rules, nodes and credentials over gRPC.
 
 mod hooks;
+mod level;
 mod patterns;
 mod quotas;
 mod revocations;
