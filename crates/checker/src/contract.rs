@@ -1,19 +1,24 @@
 //! The offline checker, which reads observations in time order and reports contract violations. It
 //! keeps a compact record of every message, and runs in linear time.
 
+mod dumps;
+mod ends;
 mod isolation;
 mod patterns;
 mod publishing;
 mod readers;
+mod removals;
 mod repairs;
 mod snapshots;
+mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use crate::action::Removal;
 use crate::delivery::{Delivery, Expected, SeenGap, SubscribeRequest, SubscribeResponse};
 use crate::drafts::{DraftId, Drafts, TopicId, number};
-use crate::finals::{self, Dump, FinalDumps};
+use crate::finals::FinalDumps;
 use crate::gaps::Gaps;
 use crate::keys::Keys;
 use crate::merge::{Merge, ReadError};
@@ -23,10 +28,13 @@ use crate::presence::Presence;
 use crate::run::Run;
 use crate::slots::{Slot, Slots};
 use crate::verdict::{Report, Verdict};
+use ends::Ends;
 use isolation::Isolation;
 use patterns::{Patterns, is_pattern};
 use readers::Readers;
+use removals::Removals;
 use repairs::{Crossing, Repairs};
+use state::States;
 
 /// Everything that is known about one topic.
 #[derive(Debug, Default)]
@@ -63,6 +71,9 @@ pub struct ContractChecker {
     readers: Readers,
     repairs: Repairs,
     isolation: Isolation,
+    ends: Ends,
+    states: States,
+    removals: Removals,
     /// The topics of each session.
     sessions: BTreeMap<String, BTreeSet<TopicId>>,
     /// The nodes that samples and dumps came from.
@@ -107,6 +118,8 @@ impl ContractChecker {
         self.presence.see(line, &mut self.report);
         self.patterns.see(line, &mut self.report);
         self.isolation.see(line);
+        self.ends.see(line, self.run.relink());
+        self.removals.see(line, &mut self.report);
         match &line.event {
             Event::Subscribe { topic, .. } if is_pattern(topic) => self.report.sessions += 1,
             Event::Attached { topic, .. } if is_pattern(topic) => {}
@@ -162,6 +175,18 @@ impl ContractChecker {
             Event::Final { .. } => self.dump(line),
             Event::Follows { topic, may_skip } => self.follows(&line.by, topic, *may_skip),
             Event::Posted { .. } => self.posted(line),
+            Event::Acts {
+                draft,
+                action,
+                expect_value,
+            } => self.drafts.set_acts(draft, action, *expect_value),
+            Event::State { .. } => self.state(line),
+            Event::Removes {
+                topic,
+                position,
+                removal: Removal::Delete,
+                ..
+            } => self.topic(topic).0.slots.allow_deletion(*position),
             Event::Members {
                 session,
                 topic,
@@ -184,7 +209,11 @@ impl ContractChecker {
             | Event::Leave { .. }
             | Event::Parted { .. }
             | Event::Answer { .. }
-            | Event::Trouble { .. } => {}
+            | Event::Trouble { .. }
+            | Event::EndRule { .. }
+            | Event::FollowsEnds { .. }
+            | Event::Ended { .. }
+            | Event::Removes { .. } => {}
         }
     }
 
@@ -203,6 +232,8 @@ impl ContractChecker {
         self.check_repairs();
         self.check_snapshots();
         self.check_isolation();
+        self.check_ends();
+        self.check_states();
         let ended = self.end;
         let Self {
             run,
@@ -359,42 +390,6 @@ impl ContractChecker {
         let explained = accepted || topic.loss_allowed;
         let delivery = &mut topic.delivery;
         delivery.gap(&topic.name, session, &observed, explained, report);
-    }
-
-    fn dump(&mut self, line: &Line) {
-        let Event::Final {
-            node,
-            topic,
-            class,
-            epoch,
-            start,
-            head,
-            chain,
-            rows,
-        } = &line.event
-        else {
-            return;
-        };
-        self.report.finals += 1;
-        self.dumped.insert(node.clone());
-        let id = self.id(topic);
-        let state = self.split(id).0;
-        let durable = class.eq_ignore_ascii_case("durable");
-        state.durable.get_or_insert(durable);
-        let bit = finals::bit(state.finals.dumps.len());
-        let offsets = rows.iter().map(|row| row.offset);
-        state.finals.dumps.push(Dump {
-            node: node.clone(),
-            epoch: *epoch,
-            start: *start,
-            head: *head,
-            chain: number(chain),
-            rows: offsets.clone().min().zip(offsets.max()),
-        });
-        for row in rows {
-            let (at, hash) = (Position::new(*epoch, row.offset), number(&row.hash));
-            self.placed(id, at, hash, &row.draft, |slot| slot.holders |= bit);
-        }
     }
 
     /// Records that a draft was observed in a slot, and updates the slot unless it has another value.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::action::Action;
 use crate::observation::{AckLevel, Position};
 
 /// Identifies a draft by the hash of its name.
@@ -49,6 +50,18 @@ impl Draft {
     pub(crate) fn is_refused(&self) -> bool {
         self.refused == self.attempts
     }
+
+    /// Returns true if it was seen in a slot.
+    pub(crate) fn is_placed(&self) -> bool {
+        self.placed.is_some()
+    }
+}
+
+/// What a draft does to its topic, and on which condition.
+#[derive(Debug)]
+pub(crate) struct Acts {
+    pub(crate) action: Action,
+    pub(crate) expect_value: Option<Position>,
 }
 
 /// A publish attempt that has no outcome yet.
@@ -78,6 +91,7 @@ pub(crate) struct Drafts {
     /// Open attempts by writer and `op`, which is only unique within its writer.
     open: BTreeMap<String, BTreeMap<u64, Attempt>>,
     duplicates: Vec<Duplicate>,
+    acts: BTreeMap<DraftId, Acts>,
 }
 
 impl Drafts {
@@ -144,6 +158,26 @@ impl Drafts {
     pub(crate) fn name(&self, id: DraftId) -> String {
         self.get(id)
             .map_or_else(|| format!("{:032x}", id.0), |draft| draft.name.to_string())
+    }
+
+    pub(crate) fn set_acts(&mut self, name: &str, action: &Action, expect_value: Option<Position>) {
+        let acts = Acts {
+            action: action.clone(),
+            expect_value,
+        };
+        self.acts.insert(DraftId::of(name), acts);
+    }
+
+    pub(crate) fn acts(&self, id: DraftId) -> Option<&Acts> {
+        self.acts.get(&id)
+    }
+
+    /// Returns the actions of a topic's drafts that may have been stored, but were never seen.
+    pub(crate) fn unseen_acts(&self, topic: TopicId) -> impl Iterator<Item = &Acts> {
+        self.acts.iter().filter_map(move |(id, acts)| {
+            let draft = self.get(*id)?;
+            (draft.topic == topic && !draft.is_placed() && !draft.is_refused()).then_some(acts)
+        })
     }
 
     pub(crate) fn duplicates(&self) -> &[Duplicate] {

@@ -70,7 +70,7 @@ impl FinalDumps {
         if self.dumps.is_empty() && loss_allowed {
             return;
         }
-        for (at, slot) in slots.iter().filter(|(_, slot)| slot.durable) {
+        for (at, slot) in slots.iter().filter(|(_, slot)| slot.must_stay()) {
             let trimmed = |dump: &&Dump| {
                 let over = loss_allowed && dump.epoch > at.epoch;
                 over || (dump.epoch == at.epoch && at.offset < dump.start)

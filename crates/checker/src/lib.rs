@@ -4,6 +4,7 @@
 //! nodes dumped, and reports each violation as a [`Verdict`]. A *slot* is a position in a topic,
 //! and a *draft* is a message that a client tries to publish.
 
+mod action;
 mod contract;
 mod delivery;
 mod drafts;
@@ -21,6 +22,7 @@ mod slots;
 mod verdict;
 mod watch;
 
+pub use action::{Action, Removal, Value};
 pub use contract::{ContractChecker, verify_dir};
 pub use merge::ReadError;
 pub use observation::{
@@ -29,5 +31,7 @@ pub use observation::{
 pub use reading::{Finding, SubscriberState};
 pub use roll::{Named, Parting, Roll, Trouble};
 pub use run::{Quota, Rule, Run};
-pub use verdict::{IsolationCounts, PresenceCounts, ReaderCounts, Report, Verdict, Witness};
+pub use verdict::{
+    EndCounts, IsolationCounts, PresenceCounts, ReaderCounts, Report, StateCounts, Verdict, Witness,
+};
 pub use watch::{OnlineChecker, StreamOrder};

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::action::{Action, Removal, Value};
 use crate::roll::{Parting, Roll, Trouble};
 
 /// One observation, with its time and writer.
@@ -209,6 +210,44 @@ pub enum Event {
         item: PostedItem,
         /// Whether the response has a 2xx status.
         accepted: bool,
+    },
+    /// From now on, the topics with this prefix have the rule `end_after`. The last message of an
+    /// abandoned one is recorded with an empty `draft`.
+    EndRule { prefix: String, after_ms: u64 },
+    /// The writer is a hook that must get the last message of each topic with this prefix.
+    FollowsEnds { prefix: String },
+    /// A draft ends its topic, or changes a value. Written before its first attempt.
+    Acts {
+        draft: String,
+        action: Action,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        expect_value: Option<Position>,
+    },
+    /// A session was told that its topic has ended.
+    Ended {
+        session: String,
+        topic: String,
+        end: String,
+    },
+    /// The writer has these values of a topic at `head`.
+    State {
+        topic: String,
+        head: Position,
+        /// The `t` just before the request. `None` for a map that a subscriber has kept up to date.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        asked: Option<u64>,
+        /// The only name that was requested.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        name: Option<String>,
+        values: Vec<Value>,
+    },
+    /// A deletion or a trim is about to be requested, or is `done`. A deleted message must have been
+    /// acked.
+    Removes {
+        topic: String,
+        position: Position,
+        removal: Removal,
+        done: bool,
     },
 }
 

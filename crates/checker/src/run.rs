@@ -104,6 +104,11 @@ impl Run {
         self.heal_ms.saturating_mul(1_000_000)
     }
 
+    /// Returns `relink_ms` in ns.
+    pub(crate) fn relink(&self) -> u64 {
+        self.relink_ms.saturating_mul(1_000_000)
+    }
+
     /// Returns the deduplication window in ns.
     pub(crate) fn dedup(&self) -> Option<u64> {
         Some(self.dedup_ms?.saturating_mul(1_000_000))

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::drafts::{DraftId, Drafts, TopicId};
-use crate::observation::Position;
+use crate::drafts::{DraftId, Drafts, TopicId, number};
+use crate::observation::{Position, hash};
 use crate::verdict::{Report, Verdict};
 
 /// What is known about a slot.
@@ -20,6 +20,20 @@ pub(crate) struct Slot {
     pub(crate) delivered: bool,
     /// A bit mask of the final dumps that contain it.
     pub(crate) holders: u64,
+    /// True if a client has asked to delete it.
+    pub(crate) may_be_deleted: bool,
+}
+
+impl Slot {
+    /// Returns true for the empty message with which a shard abandons a topic.
+    pub(crate) fn is_abandonment(&self) -> bool {
+        self.draft == DraftId::of("") && self.hash == number(&hash(b""))
+    }
+
+    /// Returns true if the replicas must hold it until it is trimmed (C7).
+    pub(crate) fn must_stay(&self) -> bool {
+        self.durable && !self.may_be_deleted
+    }
 }
 
 /// The slots of one topic.
@@ -46,11 +60,18 @@ impl Slots {
             durable: false,
             delivered: false,
             holders: 0,
+            may_be_deleted: false,
         });
         if slot.hash == hash && slot.draft == draft {
             Ok(slot)
         } else {
             Err(slot.draft)
+        }
+    }
+
+    pub(crate) fn allow_deletion(&mut self, at: Position) {
+        if let Some(slot) = self.slots.get_mut(&at) {
+            slot.may_be_deleted = true;
         }
     }
 
@@ -97,6 +118,7 @@ impl Slots {
             let draft = drafts.get(slot.draft);
             let shown = slot.delivered || slot.holders > 0;
             match draft {
+                None if slot.is_abandonment() => {}
                 None if shown => report.record_violation(Verdict::Phantom, name, || {
                     format!(
                         "slot {at} has draft {}, which was never published",

@@ -109,6 +109,22 @@ verdicts! {
     RefusedEarly "REFUSED_EARLY";
     /// I3: without a fault to delay its measurements, a tenant grew too far beyond its quota.
     OverQuota "OVER_QUOTA";
+    /// E1: a message follows the end of its topic.
+    AfterEnd "AFTER_END";
+    /// E1: a session, publisher or hook was told of an end that the topic does not have there.
+    FalseEnd "FALSE_END";
+    /// E1: a session stayed at the last position, and was not told of the end.
+    Untold "UNTOLD";
+    /// E2: a topic was abandoned less than `end_after` after its last message.
+    EarlyEnd "EARLY_END";
+    /// E2: a silent topic stayed open for too long in a healthy cluster.
+    LateEnd "LATE_END";
+    /// S1: a state differs from the fold of the messages up to its head.
+    WrongState "WRONG_STATE";
+    /// S2: a publish was stored although the value differed from its `expect_value`.
+    LostUpdate "LOST_UPDATE";
+    /// C36: a message was read after its deletion, or after a trim on request.
+    Revived "REVIVED";
 }
 
 impl fmt::Display for Verdict {
@@ -227,6 +243,61 @@ impl fmt::Display for IsolationCounts {
     }
 }
 
+/// How many ends were checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct EndCounts {
+    /// The topics that have ended, including the abandoned ones.
+    pub ended: u64,
+    pub abandoned: u64,
+    /// The sessions that were told of an end, the attempts that got `topic_ended`, and the ends that
+    /// hooks accepted.
+    pub told: u64,
+    pub refused: u64,
+    pub posted: u64,
+    /// The topics that were abandoned in a healthy cluster, and the longest time from the deadline of
+    /// one until a client knew that.
+    pub timed: u64,
+    pub longest_delay_ms: u64,
+}
+
+impl fmt::Display for EndCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} topics ended, {} of them abandoned; {} sessions, {} publishers and {} hooks told; without faults, {} abandoned at most {} ms late",
+            self.ended,
+            self.abandoned,
+            self.told,
+            self.refused,
+            self.posted,
+            self.timed,
+            self.longest_delay_ms
+        )
+    }
+}
+
+/// How much state was checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct StateCounts {
+    /// The responses and the maps of subscribers, and the names that were compared in them.
+    pub states: u64,
+    pub values: u64,
+    /// The stored messages with `expect_value`.
+    pub conditional: u64,
+    /// The values that were removed by deleting their messages.
+    pub deletions: u64,
+}
+
+impl fmt::Display for StateCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} states with {} values checked, after {} conditional writes and {} deletions",
+            self.states, self.values, self.conditional, self.deletions
+        )
+    }
+}
+
 /// The event counts and verdicts of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
@@ -247,6 +318,8 @@ pub struct Report {
     pub presence: PresenceCounts,
     pub readers: ReaderCounts,
     pub isolation: IsolationCounts,
+    pub ends: EndCounts,
+    pub state: StateCounts,
     pub verdicts: BTreeMap<Verdict, u64>,
     pub first: BTreeMap<Verdict, Witness>,
 }
@@ -300,6 +373,12 @@ impl fmt::Display for Report {
         }
         if self.isolation != IsolationCounts::default() {
             writeln!(f, "{}", self.isolation)?;
+        }
+        if self.ends != EndCounts::default() {
+            writeln!(f, "{}", self.ends)?;
+        }
+        if self.state != StateCounts::default() {
+            writeln!(f, "{}", self.state)?;
         }
         for &verdict in Verdict::ALL {
             writeln!(f, "{verdict:<16} {}", self.count(verdict))?;

@@ -57,7 +57,7 @@ impl Isolation {
     }
 
     /// Returns the periods without faults, each from `recovery` after its start.
-    fn healthy_periods(&self, recovery: u64) -> Vec<Range<u64>> {
+    pub(super) fn healthy_periods(&self, recovery: u64) -> Vec<Range<u64>> {
         let last = (self.troubles.is_empty()).then_some(self.changed_at..u64::MAX);
         let all = self.fault_free.iter().cloned().chain(last);
         let all = all.map(|period| period.start.saturating_add(recovery)..period.end);

@@ -125,6 +125,13 @@ impl ContractChecker {
             self.failed(&attempt, code);
         } else if code == "limit_exceeded" {
             self.refused_for_good(&attempt, line.t);
+        } else if matches!(code, "topic_ended" | "expectation_failed") {
+            let topic = &mut self.topics[attempt.topic.0 as usize];
+            // The leader has decided, so the topic is as live as if the message had been stored.
+            topic.served = topic.served.max(Some(attempt.t));
+            if code == "topic_ended" {
+                self.ends.refused(&topic.name, attempt.draft, line.t);
+            }
         }
     }
 

@@ -61,6 +61,12 @@ impl ContractChecker {
             return;
         };
         let (id, reader) = (self.id(topic), &line.by);
+        if self.ends.has_hook(reader) {
+            if let PostedItem::Message { draft, hash } = item {
+                self.placed(id, *position, number(hash), draft, |_| {});
+            }
+            return self.ends.posted(line, topic, *position, *accepted);
+        }
         let mut previous = position.offset.saturating_sub(1);
         match item {
             PostedItem::Message { draft, hash } => {

@@ -23,7 +23,7 @@ impl ContractChecker {
                 continue;
             }
             for (at, slot) in topic.slots.iter() {
-                let acked = slot.acked.filter(|_| slot.durable);
+                let acked = slot.acked.filter(|_| slot.must_stay());
                 if !acked.is_some_and(|acked| self.repairs.must_restore(&topic.name, acked)) {
                     continue;
                 }

@@ -5,12 +5,14 @@ use super::*;
 use crate::observation::{Reached, Row};
 use crate::run::Rule;
 
+mod ends;
 mod files;
 pub(crate) mod history;
 mod isolation;
 mod patterns;
 mod readers;
 mod repairs;
+mod state;
 
 use history::{
     History, acked, at, attached, chat, closed, delivered, gap, message, publish, subscribe,
@@ -279,9 +281,15 @@ fn fault(fault: &str, target: &str) -> Event {
 }
 
 fn anomalies() -> impl Iterator<Item = &'static Anomaly> {
-    [ANOMALIES, readers::ANOMALIES, isolation::ANOMALIES]
-        .into_iter()
-        .flatten()
+    [
+        ANOMALIES,
+        readers::ANOMALIES,
+        isolation::ANOMALIES,
+        ends::ANOMALIES,
+        state::ANOMALIES,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A history that satisfies the whole contract, and helpers that inject anomalies into it.
 
 use super::*;
+use crate::action::Action;
 use crate::finals::chain_step;
 use crate::observation::{AckLevel, Reached, SinceText};
 
@@ -267,6 +268,43 @@ impl History {
         }
         self.add(ms(14_000), event);
         self.add(ms(14_100), acked(103, "news", place, Reached::Durable));
+    }
+
+    pub(super) fn acts(&mut self, draft: &str, action: Action, expect_value: Option<Position>) {
+        let event = Event::Acts {
+            draft: draft.to_owned(),
+            action,
+            expect_value,
+        };
+        self.add(0, event);
+    }
+
+    /// Publishes drafts to a new durable topic, 100 ms apart from second 10 on. All nodes hold them.
+    pub(super) fn store(&mut self, topic: &str, drafts: &[&str]) {
+        let mut rows = Vec::new();
+        for (offset, draft) in (1..).zip(drafts) {
+            let (op, sent) = (400 + offset, 9_900 + 100 * offset);
+            self.add_ms(sent, publish(op, draft, topic, "stored"));
+            self.add_ms(sent + 10, acked(op, topic, at(offset), Reached::Durable));
+            rows.push(Row {
+                offset,
+                hash: format!("h-{draft}"),
+                draft: (*draft).to_owned(),
+            });
+        }
+        for node in ["n1", "n2", "n3"] {
+            let dump = Event::Final {
+                node: node.to_owned(),
+                topic: topic.to_owned(),
+                class: "durable".to_owned(),
+                epoch: 7,
+                start: 1,
+                head: drafts.len() as u64,
+                chain: String::new(),
+                rows: rows.clone(),
+            };
+            self.add_ms(41_000, dump);
+        }
     }
 
     pub(super) fn remove(&mut self, wanted: &Event) {
