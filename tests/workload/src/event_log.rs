@@ -140,6 +140,13 @@ impl EventLog {
         self.state.lock().acked.get(topic).copied()
     }
 
+    /// Returns the topics with this prefix that have an ack.
+    pub(crate) fn acked_topics(&self, prefix: &str) -> Vec<String> {
+        let state = self.state.lock();
+        let topics = state.acked.keys().filter(|topic| topic.starts_with(prefix));
+        topics.cloned().collect()
+    }
+
     /// Returns each topic's highest durable ack among the drafts that were first sent after `since`.
     pub(crate) fn durable_since(&self, since: Duration) -> Vec<(TopicName, Position)> {
         let state = self.state.lock();

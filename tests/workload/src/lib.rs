@@ -5,6 +5,7 @@
 //! read the time and draw random numbers through a [`Machine`], so a simulation that provides one
 //! stays deterministic.
 
+pub mod actions;
 mod balancer;
 mod event_log;
 pub mod grpc;

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::actions::ENDS_PREFIX;
 use crate::grpc::pb::hook_admin_client::HookAdminClient;
 use crate::grpc::pb::topic_admin_client::TopicAdminClient;
 use crate::grpc::{self, pb};
@@ -26,6 +27,8 @@ use endpoint::Endpoint;
 pub(crate) const EVENTS_PREFIX: &str = "$events.";
 /// The prefix of the readers whose requests sometimes fail.
 const FLAKY: &str = "flaky";
+/// The hook that gets only last messages.
+const ENDS_HOOK: &str = "flaky-ends";
 /// The topics that are pushed.
 const INBOXES: [&str; 2] = ["inbox.anna", "inbox.bruno"];
 /// How long readers have to catch up. This covers the longest retry delay, and the time that a
@@ -52,6 +55,8 @@ pub struct ReaderOptions {
     /// Durable topics that have no messages yet.
     pub topics: Vec<String>,
     pub rooms: Vec<String>,
+    /// Whether a third hook gets the last messages of the topics that end.
+    pub ends: bool,
     /// Whether faults can fail a request before it arrives, so that P2 applies to every device.
     pub lossy: bool,
 }
@@ -61,6 +66,7 @@ pub struct OutboundReaders {
     endpoint: Arc<Endpoint>,
     /// The pairs of reader and topic.
     followed: Vec<(String, String)>,
+    has_ends_hook: bool,
     _server: AbortOnDropHandle<()>,
 }
 
@@ -79,6 +85,7 @@ impl OutboundReaders {
         let mut readers = Self {
             _server: AbortOnDropHandle::new(tokio::spawn(Arc::clone(&endpoint).serve(listener))),
             followed: Vec::new(),
+            has_ends_hook: options.ends,
             endpoint,
         };
         let rule = pb::PutRuleRequest {
@@ -108,6 +115,18 @@ impl OutboundReaders {
             };
             let mut hooks = HookAdminClient::new(channel.clone());
             hooks.create(request).await.context(name)?;
+        }
+        if options.ends {
+            let request = pb::CreateHookRequest {
+                name: ENDS_HOOK.to_owned(),
+                url: format!("{}/hook", options.url),
+                ends: vec![format!("{ENDS_PREFIX}*")],
+                ..pb::CreateHookRequest::default()
+            };
+            let mut hooks = HookAdminClient::new(channel.clone());
+            hooks.create(request).await.context(ENDS_HOOK)?;
+            let (events, prefix) = (&readers.endpoint.env.events, ENDS_PREFIX.to_owned());
+            events.record(ENDS_HOOK, Event::FollowsEnds { prefix });
         }
         for name in ["flaky-phone", "steady-phone", "steady-tablet"] {
             readers.follow(name, &inboxes, options.lossy || name.starts_with(FLAKY));
@@ -170,7 +189,11 @@ impl OutboundReaders {
     fn is_done(&self) -> bool {
         let (state, events) = (self.endpoint.state.lock(), &self.endpoint.env.events);
         let mut followed = self.followed.iter();
+        let mut ended = events.acked_topics(ENDS_PREFIX).into_iter();
+        let was_posted =
+            |topic: String| state.accepted.contains_key(&(ENDS_HOOK.to_owned(), topic));
         state.occupied.is_empty()
+            && (!self.has_ends_hook || ended.all(was_posted))
             && followed.all(|key| state.accepted.get(key).copied() >= events.acked(&key.1))
     }
 }

@@ -19,10 +19,10 @@ use crate::grpc::pb::publish_stream_response::Result as Response;
 use crate::grpc::pb::publisher_client::PublisherClient;
 use crate::grpc::{self, pb};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay after a node that accepted nothing, because the next one may be in the same state.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How a publisher behaves.
 #[derive(Clone, Debug)]
@@ -300,7 +300,7 @@ pub(crate) async fn sleep_until_some(at: Option<Instant>) {
     }
 }
 
-fn acked(op: u64, receipt: pb::Receipt) -> Event {
+pub(crate) fn acked(op: u64, receipt: pb::Receipt) -> Event {
     let position = receipt.position.unwrap_or_default();
     let reached = match receipt.reached() {
         pb::Reached::Durable => Reached::Durable,

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_checker::{Event, Row};
 use fanfare_client::{Connector, Position, TopicName};
 
+use crate::actions::{ENDS_PREFIX, STATE_PREFIX};
 use crate::event_log::EventLog;
 use crate::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::grpc::{self, pb};
@@ -54,8 +55,11 @@ impl Replicas {
         })
     }
 
-    /// Fails if a replica has not applied everything that was acked in these topics.
+    /// Fails if a replica has not applied everything that was acked in these topics, and in those with
+    /// ends or state.
     pub fn ensure_applied(&self, events: &EventLog, topics: &[String]) -> Result<()> {
+        let [ends, state] = [ENDS_PREFIX, STATE_PREFIX].map(|prefix| events.acked_topics(prefix));
+        let topics = [topics, ends.as_slice(), state.as_slice()].concat();
         for node in &self.nodes {
             let heads = node.topics.iter().map(|dump| (&dump.topic, head(dump)));
             let heads: BTreeMap<_, _> = heads.collect();

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_checker::{self as checker, SinceText, hash};
 use fanfare_client::{
-    Event, Position, Progress, Reason, ReceivedGap, ReceivedMessage, Rng, Since, Spelled as _,
-    SubscribeOptions, TopicName, Transport,
+    Attached, Event, Position, Progress, Reason, ReceivedGap, ReceivedMessage, Rng, Since,
+    Spelled as _, SubscribeOptions, TopicName, Transport,
 };
 use fanfare_core::cursor::Cursor;
 use tokio::time::{Instant, sleep};
@@ -225,13 +225,7 @@ impl Subscriber {
                 if self.options.start == Start::Latest {
                     state.started_after.get_or_insert(attached.head);
                 }
-                Ok(checker::Event::Attached {
-                    session,
-                    topic: attached.topic.to_string(),
-                    answer: attached.answer.to_string(),
-                    from: attached.from.map(checker_position),
-                    head: Some(checker_position(attached.head)),
-                })
+                Ok(attached_event(session, &attached))
             }
             Event::Message(ReceivedMessage { topic, message }) => {
                 state.processed = Some(message.position);
@@ -257,6 +251,16 @@ impl Subscriber {
             Event::TopicEnded(end) => Err(format!("the topic ended: {}", end.detail)),
             Event::Resuming { why, .. } => Err(why.to_string()),
         }
+    }
+}
+
+pub(crate) fn attached_event(session: String, attached: &Attached) -> checker::Event {
+    checker::Event::Attached {
+        session,
+        topic: attached.topic.to_string(),
+        answer: attached.answer.to_string(),
+        from: attached.from.map(checker_position),
+        head: Some(checker_position(attached.head)),
     }
 }
 

@@ -8,6 +8,8 @@ use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use fanfare_checker::{Event, PostedItem, hash};
 use fanfare_client::Position;
+use fanfare_core::end::EndReason;
+use fanfare_core::message::Action;
 use fanfare_host::Listener;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -21,6 +23,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{EVENTS_PREFIX, FLAKY};
+use crate::actions::{ENDS_PREFIX, draft_name};
 use crate::wire::seen::{Seen, position, text};
 use crate::{Environment, checker_position};
 
@@ -145,7 +148,12 @@ impl Endpoint {
             }
             Seen::Message(message) => {
                 let hash = hash(&message.payload);
-                let draft = self.env.events.draft(&hash);
+                let draft = if message.topic.starts_with(ENDS_PREFIX) {
+                    let end = json["end"].as_str().map(EndReason::received);
+                    draft_name(&message.payload, end.map(Action::End).as_ref())
+                } else {
+                    self.env.events.draft(&hash)
+                };
                 let item = PostedItem::Message { draft, hash };
                 (message.topic, message.position, item)
             }
