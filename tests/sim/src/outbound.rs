@@ -35,6 +35,7 @@ impl Outbound {
                 .map(|n| plan.topic(n))
                 .collect(),
             rooms: ROOMS.map(str::to_owned).to_vec(),
+            ends: plan.actions.end_writers > 0,
             lossy: false,
         };
         let (ready, stop) = (CancellationToken::new(), CancellationToken::new());

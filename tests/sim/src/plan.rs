@@ -4,6 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use fanfare_workload::actions::ActionLoad;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 /// The smallest `history.budget` that a node accepts.
@@ -124,6 +125,8 @@ pub struct Plan {
     pub pattern_readers: usize,
     /// Whether hooks and push devices are among the subscribers.
     pub outbound: bool,
+    /// The clients of topics that end, and of topics with state.
+    pub actions: ActionLoad,
     /// Whether two tenants keep publishing beyond their quotas.
     pub quotas: bool,
     /// Whether a tenant fills a shard's share of the disk. Set it with [`Self::with_flood`].
@@ -168,6 +171,7 @@ impl Plan {
             subscribers: 6,
             pattern_readers: 0,
             outbound: false,
+            actions: ActionLoad::default(),
             quotas: false,
             flood: false,
             pace: Duration::from_millis(50),
@@ -210,6 +214,7 @@ impl Plan {
             subscribers: rng.random_range(4..=12),
             pattern_readers: 1,
             outbound: true,
+            actions: ActionLoad::LIGHT,
             pace: ms([10, 30, 100][rng.random_range(0..3)]),
             payload: [64, 64, 1_000][rng.random_range(0..3)],
             ..Self::healthy(seed, nodes)

@@ -10,13 +10,14 @@ use fanfare_checker::{Report, Run};
 use fanfare_client::Transport;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::{Class, RuleLayer};
+use fanfare_workload::actions::ActionLoad;
 use fanfare_workload::outbound::OutboundReaders;
 use fanfare_workload::tenants::{self, FLOOD_PREFIX, Flood};
 use fanfare_workload::{
     Balancer, Environment, PatternReader, Publisher, PublisherOptions, Replicas, Start, Subscriber,
     SubscriberOptions, shard_of, verify,
 };
-use futures_util::future::{try_join_all, try_join3};
+use futures_util::future::{try_join_all, try_join4};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{connector, machine, node};
@@ -128,6 +129,9 @@ impl Load {
         if world.plan.quotas {
             world.administer(0, async |admin| tenants::put_quotas(&admin).await)?;
         }
+        if !world.plan.actions.is_empty() {
+            world.administer(0, async |admin| ActionLoad::put_rules(&admin).await)?;
+        }
         put_rules(world)?;
         let (stop_publishing, stop_reading) = (CancellationToken::new(), CancellationToken::new());
         let outbound = world.plan.outbound.then(|| {
@@ -164,6 +168,10 @@ impl Load {
             ensure!(lacks.is_empty(), "no {lacks} were verified\n{report}");
             let was_announced = !world.plan.outbound || report.readers.presence_events > 0;
             ensure!(was_announced, "no hook got a presence event\n{report}");
+        }
+        if report.is_clean() {
+            let lacks = world.plan.actions.lacks(&report).unwrap_or_default();
+            ensure!(lacks.is_empty(), "no {lacks} were verified\n{report}");
         }
         let outcome = Outcome {
             report,
@@ -286,8 +294,8 @@ fn publishers(world: &mut World, stop: &CancellationToken) -> Running<Result<()>
     world.begin("publishers", async { all.await.map(drop) })
 }
 
-/// Starts the readers, the presence users and the tenants with quotas on one host, because each extra
-/// host slows every step.
+/// Starts the readers, the presence users, the tenants with quotas and the clients of ends and state on
+/// one host, because each extra host slows every step. `frozen` is cancelled when publishing stops.
 fn readers(
     world: &mut World,
     stop: &CancellationToken,
@@ -339,7 +347,9 @@ fn readers(
     };
     // These tenants stop last, so that they have time to exceed their quotas after the last fault.
     let limited = || tenants::limited(environment(world, 59, 0), stop.clone()).run();
-    let all = try_join3(
+    let actions = || (plan.actions).run(environment(world, 61, 0), frozen.clone());
+    let all = try_join4(
+        try_join_all((!plan.actions.is_empty()).then(actions)),
         try_join_all(plan.quotas.then(limited)),
         try_join_all(readers.map(Subscriber::run)),
         try_join_all((0..plan.pattern_readers).map(|n| pattern_reader(n).run())),

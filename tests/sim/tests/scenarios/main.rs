@@ -2,6 +2,7 @@
 //! fault into a healthy cluster under light load, and the checker verifies what the clients
 //! observed.
 
+mod actions;
 mod disks;
 mod history;
 mod leaders;
