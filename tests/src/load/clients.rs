@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fanfare_client::Machine;
+use fanfare_client::{Admin, Machine};
+use fanfare_workload::actions::ActionLoad;
 use fanfare_workload::outbound::OutboundReaders;
 use fanfare_workload::{
     Balancer, Environment, EventLog, Node, PatternReader, Publisher, PublisherOptions, Replicas,
-    Subscriber, SubscriberOptions,
+    Subscriber, SubscriberOptions, endpoints,
 };
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -19,6 +20,8 @@ use crate::wire::machine;
 
 /// The duration, one day, of a load that is stopped explicitly.
 pub const ENDLESS: Duration = Duration::from_secs(86_400);
+/// How long a new cluster may take to accept a rule.
+pub(super) const RULE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long replicas have to apply what was acked, and the interval between attempts to read them.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(300);
 const DUMP_INTERVAL: Duration = Duration::from_millis(200);
@@ -111,6 +114,19 @@ impl Clients {
             stop: self.stop_reading.clone(),
         };
         self.subscribers.spawn(reader.run());
+        Ok(())
+    }
+
+    /// Sets the rules for topics that end and topics with state, and starts their clients, if any.
+    pub async fn start_actions(&mut self, load: ActionLoad) -> Result<()> {
+        if load.is_empty() {
+            return Ok(());
+        }
+        let admin = Admin::new(self.env.machine.clone(), &endpoints(&self.env.nodes.all()));
+        let put_rules = || Box::pin(ActionLoad::put_rules(&admin));
+        wait::until("the rules for ends and state", RULE_TIMEOUT, put_rules).await?;
+        let clients = load.run(self.env.clone(), self.stop_publishing.clone());
+        self.subscribers.spawn(clients);
         Ok(())
     }
 

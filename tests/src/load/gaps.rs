@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use fanfare_checker::{Event, Line};
+use fanfare_workload::actions::is_of_actions;
 use serde_json::{Value, json};
 
 /// The number of rows in the text report. The JSON report has all.
@@ -25,7 +26,7 @@ impl Gaps {
     /// Collects the gaps from lines that are sorted by time.
     pub(super) fn new(lines: &[Line]) -> Self {
         let mut rows = BTreeMap::new();
-        for Line { t, event, .. } in lines {
+        for Line { t, event, .. } in lines.iter().filter(|line| !is_of_actions(line)) {
             if let Event::Gap { topic, reason, .. } = event {
                 let at = Duration::from_nanos(*t);
                 let new = Row {

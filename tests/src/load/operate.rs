@@ -27,7 +27,7 @@ const MIN_RATE_PERCENT: u64 = 80;
 pub struct Operator<'a> {
     pub plan: &'a Plan,
     pub cluster: &'a mut Processes,
-    traffic: &'a Traffic,
+    pub traffic: &'a Traffic,
     windows: Vec<Window>,
 }
 

@@ -6,6 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use fanfare_checker::{Event, Line};
+use fanfare_workload::actions::is_of_actions;
 use fanfare_workload::{nanos, shard_of};
 use serde_json::{Value, json};
 
@@ -41,7 +42,7 @@ struct Waits {
 fn waits<'a, K: Ord>(lines: &'a [Line], key: impl Fn(&'a str) -> K) -> BTreeMap<K, Waits> {
     let mut all: BTreeMap<K, Waits> = BTreeMap::new();
     let mut sent = BTreeSet::new();
-    for line in lines {
+    for line in lines.iter().filter(|line| !is_of_actions(line)) {
         match &line.event {
             Event::Publish { draft, topic, .. } if sent.insert(draft) => {
                 let waits = all.entry(key(topic)).or_default();

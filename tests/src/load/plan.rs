@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Parser as _;
 use fanfare_client::Transport;
+use fanfare_workload::actions::ActionLoad;
 
 use super::clients::ENDLESS;
 use super::operation::Operations;
@@ -51,6 +52,15 @@ pub struct Plan {
     /// Simulated users who join and leave a few topics, with followers of those topics' members.
     #[arg(long, default_value_t = 0)]
     pub people: usize,
+    /// Writers of topics that end, each with a reader.
+    #[arg(long, default_value_t = 0)]
+    pub end_writers: usize,
+    /// Clients that set, unset, update and delete the values of two topics.
+    #[arg(long, default_value_t = 0)]
+    pub state_writers: usize,
+    /// Clients that keep a map of those values.
+    #[arg(long, default_value_t = 0)]
+    pub state_readers: usize,
     /// Publish streams, spread over the nodes.
     #[arg(long, default_value_t = 6)]
     pub streams: usize,
@@ -101,6 +111,14 @@ impl Plan {
         // further.
         plan.in_flight = 50;
         plan
+    }
+
+    pub(super) fn actions(&self) -> ActionLoad {
+        ActionLoad {
+            end_writers: self.end_writers,
+            state_writers: self.state_writers,
+            state_readers: self.state_readers,
+        }
     }
 
     /// Name of the n-th topic.

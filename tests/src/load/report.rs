@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fanfare_bench::{Latency, histogram};
 use fanfare_checker::{Event, Line, Report};
+use fanfare_workload::actions::is_of_actions;
 use fanfare_workload::members;
 use serde_json::{Value, json};
 
@@ -42,7 +43,7 @@ impl Outcome {
         let mut first_sent: BTreeMap<&str, u64> = BTreeMap::new();
         // For each attempt, when its draft was first sent.
         let mut attempts: BTreeMap<u64, u64> = BTreeMap::new();
-        for Line { t, event, .. } in lines {
+        for Line { t, event, .. } in lines.iter().filter(|line| !is_of_actions(line)) {
             match event {
                 Event::Publish { op, draft, .. } => {
                     attempts.insert(*op, *first_sent.entry(draft).or_insert(*t));

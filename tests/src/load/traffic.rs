@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use fanfare_checker::{Event, Line, Run};
-use fanfare_workload::{Balancer, EventLog, Node, PublisherOptions, SubscriberOptions, verify};
+use fanfare_workload::{
+    Balancer, Environment, EventLog, Node, PublisherOptions, SubscriberOptions, verify,
+};
 
-use super::clients::{Clients, record_replicas};
+use super::clients::{Clients, RULE_TIMEOUT, record_replicas};
 use super::plan::Plan;
 use super::report::Outcome;
 use super::{status, users};
@@ -27,7 +29,7 @@ impl Traffic {
         let class = pb::Class::Unspecified;
         // A slow metadata leader leaves the outcome unknown, and the request is idempotent.
         let set_rule = || grpc::retain(&nodes[0].grpc, "load.>", class, count, bytes);
-        wait::until("the retention rule", Duration::from_secs(60), set_rule).await?;
+        wait::until("the retention rule", RULE_TIMEOUT, set_rule).await?;
         let [length, settle] = [plan.seconds, plan.settle].map(Duration::from_secs);
         let mut clients = Clients::new(machine::current(), nodes, length, settle);
         for n in 0..plan.streams.min(plan.topics) {
@@ -50,6 +52,7 @@ impl Traffic {
         for _ in 0..plan.pattern_readers {
             clients.follow("load.*", &options)?;
         }
+        clients.start_actions(plan.actions()).await?;
         clients.users.start(plan.people, &clients.env);
         let plan = plan.clone();
         Ok(Self { plan, clients })
@@ -58,6 +61,11 @@ impl Traffic {
     /// Returns the nodes that the clients use. A test that adds or removes nodes must update them.
     pub fn endpoints(&self) -> &Balancer {
         &self.clients.env.nodes
+    }
+
+    /// Returns what further clients of this run need.
+    pub fn environment(&self) -> &Environment {
+        &self.clients.env
     }
 
     /// Returns the observations so far.

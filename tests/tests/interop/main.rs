@@ -212,7 +212,7 @@ fn a_graceful_stop_behind_the_proxy_fails_no_poll() -> Result<()> {
                     let again = Session::open(Transport::Sse, &nginx.endpoint, &["news"], &begin);
                     stream = again.await?;
                 }
-                Some(gap @ Seen::Gap(_)) => bail!("left out: {gap:?}"),
+                Some(other) => bail!("not a message: {other:?}"),
             }
         }
     })

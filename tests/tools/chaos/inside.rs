@@ -15,6 +15,7 @@ use fanfare_tests::load::clients::record_replicas;
 use fanfare_tests::load::pauses::pauses;
 use fanfare_tests::process;
 use fanfare_tests::wire::grpc;
+use fanfare_workload::actions::is_of_actions;
 use fanfare_workload::outbound::service_account;
 use fanfare_workload::{EventLog, save, verify};
 
@@ -180,7 +181,7 @@ async fn execute(
     let faults: Vec<Span> = runner.windows.iter().map(|w| (w.from, w.to)).collect();
     let (leader_changes, terms) = seen.counts();
     let checked = verify(&lines, traffic::setup(plan));
-    lines.retain(|line| !traffic::is_of_tenants(line));
+    lines.retain(|line| !traffic::is_of_tenants(line) && !is_of_actions(line));
     // An old release may have no presence.
     let verifies_presence = plan.people > 0 && old.is_none();
     if verifies_presence && checked.readers.presence_events == 0 {
@@ -197,6 +198,7 @@ async fn execute(
         verifies_presence,
         verifies_quotas: old.is_none(),
         verifies_flood: plan.flooded_share().is_some(),
+        actions: plan.actions(),
         attempts: runner.attempts,
         checked,
         figures: Figures::of(&lines, &faults),

@@ -4,6 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use fanfare_workload::actions::ActionLoad;
+
 use super::fault::{Fault, Mix};
 use super::schedule::schedule;
 use super::traffic::RETAINED_PER_PUBLISH;
@@ -30,6 +32,7 @@ Examples:
   fanfare-chaos smoke 7
   fanfare-chaos standard:partitions 3 --minutes 20
   fanfare-chaos smoke 1 --faults pause,one-way
+  fanfare-chaos standard:everything 1 --state-writers 20 --state-readers 200
 
 Exit codes: 0 GREEN, 1 RED, 2 INCONCLUSIVE (or usage error), 69 containers cannot run here.";
 
@@ -65,6 +68,15 @@ pub struct Plan {
     /// Simulated users who join and leave a few topics; 0 disables the presence checks.
     #[arg(long, default_value_t = DEFAULT_USERS)]
     pub people: usize,
+    /// Writers of topics that end, each with a reader.
+    #[arg(long, default_value_t = ActionLoad::LIGHT.end_writers)]
+    pub end_writers: usize,
+    /// Clients that set, unset, update and delete the values of two topics.
+    #[arg(long, default_value_t = ActionLoad::LIGHT.state_writers)]
+    pub state_writers: usize,
+    /// Clients that keep a map of those values.
+    #[arg(long, default_value_t = ActionLoad::LIGHT.state_readers)]
+    pub state_readers: usize,
     /// Bytes of `history.budget`; default: a twentieth of the history that the run is expected to write.
     #[arg(long, value_parser = clap::value_parser!(u64).range(MIN_HISTORY_BUDGET..), conflicts_with = "old_binary")]
     pub history_budget: Option<u64>,
@@ -157,6 +169,18 @@ impl Plan {
         is_their_mix || self.faults.contains(&Fault::KillZone)
     }
 
+    /// Returns the clients of ends and state. There are none with an older binary, which lacks both.
+    pub(super) fn actions(&self) -> ActionLoad {
+        if self.old_binary.is_some() {
+            return ActionLoad::default();
+        }
+        ActionLoad {
+            end_writers: self.end_writers,
+            state_writers: self.state_writers,
+            state_readers: self.state_readers,
+        }
+    }
+
     /// Returns the nodes' memory for history, or `None` if they keep their default because they
     /// start with an older binary.
     pub fn memory_budget(&self) -> Option<u64> {
@@ -204,6 +228,12 @@ impl Plan {
         }
         if self.people != DEFAULT_USERS {
             command.push_str(&format!(" --people {}", self.people));
+        }
+        if self.old_binary.is_none() && self.actions() != ActionLoad::LIGHT {
+            command.push_str(&format!(
+                " --end-writers {} --state-writers {} --state-readers {}",
+                self.end_writers, self.state_writers, self.state_readers
+            ));
         }
         if let Some(bytes) = self.history_budget {
             command.push_str(&format!(" --history-budget {bytes}"));

@@ -148,6 +148,7 @@ pub(super) async fn start(
             url: format!("http://{ENDPOINT}"),
             topics: topics[..DURABLE].to_vec(),
             rooms: vec!["room.*".to_owned()],
+            ends: plan.actions().end_writers > 0,
             lossy: true,
         };
         let (env, stop) = (clients.env.clone(), clients.stop_publishing.clone());
@@ -192,6 +193,7 @@ pub(super) async fn start(
         };
         clients.subscribe(&topics[n % topics.len()], &users::roaming(start))?;
     }
+    clients.start_actions(plan.actions()).await?;
     clients.users.start(plan.people, &clients.env);
     Ok(clients)
 }

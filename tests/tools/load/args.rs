@@ -15,6 +15,8 @@ const EXAMPLES: &str = "Examples:
     fanfare-load --edges 30 --kill-edges-every 10 --seconds 90 --rate 200 --subscribers 120 --people 100
   Follow 10,000 topics with a pattern, while they are created and the nodes restart:
     fanfare-load --operations restart --topics 10000 --rate 500 --subscribers 0 --pattern-readers 3
+  Kill a node while 20 clients change values, and 200 keep a map of them:
+    fanfare-load --rate 200 --subscribers 0 --state-writers 20 --state-readers 200 --kill-at 20 --start-at 40
   Run every planned operation in turn, under load:
     fanfare-load --operations all --rate 1000 --subscribers 200
   Measure the write pauses of a rolling restart with TLS and 3,000 subscribers:

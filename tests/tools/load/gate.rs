@@ -20,7 +20,7 @@ use serde_json::json;
 const TOPIC: &str = "upgrade.here";
 const MEMBERS: &str = "$members.upgrade.here";
 /// The command that a new node's error must suggest.
-const ADVICE: &str = "fanfare cluster upgrade";
+pub(super) const ADVICE: &str = "fanfare cluster upgrade";
 /// The counters that increase when a node loses a link.
 const BREAKS: [&str; 2] = [
     "fanfare_reattached_total",

@@ -2,6 +2,7 @@
 //! with 0 if nothing was lost, duplicated, reordered or left undelivered, 1 otherwise, and 2 if
 //! presence was simulated but too little of it could be verified.
 
+mod actions;
 mod args;
 mod gate;
 mod promises;

@@ -12,6 +12,7 @@ use fanfare_tests::wait;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
 
+use super::actions;
 use super::args::Args;
 use super::gate::{Refusals, verify_no_presence, verify_presence};
 use super::promises::{PublicNames, Release};
@@ -33,6 +34,7 @@ pub(super) async fn upgrade(operator: &mut Operator<'_>, args: &Args) -> Result<
         }
         operator.cluster.nodes[at].runs(None);
         operator.restart_node(Operation::Upgrade, at).await?;
+        actions::verify_refused(operator, &operator.cluster.nodes[at].node).await?;
         if let Some(old) = &refusals {
             verify_no_presence(operator, old, at + 1).await?;
         }
@@ -70,6 +72,8 @@ pub(super) async fn upgrade(operator: &mut Operator<'_>, args: &Args) -> Result<
         operator.cluster.nodes[last].runs(None);
         operator.restart_node(Operation::Upgrade, last).await?;
     }
+    // This comes last, because a binary that merely knows the same level may lack them.
+    Box::pin(actions::exercise(operator)).await?;
     let end = epochs(operator).await?;
     ensure!(before == end, "epochs {before:?} became {end:?}");
     Ok(())
