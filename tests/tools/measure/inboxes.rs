@@ -7,7 +7,7 @@ mod read;
 mod restart;
 mod snapshots;
 mod transfer;
-mod usage;
+pub(super) mod usage;
 
 use std::fmt::Display;
 use std::io::Write as _;

@@ -3,8 +3,10 @@
 //! Where a measurement needs well-behaved load, it runs the engine of `fanfare bench` or the
 //! recording clients of the load test.
 
+mod abandoned;
 mod abuse;
 mod acks;
+mod cost;
 mod dialects;
 mod edges;
 mod floods;
@@ -14,17 +16,21 @@ mod idle_cluster;
 mod idle_patterns;
 mod inboxes;
 mod members;
+mod open_topics;
 mod patterns;
+mod responses;
 mod returns;
 mod stalled;
 mod stream;
 mod tenants;
 mod testbed;
+mod values;
 
 use std::io::Write as _;
 
 use clap::Parser;
 
+use abandoned::{AbandonedPlan, abandoned};
 use abuse::{AbusePlan, abuse};
 use acks::{AckPlan, acks};
 use dialects::{DialectsPlan, dialects};
@@ -39,10 +45,13 @@ use inboxes::{
     move_shard, snapshots,
 };
 use members::{MembersPlan, members};
+use open_topics::{OpenTopicsPlan, open_topics};
 use patterns::{PatternsPlan, patterns};
+use responses::{ResponsesPlan, responses};
 use returns::{ReturnsPlan, returns};
 use stalled::{StalledPlan, stalled};
 use tenants::{NoisyTenantPlan, TenantsPlan, UsagePlan, noisy_tenant, tenants, usage};
+use values::{ValuesPlan, values};
 
 /// Measure performance on this machine. Build it with --profile dist for meaningful figures.
 ///
@@ -54,6 +63,7 @@ use tenants::{NoisyTenantPlan, TenantsPlan, UsagePlan, noisy_tenant, tenants, us
 ///     fanfare-measure floods --seconds 60 --only presence,patterns
 ///     fanfare-measure capacity --scale 0.1
 ///     fanfare-measure snapshots --topics 1000000
+///     fanfare-measure values --topics 10000
 #[derive(Parser)]
 #[command(name = "fanfare-measure", verbatim_doc_comment)]
 enum Command {
@@ -78,6 +88,10 @@ enum Command {
     Move(MovePlan),
     CatchUp(CatchUpPlan),
     Snapshots(SnapshotsPlan),
+    Abandoned(AbandonedPlan),
+    Responses(ResponsesPlan),
+    OpenTopics(OpenTopicsPlan),
+    Values(ValuesPlan),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -104,6 +118,10 @@ fn main() -> anyhow::Result<()> {
         Command::Move(plan) => runtime.block_on(move_shard(&plan))?,
         Command::CatchUp(plan) => runtime.block_on(catch_up(&plan))?,
         Command::Snapshots(plan) => runtime.block_on(snapshots(&plan))?,
+        Command::Abandoned(plan) => runtime.block_on(abandoned(&plan))?,
+        Command::Responses(plan) => runtime.block_on(responses(&plan))?,
+        Command::OpenTopics(plan) => runtime.block_on(open_topics(&plan))?,
+        Command::Values(plan) => runtime.block_on(values(&plan))?,
     };
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())

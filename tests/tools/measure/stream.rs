@@ -13,6 +13,15 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const PAYLOAD: &[u8] = &[b'x'; 128];
 
+pub(super) fn small_draft(topic: String) -> pb::Draft {
+    pb::Draft {
+        topic,
+        payload: PAYLOAD.into(),
+        content_type: "text/plain".to_owned(),
+        ..pb::Draft::default()
+    }
+}
+
 pub(super) struct Stream {
     requests: mpsc::UnboundedSender<pb::PublishStreamRequest>,
     responses: tonic::Streaming<pb::PublishStreamResponse>,
@@ -31,14 +40,13 @@ impl Stream {
     }
 
     pub(super) fn send(&self, id: u64, topic: String) -> Result<()> {
+        self.send_draft(id, small_draft(topic))
+    }
+
+    pub(super) fn send_draft(&self, id: u64, draft: pb::Draft) -> Result<()> {
         let request = pb::PublishStreamRequest {
             id,
-            draft: Some(pb::Draft {
-                topic,
-                payload: PAYLOAD.into(),
-                content_type: "text/plain".to_owned(),
-                ..pb::Draft::default()
-            }),
+            draft: Some(draft),
             timeout_ms: 30_000,
             in_order: false,
         };

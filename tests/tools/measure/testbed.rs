@@ -1,15 +1,54 @@
-//! What the measurements share: TLS for the nodes, load from the engine of `fanfare bench`, and units.
+//! What the measurements share: clusters and their rules, TLS, load from the engine of `fanfare bench`, and units.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fanfare_bench::{self as bench, Outcome, Pace, Progress};
-use fanfare_client::{Machine, Via};
+use fanfare_client::{Admin, Endpoints, Machine, PatternRules, TopicPattern, Via};
+use fanfare_core::rule::EndAfter;
 use fanfare_host::descriptor_limit;
 use fanfare_tests::certificates::Certificates;
-use fanfare_tests::process::Process;
+use fanfare_tests::load::status;
+use fanfare_tests::process::{Process, Processes};
 use tokio::sync::watch;
+
+/// How long a cluster may take for a step that needs no load.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const SHARDS: u32 = 16;
+
+/// Starts three processes of the current binary, or of another one.
+pub(super) async fn start_three(dir: &Path, binary: Option<&PathBuf>) -> Result<Processes> {
+    let cluster = Processes::start_with(3, dir, SHARDS, |node| node.runs(binary.cloned())).await?;
+    status::until_stable(&cluster, TIMEOUT).await?;
+    Ok(cluster)
+}
+
+/// Returns the addresses of all nodes for the client library.
+pub(super) fn endpoints(cluster: &Processes) -> Endpoints {
+    fanfare_workload::endpoints(&cluster.endpoints())
+}
+
+/// Sets the rules of a pattern, and waits until all shards have them.
+pub(super) async fn put_rules(
+    cluster: &Processes,
+    pattern: &str,
+    rules: &PatternRules,
+) -> Result<()> {
+    let admin = Admin::new(Machine::real(), &endpoints(cluster));
+    let pattern: TopicPattern = pattern.parse()?;
+    Box::pin(admin.put_pattern(&pattern, rules)).await?;
+    Ok(Box::pin(admin.await_rules()).await?)
+}
+
+/// Lets the topics `run.*` end, and retain a whole response.
+pub(super) async fn put_end_rule(cluster: &Processes, after: Duration) -> Result<()> {
+    let mut rules = PatternRules::default();
+    rules.end_after = Some(EndAfter::Delay(after));
+    rules.rules.retain_count = Some(100_000);
+    rules.rules.retain_bytes = Some(16 << 20);
+    put_rules(cluster, "run.*", &rules).await
+}
 
 /// Fails early if the descriptor limit is too low for this many connections, including the reserve
 /// that a node keeps.

@@ -83,7 +83,7 @@ pub(super) fn bytes_read(node: &Process) -> Result<u64> {
 
 /// Waits for a second in which the node reads almost nothing, so that a merge does not count for the
 /// next measurement.
-pub(super) async fn until_idle(node: &Process) -> Result<()> {
+pub(crate) async fn until_idle(node: &Process) -> Result<()> {
     let began = Instant::now();
     while began.elapsed() < TIMEOUT {
         let before = bytes_read(node)?;
@@ -98,7 +98,7 @@ pub(super) async fn until_idle(node: &Process) -> Result<()> {
 }
 
 /// Returns the highest resident memory of a process so far, or `None` once it has ended.
-pub(super) fn peak_resident(pid: u32) -> Option<u64> {
+pub(crate) fn peak_resident(pid: u32) -> Option<u64> {
     Some(number_in(pid, "status", "VmHWM:").ok()? * 1_024)
 }
 
@@ -116,7 +116,7 @@ fn number_in(pid: u32, file: &str, name: &str) -> Result<u64> {
 }
 
 /// Removes a node's files from the page cache. This needs no privileges, and affects no other file.
-pub(super) fn drop_page_cache(node: &Process) -> Result<()> {
+pub(crate) fn drop_page_cache(node: &Process) -> Result<()> {
     for path in files::all(&node.data())? {
         if let Some(file) = unless_deleted(fs::File::open(path))? {
             // Only pages that have been written to the disk can be dropped.

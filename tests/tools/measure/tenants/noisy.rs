@@ -11,9 +11,9 @@ use fanfare_tests::process::Processes;
 use futures_util::future::try_join_all;
 use serde_json::json;
 
-use super::{put_quota, start};
+use super::put_quota;
 use crate::stream::Stream;
-use crate::testbed::{bench_plan, median, ms, run_bench};
+use crate::testbed::{bench_plan, median, ms, run_bench, start_three};
 
 /// What the noisy tenant offers in each phase, in multiples of its rate.
 const FACTORS: [u32; 3] = [0, 1, 10];
@@ -54,7 +54,7 @@ struct Phase {
 /// Runs the measurement and returns its report.
 pub async fn noisy_tenant(plan: &NoisyTenantPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
-    let cluster = start(dir.path(), None).await?;
+    let cluster = start_three(dir.path(), None).await?;
     let ample = json!({ "bytes": "10GiB", "topics": 10_000, "rate": 10 * plan.others + 1 });
     put_quota(&cluster, "*.*.>", &ample).await?;
     put_quota(&cluster, "t.noisy.>", &json!({ "rate": plan.rate })).await?;

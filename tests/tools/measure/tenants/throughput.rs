@@ -2,16 +2,16 @@
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::time::Instant;
 
 use anyhow::Result;
-use fanfare_tests::load::print_progress;
 use fanfare_tests::process::Processes;
 use futures_util::future::try_join_all;
 use serde_json::json;
 
-use super::{publish_all, put_quota, start};
-use crate::testbed::median;
+use super::put_quota;
+use crate::cost::measure_cost;
+use crate::stream::small_draft;
+use crate::testbed::{median, start_three};
 
 /// A prime above any number of tenants. Its multiples visit them all, and not in the order of names.
 const STRIDE: u64 = 2_147_483_647;
@@ -82,7 +82,7 @@ async fn measure_round(tenants: u64, variants: &mut [Variant<'_>]) -> Result<()>
     for (number, variant) in variants.iter().enumerate() {
         let dir = dir.path().join(number.to_string());
         std::fs::create_dir(&dir)?;
-        let cluster = start(&dir, variant.binary).await?;
+        let cluster = start_three(&dir, variant.binary).await?;
         if variant.has_quotas {
             let limits = json!({ "bytes": "1GiB", "topics": 10_000, "rate": 200 });
             put_quota(&cluster, "t.*.>", &limits).await?;
@@ -95,15 +95,8 @@ async fn measure_round(tenants: u64, variants: &mut [Variant<'_>]) -> Result<()>
 }
 
 async fn measure(tenants: u64, cluster: &Processes, variant: &mut Variant<'_>) -> Result<()> {
-    let (count, cpu, began) = (2 * tenants, cluster.cpu()?, Instant::now());
-    let topic = |number: u64| format!("t.{}.chat", number * STRIDE % tenants);
-    let resent = publish_all(cluster, count, topic).await?;
-    let rate = count as f64 / began.elapsed().as_secs_f64();
-    let cost = cluster.cpu()?.saturating_sub(cpu).as_secs_f64() * 1e6 / count as f64;
-    let name = variant.name;
-    print_progress(format!(
-        "{name}: {rate:.0} acks a second, {cost:.1} µs of CPU each, {resent} sent again"
-    ));
-    variant.costs.push(cost);
+    let draft = |number: u64| small_draft(format!("t.{}.chat", number * STRIDE % tenants));
+    let cost = measure_cost(variant.name, cluster, 2 * tenants, draft).await?;
+    variant.costs.push(cost.cpu_us);
     Ok(())
 }

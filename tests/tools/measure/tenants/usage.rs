@@ -6,7 +6,10 @@ use anyhow::{Result, ensure};
 use fanfare_tests::process::Processes;
 use serde_json::json;
 
-use super::{TIMEOUT, call, publish_all, put_quota, start};
+use super::{call, put_quota};
+use crate::cost::publish_all;
+use crate::stream::small_draft;
+use crate::testbed::{TIMEOUT, start_three};
 
 const USAGE: &str = "/v1/usage?pattern=t.big.%3E";
 const REPEATS: usize = 9;
@@ -22,15 +25,15 @@ pub struct UsagePlan {
 /// Runs the measurement and returns its report.
 pub async fn usage(plan: &UsagePlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
-    let (cluster, topics) = (start(dir.path(), None).await?, plan.topics);
+    let (cluster, topics) = (start_three(dir.path(), None).await?, plan.topics);
     let rules = r#"{"retain_count":2}"#;
     call(&cluster, "PUT", "/v1/rules?pattern=t.%3E", rules).await?;
     put_quota(&cluster, "t.*.>", &json!({})).await?;
-    let topic = |number: u64| format!("t.big.{}", number % topics);
-    publish_all(&cluster, topics, topic).await?;
+    let draft = |number: u64| small_draft(format!("t.big.{}", number % topics));
+    publish_all(&cluster, topics, draft).await?;
     let whole = time_usage(&cluster, topics).await?;
     // The size of a trimmed topic is known only from its oldest retained message.
-    publish_all(&cluster, 3 * topics, topic).await?;
+    publish_all(&cluster, 3 * topics, draft).await?;
     let trimmed = time_usage(&cluster, topics).await?;
 
     let began = Instant::now();
