@@ -45,6 +45,7 @@ export function admin(client) {
     setQuota: async (pattern, limits) => client._call("quotas", undefined, { pattern: required(pattern, "pattern") }, "pattern", "PUT", limits),
     deleteQuota: async (pattern) => client._call("quotas", undefined, { pattern: required(pattern, "pattern") }, "deleted", "DELETE"),
     usage: async (query = {}) => get("usage", "usage", typeof query === "string" ? { pattern: query } : query, USAGE_TIME),
+    hooks: () => get("hooks", "hooks"),
     sessions: async (query = {}) => get("sessions", "sessions", "subject" in query ? { ...query, subject: required(query.subject, "subject") } : query),
     async disconnect(target) {
       const ids = Object.entries(typeof target === "object" ? target : { subject: target }).map(([field, value]) => [field, required(value, field)]);
@@ -63,5 +64,6 @@ export function admin(client) {
     eraseTenant: async (tenant) => client._call("erase", undefined, {}, "done", "POST", { tenant: required(tenant, "tenant") }, ERASE_TIME),
     deleteMessage: client.deleteMessage,
     deleteTopic: client.deleteTopic,
+    trim: client.trim,
   };
 }

@@ -7,6 +7,12 @@ const MAX_PAYLOAD = 2 ** 20, MAX_FRAME = 2 ** 21 - 128;
 /** What every topic accepts. Only a node knows whether a topic accepts more. */
 const DEFAULT_PAYLOAD = 65536, DEFAULT_FRAME = 262144 - 128;
 
+/** The event with which a silent run shows that its writer is alive. */
+export const KEEPALIVE = "fanfare.keepalive";
+
+/** Returns whether an item is for the application, which does not get keepalives. @param {any} item */
+export const isContent = (item) => item.event !== KEEPALIVE || Boolean(item.end);
+
 /** @param {string} text */
 export const byteLength = (text) => new TextEncoder().encode(text).length;
 

@@ -2,10 +2,10 @@
 // message carries the id of its row in the tag `echo`, so it replaces that row whether the message or its ack arrives first.
 
 import { newReader } from "./access.js";
-import { isBinary, newKey } from "./content.js";
+import { isBinary, isContent, newKey } from "./content.js";
 import { deletedPosition, remember } from "./deletions.js";
 import { patternFeed } from "./wildcards.js";
-import { above, distance, positionAfter } from "./position.js";
+import { above, distance, positionAfter, valid } from "./position.js";
 import { isPattern } from "./progress.js";
 import { acrossSeam, isSeam, newLookup } from "./seams.js";
 import { coalesced, later, LINGER } from "./timing.js";
@@ -19,6 +19,7 @@ export { coalesced, later, LINGER };
 /** @typedef {{ items: Item[], more: boolean, before?: Position }} OlderPage The newest item is first. */
 /** @typedef {import("../types/feed.js").Row} Row */
 /** @typedef {import("../types/feed.js").View} View */
+/** @typedef {import("../types/feed.js").Send} Send */
 
 /** The limits of one call of `older()`, which reads on while it finds only deleted messages and their announcements. */
 const MAX_PAGES = 10, MAX_PAGE_SIZE = 1000;
@@ -52,7 +53,7 @@ class Feed {
   #oldest;
   /** The number of messages that the subscription has delivered or reported as deleted. */
   #delivered = 0;
-  /** The positions that get no row: deleted messages, and the announcements of deletions. @type {Set<Position>} */
+  /** The positions that get no row: deleted messages, the announcements of deletions, and keepalives. @type {Set<Position>} */
   #skipped = new Set();
   /** Whether a position was skipped since the feed last checked that it has enough rows. */
   #thinned = false;
@@ -66,6 +67,8 @@ class Feed {
   #state = "loading";
   /** @type {Failure | undefined} */
   #why;
+  /** @type {View["end"]} */
+  #endReason;
   #reader;
   /** Finds what a position from before a repair is now. @type {((position: Position) => Position) | undefined} */
   #lookup;
@@ -91,14 +94,14 @@ class Feed {
    * @param {string} topic
    * @param {import("../types/feed.js").FeedOptions} [options]
    */
-  constructor(client, topic, { last = 50, most = 1000, maxRows = most, initial, seen = false } = {}) {
+  constructor(client, topic, { last = 50, most = 1000, maxRows = most, initial, seen = false, send } = {}) {
     this.#isWatched = () => seen && this.#listeners.size > 0;
     this.client = client;
     this.topic = topic;
     this.last = last;
     this.maxRows = Math.max(maxRows, last);
     this.older = () => (this.#loading ??= this.#load().finally(() => (this.#loading = undefined)));
-    this.send = this.send.bind(this);
+    this.send = this.sender(send);
     this.#reader = newReader(client, topic, {
       open: () => this.#open(),
       ready: (subscription) => this.#accept(subscription),
@@ -131,18 +134,23 @@ class Feed {
     };
   }
 
-  /** @param {any} data @param {Draft} [options] */
-  send(data, { key = newKey(), ...options } = {}) {
+  /** Returns a `send` for this feed. Components share a feed, and each may have its own way to publish. @param {Send} [via] @returns {View["send"]} */
+  sender(via) {
+    return (data, options) => this.#send(data, via, options);
+  }
+
+  /** @param {any} data @param {Send | undefined} via @param {Draft} [options] */
+  #send(data, via, { key = newKey(), ...options } = {}) {
     if (data === undefined) return;
     this.#reader.sync();
     const draft = { ...options, tags: { ...options.tags, echo: key } };
     const { event, tags, type: content_type = typeOf(data) } = draft;
     const row = { id: key, type: "message", topic: this.topic, time: new Date().toISOString(), ...(event && { event }), tags, content_type, data: asReceived(data), backlog: false };
-    this.#attempt(/** @type {Row} */ ({ ...row, state: "sending" }), key, draft);
+    this.#attempt(/** @type {Row} */ ({ ...row, state: "sending" }), { ...draft, key }, via);
   }
 
-  /** Publishes a row, which is shown as `sending` meanwhile. @param {Row} row @param {string} key @param {Draft} draft */
-  async #attempt(row, key, draft) {
+  /** Publishes a row, which is shown as `sending` meanwhile. @param {Row} row @param {Parameters<Send>[1]} draft @param {Send} [via] */
+  async #attempt(row, draft, via) {
     const logouts = this.#logouts;
     const sameUser = () => {
       this.#reader.sync();
@@ -157,17 +165,20 @@ class Feed {
     };
     replace(row);
     try {
-      const { position } = await this.client.publish(this.topic, row.data, { ...draft, key });
+      /** @type {any} */
+      const ack = await (via ? via(row.data, draft) : this.client.publish(this.topic, row.data, draft));
+      const position = ack?.position;
       const sending = current();
       // An ack without a position was sent before the message was stored, so the row waits for the message itself.
-      if (sending && position) this.#insert(/** @type {Row} */ ({ ...sending, position, state: "sent" }), sending);
+      if (sending && valid(position)) this.#insert(/** @type {Row} */ ({ ...sending, position, state: "sent" }), sending);
     } catch (error) {
       if (!current()) return;
       const why = /** @type {Failure} */ (error);
       const retry = () => {
-        if (sameUser()) this.#attempt(row, newKey(), draft);
+        // A backend may have published the message although its response was an error, so it gets the same key again.
+        if (via ? current() : sameUser()) this.#attempt(row, via ? draft : { ...draft, key: newKey() }, via);
       };
-      replace(/** @type {Row} */ ({ ...row, state: why.outcome === "unknown" ? "unknown" : "failed", why, retry, discard: () => replace() }));
+      replace(/** @type {Row} */ ({ ...row, state: why?.outcome === "unknown" ? "unknown" : "failed", why, retry, discard: () => replace() }));
     }
   }
 
@@ -181,10 +192,17 @@ class Feed {
 
   #open() {
     this.#ready = false;
+    this.#endReason = undefined;
     const isWatched = this.#isWatched;
     return this.client.subscribe(this.topic, (message) => this.#onMessage(message), {
       from: this.#received ?? `last:${this.last}`,
       gap: (gap) => this.#onGap(gap),
+      end: (reason) => {
+        this.#endReason = reason;
+        this.#changed();
+      },
+      // The feed is live once it has received the head, which may be a keepalive.
+      _keepalives: true,
       get seen() {
         return isWatched();
       },
@@ -256,9 +274,9 @@ class Feed {
     this.#raiseHead(position);
   }
 
-  /** If an item reports a deletion, removes the row of that message and returns true. @param {Item} item */
+  /** Returns whether an item gets no row. If it reports a deletion, the row of that message is removed. @param {Item} item */
   #skip(item) {
-    const position = deletedPosition(item);
+    const position = isContent(item) ? deletedPosition(item) : positionAfter(item);
     if (!position) return false;
     remember(this.#skipped, position);
     remember(this.#skipped, positionAfter(item));
@@ -429,6 +447,7 @@ class Feed {
       head,
       state: this.#state,
       why: this.#why,
+      ...(this.#endReason && !this.#hidden && { end: this.#endReason }),
       unread: (given) => {
         const seen = this.#current(given);
         return Math.max(0, (seen && head && countUnloaded(seen, head)) ?? count(seen));

@@ -52,6 +52,10 @@ export function http(to) {
     const emit = (frame) => {
       if (frame.type === "disconnect") throw frame;
       if (signal.aborted) return;
+      if (frame.code === "topic_ended") {
+        topics.delete(frame.topic);
+        names = names.filter((topic) => topic !== frame.topic);
+      }
       if (frame.type !== "subscribed") return onFrame(frame);
       onFrame({ ...frame, id: topics.get(pattern ?? frame.topic)?.id });
       if (groups.accept(frame.topic, topics.keys())) restart();
@@ -67,7 +71,7 @@ export function http(to) {
     };
     let target = "";
     try {
-      for (let wait = 0; !signal.aborted; ) {
+      for (let wait = 0; !signal.aborted && names.length; ) {
         const how = via === "sse" ? `heartbeat=${heartbeat / 1e3}${nameParameter(name)}` : `limit=${pattern ? PATTERN_LIMIT : 1000}&wait=${wait}`;
         target = `${url}/v1/${via}?${names.map(parameters).join("&")}&${how}`;
         const response = await request(fetchFn, target, token, { signal });
@@ -77,10 +81,12 @@ export function http(to) {
         for (const topic in all) emit({ ...all[topic], type: "subscribed", topic });
         if (pattern) emit({ ...patterns[pattern], type: "subscribed", pattern, cursor });
         emit({ type: "items", items, ...(pattern && { cursor }) });
+        for (const topic in all) if (all[topic].end) emit({ type: "unsubscribed", topic, code: "topic_ended", end: all[topic].end });
         wait = more ? 0 : 25;
       }
     } catch (error) {
-      if (!signal.aborted) failed(names, target, ending(error));
+      // A node closes a stream whose topics have all ended.
+      if (!signal.aborted && names.length) failed(names, target, ending(error));
     }
   }
 

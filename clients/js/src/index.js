@@ -10,6 +10,7 @@ import { above, distance } from "./position.js";
 import { newPublishing } from "./publishing.js";
 import { newReading } from "./reading.js";
 import { newReceipts } from "./receipts.js";
+import { newRuns } from "./runs.js";
 import { newScheduler } from "./scheduler.js";
 import { newSubscriptions } from "./subscriptions.js";
 import { clock, onWake } from "./wake.js";
@@ -78,6 +79,7 @@ export function connect(url, options = {}) {
   const patterns = newPatterns(scheduler, tokens, (pattern, on) => newConnection({ ...settings, pattern }, scheduler, tokens, { ...on, joins: () => undefined, onEnd: finish }));
   const subscriptions = newSubscriptions(scheduler, tokens, connection, reading, patterns);
   const publishing = newPublishing(timeout, scheduler, tokens, { connectionError: connection.why, onAck: subscriptions.acked });
+  const runs = newRuns(publishing, scheduler);
   const receipts = newReceipts(tokens, reading);
   /** @type {import("./push.js").PushLink} */
   const push = { topics: [], get: reading.get, logouts: tokens.logouts, timeout };
@@ -141,6 +143,7 @@ export function connect(url, options = {}) {
     subscriptions.checkLoading();
     for (const watcher of [...signOutWatchers]) guard(watcher);
     publishing.failAll(why);
+    runs.abort(why);
     joins?.end(why, true);
     restart();
   }
@@ -169,6 +172,7 @@ export function connect(url, options = {}) {
     joins?.end(reason);
     publishing.close();
     publishing.failAll(reason ?? { code: "closed" });
+    runs.abort(reason);
     for (const one of connections()) one.close();
     scheduler.stop();
     notifyStatus();
@@ -211,10 +215,13 @@ export function connect(url, options = {}) {
     publish: publishing.publish,
     publishMany: (messages) => publishMany(publishing, scheduler, messages),
     stream: (topic) => newWriter(publishing, scheduler, topic),
+    open: runs.open,
+    stop: runs.stop,
     page: reading.page,
     history: reading.history,
     deleteMessage: reading.deleteMessage,
     deleteTopic: reading.deleteTopic,
+    trim: reading.trim,
     get status() {
       notifyStatus();
       return status;
@@ -251,6 +258,7 @@ export function connect(url, options = {}) {
       return finished.promise;
     },
     _call: reading.call,
+    _another: () => connect(url, options),
     _push: push,
     _user: tokens.user,
     _onNewToken: tokens.onNewToken,

@@ -137,6 +137,8 @@ export function newOutbox(timeout) {
       }
       const unknown = why.code !== "unreachable" && why.outcome !== "not_placed";
       row.unknown ||= unknown || why.code === "idempotency_expired";
+      // A node looks for the key first, so no earlier attempt was stored. Nor will one be: an end lasts, and a value never returns.
+      if (why.end || (why.value && /-[1-9]/.test(row.frame.expect_value))) row.unknown = false;
       // An attempt that certainly stored nothing does not age the key.
       if (!row.unknown) row.first = undefined;
       if (!unknown && isFinal(why)) {

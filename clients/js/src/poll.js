@@ -1,7 +1,8 @@
 // Standalone short polling of one topic, without a client or an open connection. Each response determines the URL of the next
 // request, which is the same for all readers at that position. Browsers add `If-None-Match` automatically.
 
-import { refuseLossy } from "./content.js";
+import { isContent, refuseLossy } from "./content.js";
+import { guard } from "./failure.js";
 import { isPattern } from "./progress.js";
 
 const MAX_DELAY = 60_000;
@@ -33,7 +34,7 @@ function joining(topic, every, join) {
 }
 
 /** @type {typeof import("../types/poll.js").poll} */
-export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refused = console.error, fetch = globalThis.fetch } = {}) {
+export function poll(url, topic, on, { every = 5000, last = 20, gap, end: onEnd, join, refused = console.error, fetch = globalThis.fetch } = {}) {
   const end = new AbortController();
   const joins = joining(topic, every, join);
   // In a members topic a full list follows each gap, so nothing is missing.
@@ -89,7 +90,12 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
     const { response, body } = await request();
     const { status, ok } = response;
     if (ok && body.cursor) {
-      for (const item of body.items) if (!end.signal.aborted) await deliver(item);
+      for (const item of body.items) if (!end.signal.aborted && isContent(item)) await deliver(item);
+      const reason = body.topics?.[topic]?.end;
+      if (reason && !end.signal.aborted) {
+        end.abort();
+        guard(() => onEnd?.(reason));
+      }
       query = { ...target, cursor: body.cursor };
       begun ||= !body.more;
       failures = 0;

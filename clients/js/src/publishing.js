@@ -123,7 +123,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
   /** @param {string} topic @param {unknown} data @param {Draft | undefined} options @param {Done} done @param {Group} [group] @returns {Message} */
   function prepare(topic, data, options, done, group) {
     if (closed || (group && group.login !== login)) throw failure({ code: closed ? "closed" : "signed_out", topic }, "not_placed");
-    const message = { ...toFrame(topic, data, options), access: tokens.access(topic), since: clock(), done, group, conditional: options?.key ?? options?.expect };
+    const message = { ...toFrame(topic, data, options), access: tokens.access(topic), since: clock(), done, group, conditional: options?.key ?? options?.expect ?? options?.set ?? options?.unset };
     // The message may be refused before `push` attaches a handler.
     message.loading?.catch(() => {});
     return message;
@@ -244,7 +244,8 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
       const row = outbox.answer(frame.id, frame.type === "ack" ? undefined : frame, clock(), randomInt(), isFinal);
       if (row?.why) fail(row);
       else if (row) {
-        const { topic, position, reached, duplicate } = frame, ack = { topic, position, reached, duplicate };
+        const { topic, position, reached, duplicate, end_after_ms } = frame;
+        const ack = { topic, position, reached, duplicate, ...(end_after_ms && { end_after_ms }) };
         lastAck = clock();
         client.onAck(ack);
         message.done(ack);

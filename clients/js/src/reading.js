@@ -1,5 +1,6 @@
 // One-off requests to any node: pages of messages, member lists, deletions, and push registrations.
 
+import { isContent } from "./content.js";
 import { advice, backOff, needsToken, retryAfter } from "./course.js";
 import { failure } from "./failure.js";
 import { tooLong } from "./groups.js";
@@ -114,10 +115,10 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
   /**
    * Requests a route that older nodes do not have. `field` is one that every valid response has.
    * @param {string} route @param {string | undefined} topic @param {Record<string, any>} params @param {string} field @param {Limits["method"]} [method]
-   * @param {unknown} [json] @param {number} [extra] @returns {Promise<any>}
+   * @param {unknown} [json] @param {number} [extra] @param {Limits} [limits] @returns {Promise<any>}
    */
-  async function call(route, topic, params, field, method, json, extra) {
-    const body = await get(route, topic, () => `${new URLSearchParams(params)}`, { method, json, extra }).catch((error) => {
+  async function call(route, topic, params, field, method, json, extra, limits) {
+    const body = await get(route, topic, () => `${new URLSearchParams(params)}`, { ...limits, method, json, extra }).catch((error) => {
       throw /^(no_route|method_not_allowed)$/.test(error.code) ? failure({ code: "unsupported", topic, detail: "the node is too old for this: upgrade the cluster" }) : error;
     });
     if ((body?.[field] ?? null) === null) throw failure({ code: "bad_response", topic });
@@ -149,7 +150,7 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
         from = positionAfter(items.at(-1) ?? {});
       } while (response.more && items.length < limit);
       return {
-        items: items.filter((item) => !before || above(before, positionAfter(item))).map((item) => toPublicItem(item, true)),
+        items: items.filter((item) => isContent(item) && (!before || above(before, positionAfter(item)))).map((item) => toPublicItem(item, true)),
         head: response.head,
         more: items.length >= last && !/-1$/.test(positionAfter(items[0])) && !items.some(({ reason }) => /trimmed|epoch_changed/.test(reason)),
       };
@@ -158,12 +159,17 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
     /** @type {import("../types/index.js").Fanfare["history"]} */
     async history(topic, { limit = 50, before } = {}) {
       const page = await call("history", topic, { limit, ...(before && { before: withTime(before) }) }, "items");
-      return { items: page.items.map((/** @type {any} */ item) => toPublicItem(item, true)), more: page.more, before: page.before };
+      return { items: page.items.filter(isContent).map((/** @type {any} */ item) => toPublicItem(item, true)), more: page.more, before: page.before };
     },
 
     /** @type {import("../types/index.js").Fanfare["deleteMessage"]} */
     async deleteMessage(topic, position, { announce } = {}) {
       await call("messages", topic, { position, ...(announce && { announce: true }) }, "deleted", "DELETE");
+    },
+
+    /** @type {import("../types/index.js").Fanfare["trim"]} */
+    async trim(topic, through) {
+      await call("messages", topic, { through }, "deleted", "DELETE");
     },
 
     /** @type {import("../types/index.js").Fanfare["deleteTopic"]} */

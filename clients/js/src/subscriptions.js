@@ -34,8 +34,8 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
 
   /** Returns false from a logout until a node has accepted the topic again. @param {Topic} topic */
   const checked = (topic) => topic.logouts === tokens.logouts();
-  /** Returns whether a topic needs a stream. After a logout, even a paused one needs it until a node has checked it. @param {Topic} topic */
-  const wanted = (topic) => !topic.paused || !checked(topic);
+  /** Returns whether a topic needs a stream. After a logout, even a paused or ended one needs it until a node has checked it. @param {Topic} topic */
+  const wanted = (topic) => (!topic.paused && [...topic.listeners].some(({ endReason }) => !endReason)) || !checked(topic);
 
   /** @param {string} name @param {import("../types/index.js").Start} options */
   function listen(name, options) {
@@ -239,6 +239,12 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
       } else if (type === "unsubscribed" && sub.id) {
         // Only the response to the `subscribe` shows whether this concerns an earlier subscription.
         if (frame.code) sub.ended = frame;
+      } else if (frame.code === "topic_ended") {
+        line.subs.delete(topic);
+        for (const listener of topic.listeners) {
+          listener.endReason ??= frame.end ?? "failed";
+          listener.resume();
+        }
       } else if (frame.code === "invalid_argument" && sub.ended) {
         // An older node responds this way if a new token has ended the subscription in the meantime.
         refused(line, topic, newest, sub.ended);

@@ -20,7 +20,7 @@ const LEADER_TIMEOUT = 2000;
 const LINGER = 5000;
 /** How long a request for older messages may take. */
 const READ_TIMEOUT = 15_000;
-const RIGHTS = ["subscribe", "publish", "history", "presence", "delete", "admin", "member_data"];
+const RIGHTS = ["subscribe", "publish", "history", "presence", "delete", "author", "admin", "member_data"];
 
 /**
  * Returns the permissions in a token as a comparable string. The name of their claim is configurable, so all claims are searched.
@@ -82,8 +82,8 @@ function member(open, to, name, stopSharing) {
   /** Frames that wait for a leader, or for the end of the tick. @type {Json[]} */
   const outgoing = [];
   /**
-   * The subscribed topics, and the items that arrive while older messages are being read.
-   * @type {Map<string, { id: number, late?: Json[] }>}
+   * The subscribed topics, and the items and the end that arrive while older messages are being read.
+   * @type {Map<string, { id: number, late?: Json[], ended?: Json }>}
    */
   const topics = new Map();
   /** The id of the leader. @type {string | undefined} */
@@ -131,6 +131,12 @@ function member(open, to, name, stopSharing) {
       stopSharing();
       return move("the shared connection is full");
     }
+    if (frame.type === "unsubscribed" && frame.code === "topic_ended") {
+      const topic = topics.get(frame.topic);
+      // The end of an earlier subscription says nothing about what this one has received.
+      if (!topic || (frame.subscription ?? topic.id) !== topic.id) return;
+      if (topic.late) return void (topic.ended = frame);
+    }
     if (frame.type !== "items") {
       // A publish error also names its topic, but does not end the subscription.
       for (const [topic, { id }] of topics) {
@@ -169,7 +175,7 @@ function member(open, to, name, stopSharing) {
    * @param {Json} asked @param {string} position
    */
   async function join({ id, topic, from }, position) {
-    const mine = /** @type {{ id: number, late?: Json[] }} */ ({ id, late: [] });
+    const mine = /** @type {{ id: number, late?: Json[], ended?: Json }} */ ({ id, late: [] });
     topics.set(topic, mine);
     try {
       for (let [more, first] = [true, true]; more; first = false) {
@@ -185,6 +191,7 @@ function member(open, to, name, stopSharing) {
       mine.late = undefined;
       const items = late.filter((item) => above(item.position ?? item.to, from));
       if (items.length) to.onFrame({ type: "items", items });
+      if (mine.ended) handleFrame(mine.ended);
     } catch (error) {
       if (gone.signal.aborted || topics.get(topic) !== mine) return;
       topics.delete(topic);
@@ -376,8 +383,10 @@ function hub(open, to, name) {
         else attach(from, wanted);
       }
     } else if (topic && name && (type === "error" || type === "unsubscribed")) {
+      // Before the response, an end concerns an earlier subscription.
+      if (frame.code === "topic_ended" && !topic.live) return;
       topics.delete(name);
-      for (const [from, wanted] of topic.asked) post({ to: from, frame: { ...frame, ...(type === "error" && { id: wanted.id }) } });
+      for (const [from, wanted] of topic.asked) post({ to: from, frame: { ...frame, ...(type === "error" ? { id: wanted.id } : { subscription: wanted.id }) } });
     } else if (type === "subscribed") {
       // A stream was reopened. The heartbeat serves as the response to any pending ping.
       post({ frame: { type: "heartbeat" } });

@@ -8,7 +8,7 @@ const utf8 = new TextEncoder();
 /** The limits of the nodes: patterns in one list, and bytes of a token. */
 const MAX_PATTERNS = 100;
 const MAX_BYTES = 16_384;
-const LISTS = ["subscribe", "publish", "history", "presence", "delete"];
+const LISTS = ["subscribe", "publish", "history", "presence", "delete", "author"];
 
 /** @type {typeof import("../types/token.js").grant} */
 export async function grant(secret, user, rights, seconds = 900) {

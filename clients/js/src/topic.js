@@ -1,7 +1,8 @@
 // A listener of a topic: its queue, and the position that it has processed.
 
+import { isContent } from "./content.js";
 import { backOff } from "./course.js";
-import { defer, report } from "./failure.js";
+import { defer, guard, report } from "./failure.js";
 import { keeper } from "./keep.js";
 import { above, distance, positionAfter, receive, valid, withTime } from "./position.js";
 import { isPattern } from "./progress.js";
@@ -34,7 +35,7 @@ function partOf({ base, seen }, gap) {
  * @param {{ attach(listener: any, from: string): void, leave(listener: any): void, soon(): void, checked(topic: any): boolean }} client
  *   `checked` returns false from a logout until a node has accepted the topic again.
  */
-export function newListener(name, { from = "latest", keep, store }, { attach, leave, soon, checked }) {
+export function newListener(name, { from = "latest", keep, store, end: onEnd, _keepalives }, { attach, leave, soon, checked }) {
   const ready = defer(), ofPattern = isPattern(name);
   /** @type {any[]} */
   let queue = [];
@@ -80,18 +81,24 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
     try {
       for (;;) {
         // After a logout the queue is held until a node accepts the topic. If the listener ends first, the queue is dropped.
-        const item = listener.topic && checked(listener.topic) && queue.shift();
+        const allowed = listener.topic && checked(listener.topic), item = allowed && queue.shift();
         if (!item) {
           if (why) throw why;
           if (listener.over) return;
+          const { endReason } = listener;
+          if (allowed && endReason && !listener.late) {
+            listener.end();
+            await guard(() => onEnd?.(endReason));
+            return;
+          }
           await new Promise((go) => (wake = /** @type {any} */ (go)));
           continue;
         }
         soon();
         if (ofPattern) listener.cursor = item.cursor;
         // A pattern's cursor also moves without items.
-        if (!item.type) {
-          mark(item.cursor);
+        if (!item.type || !(_keepalives || isContent(item))) {
+          mark(item.cursor ?? item.position);
           continue;
         }
         const given = toPublicItem(item, !above(positionAfter(item), firstHead));
@@ -144,6 +151,8 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
     base: "0-0",
     /** The items that the shared stream has delivered while this listener reads older messages. @type {any[] | undefined} */
     late: undefined,
+    /** Why its topic has ended. It finishes once it has caught up, and its queue is empty. @type {string | undefined} */
+    endReason: undefined,
     /** @type {import("./subscriptions.js").Topic | undefined} */
     topic: undefined,
     /** When the application subscribed, and the number of calls of the token function until then. */

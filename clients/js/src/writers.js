@@ -5,10 +5,13 @@ import { Failure, failure } from "./failure.js";
 /**
  * @typedef {import("../types/index.js").Ack} Ack @typedef {import("../types/index.js").Failure} Failed
  * @typedef {import("./publishing.js").Publishing} Publishing @typedef {import("./scheduler.js").Scheduler} Scheduler
+ *
+ * The run that a writer belongs to: the login under which it began, and what receives the result of each message.
+ * @typedef {{ login: number, onResult(result: Ack | Failed): void }} Owner
  */
 
-/** @param {Publishing} publishing @param {Scheduler} scheduler @param {string} topic @returns {import("../types/index.js").Writer} */
-export function newWriter(publishing, { until }, topic) {
+/** @param {Publishing} publishing @param {Scheduler} scheduler @param {string} topic @param {Owner} [owner] @returns {import("../types/index.js").Writer} */
+export function newWriter(publishing, { until }, topic, owner) {
   /** @type {Failed | undefined} */
   let error;
   /** @type {Ack | undefined} */
@@ -16,7 +19,7 @@ export function newWriter(publishing, { until }, topic) {
   /** @type {Promise<Ack | undefined> | undefined} */
   let ending;
   let pending = 0;
-  const group = { login: publishing.login(), sticky: true, stopped: () => error };
+  const group = { login: owner?.login ?? publishing.login(), sticky: true, stopped: () => error };
 
   /** @param {unknown} data @param {import("../types/index.js").Draft} [options] */
   async function send(data, options) {
@@ -26,6 +29,7 @@ export function newWriter(publishing, { until }, topic) {
       pending--;
       if (result instanceof Error) error ??= result;
       else last = result;
+      owner?.onResult(result);
     });
     if (error) throw error;
   }

@@ -1,6 +1,6 @@
 // The admin API. Results are the JSON of the routes in docs/admin-api.md, and times are in the format of RFC 3339.
 
-import type { Fanfare, Position } from "./index.js";
+import type { EndReason, Fanfare, Position } from "./index.js";
 
 /** Returns the admin API of a client whose token or API key has `admin`. Use it on your server, never in a user's page. */
 export function admin(client: Fanfare): Admin;
@@ -9,7 +9,7 @@ export function admin(client: Fanfare): Admin;
 export type Subject = string | number | bigint;
 
 /** Each call applies to the whole cluster, and is retried until the client's `timeout`. */
-export interface Admin extends Pick<Fanfare, "deleteMessage" | "deleteTopic"> {
+export interface Admin extends Pick<Fanfare, "deleteMessage" | "deleteTopic" | "trim"> {
   /** Lists topics by name. While `more` is true, pass the last topic as `after`. */
   topics(query?: { prefix?: string; after?: string; limit?: number }): Promise<{ topics: Topic[]; more: boolean }>;
   /** Creates a topic with rules of its own. It is not an error if it exists with these rules. */
@@ -29,6 +29,8 @@ export interface Admin extends Pick<Fanfare, "deleteMessage" | "deleteTopic"> {
   deleteQuota(pattern: string): Promise<{ pattern: string; deleted: boolean }>;
   /** Measures the tenants of a pattern (by default `"*.>"`), sorted by name. While `more` is true, pass the last tenant as `after`. */
   usage(query?: string | { pattern?: string; after?: string; limit?: number }): Promise<{ usage: TenantUsage[]; more: boolean; partial?: true }>;
+  /** Lists the webhooks. The backlogs of `missing_shards` are not included. */
+  hooks(): Promise<{ hooks: Hook[]; missing_shards: number[] }>;
   /** Lists open sessions. While `more` is true, pass the last session as `after`. */
   sessions(query?: { subject?: Subject; topic?: string; after?: string; limit?: number }): Promise<AllNodes & { sessions: Session[]; more: boolean }>;
   /** Closes the sessions of a subject, or one session. Polling clients are not affected, and tokens stay valid: use `revoke` for both. */
@@ -85,6 +87,10 @@ export interface Rules<Size = number> {
   dedup_age?: string;
   html?: "escape" | "verbatim";
   forget_after?: string;
+  /** Allows topics to end, and abandons one that gets no message for this long. It is `"off"` by default, and only for patterns. */
+  end_after?: string;
+  /** Makes topics keep the newest value of each name. With `own`, a token changes only the names of its user. Only for patterns. */
+  state?: "off" | "shared" | "own";
   /** Whether the rules that a pattern omits come from the next less specific pattern that matches each topic. */
   inherit?: boolean;
 }
@@ -140,10 +146,39 @@ export interface Topic {
   head: Position;
   messages: number;
   bytes: number;
+  /** Why it has ended, if it has. */
+  end?: EndReason;
+  /** The number and the size of its values, if it has any. */
+  values?: number;
+  value_bytes?: number;
   /** The rules in effect. */
   rules: Rules;
   /** The rules that it was created with. */
   own: Rules;
+}
+
+/** A webhook. Times are in milliseconds since the Unix epoch. */
+export interface Hook {
+  name: string;
+  url: string;
+  /** The patterns whose messages it gets. */
+  topics: string[];
+  /** The patterns whose presence events it gets. */
+  presence: string[];
+  /** The patterns of which it gets only the last message of each topic. An older node omits this. */
+  ends?: string[];
+  state: "ok" | "paused" | "failing";
+  /** The number of messages without a 2xx response, and the age of the oldest. */
+  lag: number;
+  oldest_ms: number;
+  /** The number of messages that were no longer retained, and were reported as gaps. */
+  missed: number;
+  made_ms: number | null;
+  made_by: string | null;
+  changed_ms: number | null;
+  changed_by: string | null;
+  last_error: string | null;
+  blocked?: { topic: string; position: Position; failing_ms: number; error: string }[];
 }
 
 export interface AllNodes {

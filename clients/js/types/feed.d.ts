@@ -1,6 +1,6 @@
 // A topic as a list for a user interface: the latest messages, older ones on request, an unread count, and optimistic sending.
 
-import type { Draft, Failure, Fanfare, Gap, Message, Page, Position, Receipts } from "./index.js";
+import type { Draft, EndReason, Failure, Fanfare, Gap, Message, Page, Position, Receipts } from "./index.js";
 
 /**
  * Creates a feed for a topic. The feed is subscribed while it has a listener.
@@ -19,7 +19,18 @@ export interface FeedOptions<T = any> extends Receipts {
   most?: number;
   /** A result of `page()`, for example from server-side rendering. The feed starts with it and continues after it. */
   initial?: Page<T>;
+  /** Replaces `publish`, so that messages go through your backend. */
+  send?: Send<T>;
 }
+
+/**
+ * Hands a message to your backend, which publishes it with `draft.key`, the tag `echo` of `draft.tags`, and the user as `author`.
+ * The backend must copy nothing else from `draft`, because the user controls it.
+ *
+ * It may resolve with the ack. Otherwise the row is `sending` until the message arrives. If it rejects, the row is `failed`, or
+ * `unknown` if the error has that `outcome`, and `retry()` repeats the same key.
+ */
+export type Send<T = any> = (data: T, draft: Draft & { key: string; tags: { echo: string } }) => unknown;
 
 /** A feed is also a Svelte store. */
 export interface Feed<T = any> {
@@ -46,6 +57,8 @@ export interface View<T = any> {
   state: "loading" | "live" | "refused";
   /** Why the topic was refused, or why older messages could not be loaded. */
   why?: Failure;
+  /** Why the topic has ended, once the feed has all of its messages. */
+  end?: EndReason;
   /**
    * Returns the number of messages after `seen`, loaded or not, without the deletions that the feed has seen. Without `seen`, it
    * returns the number of loaded messages. If `seen` is from before a repair or a restore, the feed asks a node about it, and

@@ -69,7 +69,10 @@ export interface Wire {
 export interface Fanfare {
   /** Calls `on` for each message of a topic, one at a time. A pattern such as `orders.>` follows all matching durable topics. */
   subscribe<T = any>(topic: string, on: (message: Message<T>) => unknown, options?: Start & Receipts & { gap?(gap: Gap): unknown }): Subscription;
-  /** Returns the messages and gaps of a topic or pattern for `for await`. It subscribes when called, and leaving the loop unsubscribes. */
+  /**
+   * Returns the messages and gaps of a topic or pattern for `for await`. It subscribes when called, and leaving the loop unsubscribes.
+   * If the topic ends, the loop finishes after its last message, whatever the reason.
+   */
   items<T = any>(topic: string, options?: Start & Receipts): AsyncIterableIterator<Message<T> | Gap>;
   /**
    * Publishes a message: JSON, a string, or bytes (`Uint8Array`, `ArrayBuffer`, any view of one, `Blob`). Resolves when it is
@@ -86,6 +89,15 @@ export interface Fanfare {
    * all others were stored.
    */
   stream(topic: string): Writer;
+  /**
+   * Begins a topic that ends, such as one AI response. It fails with `expectation_failed` if the topic has a message, with
+   * `topic_ended` if it was stopped first, and with `unsupported` if it lacks the rule `end_after`.
+   *
+   * Until it has ended, the run keeps its topic from being abandoned, and a Node process alive. So always call `end` or `fail`.
+   */
+  open(topic: string): Promise<Run>;
+  /** Ends a topic as `stopped`, from any process, even before it was opened. Resolves with the reason of the first end. */
+  stop(topic: string): Promise<EndReason>;
   /** Reads the latest messages, or those before a position, the oldest first, and the topic's head. To scroll back, use `history`. */
   page<T = any>(topic: string, options?: { last?: number; before?: Position; atLeast?: Position }): Promise<Page<T>>;
   /**
@@ -105,6 +117,11 @@ export interface Fanfare {
    * Resolves with `false` if there was no such topic, which can also follow a retry after a lost response.
    */
   deleteTopic(topic: string): Promise<boolean>;
+  /**
+   * Removes the messages of a durable topic up to and including a position. Readers that are behind get a gap with the reason
+   * `trimmed`. The topic's values and its end stay. It needs the right `delete`, and is safe to repeat.
+   */
+  trim(topic: string, position: Position): Promise<void>;
   readonly status: Status;
   /** Calls `fn` now and whenever the status changes, until the returned function is called. */
   watch(fn: (status: Status) => void): () => void;
@@ -132,8 +149,13 @@ export interface Fanfare {
   _user(): string | undefined;
   /** @internal Used by `fanfare-client/push`. */
   _push?: unknown;
-  /** @internal Used by the admin API. Repeats a request until a node responds. `field` is a member of every valid response. */
-  _call(route: string, topic: undefined, params: Record<string, any>, field: string, method?: "DELETE" | "PUT" | "POST", json?: unknown, extra?: number): Promise<any>;
+  /** @internal Used by other modules. Repeats a request until a node responds. `field` is a member of every valid response. */
+  _call(
+    route: string, topic: string | undefined, params: Record<string, any>, field: string, method?: "DELETE" | "PUT" | "POST", json?: unknown, extra?: number,
+    limits?: { deadline?: number; wanted?(): boolean },
+  ): Promise<any>;
+  /** @internal Used by `fanfare-client/ai`. Creates a client with the same addresses and options. */
+  _another(): Fanfare;
 }
 
 /** A message for `publishMany`. */
@@ -144,10 +166,31 @@ export interface Outgoing extends Draft {
 
 /** After any failure nothing more is sent, and `write` and `end` reject with that failure. */
 export interface Writer {
-  /** Queues a message. It waits while the queue is full, but not for the ack. After one with `key` or `expect`, or above 64 KiB, later ones are sent once it is acked. */
+  /** Queues a message. It waits while the queue is full, but not for the ack. After one with `key`, `expect`, `set` or `unset`, or above 64 KiB, later ones are sent once it is acked. */
   write(data: unknown, options?: Draft): Promise<void>;
   /** Waits for the acks of all messages, and then publishes `data` as the last one, if it is given. Resolves with the last ack. */
   end(data?: unknown, options?: Draft): Promise<Ack | undefined>;
+}
+
+/** Why a topic has ended. Treat a reason that you do not know like `failed`. */
+export type EndReason = "done" | "failed" | "stopped" | "abandoned" | (string & {});
+
+/** The writer of a topic that ends. While it is silent, it publishes keepalives, which readers do not get. */
+export interface Run {
+  /**
+   * Aborts when nothing more can be written: the topic was stopped or abandoned, a message has failed, or the client has closed.
+   * Its `reason` is that `Failure`, with the name `AbortError`. A silent run notices a Stop within 5 s.
+   */
+  readonly signal: AbortSignal;
+  /** Queues a message, as a `Writer` does. Once `signal` has aborted, it rejects: after a Stop with `topic_ended`. */
+  write(data: unknown, options?: Draft): Promise<void>;
+  /**
+   * Waits for the acks of all messages, and ends the topic as `done` with a last message, which is empty by default. Resolves with
+   * the reason of the first end, so also after a Stop. It rejects if a message has failed for another reason.
+   */
+  end(data?: unknown, options?: Draft): Promise<EndReason>;
+  /** Ends the topic as `failed`, even if a message or `end` has failed. All readers get `data`. */
+  fail(data?: unknown, options?: Draft): Promise<EndReason>;
 }
 
 export interface Start {
@@ -163,6 +206,10 @@ export interface Start {
   keep?: string;
   /** The storage for `keep`. Default: `localStorage`. Required outside a browser page. */
   store?: { getItem(key: string): unknown; setItem(key: string, value: string): unknown };
+  /** Called after the last item of a topic that has ended, even if its last message is gone or precedes `from`. A pattern never ends. */
+  end?(reason: EndReason): unknown;
+  /** @internal Used by stores, which need every position. */
+  _keepalives?: boolean;
 }
 
 export interface Receipts {
@@ -176,7 +223,7 @@ export interface Receipts {
 export interface Subscription {
   /** Resolves once a node has accepted the subscription. Everything published from then on is delivered. */
   ready: Promise<void>;
-  /** Resolves after `close()`, and rejects if the topic is refused. */
+  /** Resolves after `close()` or the end of the topic, and rejects if the topic is refused. */
   done: Promise<void>;
   /** The start position, set once the subscription is ready. Everything after it is delivered. */
   start?: Position;
@@ -196,8 +243,14 @@ export interface Message<T = any> {
   time: string;
   event?: string;
   tags?: Record<string, string>;
-  /** The `sub` of the publisher's token, if it had one. */
+  /** The `sub` of the publisher's token, if it had one, or the `author` that it named. */
   by?: string;
+  /** Set on the last message of a topic that has ended. */
+  end?: EndReason;
+  /** The name whose value this message is. */
+  set?: string;
+  /** The name whose value this message removes. */
+  unset?: string;
   content_type: string;
   /** JSON, a string or a `Uint8Array`. */
   data: T;
@@ -223,6 +276,7 @@ export interface Gap {
   cursor?: string;
   data?: undefined;
   event?: undefined;
+  end?: undefined;
 }
 
 export interface Draft {
@@ -234,6 +288,16 @@ export interface Draft {
   type?: string;
   /** Publish only if the topic's last position is exactly this. */
   expect?: Position;
+  /** Makes this the topic's last message. It needs the rule `end_after`. Later messages fail with `topic_ended`. */
+  end?: EndReason;
+  /** Makes this message the value of a name (see `fanfare-client/state`). It needs the rule `state`. */
+  set?: string;
+  /** Removes the value of a name. */
+  unset?: string;
+  /** With `set` or `unset`: publish only if the value has this position. `0-0` means that there is no value. */
+  expect_value?: Position;
+  /** The user on whose behalf a backend publishes, who becomes the message's `by`. It needs the right `author`, or `admin`. */
+  author?: string;
   /** With `none`, the call resolves when a node has received the message, before it is stored. */
   ack?: "none";
 }
@@ -243,6 +307,8 @@ export interface Ack {
   position?: Position;
   reached: "durable" | "ephemeral" | "none";
   duplicate: boolean;
+  /** The topic's rule `end_after`, if it has one. */
+  end_after_ms?: number;
 }
 
 export interface Page<T = any> {
@@ -253,7 +319,7 @@ export interface Page<T = any> {
 }
 
 export interface HistoryPage<T = any> {
-  /** The newest first. Deleted messages are left out, but their announcements are not. */
+  /** The newest first. Keepalives and deleted messages are left out, but the announcements of deletions are not. */
   items: Message<T>[];
   /** Whether there is another page. Even then this one may be short or empty, because of large or deleted messages. */
   more: boolean;
@@ -295,6 +361,10 @@ export class Failure extends Error {
   field?: string;
   topic?: string;
   head?: Position;
+  /** For `topic_ended`: why the topic has ended. */
+  end?: EndReason;
+  /** If `expect_value` has failed: the position of the value, or `0-0` if there is none. */
+  value?: Position;
   /** The error of the platform or the token function, or the earlier failure. */
   cause?: unknown;
   /** For `some_failed`: the ack or error of each message, in order. */

@@ -1,7 +1,7 @@
 // Short polling for public pages behind a CDN. All visitors request the same URLs, so a cache serves most requests.
 // For everything else, use `connect`.
 
-import type { Failure, Gap, Message } from "./index.js";
+import type { EndReason, Failure, Gap, Message } from "./index.js";
 
 /**
  * Calls `on` for the latest messages of a topic and for each new one. Returns a function that stops polling.
@@ -20,6 +20,8 @@ export interface PollOptions {
    */
   join?: { member?: string; data?: unknown };
   gap?(gap: Gap): unknown;
+  /** Called after the last message of a topic that has ended. Polling has then stopped. */
+  end?(reason: EndReason): unknown;
   /** Called when the topic was refused and polling has stopped. Default: `console.error`. */
   refused?(why: Failure): unknown;
   fetch?: typeof fetch;

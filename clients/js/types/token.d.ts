@@ -11,6 +11,8 @@ export interface Rights {
   presence?: string[];
   /** Delete any message of these topics, and the topics themselves. Nodes of older releases refuse a token that has this right. */
   delete?: string[];
+  /** Name any user as the `author` of a message to these topics. It is for backends. Nodes of older releases refuse a token that has it. */
+  author?: string[];
   /** The member data that others see for this user: JSON of up to 1 KiB. The client cannot override it. */
   member_data?: unknown;
   /** Administer the cluster and its topics. */
