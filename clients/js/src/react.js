@@ -4,11 +4,12 @@
 
 import { createContext, createElement, useCallback, useContext, useEffect, useInsertionEffect, useMemo, useRef, useSyncExternalStore } from "react";
 import { feed, later, LINGER } from "./feed.js";
+import { state } from "./state.js";
 import { foldStore, presenceStore, NO_MEMBERS } from "./stores.js";
+import { paced } from "./timing.js";
 
 /** @typedef {import("../types/index.js").Fanfare} Fanfare */
 /** @typedef {import("../types/index.js").Status} Status */
-/** @typedef {import("../types/feed.js").Feed} Feed */
 /** @typedef {import("../types/feed.js").View} View */
 
 /** How long a connection problem must last before `useStatus` reports it. */
@@ -26,8 +27,12 @@ export function useFanfare() {
   return client;
 }
 
-/** The feeds that components currently use, by client. @type {WeakMap<Fanfare, Map<string, { list: Feed, users: number }>>} */
+/** The feeds and states that components currently use, by client. @type {WeakMap<Fanfare, Map<string, { store: any, users: number }>>} */
 const shared = new WeakMap();
+
+const noTopic = () => {
+  throw new Error("there is no topic to send to yet");
+};
 
 /** @type {View} */
 const EMPTY_VIEW = {
@@ -36,51 +41,71 @@ const EMPTY_VIEW = {
   more: false,
   unread: () => 0,
   older: async () => {},
-  send: () => {
-    throw new Error("there is no topic to send to yet");
-  },
+  send: noTopic,
 };
 
 /**
- * Creates the store of one component.
- * @param {Fanfare} client @param {string} topic @param {import("../types/feed.js").FeedOptions} [options]
+ * Creates the store of one component. It uses `fresh`, unless another component already has a store of that name.
+ * @template V @param {Fanfare} client @param {string} name
+ * @param {{ get(): V, subscribe(fn: () => void): () => void, sender?(via: import("../types/feed.js").Send): View["send"] }} fresh
  */
-function listOf(client, topic, options) {
-  const lists = shared.get(client) ?? new Map();
-  shared.set(client, lists);
-  const name = `${options?.last ?? ""} ${options?.maxRows ?? options?.most ?? ""} ${!options?.seen} ${topic}`;
-  const fresh = feed(client, topic, options);
+function share(client, name, fresh) {
+  const stores = shared.get(client) ?? new Map();
+  shared.set(client, stores);
   const start = fresh.get();
-  /** @type {Feed} */
-  let list = lists.get(name)?.list ?? fresh;
+  /** @type {typeof fresh} */
+  let store = stores.get(name)?.store ?? fresh;
   return {
-    get: () => list.get(),
+    get: () => store.get(),
     /** The initial view, which matches what the server rendered. */
     start: () => start,
+    current: () => store,
     /** @param {() => void} fn */
     subscribe(fn) {
-      const one = lists.get(name) ?? { list, users: 0 };
-      lists.set(name, one);
-      list = one.list;
+      const one = stores.get(name) ?? { store, users: 0 };
+      stores.set(name, one);
+      store = one.store;
       one.users += 1;
-      const leave = list.subscribe(fn);
+      const leave = store.subscribe(fn);
       return () => {
         leave();
         one.users -= 1;
-        later(() => one.users || (lists.get(name) === one && lists.delete(name)), LINGER);
+        later(() => one.users || (stores.get(name) === one && stores.delete(name)), LINGER);
       };
     },
   };
 }
 
-const none = { get: () => EMPTY_VIEW, start: () => EMPTY_VIEW, subscribe: () => () => {} };
+const none = { get: () => EMPTY_VIEW, start: () => EMPTY_VIEW, current: () => undefined, subscribe: () => () => {} };
 
 /** @type {typeof import("../types/react.js").useTopic} */
 export function useTopic(topic, options) {
   const client = useFanfare();
+  const { send: via, ...rest } = options ?? {};
+  const name = `${rest.last ?? ""} ${rest.maxRows ?? rest.most ?? ""} ${!rest.seen} ${topic}`;
   // A new `initial` describes the same topic, so it is not a dependency.
-  const list = useMemo(() => (topic ? listOf(client, topic, options) : none), [client, topic, options?.last, options?.maxRows ?? options?.most, !options?.seen]);
-  return useSyncExternalStore(list.subscribe, list.get, list.start);
+  const list = useMemo(() => (topic ? share(client, name, feed(client, topic, rest)) : none), [client, topic, name]);
+  const view = useSyncExternalStore(list.subscribe, list.get, list.start);
+  // Each topic keeps its own latest function, so that a retry in the previous topic is not sent to the next.
+  const newest = useMemo(() => ({ via }), [list]);
+  useInsertionEffect(() => {
+    newest.via = via ?? newest.via;
+  });
+  /** @type {View["send"]} */
+  const send = useCallback((data, draft) => (list.current()?.sender?.((...given) => newest.via?.(...given)) ?? list.get().send)(data, draft), [list]);
+  return useMemo(() => (via ? { ...view, send } : view), [view, send, !via]);
+}
+
+/** @type {import("../types/state.js").StateView} */
+const EMPTY_STATE = { values: new Map(), state: "loading", set: async () => noTopic(), unset: async () => noTopic(), update: async () => noTopic() };
+const noState = { ...none, get: () => EMPTY_STATE, start: () => EMPTY_STATE };
+
+/** @type {typeof import("../types/react.js").useTopicState} */
+export function useTopicState(topic) {
+  const client = useFanfare();
+  const store = useMemo(() => (topic ? share(client, `state ${topic}`, state(client, topic)) : noState), [client, topic]);
+  const subscribe = useCallback((/** @type {() => void} */ fn) => store.subscribe(paced(fn)), [store]);
+  return useSyncExternalStore(subscribe, store.get, store.start);
 }
 
 /** @type {typeof import("../types/react.js").useFold} */

@@ -28,3 +28,30 @@ export function coalesced(fn) {
     fn();
   };
 }
+
+/** A render that takes less than this is not followed by a pause. */
+const SLOW_RENDER = 4;
+
+/**
+ * Returns a function that calls `render`, but pauses after a slow call for as long as that took. Changes that arrive faster than
+ * they are drawn are then drawn together.
+ * @param {() => void} render
+ */
+export function paced(render) {
+  let [due, busy] = [false, false];
+  return async () => {
+    due = true;
+    if (busy) return;
+    busy = true;
+    while (due) {
+      due = false;
+      const began = performance.now();
+      render();
+      // React renders in a microtask.
+      await null;
+      const took = performance.now() - began;
+      if (took >= SLOW_RENDER) await new Promise((done) => later(() => done(undefined), took));
+    }
+    busy = false;
+  };
+}

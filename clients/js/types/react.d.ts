@@ -6,6 +6,7 @@ import type { ReactElement, ReactNode } from "react";
 import type { Ack, Draft, Failure, Fanfare, Gap, Message, Receipts, Status } from "./index.js";
 import type { FeedOptions, View } from "./feed.js";
 import type { List, JoinOptions } from "./presence.js";
+import type { StateView } from "./state.js";
 
 /** Provides the client to all components inside it. Create the client outside of any component. */
 export function FanfareProvider(props: { client: Fanfare; children?: ReactNode }): ReactElement;
@@ -15,9 +16,15 @@ export function useFanfare(): Fanfare;
 
 /**
  * Returns a topic or pattern as a list (see `fanfare-client/feed`). Pass `null` while there is no topic, for example until the user is
- * known. Components with the same topic and `last` share one list.
+ * known. Components with the same topic and `last` share one list, and each has its own option `send`.
  */
 export function useTopic<T = any>(topic: string | null | undefined, options?: FeedOptions<T>): View<T>;
+
+/**
+ * Returns the values of a topic, and the functions that change them (see `fanfare-client/state`). Pass `null` while there is no
+ * topic. Components with the same topic share one store.
+ */
+export function useTopicState<T = any>(topic: string | null | undefined): StateView<T>;
 
 /**
  * Reduces all messages and gaps of a topic with `fold`, starting from `start`. If the topic's first messages are no longer

@@ -1,0 +1,325 @@
+// The newest value of each name in a topic, as a store. It loads the state, subscribes from its head and applies the changes. A
+// gap may hide any change, so after each one it loads again.
+
+import { newReader } from "./access.js";
+import { backOff } from "./course.js";
+import { deletedPosition } from "./deletions.js";
+import { defer, failure, guard } from "./failure.js";
+import { above, minPosition } from "./position.js";
+import { coalesced, later, LINGER } from "./timing.js";
+import { toPublicItem } from "./topic.js";
+import { clock, randomInt, sleep } from "./wake.js";
+
+/**
+ * @typedef {import("../types/index.js").Fanfare} Fanfare @typedef {import("../types/index.js").Failure} Failure
+ * @typedef {import("../types/index.js").Position} Position @typedef {import("../types/index.js").Message} Message
+ * @typedef {import("../types/index.js").Draft} Draft @typedef {import("../types/state.js").StateView} StateView
+ * @typedef {import("../types/state.js").Snapshot} Snapshot @typedef {Parameters<Fanfare["_call"]>[7]} Limits
+ */
+
+/** The longest pause before a reload, and the time without a gap after which the next reload has no pause. */
+const MAX_RELOAD_PAUSE = 5e3, CALM_PERIOD = 10e3;
+/** How long a write that is stored waits to appear in the map. The connection may have been lost since its ack. */
+const WRITE_WAIT = 10e3;
+/** The first and the longest pause of an `update` that has lost against another writer. */
+const FIRST_CONFLICT_PAUSE = 5, MAX_CONFLICT_PAUSE = 500;
+
+/**
+ * @param {Fanfare} client @param {string} topic @param {import("../types/state.js").ReadOptions} options @param {Limits} [limits]
+ * @returns {Promise<Snapshot>}
+ */
+async function load(client, topic, { name, prefix, atLeast }, limits) {
+  const params = Object.entries({ name, prefix: prefix || undefined, min_position: minPosition(atLeast) }).filter(([, value]) => value !== undefined);
+  const { items, head } = await client._call("state", String(topic), params, "items", undefined, undefined, undefined, limits);
+  return { values: new Map(items.map((/** @type {any} */ item) => [item.set, toPublicItem(item, true)])), head };
+}
+
+/** Returns a value that the application may modify without changing the map. @param {any} data */
+const copyOf = (data) => (data instanceof Uint8Array ? data.slice() : data && JSON.parse(JSON.stringify(data)));
+
+/** Throws unless a name is a string. Without it, the message would be published and change no value. @param {unknown} name @param {string} field */
+function checkName(name, field) {
+  if (typeof name !== "string") throw failure({ code: "invalid_argument", field, detail: `a name is a string, not ${typeof name}` }, "not_placed");
+}
+
+/** @type {typeof import("../types/state.js").readState} */
+export const readState = (client, topic, options = {}) => load(client, topic, options);
+
+/** @type {typeof import("../types/state.js").state} */
+export const state = (client, topic) => new State(client, topic);
+
+class State {
+  #client;
+  #topic;
+  #reader;
+  /** @type {Map<string, Message>} */
+  #values = new Map();
+  /** The position that `values` reflects. @type {Position | undefined} */
+  #head;
+  /** @type {StateView["state"]} */
+  #state = "loading";
+  /** @type {Failure | undefined} */
+  #why;
+  /** Whether a node has accepted the topic for the current user. Until then no value is shown. */
+  #accepted = false;
+  /** Whether changes are arriving, or will arrive after a load. */
+  #following = false;
+  /** Whether a gap has made the values out of date. */
+  #reloading = false;
+  #reloads = 0;
+  #loadedAt = -Infinity;
+  /** The position of the store's last write, which `update` must not read behind. @type {Position | undefined} */
+  #written;
+  /** The calls that wait for the map to reach a position. @type {Set<{ position: Position, resolve(): void }>} */
+  #waiting = new Set();
+  /** The last pending `update` of each name. @type {Map<string, Promise<unknown>>} */
+  #updates = new Map();
+  /** @type {Set<{ fn(view: StateView): void }>} */
+  #listeners = new Set();
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #closing;
+  /** The view, until something changes. @type {StateView | undefined} */
+  #view;
+  /** The map of the view, until a value changes. @type {Map<string, Message> | undefined} */
+  #shown;
+  /** Whether the listeners have yet to get the current view. */
+  #unannounced = false;
+
+  /** @param {Fanfare} client @param {string} topic */
+  constructor(client, topic) {
+    this.#client = client;
+    this.#topic = topic;
+    this.#reader = newReader(client, topic, {
+      open: () => this.#open(),
+      ready: () => {
+        this.#accepted = true;
+        this.#shown = undefined;
+        this.#enter(this.#reloading ? "loading" : "live");
+      },
+      failed: (why) => this.#enter("refused", why),
+      hide: () => {
+        this.#accepted = false;
+        this.#written = undefined;
+        this.#replace({ values: new Map() });
+        this.#enter("loading");
+      },
+      discard: () => {},
+    });
+  }
+
+  /** @returns {StateView} */
+  get = () => {
+    this.#reader.sync();
+    this.#shown ??= new Map(this.#accepted ? [...this.#values].sort(([a], [b]) => (a < b ? -1 : 1)) : []);
+    return (this.#view ??= { values: this.#shown, state: this.#state, why: this.#why, set: this.set, unset: this.unset, update: this.update });
+  };
+
+  /** @param {(view: StateView) => void} fn */
+  subscribe = (fn) => {
+    const listener = { fn };
+    clearTimeout(this.#closing);
+    // Only the first listener repeats a refused request, since each attempt may fetch a token.
+    if (!this.#listeners.size) this.#reader.start();
+    this.#listeners.add(listener);
+    fn(this.get());
+    return () => {
+      if (!this.#listeners.delete(listener) || this.#listeners.size) return;
+      this.#closing = later(() => {
+        this.#reader.stop();
+        this.#enter("loading");
+      }, LINGER);
+    };
+  };
+
+  /** @type {StateView["set"]} */
+  set = async (name, data, options) => {
+    checkName(name, "set");
+    return this.#write(data, { ...options, set: name });
+  };
+
+  /** @type {StateView["unset"]} */
+  unset = async (name, options) => {
+    checkName(name, "unset");
+    return this.#write("", { ...options, unset: name });
+  };
+
+  /** @type {StateView["update"]} */
+  update = async (name, change, options) => {
+    checkName(name, "set");
+    let signedOut = false;
+    const stopWatching = this.#client._onSignOut(() => (signedOut = true));
+    // Updates of one name take turns, because all but one of them would fail their condition.
+    const run = () => this.#update(name, change, options, () => signedOut);
+    const mine = this.#updates.get(name)?.then(run, run) ?? run();
+    this.#updates.set(name, mine);
+    try {
+      return await mine;
+    } finally {
+      stopWatching();
+      if (this.#updates.get(name) === mine) this.#updates.delete(name);
+    }
+  };
+
+  /** @param {string} name @param {(old: any) => unknown} change @param {Draft | undefined} options @param {() => boolean} signedOut */
+  async #update(name, change, options, signedOut) {
+    const topic = this.#topic;
+    const checkUser = () => {
+      if (signedOut()) throw failure({ code: "signed_out", topic }, "not_placed");
+    };
+    for (let tries = 0, atLeast = this.#written; ; tries++) {
+      const old = await this.#read(name, atLeast);
+      checkUser();
+      const data = await change(copyOf(old?.data));
+      checkUser();
+      try {
+        return await this.#write(data, { ...options, set: name, expect_value: old?.position ?? "0-0" });
+      } catch (/** @type {any} */ error) {
+        // After an unknown outcome the code is `outcome_unknown`, and another attempt could apply the change twice.
+        if (error.code !== "expectation_failed" || !error.value) throw error;
+        atLeast = error.head;
+      }
+      await sleep(Math.random() * Math.min(FIRST_CONFLICT_PAUSE * 2 ** tries, MAX_CONFLICT_PAUSE));
+    }
+  }
+
+  /** Returns a value from the map if that is recent enough, and otherwise from a node. @param {string} name @param {Position} [atLeast] */
+  async #read(name, atLeast) {
+    if (atLeast) await this.#reach(atLeast);
+    this.#reader.sync();
+    if (this.#following && this.#has(atLeast)) return this.#values.get(name);
+    try {
+      return (await load(this.#client, this.#topic, { name, atLeast })).values.get(name);
+    } catch (/** @type {any} */ error) {
+      // The nodes may have lost that position.
+      this.#written = undefined;
+      throw failure(error, "not_placed");
+    }
+  }
+
+  /** @param {unknown} data @param {Draft} draft */
+  async #write(data, draft) {
+    const ack = await this.#client.publish(this.#topic, data, draft);
+    if (ack.position) await this.#reach((this.#written = ack.position));
+    return ack;
+  }
+
+  /** Returns whether the map is live, and includes a position. @param {Position} [position] */
+  #has(position) {
+    const least = minPosition(position);
+    return this.#state === "live" && this.#head !== undefined && !(least && above(least, this.#head));
+  }
+
+  /** Waits until the map includes a position, for as long as it follows the topic. @param {Position} position */
+  async #reach(position) {
+    if (!this.#following || this.#has(position)) return;
+    const { promise, resolve } = defer(), waiter = { position, resolve }, timer = setTimeout(resolve, WRITE_WAIT);
+    this.#waiting.add(waiter);
+    await promise;
+    clearTimeout(timer);
+    this.#waiting.delete(waiter);
+  }
+
+  /** Loads the state and subscribes. @returns {import("./access.js").Handle} */
+  #open() {
+    const refused = defer();
+    let closed = false;
+    /** The end of the last gap. @type {Position | undefined} */
+    let gapEnd;
+    const wanted = () => !closed;
+    const close = () => {
+      if (closed) return;
+      closed = true;
+      subscription.close();
+      this.#following = false;
+      this.#changed();
+    };
+    // This starts synchronously: if a new token caused it, a refusal then does not request yet another token.
+    const first = load(this.#client, this.#topic, {}, { deadline: Infinity, wanted }).catch(refused.reject);
+    const subscription = this.#client.subscribe(this.#topic, (message) => this.#apply(message), {
+      from: async () => {
+        const snapshot = await (gapEnd ? this.#reload(gapEnd, wanted) : first);
+        if (snapshot && !closed) {
+          this.#replace(snapshot);
+          if (gapEnd) this.#enter("live");
+          return snapshot.head;
+        }
+        if (gapEnd && !closed) {
+          // No node has the position of the gap, or the topic is refused now. A new start finds out which.
+          this.#reader.stop();
+          this.#reader.start();
+        }
+        close();
+        return "latest";
+      },
+      gap: (gap) => {
+        gapEnd = gap.to;
+        this.#reloading = true;
+        this.#written = undefined;
+        this.#enter("loading");
+      },
+      _keepalives: true,
+    });
+    this.#following = true;
+    // A refused topic is requested again with each token, and should not appear to be loading each time.
+    if (this.#state === "live") this.#enter("loading");
+    subscription.done.then(close, close);
+    // A subscription is also ready if it was closed before it began.
+    const ready = subscription.ready.then(() => (subscription.start ? undefined : refused.promise));
+    return { ready, done: Promise.race([refused.promise, subscription.done]), close };
+  }
+
+  /**
+   * Loads the state after a gap. Resolves with nothing if that fails.
+   * @param {Position} atLeast @param {() => boolean} wanted @returns {Promise<Snapshot | undefined>}
+   */
+  async #reload(atLeast, wanted) {
+    // A topic without messages has no values, and `min_position` could not keep a node from returning those of an earlier epoch.
+    if (!minPosition(atLeast)) return { values: new Map(), head: atLeast };
+    if (clock() - this.#loadedAt > CALM_PERIOD) this.#reloads = 0;
+    if (this.#reloads++) await sleep(Math.min(backOff(this.#reloads - 2, randomInt()), MAX_RELOAD_PAUSE));
+    return load(this.#client, this.#topic, { atLeast }, { wanted }).catch(() => undefined);
+  }
+
+  /** @param {{ values: Map<string, Message>, head?: Position }} snapshot */
+  #replace({ values, head }) {
+    this.#values = values;
+    this.#head = head;
+    this.#reloading = false;
+    this.#shown = undefined;
+    this.#loadedAt = clock();
+    this.#changed();
+  }
+
+  /** @param {Message} message */
+  #apply(message) {
+    const deleted = deletedPosition(message);
+    const removed = deleted ? [...this.#values.values()].find(({ position }) => position === deleted)?.set : message.unset;
+    this.#head = message.position;
+    if (message.set !== undefined) this.#values.set(message.set, message);
+    if (message.set !== undefined || (removed !== undefined && this.#values.delete(removed))) {
+      this.#shown = undefined;
+      this.#changed();
+    } else this.#notify();
+  }
+
+  /** @param {StateView["state"]} state @param {Failure} [why] */
+  #enter(state, why) {
+    this.#state = state;
+    this.#why = why;
+    this.#changed();
+  }
+
+  #changed() {
+    this.#view = undefined;
+    this.#unannounced = true;
+    this.#notify();
+  }
+
+  /** Calls the listeners before it lets writes resolve, so that what they draw includes the write. */
+  #notify = coalesced(() => {
+    const listeners = this.#unannounced ? [...this.#listeners] : [];
+    this.#unannounced = false;
+    for (const listener of listeners) if (this.#listeners.has(listener)) guard(() => listener.fn(this.get()));
+    for (const { position, resolve } of this.#waiting) if (!this.#following || this.#has(position)) resolve();
+  });
+}
