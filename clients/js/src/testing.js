@@ -22,8 +22,9 @@ function base64(data) {
 }
 
 /** @type {typeof import("../types/testing.js").fakeServer} */
-export function fakeServer({ keep = 1000, auth, maxPayload } = {}) {
+export function fakeServer({ keep = 1000, auth, maxPayload, rules = {} } = {}) {
   const node = new Node(keep, auth, maxPayload);
+  for (const [pattern, ofPattern] of Object.entries(rules)) node.rules.set(pattern, ofPattern);
   return {
     options: { WebSocket: socketTo(node), fetch: fetchFrom(node) },
     publish(topic, data, { by, type, ...draft } = {}) {
@@ -31,6 +32,8 @@ export function fakeServer({ keep = 1000, auth, maxPayload } = {}) {
       return sent(node.publish({ topic, ...payload, ...draft, ...(type && { content_type: type }) }, by).message);
     },
     messages: (topic) => node.log(topic).kept.filter(({ type }) => type === "message").map(sent),
+    values: (topic) => new Map(node.log(topic).values.list().map((message) => [message.set, sent(message)])),
+    abandon: (topic) => node.abandon(node.log(topic)),
     deleteMessage: (topic, position, { announce = false } = {}) => node.deleteMessage(topic, position, announce),
     join(topic, me = {}) {
       const memberships = new Memberships(node);
@@ -47,7 +50,7 @@ export function fakeServer({ keep = 1000, auth, maxPayload } = {}) {
       node.up = false;
       node.cut();
     },
-    start: () => void (node.up = true),
+    start: () => node.start(),
     trim: (topic, upTo) => node.log(topic).trim(upTo ? Number(upTo.split("-")[1]) : Infinity),
     refuse: (code, { of = "publish", topic, times = 1 } = {}) => node.refuse({ code, of, topic, times }),
     settled: () => node.settled(),

@@ -1,6 +1,7 @@
 // An in-memory node for your application's tests. It has real positions, idempotency keys and gaps, and needs no network.
 
-import type { Message, Options, Position } from "./index.js";
+import type { Rules } from "./admin.js";
+import type { Draft, Message, Options, Position } from "./index.js";
 import type { JoinOptions, Member } from "./presence.js";
 import type { Rights } from "./token.js";
 
@@ -9,18 +10,24 @@ import type { Rights } from "./token.js";
  *
  * `keep` is the number of messages retained per topic (default: 1,000, as on a real node).
  * `maxPayload` is the limit of every topic in bytes, as the rule `max_payload` sets it (default: 64 KiB).
+ * `rules` has the rules of patterns, such as `{ "run.>": { end_after: "30s" } }`. The node applies `end_after`, `state`,
+ * `retain_count` and `max_payload`, and ignores the others. `setRule` and `deleteRule` of the admin API change them.
  * `auth` enforces the rights in tokens from `grant`, and its `anonymous` holds the rights of a client without a token. Signatures
  * and expiry are not checked, and a token without rights allows everything. Without `auth`, everything is allowed.
  */
-export function fakeServer(options?: { keep?: number; maxPayload?: number; auth?: { anonymous?: Rights } }): FakeServer;
+export function fakeServer(options?: { keep?: number; maxPayload?: number; rules?: Record<string, Rules<number | string>>; auth?: { anonymous?: Rights } }): FakeServer;
 
 export interface FakeServer {
   /** The options that make `connect` use this node instead of a real one. */
   readonly options: Required<Pick<Options, "WebSocket" | "fetch">>;
   /** Publishes as your backend would. Returns the message as subscribers receive it. */
-  publish<T>(topic: string, data: T, draft?: { event?: string; tags?: Record<string, string>; type?: string; key?: string; by?: string }): Sent<T>;
+  publish<T>(topic: string, data: T, draft?: Omit<Draft, "ack"> & { by?: string }): Sent<T>;
   /** Returns the retained messages of a topic, from all publishers. */
   messages<T = any>(topic: string): Sent<T>[];
+  /** Returns the values of a topic, by name. */
+  values<T = any>(topic: string): Map<string, Sent<T>>;
+  /** Ends an open topic as `abandoned`, without waiting for its `end_after`. */
+  abandon(topic: string): void;
   /** Deletes a message as a moderator would. */
   deleteMessage(topic: string, position: Position, options?: { announce?: boolean }): void;
   /** Joins a topic as another client. Each change of members is sent immediately, and lists are never settling or partial. */

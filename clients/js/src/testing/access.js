@@ -1,9 +1,10 @@
 // The permissions of a token on a fake node. Its signature and expiry are not checked.
 
+import { segment } from "../token.js";
 import { Refusal } from "./refusal.js";
 import { PREFIX } from "./room.js";
 
-/** @typedef {Record<string, any>} Json @typedef {"subscribe" | "history" | "publish" | "presence" | "delete"} Right */
+/** @typedef {Record<string, any>} Json @typedef {"subscribe" | "history" | "publish" | "presence" | "delete" | "author"} Right */
 
 /** @param {string} token @returns {Json} */
 function claimsOf(token) {
@@ -37,7 +38,7 @@ export class Access {
   allows(right, topic) {
     if (!this.rights) return true;
     if (topic.startsWith(PREFIX)) return this.allows("presence", topic.slice(PREFIX.length));
-    if (right === "delete" && this.rights.admin) return true;
+    if ((right === "delete" || right === "author") && this.rights.admin) return true;
     if (right === "history" && this.allows("subscribe", topic)) return true;
     return (this.rights[right] ?? []).some((/** @type {string} */ pattern) => matches(pattern, topic));
   }
@@ -47,5 +48,22 @@ export class Access {
     if (this.allows(right, topic)) return;
     if (this.anonymous) throw new Refusal("unauthenticated", `${topic} needs a token`, { topic });
     throw new Refusal("forbidden", `the token does not have the right \`${right}\` for ${topic}`, { topic });
+  }
+
+  /** Returns whether it may administer the node. */
+  isAdmin() {
+    return !this.rights || this.rights.admin === true;
+  }
+
+  /** Checks the members of a draft that need more than the right `publish`. @param {Json} draft @param {string | undefined} state The topic's rule. */
+  requireFor({ topic, end, set, unset, author }, state) {
+    const forbidden = (/** @type {string} */ field, /** @type {string} */ detail) => new Refusal("forbidden", detail, { topic, field });
+    if (end === "abandoned" && !this.isAdmin()) throw forbidden("end", "only `admin` may end a topic as abandoned");
+    if (author !== undefined && !this.allows("author", topic)) throw forbidden("author", `the token does not have the right \`author\` for ${topic}`);
+    const name = set ?? unset;
+    if (name === undefined || this.allows("delete", topic)) return;
+    if (!state && unset !== undefined) throw forbidden("unset", "without the rule `state`, this needs the right `delete`");
+    const isOwn = this.user && `${name}.`.startsWith(`${segment(this.user)}.`);
+    if (state === "own" && !isOwn) throw forbidden(set === undefined ? "unset" : "set", `the name ${name} belongs to another user`);
   }
 }

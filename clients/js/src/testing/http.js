@@ -1,8 +1,9 @@
-// The `fetch` of a fake node: batches, polls, event streams, history, deletions and member lists.
+// The `fetch` of a fake node: batches, polls, event streams, history, state, deletions, rules and member lists.
 
 import { Refusal, invalid, refusal } from "./refusal.js";
 import { Memberships } from "./room.js";
-import { Lane, MAX_TOPICS, Session, cursorAfter, tooManyTopics } from "./session.js";
+import { Lane, MAX_TOPICS, Session, cursorAfter, positions, tooManyTopics } from "./session.js";
+import { checkName } from "./values.js";
 
 /** @typedef {import("./node.js").Node} Node */
 /** @typedef {{ url: URL, access: import("./access.js").Access, body: string, headers: Headers, signal?: AbortSignal | null }} RequestContext */
@@ -141,7 +142,11 @@ async function page(node, { url, access, headers, signal }) {
   const then = new URLSearchParams(asked.map(({ topic }) => ["topic", topic]));
   for (const name of ["limit", "wait", "join", "member", "data", "stay"]) for (const value of url.searchParams.getAll(name)) then.append(name, value);
   then.set("cursor", cursor);
-  const topics = Object.fromEntries(responses.map(({ topic, ...subscribed }) => [topic, subscribed]));
+  const reached = positions(cursor);
+  const topics = Object.fromEntries(responses.map(({ topic, ...subscribed }) => {
+    const log = node.logs.get(topic);
+    return [topic, { ...subscribed, ...(log?.end && reached[topic] === log.at(log.head) && { end: log.end }) }];
+  }));
   const body = { topics, items, more: all.length > items.length && all.length > limit, cursor };
   return new Response(`${JSON.stringify(body)}\n`, { headers: { ...JSON_TYPE, ETag: etag, Link: `</v1/poll?${then}>; rel="next"` } });
 }
@@ -165,12 +170,14 @@ function stream(node, request) {
         const name = item.type === "message" ? item.event : `$${item.type}`;
         write(`${name ? `event: ${name}\n` : ""}data: ${JSON.stringify(item)}\n\n`);
       };
+      let remaining = asked.length + Number(Boolean(pattern)) + memberships.joins.size;
       session = new Session(
         node,
         (frame) => {
           if (pattern && frame.cursor) write(`id: ${frame.cursor}\n`);
           if (frame.type === "heartbeat") write(": hb\n\n");
           else (frame.type === "items" ? frame.items : [frame]).forEach(event);
+          if (frame.code === "topic_ended" && !--remaining) session.close(1000);
         },
         (code) => (code === 1006 ? out.error(new TypeError("the connection was cut")) : out.close()),
       );
@@ -205,6 +212,32 @@ function history(node, { url: { searchParams }, access }) {
   return json(log.history(searchParams.get("before"), limit));
 }
 
+/** @param {Node} node @param {RequestContext} request */
+function state(node, { url: { searchParams }, access }) {
+  const { topic = "", name, prefix, min_position } = Object.fromEntries(searchParams), log = node.log(topic);
+  if (name !== undefined) checkName(name, "name");
+  if (name !== undefined && prefix !== undefined) throw invalid("prefix", "this excludes `name`");
+  const { subscribed } = node.attach({ topic, min_position }, access, "history");
+  const items = log.values.list().filter(({ set }) => (name === undefined ? set.startsWith(prefix ?? "") : set === name));
+  return json({ topic, head: subscribed.head, cursor: cursorAfter([subscribed]), items });
+}
+
+/** Returns the pattern of a change of rules, if the request is allowed. @param {RequestContext} request */
+function rulePattern({ url: { searchParams }, access }) {
+  if (!access.isAdmin()) throw new Refusal(access.anonymous ? "unauthenticated" : "forbidden", "this needs a token with `admin`");
+  if (searchParams.has("dry_run") || searchParams.has("may_drop")) throw new Refusal("unsupported", "the in-memory node does not count dropped messages");
+  return searchParams.get("pattern") ?? "";
+}
+
+/** @param {Node} node @param {RequestContext} request */
+const setRule = (node, request) => json(node.changeRules((rules) => rules.set(rulePattern(request), JSON.parse(request.body))));
+
+/** @param {Node} node @param {RequestContext} request */
+function deleteRule(node, request) {
+  const pattern = rulePattern(request);
+  return json({ pattern, deleted: node.changeRules((rules) => rules.delete(pattern)) });
+}
+
 /** Returns the topic of a deletion, if the request is allowed. @param {Node} node @param {RequestContext} request */
 function deletable(node, { url: { searchParams }, access }) {
   const log = node.log(searchParams.get("topic") ?? "");
@@ -215,7 +248,13 @@ function deletable(node, { url: { searchParams }, access }) {
 
 /** @param {Node} node @param {RequestContext} request */
 function deleteMessage(node, request) {
-  const { topic } = deletable(node, request), { searchParams } = request.url, position = searchParams.get("position") ?? "";
+  const log = deletable(node, request), { topic } = log, { searchParams } = request.url;
+  const position = searchParams.get("position") ?? "", through = searchParams.get("through");
+  if (through !== null) {
+    if (searchParams.has("position") || searchParams.has("announce")) throw invalid("through", "this excludes `position` and `announce`");
+    log.trim(log.offsetOf(through, "through"), {});
+    return json({ topic, through, deleted: true });
+  }
   node.deleteMessage(topic, position, searchParams.get("announce") === "true");
   return json({ topic, position, deleted: true });
 }
@@ -235,6 +274,9 @@ const ROUTES = /** @type {Record<string, (node: Node, asked: RequestContext) => 
   "GET /v1/members": members,
   "GET /v1/sse": stream,
   "GET /v1/history": history,
+  "GET /v1/state": state,
+  "PUT /v1/rules": setRule,
+  "DELETE /v1/rules": deleteRule,
   "DELETE /v1/messages": deleteMessage,
   "DELETE /v1/topics": deleteTopic,
 });
@@ -254,7 +296,7 @@ export const fetchFrom = (node) => async (input, { method = "GET", headers: give
   let answer;
   try {
     const route = ROUTES[`${method} ${url.pathname}`];
-    if (!route && ADMIN_ROUTE.test(url.pathname)) throw new Refusal("unsupported", "the in-memory node has no admin API: test this call against `fanfare dev`");
+    if (!route && ADMIN_ROUTE.test(url.pathname)) throw new Refusal("unsupported", "the in-memory node has no admin API, except to set and delete rules: test this call against `fanfare dev`");
     if (!route) throw new Refusal("no_route", `this node does not know ${method} ${url.pathname}`);
     node.check("connect");
     const access = node.access(headers.get("Authorization")?.replace(/^Bearer /, ""));

@@ -29,7 +29,7 @@ export class Journal {
     const rows = this.entries.slice(start).flatMap(({ log, epoch, offset, gap }, index) => {
       // One gap stands for all trimmed messages of a topic.
       if (!matches(pattern, log.topic) || epoch !== log.epoch || (!gap && offset < log.trimmed)) return [];
-      const trimmed = { type: "gap", topic: log.topic, reason: "trimmed", by: "count", from: log.at(0), to: log.at(offset), missed: null };
+      const trimmed = { type: "gap", topic: log.topic, reason: "trimmed", ...log.trimmedBy, from: log.at(0), to: log.at(offset), missed: null };
       return [{ item: gap ?? log.kept[offset - log.trimmed - 1] ?? trimmed, cursor: this.cursor(pattern, start + index + 1) }];
     });
     return { subscribed: { pattern, answer: cursor ? "recovered" : "latest", cursor: this.cursor(pattern, start) }, rows };

@@ -1,6 +1,7 @@
-// The messages of one topic of a fake node: positions, idempotency keys, retention, and start positions.
+// The messages of one topic of a fake node: positions, idempotency keys, retention, start positions, and its end.
 
 import { Refusal, invalid } from "./refusal.js";
+import { Values, checkName } from "./values.js";
 
 /** @typedef {Record<string, any>} Json */
 
@@ -24,7 +25,8 @@ export function checkTopic(name) {
 }
 
 /** Returns the payload of a draft as subscribers receive it. @param {Json} draft @param {number} limit */
-function payload({ data, data_base64: raw, content_type: named }, limit) {
+function payload({ data, data_base64: raw, content_type: named, end, unset }, limit) {
+  if (data === undefined && raw === undefined && (end ?? unset)) data = "";
   if ((data === undefined) === (raw === undefined)) throw invalid("data", "one of data and data_base64 is required");
   if (raw !== undefined) {
     if (typeof raw !== "string" || raw.length % 4 || !/^[A-Za-z0-9+/]*={0,2}$/.test(raw)) throw invalid("data_base64", "this is not base64 with padding");
@@ -53,6 +55,26 @@ function checkOptions(draft) {
   if (expect !== undefined) parsed(expect, "expect");
 }
 
+/** Validates and returns the member that ends a topic or changes its state, if a draft has one. @param {Json} draft @returns {Json} */
+export function effectOf(draft) {
+  const [field, second] = ["end", "set", "unset"].filter((name) => draft[name] !== undefined), { author, expect_value: expected } = draft;
+  if (second) throw invalid(second, `this excludes \`${field}\``);
+  if (field === "end" && !["done", "failed", "stopped", "abandoned"].includes(draft.end)) throw invalid("end", "this is `done`, `failed` or `stopped`");
+  const changesState = field === "set" || field === "unset";
+  if (changesState) checkName(draft[field], field);
+  if (expected !== undefined && !changesState) throw invalid("expect_value", "only valid together with `set` or `unset`");
+  if (expected !== undefined) parsed(expected, "expect_value");
+  if (author !== undefined && !(typeof author === "string" && /^(?!\$)\P{Cc}+$/u.test(author) && utf8.encode(author).length <= 128)) {
+    throw invalid("author", "1 to 128 bytes, without control characters, and not beginning with `$`");
+  }
+  return field ? { [field]: draft[field] } : {};
+}
+
+/** Returns what an idempotency key covers. A retry may be in another span of a trace. @param {Json} content */
+function fingerprintOf({ tags = {}, ...content }) {
+  return JSON.stringify([content, Object.entries(tags).filter(([name]) => name !== "traceparent" && name !== "tracestate")]);
+}
+
 /** Validates and returns the event, tags and publisher of a draft. @param {Json} draft @param {string} [by] */
 function meta({ event, tags = {} }, by) {
   if (event !== undefined && !/^(?!\$|(open|error|message)$)[!-~]{1,64}$/.test(event)) throw invalid("event", `${event} is not a name for an event`);
@@ -73,6 +95,11 @@ export class Log {
     this.epoch = 7;
     this.head = 0;
     this.trimmed = 0;
+    /** The `by` of its gaps, which a requested trim does not have. @type {{ by?: string }} */
+    this.trimmedBy = {};
+    /** Why it has ended. @type {string | undefined} */
+    this.end = undefined;
+    this.values = new Values();
     /** The messages after `trimmed`, with a gap in place of each deleted one. @type {Json[]} */
     this.kept = [];
     /** @type {Map<string, { position: string, fingerprint: string }>} */
@@ -89,9 +116,10 @@ export class Log {
     return this.kept.slice(offset - this.trimmed);
   }
 
-  /** Drops messages up to an offset. @param {number} offset */
-  trim(offset) {
+  /** Drops messages up to an offset. @param {number} offset @param {{ by?: string }} [cause] */
+  trim(offset, cause = { by: "count" }) {
     const to = Math.min(this.head, Math.max(this.trimmed, offset));
+    if (to > this.trimmed) this.trimmedBy = cause;
     this.kept = this.after(to);
     this.trimmed = to;
   }
@@ -117,23 +145,28 @@ export class Log {
     return { topic: this.topic, items, more: older.length > limit, before: page[0]?.position ?? page[0]?.to ?? this.at(this.trimmed) };
   }
 
+  /** Returns the offset of a position that the topic has reached. @param {string} position @param {"position" | "through"} field */
+  offsetOf(position, field) {
+    const [epoch, offset] = parsed(position, field).map(Number), { topic } = this, head = this.at(this.head);
+    if (!offset && field === "position") throw invalid(field, "no message has the offset 0");
+    if (!this.head) throw new Refusal("topic_not_found", `there is no topic ${topic}`, { topic });
+    if (offset && (epoch !== this.epoch || offset > this.head)) throw new Refusal("expectation_failed", `the head is ${head}`, { topic, head });
+    return offset;
+  }
+
   /** Deletes a message. Returns the announcement, if it has added one. @param {string} position @param {boolean} announce */
   delete(position, announce) {
-    const [epoch, offset] = parsed(position, "position").map(Number), { topic } = this, head = this.at(this.head);
-    if (!offset) throw invalid("position", "no message has the offset 0");
-    if (!this.head) throw new Refusal("topic_not_found", `there is no topic ${topic}`, { topic });
-    if (epoch !== this.epoch || offset > this.head) throw new Refusal("expectation_failed", `the head is ${head}`, { topic, head });
-    const index = offset - this.trimmed - 1;
-    if (this.kept[index]?.type !== "message") return undefined;
-    this.kept[index] = { type: "gap", topic, reason: "deleted", from: this.at(offset - 1), to: position, missed: 1 };
-    return announce ? this.append({ event: "$deleted", content_type: "application/json", data: { position } }) : undefined;
+    const offset = this.offsetOf(position, "position"), index = offset - this.trimmed - 1;
+    const wasKept = this.kept[index]?.type === "message", wasValue = this.values.delete(position);
+    if (wasKept) this.kept[index] = { type: "gap", topic: this.topic, reason: "deleted", from: this.at(offset - 1), to: position, missed: 1 };
+    return (wasValue || (wasKept && announce)) && !this.end ? this.append({ event: "$deleted", content_type: "application/json", data: { position } }) : undefined;
   }
 
   /** Deletes the topic, and returns the gap for its subscribers. */
   clear() {
     const { topic } = this, from = this.at(this.head);
     if (!this.head) throw new Refusal("topic_not_found", `there is no topic ${topic}`, { topic });
-    Object.assign(this, { epoch: this.epoch + 1, head: 0, trimmed: 0, kept: [], times: [], keys: new Map() });
+    Object.assign(this, { epoch: this.epoch + 1, head: 0, trimmed: 0, kept: [], times: [], keys: new Map(), end: undefined, values: new Values() });
     return { type: "gap", topic, reason: "epoch_changed", from, to: this.at(0), missed: null };
   }
 
@@ -143,6 +176,8 @@ export class Log {
     const message = { type: "message", topic: this.topic, position: this.at((this.head += 1)), time: now.toISOString(), ...content };
     this.kept.push(message);
     this.times.push(now.getTime());
+    this.values.apply(message);
+    this.end = content.end;
     return message;
   }
 
@@ -169,22 +204,29 @@ export class Log {
     const to = this.at(this.trimmed);
     if (epoch < this.epoch) return answer("gap", from, [{ ...gap, reason: "epoch_changed", to }, ...rest]);
     const missed = this.trimmed - Number(offset);
-    if (missed > 0) return answer("gap", from, [{ ...gap, reason: "trimmed", by: "count", to, missed }, ...rest]);
+    if (missed > 0) return answer("gap", from, [{ ...gap, reason: "trimmed", ...this.trimmedBy, to, missed }, ...rest]);
     return answer("recovered", from, this.after(Number(offset)));
   }
 
-  /** @param {Json} draft @param {string} [by] */
-  place(draft, by) {
-    const { key, expect, ack } = draft;
+  /** Throws unless the topic accepts a new message. @param {Json} draft @param {Json} content @param {import("./rules.js").Applied} rules */
+  admit({ expect, expect_value }, content, rules) {
+    const { topic, end } = this, head = this.at(this.head);
+    if (end) throw new Refusal("topic_ended", `the topic has ended as ${end}`, { topic, head, end });
+    if (content.end && !rules.endAfter) throw invalid("end", "the topic needs the rule `end_after`");
+    if (content.set && !rules.state) throw invalid("set", "the topic needs the rule `state`");
+    if (expect && expect !== (this.head ? head : "0-0") && expect !== head) throw new Refusal("expectation_failed", `the head is ${head}`, { topic, head });
+    this.values.admit(content, expect_value, { topic, head });
+  }
+
+  /** @param {Json} draft @param {string | undefined} by @param {import("./rules.js").Applied} rules */
+  place(draft, by, rules) {
+    const { key, ack } = draft;
     checkOptions(draft);
-    const content = { ...meta(draft, by), ...payload(draft, this.maxPayload) };
-    const fingerprint = JSON.stringify(content);
+    const content = { ...meta(draft, draft.author ?? by), ...effectOf(draft), ...payload(draft, rules.maxPayload ?? this.maxPayload) };
+    const fingerprint = fingerprintOf(content);
     const known = this.keys.get(key);
     if (known && known.fingerprint !== fingerprint) throw new Refusal("idempotency_mismatch", "the key was used for another content", { topic: this.topic });
-    const head = this.at(this.head);
-    if (!known && expect && expect !== (this.head ? head : "0-0") && expect !== head) {
-      throw new Refusal("expectation_failed", `the head is ${head}`, { topic: this.topic, head });
-    }
+    if (!known) this.admit(draft, content, rules);
     const position = known?.position ?? this.at(this.head + 1);
     const message = known ? { type: "message", topic: this.topic, position, time: new Date().toISOString(), ...content } : this.append(content);
     if (!known) {
@@ -193,7 +235,7 @@ export class Log {
     }
     const duplicate = Boolean(known);
     const dedup = key && { dedup: { remaining_ms: 120_000 } };
-    const placed = ack === "none" ? { reached: "none" } : { reached: "durable", position, duplicate, ...dedup };
+    const placed = ack === "none" ? { reached: "none" } : { reached: "durable", position, duplicate, ...dedup, ...(rules.endAfter && { end_after_ms: rules.endAfter }) };
     return { message, duplicate, ack: { topic: this.topic, class: "durable", ...placed } };
   }
 }

@@ -1,10 +1,12 @@
 // A fake node: its topics, its connections, and the faults that a test injects.
 
+import { later } from "../timing.js";
 import { Access, matches } from "./access.js";
 import { Journal } from "./journal.js";
 import { Log, checkTopic, parsed } from "./log.js";
 import { CODES, Refusal } from "./refusal.js";
 import { PREFIX, Room } from "./room.js";
+import { Rules } from "./rules.js";
 import { positions } from "./session.js";
 
 /** @typedef {import("./session.js").Session} Session */
@@ -21,6 +23,9 @@ export class Node {
     this.maxPayload = maxPayload;
     this.auth = auth;
     this.journal = new Journal();
+    this.rules = new Rules();
+    /** The timer that abandons each open topic, and its delay. @type {Map<Log, { timer: ReturnType<typeof setTimeout>, ms: number }>} */
+    this.deadlines = new Map();
     this.up = true;
     /** Counts the frames and requests sent and received. */
     this.activity = 0;
@@ -74,10 +79,38 @@ export class Node {
     const log = this.logs.get(message.topic);
     if (!log) return;
     this.journal.add(log, message);
+    for (const session of this.sessions) session.reportEnd(log.topic);
+    this.setDeadline(log, log.end || !log.head ? undefined : this.rules.of(log.topic).endAfter);
     for (const session of this.sessions) {
       const { pattern } = session;
       if (pattern && matches(pattern, message.topic)) session.send({ type: "items", items: [message], cursor: this.journal.cursor(pattern) });
     }
+  }
+
+  /** Replaces or cancels the time after which a topic is abandoned. @param {Log} log @param {number} [ms] */
+  setDeadline(log, ms) {
+    clearTimeout(this.deadlines.get(log)?.timer);
+    this.deadlines.delete(log);
+    // A timer cannot wait for longer than 24 days. While the node is stopped, its time does not run.
+    if (ms) this.deadlines.set(log, { ms, timer: later(() => this.up && this.abandon(log), Math.min(ms, 2 ** 31 - 1)) });
+  }
+
+  /** Ends a topic whose writer is gone. @param {Log} log */
+  abandon(log) {
+    if (!this.deadlines.has(log)) throw new RangeError(`${log.topic} is not open: it needs the rule \`end_after\`, a message, and no end`);
+    this.publish({ topic: log.topic, end: "abandoned" });
+  }
+
+  /** Changes the rules, and cancels the deadlines of topics that may no longer end. @template T @param {(rules: Rules) => T} change */
+  changeRules(change) {
+    const result = change(this.rules);
+    for (const log of this.deadlines.keys()) if (!this.rules.of(log.topic).endAfter) this.setDeadline(log);
+    return result;
+  }
+
+  start() {
+    for (const [log, { ms }] of this.up ? [] : [...this.deadlines]) this.setDeadline(log, ms);
+    this.up = true;
   }
 
   /** @param {Json} asked @param {Access} access @param {"subscribe" | "history"} right */
@@ -105,9 +138,9 @@ export class Node {
 
   /** @param {Json} draft @param {string} [by] */
   publish(draft, by) {
-    const log = this.log(draft.topic);
-    const placed = log.place(draft, by);
-    log.trim(log.head - this.keep);
+    const log = this.log(draft.topic), rules = this.rules.of(log.topic);
+    const placed = log.place(draft, by, rules);
+    log.trim(log.head - (rules.keep ?? this.keep));
     if (!placed.duplicate) this.broadcast(placed.message);
     return placed;
   }
@@ -115,7 +148,7 @@ export class Node {
   /** @param {string} topic @param {string} position @param {boolean} announce */
   deleteMessage(topic, position, announce) {
     const log = this.log(topic), announcement = log.delete(position, announce);
-    log.trim(log.head - this.keep);
+    log.trim(log.head - (this.rules.of(topic).keep ?? this.keep));
     if (announcement) this.broadcast(announcement);
   }
 

@@ -12,6 +12,7 @@ export const CODES = /** @type {Record<string, [number, number, string]>} */ ({
   payload_too_large: [413, 1009, "give_up"],
   limit_exceeded: [403, 4606, "give_up"],
   expectation_failed: [412, 4600, "give_up"],
+  topic_ended: [409, 4600, "give_up"],
   idempotency_mismatch: [422, 4600, "give_up"],
   idempotency_expired: [422, 4600, "give_up"],
   unauthenticated: [401, 4500, "reauthenticate"],

@@ -1,6 +1,6 @@
 // The connections of a fake node, and how they respond to frames.
 
-import { checkTopic, MAX_PAYLOAD } from "./log.js";
+import { checkTopic, effectOf, MAX_PAYLOAD } from "./log.js";
 import { Refusal, invalid, refusal } from "./refusal.js";
 import { Memberships } from "./room.js";
 
@@ -18,7 +18,7 @@ const FRAMES = /** @type {Record<string, string[]>} */ ({
   hello: ["token", "cursor", "heartbeat_ms", "cursors", "client"],
   subscribe: ["topic", "pattern", "cursor", "from", "min_position"],
   unsubscribe: ["topic", "pattern"],
-  publish: ["topic", "data", "data_base64", "content_type", "event", "tags", "key", "key_age_ms", "ack", "expect", "in_order"],
+  publish: ["topic", "data", "data_base64", "content_type", "event", "tags", "key", "key_age_ms", "ack", "expect", "in_order", "end", "set", "unset", "expect_value", "author"],
   join: ["topic", "member", "guest", "data", "data_age_ms"],
   leave: ["topic"],
   refresh: ["token"],
@@ -57,6 +57,7 @@ export class Lane {
     this.blocked.delete(draft.topic);
     try {
       this.access.require("publish", checkTopic(draft.topic));
+      this.access.requireFor({ topic: draft.topic, author: draft.author, ...effectOf(draft) }, this.node.rules.of(draft.topic).state);
       this.node.check("publish", draft.topic);
       return this.node.publish(draft, this.access.user).ack;
     } catch (error) {
@@ -88,9 +89,9 @@ export class Session {
     if (node.away > 0) node.away -= 1;
   }
 
-  /** @param {Json} frame */
-  send(frame) {
-    this.node.pass(frame.type, () => {
+  /** @param {Json} frame @param {string} [kind] The type of frames with which it is held back. */
+  send(frame, kind = frame.type) {
+    this.node.pass(kind, () => {
       if (!this.stalled && this.node.sessions.has(this)) this.onFrame(frame);
     });
   }
@@ -98,6 +99,12 @@ export class Session {
   /** @param {Json[]} items */
   sendItems(items) {
     this.send({ type: "items", items, ...(this.topics.size === 1 && { cursor: cursorAfter(items) }) });
+  }
+
+  /** Ends the subscription to a topic if that has ended. @param {string} topic */
+  reportEnd(topic) {
+    const end = this.node.logs.get(topic)?.end;
+    if (end && this.topics.delete(topic)) this.send({ type: "unsubscribed", topic, code: "topic_ended", advice: "give_up", end, detail: "the topic has ended" }, "items");
   }
 
   /** @param {Json} asked */
@@ -116,6 +123,7 @@ export class Session {
     this.topics.add(subscribed.topic);
     this.send({ type: "subscribed", ...(id && { id }), ...subscribed, cursor: cursorAfter([subscribed]) });
     for (let at = 0; at < items.length; at += 50) this.sendItems(items.slice(at, at + 50));
+    this.reportEnd(subscribed.topic);
   }
 
   /** Handles a frame from the client. @param {string} text */

@@ -32,6 +32,12 @@ test("rules and topics are set, listed and deleted", async () => {
   assert.deepEqual([await page(), (await api.rules()).rules], [["a+b.2", false], []]);
 });
 
+test("hooks are listed with the patterns whose ends they get", async () => {
+  // No topic matches, so nothing is ever sent to this address.
+  await cluster.command("hook", "create", "ended", `${cluster.edges[0]}/ended`, "--ends", "unused.>");
+  assert.deepEqual((await api.hooks()).hooks.map(({ name, topics, ends }) => [name, topics, ends]), [["ended", [], ["unused.>"]]]);
+});
+
 test("a change of rules is tried out, or refused if it would drop messages", async () => {
   for (const text of ["one", "two", "three"]) await backend.publish("kept.1", text);
   const short = { retain_count: 1 }, loss = { pattern: "kept.>", ...short, dropped: 2 };

@@ -1,0 +1,134 @@
+// The store of a topic's state, under faults that only the in-memory node can inject, and while permissions change.
+
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { connect } from "../src/index.js";
+import { state } from "../src/state.js";
+import { fakeServer } from "../src/testing.js";
+import { pass, stopTime } from "./scripted.js";
+import { dataOf } from "./suite/support.js";
+import { eventually, session } from "./users.js";
+
+const rules = { ">": { state: "shared" } };
+
+function watched(t, client, topic = "board") {
+  const store = state(client, topic);
+  t.after(store.subscribe(() => {}));
+  return Object.assign(store, { shown: () => [store.get().state, dataOf(store.get())] });
+}
+
+function open(t, server, options) {
+  const client = connect("http://fake", { ...server.options, ...options });
+  t.after(() => void client.close());
+  return client;
+}
+
+test("a write resolves once the map has it", async (t) => {
+  const server = fakeServer({ rules }), store = watched(t, open(t, server));
+  await eventually(store.shown, ["live", {}]);
+  server.hold("items");
+  const resolved = t.mock.fn(store.shown), writing = store.set("a", 1).then(resolved);
+  await server.settled();
+  assert.deepEqual([server.values("board").get("a").data, resolved.mock.callCount()], [1, 0]);
+  server.release();
+  assert.deepEqual(await writing, ["live", { a: 1 }]);
+});
+
+test("an update counts once whether or not an attempt without a response was stored", async (t) => {
+  const server = fakeServer({ rules }), store = watched(t, open(t, server)), change = t.mock.fn((old) => old + 1);
+  await store.set("votes", 0);
+  server.hold("acks");
+  const stored = store.update("votes", change);
+  await server.settled();
+  server.cut();
+  server.release();
+  await stored;
+  assert.deepEqual([store.shown(), change.mock.callCount()], [["live", { votes: 1 }], 1]);
+
+  server.refuse("outcome_unknown");
+  change.mock.mockImplementationOnce((old) => server.publish("board", 10, { set: "votes" }) && old + 1);
+  await store.update("votes", change);
+  assert.deepEqual([store.shown(), change.mock.callCount()], [["live", { votes: 11 }], 3]);
+});
+
+test("an update is not repeated after an unknown outcome, and cannot modify the map", async (t) => {
+  const server = fakeServer({ rules }), store = watched(t, open(t, server)), change = t.mock.fn((old) => (old.push(2), old));
+  await store.set("list", [1]);
+  server.refuse("outcome_unknown");
+  server.refuse("idempotency_expired");
+  await assert.rejects(store.update("list", change), { code: "outcome_unknown", outcome: "unknown" });
+  assert.deepEqual([store.shown(), change.mock.callCount()], [["live", { list: [1] }], 1]);
+});
+
+test("a logout clears the map and ends an update, and only a public state returns", async (t) => {
+  t.mock.method(console, "error", () => {});
+  const server = fakeServer({ rules, auth: { anonymous: { subscribe: ["news"] } } }), app = session(t, server, { user: "anna", rooms: ["board"] });
+  for (const topic of ["news", "board"]) server.publish(topic, 1, { set: "a" });
+  const [news, board] = [watched(t, app.client, "news"), watched(t, app.client)];
+  await eventually(() => [news.shown(), board.shown()], [["live", { a: 1 }], ["live", { a: 1 }]]);
+
+  await assert.rejects(board.update("a", async () => {
+    await app.change({ user: "" });
+    assert.deepEqual(dataOf(board.get()), {});
+    await eventually(() => [news.shown(), board.shown()], [["live", { a: 1 }], ["refused", {}]]);
+    await app.change({ user: "ben" });
+    return 2;
+  }), { code: "signed_out" });
+  await eventually(board.shown, ["live", { a: 1 }]);
+});
+
+test("a refused store does not fetch tokens by itself, and retries with a new one", async (t) => {
+  const server = fakeServer({ rules, auth: {} }), app = session(t, server, { user: "anna", rooms: [] });
+  server.publish("a", 1, { set: "x" });
+  const [a, b] = [watched(t, app.client, "a"), watched(t, app.client, "b")];
+  await eventually(() => [a.get().why?.code, b.get().why?.code], ["forbidden", "forbidden"]);
+  const { calls } = app;
+  await app.change({ rooms: ["a"] });
+  await eventually(a.shown, ["live", { x: 1 }]);
+  await server.settled();
+  assert.deepEqual([b.get().state, app.calls], ["refused", calls + 1]);
+});
+
+test("a node without the route is reported as too old", async (t) => {
+  const server = fakeServer(), store = watched(t, open(t, server, { fetch: (url, init) => server.options.fetch(url.replace("/state", "/nothing"), init) }));
+  await eventually(() => [store.get().state, store.get().why?.code], ["refused", "unsupported"]);
+});
+
+describe("on a stopped clock", () => {
+  stopTime();
+
+  test("a store outlasts an outage that is longer than the timeout", async (t) => {
+    const server = fakeServer({ rules });
+    server.publish("board", 1, { set: "a" });
+    server.stop();
+    const store = watched(t, open(t, server, { timeout: 2000 }));
+    await pass(10_000);
+    assert.deepEqual(store.shown(), ["loading", {}]);
+    server.start();
+    await pass(31_000);
+    assert.deepEqual(store.shown(), ["live", { a: 1 }]);
+  });
+
+  test("reloads back off while each ends in a gap", async (t) => {
+    t.mock.method(Math, "random", () => 499 / 2 ** 53);
+    const server = fakeServer({ rules });
+    let loads = 0, busy = true;
+    async function fetch(url, init) {
+      const isLoad = url.includes("/v1/state");
+      if (isLoad) loads++;
+      if (!isLoad && busy && !url.endsWith("wait=0")) {
+        server.publish("board", loads, { set: "a" });
+        server.publish("board", "no value");
+        server.trim("board");
+        await new Promise((done) => setTimeout(done, 100));
+      }
+      return server.options.fetch(url, init);
+    }
+    const store = watched(t, open(t, server, { fetch, transports: ["poll"] }));
+    await pass(5000);
+    assert.ok(loads > 3 && loads < 15, `${loads} loads`);
+    busy = false;
+    await pass(6000);
+    assert.deepEqual(store.shown(), ["live", dataOf({ values: server.values("board") })]);
+  });
+});
