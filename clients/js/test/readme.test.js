@@ -15,7 +15,7 @@ const text = readFileSync(new URL("../README.md", import.meta.url), "utf8");
 const examples = [...text.matchAll(/^```(jsx?)\n([^]+?)^```$/gm)].map(([, language, code]) => ({ language, code }));
 
 const before = `import * as testing from "fanfare-client/testing";
-const node = testing.fakeServer();
+const node = testing.fakeServer({ rules: { "run.>": { end_after: "30s" }, "board.*": { state: "shared" } } });
 Object.assign(globalThis, node.options);
 `;
 const start = `import { connect } from "fanfare-client";
@@ -32,6 +32,9 @@ const prints = {
   'publish("news", "hello")': "hello\n",
   "await chat.ready": "hi\n",
   "score.1": "{ home: 2, away: 1 }\n",
+  "fanfare.open": "To \nbe\ndone\n",
+  "author: user": /^(anna\n)+$/,
+  "state(fanfare": /^\n+card-3=done\ncard-3=done votes=1\nvotes=1\n1\n$/,
   "fanfare.stream": "To be",
   "publishMany": "10000\n",
   "refreshToken": "no gap\n",

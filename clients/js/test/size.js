@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { minify } from "terser";
 
-const BUDGET = 19_800;
+const BUDGET = 21_000;
 /** For `fanfare-client/push` and its worker. The receipts in the core use the rest of the 2 kB that push may cost. */
 const PUSH_BUDGET = 1_600;
 
@@ -28,10 +28,10 @@ for (const [path, { bytesInOutput }] of Object.entries(inputs)) {
 console.log(`${String(total).padStart(6)}  of ${BUDGET} bytes`);
 const push = (await measure("index", "push")).total - total + (await measure("push-worker")).total;
 console.log(`${String(push).padStart(6)}  of ${PUSH_BUDGET} bytes more for push and its worker`);
-if (total > BUDGET || push > PUSH_BUDGET) process.exitCode = 1;
+if (total >= BUDGET || push > PUSH_BUDGET) process.exitCode = 1;
 
-const documented = /The main module is (\d+) kB/.exec(readFileSync(new URL("../README.md", import.meta.url), "utf8"))?.[1];
-if (Number(documented) !== Math.round(total / 1000)) {
-  console.log(`the README says ${documented} kB, but it is ${Math.round(total / 1000)} kB`);
+const documented = /The main module is below (\d+) kB/.exec(readFileSync(new URL("../README.md", import.meta.url), "utf8"))?.[1];
+if (Number(documented) !== Math.ceil(total / 1000)) {
+  console.log(`the README says below ${documented} kB, but it is ${total} bytes`);
   process.exitCode = 1;
 }

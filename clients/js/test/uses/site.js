@@ -30,6 +30,15 @@ async function built(name) {
   return outputFiles[0].text;
 }
 
+/** Returns a page that runs a program in JSX, and has an element `root`. */
+export async function bundledPage(contents) {
+  const { outputFiles } = await build({
+    stdin: { contents, loader: "jsx", resolveDir: here }, bundle: true, write: false, format: "esm", jsx: "automatic", logLevel: "error",
+    define: { "process.env.NODE_ENV": '"development"' },
+  });
+  return `<!doctype html><meta charset="utf-8"><link rel="icon" href="data:,"><div id="root"></div><script type="module">${outputFiles[0].text}</script>`;
+}
+
 /** Hands a request to the first node that can be reached. */
 function forward(edges, from, to, body, at = 0) {
   const away = request(`${edges[at]}${from.url}`, { method: from.method, headers: from.headers }, (answer) => {
@@ -59,17 +68,20 @@ function tunnel(edges, from, near, head, at = 0) {
   near.on("close", () => far.destroy());
 }
 
-/** Serves the pages of this directory, and the nodes at `edges`, if there are any. `routes` make the text of other paths from their query. */
-export async function serve(edges = [], routes = {}) {
+/**
+ * Serves the pages of this directory, and the nodes at `edges`, if there are any. `routes` make the text of other paths from their query.
+ * `backend` returns the address that handles a request below `/api`.
+ */
+export async function serve(edges = [], routes = {}, backend = undefined) {
   const server = createServer(async (from, to) => {
     try {
       const { pathname, searchParams } = new URL(from.url, "http://site");
       const [, folder, name] = /^\/([^/]*)\/?(.*)$/.exec(pathname);
       if (Object.hasOwn(routes, folder)) return to.end(await routes[folder](searchParams));
-      if (folder === "v1") {
+      if (folder === "v1" || (folder === "api" && backend)) {
         const chunks = [];
         for await (const chunk of from) chunks.push(chunk);
-        return forward(edges, from, to, Buffer.concat(chunks));
+        return forward(folder === "v1" ? edges : [backend(from)], from, to, Buffer.concat(chunks));
       }
       const script = { client: () => readFileSync(join(sources, name)), pages: () => readFileSync(join(here, name)), built: () => built(name) }[folder];
       const found = script ? existsSync(join(folder === "client" ? sources : here, name)) : existsSync(join(here, folder));

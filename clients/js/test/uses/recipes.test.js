@@ -1,0 +1,106 @@
+// The components of recipes.md, and `useTopic` with a backend, in Chromium.
+/* global client, sent */
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { connect } from "../../src/index.js";
+import { grant } from "../../src/token.js";
+import { eventually } from "../users.js";
+import { SECRET } from "./closed.js";
+import { blocksOf, linesOf, startNode } from "./node.js";
+import { bundledPage, launch, open, serve } from "./site.js";
+
+const codeIn = (language) => blocksOf("clients/js/recipes.md").filter(({ label }) => label === language).map(({ code }) => code);
+
+const app = `${codeIn("jsx").join("")}
+import { connect } from "fanfare-client";
+import { FanfareProvider } from "fanfare-client/react";
+import { StrictMode } from "react";
+import { createRoot } from "react-dom/client";
+
+const { me, room, token } = Object.fromEntries(new URLSearchParams(location.search));
+Object.assign(window, { client: connect("/", { token }), sent: [] });
+
+function Composer({ name }) {
+  const { send } = useTopic("chat." + room, { send: (data, draft) => sent.push({ name, data, draft }) });
+  return <input type="button" id={name} onClick={() => send("hi")} />;
+}
+
+function Room() {
+  const line = (row) => (row.state === "sent" ? <><Text room={room} message={row} /> <Like room={room} me={me} message={row} /></> : row.state);
+  return <>
+    <ul>{useTopic("chat." + room).rows.map((row) => <li key={row.id}>{line(row)}</li>)}</ul>
+    <Receipts room={room} me={me} /><Composer name="first" /><Composer name="second" />
+  </>;
+}
+createRoot(document.getElementById("root")).render(<StrictMode><FanfareProvider client={client}>{room ? <Room /> : <Dashboard />}</FanfareProvider></StrictMode>);`;
+
+let node, site, browser, backend;
+before(async () => {
+  node = await startNode(codeIn("sh").join(""));
+  backend = connect(node.url, { token: await grant(SECRET, "backend", { publish: [">"], delete: [">"], author: ["chat.*"] }) });
+  const page = await bundledPage(app);
+  site = await serve([node.url], { app: () => page });
+  browser = await launch();
+});
+after(async () => {
+  await browser?.close();
+  await backend?.close();
+  site?.close();
+  await node?.stop();
+});
+
+async function visit(t, me, room = "") {
+  const token = await grant(SECRET, me, { subscribe: [">"], publish: ["read.*", "marks.>"] });
+  const { page, said, context } = await open(browser, `${site.url}/app?${new URLSearchParams({ me, room, token })}`);
+  t.after(() => context.close());
+  return { page, said, shows: (selector, expected) => eventually(() => page.locator(selector).allTextContents(), expected) };
+}
+
+test("each recipe has at most 10 lines, with its imports", () => {
+  const [imports, ...components] = codeIn("jsx");
+  assert.deepEqual(components.map((code) => linesOf(code) + imports.trim().split("\n").length <= 10), [true, true, true, true]);
+});
+
+test("a dashboard shows 500 values whose messages are gone, and their changes", async (t) => {
+  const names = Array.from({ length: 500 }, (_, index) => `m${1000 + index}`);
+  const acks = await backend.publishMany(names.map((set) => ({ topic: "metrics", data: 1, set })));
+  await backend.trim("metrics", acks.at(-1).position);
+  const { shows, said } = await visit(t, "anna");
+  await shows("[aria-busy=false] tr", names.map((name) => `${name}1`));
+  await backend.publishMany(names.map((set) => ({ topic: "metrics", data: 2, set })));
+  await shows("tr", names.map((name) => `${name}2`));
+  assert.deepEqual(said, []);
+});
+
+test("read receipts name those who have the last message", async (t) => {
+  await backend.publish("chat.1", "one");
+  const [anna, ben] = [await visit(t, "anna", "1"), await visit(t, "ben.b", "1")];
+  await anna.shows("p", ["Read by anna, ben.b"]);
+  await ben.page.close();
+  await backend.publish("chat.1", "two");
+  await anna.shows("p", ["Read by anna"]);
+  assert.deepEqual(anna.said, []);
+});
+
+test("reactions count each user once, and only the author's edit counts", async (t) => {
+  for (const data of ["one", "two"]) await backend.publish("chat.2", data, { author: "anna" });
+  const [anna, ben] = [await visit(t, "anna", "2"), await visit(t, "ben", "2")];
+  for (const { page } of [anna, ben]) await page.locator("button").first().click();
+  for (const one of [anna, ben]) await one.shows("li", ["one ♥ 2", "two ♥ 0"]);
+  await ben.page.evaluate(() => client.publish("marks.2.0", "forged", { set: "ben.edit.1" }));
+  await anna.page.evaluate(() => client.publish("marks.2.0", "edited", { set: "anna.edit.2" }));
+  await ben.page.locator("button").first().click();
+  await anna.shows("li", ["one ♥ 1", "edited ♥ 0"]);
+  assert.deepEqual([...anna.said, ...ben.said], []);
+});
+
+test("components share their rows, and each sends through its own function", async (t) => {
+  const { page, shows } = await visit(t, "anna", "3");
+  await page.click("#second");
+  await shows("li", ["sending"]);
+  const [{ name, data, draft }] = await page.evaluate(() => sent);
+  assert.equal(name, "second");
+  await backend.publish("chat.3", data, { key: draft.key, tags: { echo: draft.tags.echo }, author: "anna" });
+  await shows("li", ["hi ♥ 0"]);
+});
