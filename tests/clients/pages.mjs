@@ -41,6 +41,7 @@ export const ROWS = [
 /** Maps each remaining page to the test that runs its blocks. */
 export const ELSEWHERE = {
   "ARCHITECTURE.md": "none: its only block is a diagram",
+  "docs/ai.md": "clients/js/test/uses/ai.test.js",
   "docs/inbox.md": "stories/inbox.mjs",
   "docs/outbox.md": "tests/outbound/outbox/rows.js",
   "docs/private-chat.md": "clients/python/tests/test_readme.py, and its page in clients/js/test/uses/admin.test.js",
@@ -54,6 +55,7 @@ export const ELSEWHERE = {
   "docs/disk-incidents.md": "tests/tests/interop/operations",
   "docs/recovery.md": "tests/tests/interop/operations",
   "clients/js/README.md": "clients/js/test/readme.test.js",
+  "clients/js/recipes.md": "clients/js/test/uses/recipes.test.js",
   "clients/python/README.md": "clients/python/tests/test_readme.py",
   "clients/python/recipes.md": "clients/python/tests/test_readme.py",
   "crates/client/README.md": "cargo test --doc",
