@@ -196,6 +196,11 @@ class Credentials:
         """Returns whether an operation was refused, and must not be retried until there is a new token."""
         return need in self._requests
 
+    def check_identity(self, identity: int, topic: str) -> None:
+        """Raises if the user who began a piece of work is gone, so that none of it is sent as another."""
+        if self.identity != identity:
+            raise self.identity_end.failure("not_placed", topic)
+
     @property
     def problem(self) -> Ending:
         """Why an operation did not get a token in time."""

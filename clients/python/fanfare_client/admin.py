@@ -48,7 +48,7 @@ class Admin(Generic[_Result]):
 
     Each method returns the JSON of its route (docs/admin-api.md): await it with `Fanfare.admin`, and not with
     `Publisher.admin`. A call applies to the whole cluster, and is retried until the client's timeout. The
-    client itself has `delete_message` and `delete_topic`.
+    client itself has `delete_message`, `trim` and `delete_topic`.
     """
 
     def __init__(self, send: Callable[[AdminRequest], _Result]) -> None:

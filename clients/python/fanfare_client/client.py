@@ -17,13 +17,13 @@ from ._pending import Pending
 from ._state import Settings, State
 from ._token_function import Token
 from ._who import explain_unsupported, who_of
-from .admin import Admin, AdminRequest
+from .admin import Admin, AdminRequest, Subject
 from .bulk import Outgoing
 from .failure import Failure, Json
 from .join import Join
 from .member import MEMBERS, MemberPage
 from .members import Members
-from .message import Ack, Encoder, HistoryPage, Page, Status, Via, new_draft, new_key
+from .message import Ack, Encoder, End, HistoryPage, Page, Status, Via, new_draft, new_key
 from .stream import Writer, publish_many
 from .subscription import Start as Start
 from .subscription import Subscription as Subscription
@@ -97,6 +97,11 @@ class Fanfare:
         content_type: str | None = None,
         expect: str | None = None,
         ack: Literal["none"] | None = None,
+        end: End | None = None,
+        set: str | None = None,
+        unset: str | None = None,
+        expect_value: str | None = None,
+        author: Subject | None = None,
     ) -> Pending:
         """Queues a message, and returns an awaitable for its ack. A topic's messages stay in order.
 
@@ -104,6 +109,10 @@ class Fanfare:
         `key`: the idempotency key: messages with the same key are stored once. Default: a random key.
         `expect`: publish only if the topic's last position is exactly this.
         `ack="none"`: complete once a node has received the message, before it is stored.
+        `end`: end the topic with this message. It needs the rule `end_after`; see `open` and `stop`.
+        `set`, `unset`: make the message the value of this name, or remove that value; see `state`.
+        `expect_value`: do so only if the value has this position. `0-0` means that there is no value.
+        `author`: the user whom readers see as the message's `by`. It needs the right `author`.
 
         Raises `earlier_failed` immediately if an earlier message to the topic failed and was never awaited.
         """
@@ -118,13 +127,18 @@ class Fanfare:
             content_type=content_type,
             expect=expect,
             ack=ack,
+            end=end,
+            set=set,
+            unset=unset,
+            expect_value=expect_value,
+            author=author,
             encoder=engine.settings.encoder,
         )
         return engine.publish(draft, key)
 
-    def stream(self, topic: str) -> Writer:
+    def stream(self, topic: str, *, author: Subject | None = None) -> Writer:
         """Returns a writer for messages that belong together. Subscribers get all of them, or a prefix."""
-        return Writer(self._binding.engine, topic)
+        return Writer(self._binding.engine, topic, author)
 
     async def publish_many(self, messages: Iterable[Outgoing] | AsyncIterable[Outgoing]) -> list[Ack]:
         """Publishes any number of messages to any topics, with backpressure. Returns the acks in order.
@@ -185,6 +199,16 @@ class Fanfare:
         """
         with explaining_old_nodes():
             body = await self._engine.delete(deletion_params(topic, position, announce), "/v1/messages")
+        confirm_deletion(topic, body)
+
+    async def trim(self, topic: str, position: str) -> None:
+        """Deletes all messages of a durable topic up to and including a position.
+
+        Readers that are behind get one gap with the reason `trimmed`. The topic's values and its end stay. It
+        needs the right `delete`, and is safe to repeat after any error.
+        """
+        with explaining_old_nodes():
+            body = await self._engine.delete([("topic", topic), ("through", position)], "/v1/messages")
         confirm_deletion(topic, body)
 
     async def delete_topic(self, topic: str) -> bool:

@@ -20,6 +20,9 @@ class Failure(Exception):
 
     For a publish, `outcome` is `not_placed` (it is safe to send again) or `unknown` (it may have been stored,
     so tell the user). For everything else it is `none`.
+
+    With the code `topic_ended`, `end` is the reason. If `expect_value` has failed, `value` is the position of
+    the actual value, or `0-0` if there is none.
     """
 
     # Whether a message ran out of time in the outbox.
@@ -34,6 +37,8 @@ class Failure(Exception):
         field: str | None = None,
         topic: str | None = None,
         head: str | None = None,
+        end: str | None = None,
+        value: str | None = None,
     ) -> None:
         super().__init__(code, message)
         self.code: Final = code
@@ -42,19 +47,29 @@ class Failure(Exception):
         self.field: Final = field
         self.topic: Final = topic
         self.head: Final = head
+        self.end: Final = end
+        self.value: Final = value
 
     def __str__(self) -> str:
         return f"{self.code}: {self.message}"
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Process pools pickle errors, and would otherwise call the constructor with only `args`.
-        return _rebuild, (self.code, self.message, self.outcome, self.field, self.topic, self.head)
+        details = self.field, self.topic, self.head, self.end, self.value
+        return _rebuild, (self.code, self.message, self.outcome, *details)
 
 
 def _rebuild(
-    code: str, message: str, outcome: Outcome, field: str | None, topic: str | None, head: str | None
+    code: str,
+    message: str,
+    outcome: Outcome,
+    field: str | None,
+    topic: str | None,
+    head: str | None,
+    end: str | None = None,
+    value: str | None = None,
 ) -> Failure:
-    return Failure(code, message, outcome=outcome, field=field, topic=topic, head=head)
+    return Failure(code, message, outcome=outcome, field=field, topic=topic, head=head, end=end, value=value)
 
 
 # The meaning of each code, and the default advice if the node gives no known advice (protocol section 9).
@@ -75,6 +90,7 @@ _CODES: Final[dict[str, tuple[str, Advice]]] = {
     "origin_not_allowed": ("Requests from this origin or for this host are not allowed", "give_up"),
     "topic_not_found": ("No such topic", "give_up"),
     "topic_exists": ("The topic already exists with other rules", "give_up"),
+    "topic_ended": ("The topic has ended", "give_up"),
     "no_route": ("No such route", "give_up"),
     "method_not_allowed": ("The route does not support this method", "give_up"),
     "rate_limited": ("Too many requests", "retry_later"),
@@ -191,7 +207,8 @@ class Ending:
         """Converts this to the error for the application."""
         problem = self.problem or {}
         code = "outcome_unknown" if outcome == "unknown" else self.code
-        text = {name: str(problem[name]) for name in ("field", "topic", "head") if problem.get(name)}
+        names = ("field", "topic", "head", "end", "value")
+        text = {name: str(problem[name]) for name in names if problem.get(name)}
         text.setdefault("topic", topic or "")
         missing = f" ({text['topic']})" if code == "topic_not_found" and text["topic"] else ""
         failure = Failure(
@@ -201,6 +218,8 @@ class Ending:
             field=text.get("field"),
             topic=text["topic"] or None,
             head=text.get("head"),
+            end=text.get("end"),
+            value=text.get("value"),
         )
         failure.__cause__ = self.cause
         return failure

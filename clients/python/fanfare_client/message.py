@@ -14,11 +14,16 @@ from functools import partial
 from typing import Any, ClassVar, Literal
 from uuid import UUID
 
+from ._user_id import user_id
 from .failure import Failure, Json
 from .outbox import Draft
-from .position import above, after_gap, received
+from .position import above, after_gap, follows_a_message, received
 
 Via = Literal["ws", "poll"]
+# Why a topic ends. Only an admin may publish `abandoned`.
+End = Literal["done", "failed", "stopped", "abandoned"]
+# The event of the empty message with which a writer shows that it is alive.
+KEEPALIVE = "fanfare.keepalive"
 # Converts values that `json` cannot serialize: a function as for `default=` of `json.dumps`, or a class.
 Encoder = Callable[[Any], Any] | type[json.JSONEncoder] | None
 # The highest limits that a rule can give a payload, and a line or frame.
@@ -38,12 +43,17 @@ class Message:
     content_type: str
     event: str | None = None
     tags: Mapping[str, str] = field(default_factory=dict)
-    # The `sub` of the token with which it was published.
+    # The `sub` of the token with which it was published, or the `author` that a backend gave it.
     by: str | None = None
     # The message existed before the subscription started. Use this to suppress notifications.
     backlog: bool = False
     # In a wildcard subscription: the `from_` that resumes after this item.
     cursor: str | None = field(default=None, repr=False, compare=False)
+    # In the last message of a topic that has ended: the reason. Treat an unknown one like `failed`.
+    end: str | None = None
+    # The name in the topic's state whose value this message becomes, or whose value it removes.
+    set: str | None = None
+    unset: str | None = None
 
 
 @dataclass(frozen=True)
@@ -53,6 +63,9 @@ class Gap:
     type: ClassVar[Literal["gap"]] = "gap"
     data: ClassVar[None] = None
     event: ClassVar[None] = None
+    end: ClassVar[None] = None
+    set: ClassVar[None] = None
+    unset: ClassVar[None] = None
     topic: str
     # For example `trimmed` or `epoch_changed`. `deleted` stands for one message that was deleted on purpose.
     reason: str
@@ -82,6 +95,8 @@ class Ack:
     reached: str
     # An earlier publish with the same key had already stored the message.
     duplicate: bool
+    # If the topic has the rule `end_after`: how long it may go without a message before it is abandoned.
+    end_after_ms: int | None = None
 
 
 @dataclass(frozen=True)
@@ -92,6 +107,8 @@ class Page:
     head: str
     # Whether older messages exist.
     more: bool
+    # On the latest page of a topic that has ended: the reason.
+    end: str | None = None
 
 
 @dataclass(frozen=True)
@@ -103,6 +120,14 @@ class HistoryPage:
     more: bool
     # The `before` of the next page.
     before: str
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """The state of a topic exactly as of `head`: the message that is the value of each name."""
+
+    values: dict[str, Message]
+    head: str
 
 
 @dataclass(frozen=True)
@@ -141,7 +166,15 @@ def read_item(item: Json, backlog_to: str | None = None) -> Message | Gap | None
         tags=item.get("tags", {}),
         by=item.get("by"),
         backlog=backlog_to is not None and not above(item["position"], backlog_to),
+        end=item.get("end"),
+        set=item.get("set"),
+        unset=item.get("unset"),
     )
+
+
+def is_keepalive(item: Message | Gap) -> bool:
+    """Returns whether an item only keeps its topic open, so that readers skip it."""
+    return item.event == KEEPALIVE and not (item.end or item.set or item.unset)
 
 
 def is_single(item: Message | Gap) -> bool:
@@ -159,7 +192,8 @@ def after(at: str | None, item: Json) -> str | None:
 
 
 def read_ack(ack: Json) -> Ack:
-    return Ack(ack["topic"], ack.get("position"), ack["reached"], bool(ack.get("duplicate")))
+    is_duplicate = bool(ack.get("duplicate"))
+    return Ack(ack["topic"], ack.get("position"), ack["reached"], is_duplicate, ack.get("end_after_ms"))
 
 
 def new_key() -> str:
@@ -177,6 +211,11 @@ def new_draft(
     content_type: str | None = None,
     expect: str | None = None,
     ack: Literal["none"] | None = None,
+    end: End | None = None,
+    set: str | None = None,
+    unset: str | None = None,
+    expect_value: str | None = None,
+    author: object = None,
     encoder: Encoder = None,
 ) -> Draft:
     """Serializes a message now, so that later changes to `data` are not published."""
@@ -189,8 +228,11 @@ def new_draft(
         stored = json.loads(text) if text.startswith('"') else text
         payload, size = f'"data":{text}', len(stored.encode())
     options = {"event": event, "tags": tags, "content_type": content_type, "expect": expect, "ack": ack}
+    options |= {"end": end, "set": set, "unset": unset, "expect_value": expect_value}
+    options["author"] = None if author is None else user_id(author)
     members = {"topic": topic, "key": key} | {k: v for k, v in options.items() if v is not None}
-    draft = Draft(topic, f"{to_json(members)[1:-1]},{payload}}}", size)
+    replaces_value = isinstance(expect_value, str) and follows_a_message(expect_value)
+    draft = Draft(topic, f"{to_json(members)[1:-1]},{payload}}}", size, replaces_value)
     if draft.size > _MAX_LINE - 200:
         raise _too_large(draft)
     return draft

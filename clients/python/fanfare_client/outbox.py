@@ -47,6 +47,17 @@ class Draft:
     # The JSON of its line in `/v1/publish/batch`, without the opening brace.
     rest: str
     payload_size: int = 0
+    # Its `expect_value` is the position of a message. Once that value is replaced, it never returns.
+    replaces_value: bool = False
+
+    def is_ruled_out_by(self, refusal: Ending) -> bool:
+        """Returns whether a refusal proves that no attempt was stored or will be, even a delayed one.
+
+        A node checks the key first, so it would have acknowledged a stored message as a duplicate.
+        """
+        if refusal.code == "expectation_failed":
+            return self.replaces_value and "value" in (refusal.problem or {})
+        return refusal.code == "topic_ended"
 
     @property
     def is_large(self) -> bool:
@@ -225,6 +236,8 @@ class Outbox:
             answer = replace(answer, problem={**problem, "detail": "it is too large for a proxy"})
         unknown = not answer.placed_nothing
         row.unknown |= unknown or answer.code == "idempotency_expired"
+        if not unknown and row.draft.is_ruled_out_by(answer):
+            row.unknown = False
         if not row.unknown:
             # An attempt that certainly stored nothing does not age the key.
             row.first_sent = None

@@ -20,11 +20,11 @@ from ._history import confirm_deletion, deletion_params, explaining_old_nodes, h
 from ._http import BlockingHttp, Ended, Method, Params, read_urls, ssl_context
 from ._paging import Request, page_of
 from ._who import explain_unsupported, who_of
-from .admin import Admin, AdminRequest
+from .admin import Admin, AdminRequest, Subject
 from .bulk import Bulk, Outgoing
 from .failure import Failure, Json
 from .member import MemberPage
-from .message import Ack, Encoder, HistoryPage, Page, new_draft, new_key, size_failure
+from .message import Ack, Encoder, End, HistoryPage, Page, new_draft, new_key, size_failure
 from .stream import ENDED, NOTHING
 
 
@@ -73,6 +73,11 @@ class Publisher:
         content_type: str | None = None,
         expect: str | None = None,
         ack: Literal["none"] | None = None,
+        end: End | None = None,
+        set: str | None = None,
+        unset: str | None = None,
+        expect_value: str | None = None,
+        author: Subject | None = None,
     ) -> Ack:
         """Publishes a message and returns when it is stored. See `Fanfare.publish`."""
         key = new_key() if key is None else key
@@ -85,6 +90,11 @@ class Publisher:
             content_type=content_type,
             expect=expect,
             ack=ack,
+            end=end,
+            set=set,
+            unset=unset,
+            expect_value=expect_value,
+            author=author,
             encoder=self._encoder,
         )
         result = size_failure(draft) or Batch(self._nodes(), self._timeout).send_one(draft)
@@ -98,9 +108,9 @@ class Publisher:
         Batch(self._nodes(), self._timeout).send_all(bulk, messages)
         return bulk.finish()
 
-    def stream(self, topic: str) -> BlockingWriter:
+    def stream(self, topic: str, *, author: Subject | None = None) -> BlockingWriter:
         """Returns a writer for messages that belong together. See `Fanfare.stream`."""
-        return BlockingWriter(self, topic)
+        return BlockingWriter(self, topic, author)
 
     def refresh_token(self) -> None:
         """Calls the token function now. Later calls use the new token."""
@@ -141,6 +151,12 @@ class Publisher:
         """Deletes a message of a durable topic. See `Fanfare.delete_message`."""
         with explaining_old_nodes():
             body = self._read("/v1/messages", deletion_params(topic, position, announce), "DELETE")
+        confirm_deletion(topic, body)
+
+    def trim(self, topic: str, position: str) -> None:
+        """Deletes all messages of a durable topic up to and including a position. See `Fanfare.trim`."""
+        with explaining_old_nodes():
+            body = self._read("/v1/messages", [("topic", topic), ("through", position)], "DELETE")
         confirm_deletion(topic, body)
 
     def delete_topic(self, topic: str) -> bool:
@@ -228,8 +244,9 @@ class Publisher:
 class BlockingWriter:
     """Like `Writer`, but each `write` waits for its ack. After any failure nothing more is sent."""
 
-    def __init__(self, publisher: Publisher, topic: str) -> None:
+    def __init__(self, publisher: Publisher, topic: str, author: Subject | None = None) -> None:
         self.topic = topic
+        self._author = author
         self._publisher = publisher
         self._identity = publisher._nodes().tokens.credentials.identity
         self._failure: Exception | None = None
@@ -250,16 +267,15 @@ class BlockingWriter:
             raise self._failure
         if self._has_ended:
             raise ENDED.failure("not_placed", self.topic)
-        credentials = self._publisher._nodes().tokens.credentials
         try:
-            if credentials.identity != self._identity:
-                raise credentials.identity_end.failure("not_placed", self.topic)
-            self._last = self._publisher.publish(
-                self.topic, data, key=key, event=event, tags=tags, content_type=content_type
-            )
+            self._last = self._publish(data, key=key, event=event, tags=tags, content_type=content_type)
         except Exception as error:
             self._failure = error
             raise
+
+    def _publish(self, data: Any, **options: Any) -> Ack:
+        self._publisher._nodes().tokens.credentials.check_identity(self._identity, self.topic)
+        return self._publisher.publish(self.topic, data, author=self._author, **options)
 
     def end(
         self,

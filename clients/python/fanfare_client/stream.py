@@ -9,9 +9,11 @@ from typing import Any, Final
 
 from ._engine import Engine
 from ._pending import Group, Pending
+from .admin import Subject
 from .bulk import Bulk, Outgoing
 from .failure import Failure, client_error, earlier_failed
 from .message import Ack, new_draft, new_key
+from .outbox import Draft
 
 # The default of `end`, since `None` is a valid payload.
 NOTHING: Final[Any] = object()
@@ -25,8 +27,9 @@ class Writer:
     without an exception waits for all acks, as `end()` does.
     """
 
-    def __init__(self, get_engine: Callable[[], Engine], topic: str) -> None:
+    def __init__(self, get_engine: Callable[[], Engine], topic: str, author: Subject | None = None) -> None:
         self.topic = topic
+        self._author = author
         self._get_engine = get_engine
         self._state = get_engine().state
         self._identity = self._state.credentials.identity
@@ -93,13 +96,11 @@ class Writer:
                 await self._drain()
             has_key = key is not None
             key = new_key() if key is None else key
-            draft = new_draft(self.topic, data, key=key, encoder=engine.settings.encoder, **options)
+            draft = self._draft(data, key, **options)
             self._last_needs_ack = has_key or draft.is_large
             await results.changed.until(lambda: self._failure or results.has_room(self._group))
             self._check()
-            credentials = self._state.credentials
-            if credentials.identity != self._identity:
-                raise credentials.identity_end.failure("not_placed", self.topic)
+            self._state.credentials.check_identity(self._identity, self.topic)
             engine.publish(draft, key, self._group)
         except asyncio.CancelledError:
             self._failure = self._failure or client_error("closed", "a write was cancelled").failure(
@@ -109,6 +110,10 @@ class Writer:
         except Exception as error:
             self._failure = self._failure or error
         self._check()
+
+    def _draft(self, data: Any, key: str, **options: Any) -> Draft:
+        encoder = self._get_engine().settings.encoder
+        return new_draft(self.topic, data, key=key, author=self._author, encoder=encoder, **options)
 
     async def _drain(self) -> None:
         # After a change of event loop, this starts a new engine that sends the remaining messages.

@@ -11,8 +11,10 @@ import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from ._user_id import user_id
 from .message import to_json
 
+_LISTS = ("subscribe", "publish", "history", "presence", "delete", "author")
 _MAX_PATTERNS = 100
 _MAX_TOKEN_BYTES = 16 << 10
 _PATTERN = re.compile(r"(?=[!-~]{1,255}\Z)((\*|[^*>.]+)\.)*(\*|>|[^*>.]+)")
@@ -33,7 +35,8 @@ def grant(
     `rights`: lists of up to 100 topics and patterns, such as `{"subscribe": ["user.17.>", "chat.*"],
     "publish": ["chat.*"]}`, or `{"admin": True}`. Escape names in them with `segment`, or a user named `*`
     could read everything. `presence` lists the topics that the user may join, and whose members the user may
-    see. `delete` lists those whose messages the user may delete, or the topics as a whole.
+    see. `delete` lists those whose messages the user may delete, or the topics as a whole. `author` lists
+    those in which the user may publish in the name of others, which only a backend should.
     `member_data`: the member data that others see for this user, who cannot change it.
     """
     key, subject = _secret(secret), _subject(user)
@@ -55,7 +58,7 @@ def segment(name: object) -> str:
 
     Without it, `f"user.{name}.>"` would also cover the topics of `anna@example.com.au`.
     """
-    raw = _id(name).encode()
+    raw = user_id(name).encode()
     return "".join(chr(byte) if 32 < byte < 127 and byte not in b".*>%" else f"%{byte:02X}" for byte in raw)
 
 
@@ -69,19 +72,8 @@ def _secret(secret: object) -> bytes:
     return key
 
 
-def _id(user: object) -> str:
-    """Validates an id, and rejects values such as `None` that would give many users the same name."""
-    is_nan = isinstance(user, float) and math.isnan(user)
-    has_text = isinstance(user, (str, int, float)) or type(user).__str__ is not object.__str__
-    # Django's `AnonymousUser` has a string form, but it is the same for all visitors.
-    is_anonymous = getattr(user, "is_anonymous", False) is True
-    if not has_text or is_nan or is_anonymous or isinstance(user, (bool, bytes)) or str(user) == "":
-        raise TypeError(f"a user has an id that is a string, a number or a UUID, not {user!r}")
-    return str(user)
-
-
 def _subject(user: object) -> str:
-    text = _id(user)
+    text = user_id(user)
     if len(text.encode()) > 128:
         raise ValueError("user: the id of a user has at most 128 bytes")
     if text.startswith("$") or any(unicodedata.category(character) == "Cc" for character in text):
@@ -97,10 +89,8 @@ def _right(name: str, value: object) -> object:
         if not isinstance(value, bool):
             raise ValueError("admin: give True or False")
         return value
-    if name not in ("subscribe", "publish", "history", "presence", "delete"):
-        raise ValueError(
-            f"{name}: the rights are subscribe, publish, history, presence, delete, admin and member_data"
-        )
+    if name not in _LISTS:
+        raise ValueError(f"{name}: the rights are {', '.join(_LISTS)}, admin and member_data")
     if isinstance(value, str):
         raise ValueError(f"{name}: give a list of patterns, such as [{value!r}]")
     patterns: list[Any] = list(value) if isinstance(value, Iterable) else [value]
