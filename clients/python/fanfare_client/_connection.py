@@ -316,7 +316,9 @@ class Connection:
             # Requests are handled in order, so this is outdated if the topic was subscribed again meanwhile.
             case "unsubscribed" if session.topics.get(frame["topic"]) != "asked":
                 session.topics.pop(frame["topic"], None)
-                if "code" in frame:
+                if frame.get("code") == "topic_ended":
+                    self._topics.on_ended(frame["topic"], frame["end"])
+                elif "code" in frame:
                     self._on_refused(session, frame["topic"], frame)
             case "joined" | "left" if "id" in frame:
                 self._joins.on_answer(frame)

@@ -8,7 +8,7 @@ from datetime import datetime, timezone
 
 from ._http import NOT_A_NODE, Params
 from .failure import Failure, Json
-from .message import HistoryPage, Message, read_item
+from .message import HistoryPage, Message, is_keepalive, read_item
 
 
 def time_text(time: datetime, field: str) -> str:
@@ -32,7 +32,8 @@ def read_history(topic: str, body: Json) -> HistoryPage:
     if not {"items", "more", "before"} <= body.keys():
         raise Failure("bad_response", NOT_A_NODE, topic=topic)
     items = (read_item(raw) for raw in body["items"])
-    return HistoryPage([item for item in items if isinstance(item, Message)], body["more"], body["before"])
+    messages = [item for item in items if isinstance(item, Message) and not is_keepalive(item)]
+    return HistoryPage(messages, body["more"], body["before"])
 
 
 def deletion_params(topic: str, position: str, announce: bool) -> Params:

@@ -9,7 +9,7 @@ from ._credentials import Credential, Credentials, Need
 from ._http import Params
 from .course import LAST_ATTEMPT, ReconnectPolicy, Retry
 from .failure import Ending, Failure, Json, awaiting_token
-from .message import Gap, Message, Page, is_single, read_item
+from .message import Gap, Message, Page, is_keepalive, is_single, read_item
 from .position import above, before, follows_a_message
 
 # How long a node may wait for the position in `at_least`, in seconds.
@@ -24,6 +24,20 @@ def page_of(
     """Yields the parameters of each poll, receives its response, and returns the page."""
     if not 1 <= last <= 1000:
         raise ValueError("last: a page has 1 to 1000 messages")
+    page = older = yield from _read_page(topic, last, before_, at_least)
+    items, more = [item for item in page.items if not is_keepalive(item)], page.more
+    # The first item of a page is the `before` of the next, so only the last page may be empty.
+    while more and not items:
+        older = yield from _read_page(topic, 1000, older.items[0].position, at_least)
+        items = [item for item in older.items if not is_keepalive(item)]
+        items, more = items[-last:], older.more or len(items) > last
+    return replace(page, items=items, more=more)
+
+
+def _read_page(
+    topic: str, last: int, before_: str | None, at_least: str | None
+) -> Generator[Params, Json, Page]:
+    """Reads a page with its keepalives."""
     start, left = f"last:{last}", last
     if before_ is not None:
         start, left = before(before_, last)
@@ -58,7 +72,8 @@ def page_of(
         and not oldest.endswith("-1")
         and (before_ is not None or len(messages) >= last)
     )
-    return Page(items, head, more and first != "latest")
+    end = body["topics"][topic].get("end") if before_ is None else None
+    return Page(items, head, more and first != "latest", end)
 
 
 class Request:

@@ -158,6 +158,7 @@ class PollLink:
             subscription = self._subscriptions[item["topic"]]
             subscription.at = after(subscription.at, item) or subscription.at
         frames += [{"type": "items", "items": body["items"]}] if body["items"] else []
+        frames += [self._read_end(topic, body["topics"][topic]) for topic in group]
         for frame in frames:
             if frame is not None:
                 self._emit(frame)
@@ -198,6 +199,14 @@ class PollLink:
         frame = {"type": "subscribed", "id": subscription.id, "topic": topic, **answer}
         subscription.id, subscription.at = None, answer.get("from") or answer["head"]
         return frame
+
+    def _read_end(self, topic: str, answer: Json) -> Json | None:
+        """Stops polling a topic that has ended, and returns its `unsubscribed` frame."""
+        if answer.get("end") is None:
+            return None
+        del self._subscriptions[topic]
+        self._schedule_restart()
+        return {"type": "unsubscribed", "topic": topic, "code": "topic_ended", "end": answer["end"]}
 
     async def _on_refused(self, group: list[str], ending: Ending) -> None:
         if self._is_closed or self._is_restart_scheduled:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from .failure import Json
-from .message import Gap, Message, read_item
+from .message import Gap, Message, is_keepalive, read_item
 from .position import above, is_position
 
 # How many positions are read from a cursor. They accumulate if their messages expire before they are resent.
@@ -105,7 +105,8 @@ class Progress:
                 time_ms = max(_time_ms(item), known.time_ms if known else 0)
                 self._ahead[item.topic] = _Ahead(item.position, time_ms)
                 line += f" {self._ahead[item.topic]} {item.topic}"
-                fresh.append(replace(item, cursor=line))
+                if not is_keepalive(item):
+                    fresh.append(replace(item, cursor=line))
                 passed.append(item.topic)
         if cursor:
             self.cursor = cursor

@@ -150,6 +150,12 @@ class Topics:
             if topic is not None and session.topics.get(topic.name) in ("on", "leaving"):
                 topic.on_item(item)
 
+    def on_ended(self, name: str, reason: str) -> None:
+        """Handles the end of a topic, which a node reports after its last position."""
+        topic = self._topics.get(name)
+        if topic is not None:
+            topic.on_ended(reason)
+
     def on_refused(self, name: str, ending: Ending, used: Credential) -> None:
         """Handles a subscription that a node has refused or ended."""
         topic = self._topics.get(name)

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Literal
 
 from .failure import Failure, Json
-from .message import Gap, Message, after, is_single, read_item
+from .message import Gap, Message, after, is_keepalive, is_single, read_item
 from .position import above, after_gap, distance, received
 
 # The watermarks of a reader's queue: delivery pauses at the first and resumes at the second.
@@ -29,7 +29,10 @@ class Reader:
         self.topic = topic
         self.start = start
         # `joined` receives from the stream, `behind` reads what it missed, and `full` waits for space.
-        self.state: Literal["joined", "behind", "full", "ended"] = "joined"
+        # A `finished` reader has queued everything of a topic that has ended. It stays with its topic until
+        # the queue is empty, so that a node checks it after a logout.
+        self.state: Literal["joined", "behind", "full", "finished", "ended"] = "joined"
+        self.end_reason: str | None = None
         # Everything up to here is in the queue or was taken.
         self.position: str | None = None
         # Where it entered the topic's stream. Gaps up to here were meant for other readers.
@@ -64,8 +67,9 @@ class Reader:
             self.position = item.position
         else:
             return
-        self._queue.append(item)
-        self._changed.set()
+        if not is_keepalive(item):
+            self._queue.append(item)
+            self._changed.set()
 
     def extend(self, items: list[Item], cursor: str) -> None:
         """Queues the items of a pattern, whose stream has removed the duplicates."""
@@ -109,6 +113,8 @@ class Reader:
                 if self.failure is not None:
                     raise self.failure
                 return None
+            if self.state == "finished" and not self._queue:
+                return None
             await self.changed()
         item = self._queue.popleft()
         self.cursor = item.cursor
@@ -130,6 +136,11 @@ class Reader:
         self._queue = deque(waiting)
         if self.position is None or above(position, self.position):
             self.position = position
+
+    def finish(self, reason: str) -> None:
+        """Records the end of the topic, which follows the queued items."""
+        self.state, self.end_reason = "finished", reason
+        self._changed.set()
 
     def end(self, failure: BaseException | None) -> None:
         if self.state != "ended":
@@ -224,6 +235,16 @@ class Topic:
                 if len(reader.buffered) > _HIGH_WATERMARK:
                     reader.buffered = None
         self.at = after(self.at, raw)
+
+    def on_ended(self, reason: str) -> None:
+        """Finishes the readers that have everything. The others subscribe again when they have caught up."""
+        self.head = None
+        if self.is_stale:
+            return
+        for reader in self.readers:
+            has_all = reader.state == "joined" or (reader.state == "full" and reader.position == self.at)
+            if has_all and reader.ready.is_set():
+                reader.finish(reason)
 
     def resume(self, reader: Reader) -> None:
         """Resumes a full reader. If there are other readers, it catches up with them first."""

@@ -113,7 +113,7 @@ class Page:
 
 @dataclass(frozen=True)
 class HistoryPage:
-    """A page of messages, newest first. Deleted messages are left out, but their announcements are not."""
+    """A page of messages, newest first, without keepalives and deleted messages, but with announcements."""
 
     items: list[Message]
     # Whether there is another page. Even then this one may be short or empty.

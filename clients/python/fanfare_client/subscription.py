@@ -22,7 +22,7 @@ class Subscription:
     """The messages and gaps of a topic, for `async for`.
 
     Entering `async with` waits until the subscription is ready, so that everything published from then on is
-    received. Leaving it unsubscribes.
+    received. Leaving it unsubscribes. If the topic ends, the loop finishes after its last item.
     """
 
     def __init__(self, engine: Engine, topic: str, from_: Start) -> None:
@@ -32,7 +32,7 @@ class Subscription:
         self._engine = engine
         self._loop = asyncio.get_running_loop()
         self._load = None if isinstance(from_, str) else from_
-        self._after_gap = False
+        self._after_gap = self._is_finished = False
         self._reader = Reader(topic, from_ if isinstance(from_, str) else "latest")
         self._begun: asyncio.Task[None] | None = None
         if engine.state.ending is not None:
@@ -47,6 +47,11 @@ class Subscription:
     def head(self) -> str | None:
         """The topic's last position when the subscription started, or `None` until then."""
         return self._reader.head
+
+    @property
+    def end(self) -> str | None:
+        """Once the loop has finished: why the topic has ended, or `None` if the subscription was closed."""
+        return self._reader.end_reason if self._is_finished else None
 
     @property
     def cursor(self) -> str | None:
@@ -83,6 +88,9 @@ class Subscription:
         self._after_gap = False
         item = await self._reader.take()
         if item is None:
+            if self._reader.state == "finished":
+                self._is_finished = True
+                self.close()
             raise StopAsyncIteration
         self._after_gap = isinstance(item, Gap) and not is_pattern(self.topic)
         if self._reader.state == "full" and self._reader.has_room_again:
