@@ -11,22 +11,28 @@ For code without asyncio, use the blocking `Publisher`.
 
 from ._pending import Pending
 from .admin import Admin
+from .blocking_run import BlockingRun
+from .blocking_state import BlockingState
 from .bulk import BulkFailure
 from .client import Fanfare, connect
 from .failure import Failure
 from .join import Join
 from .member import Change, Member, MemberPage
 from .members import Members
-from .message import Ack, Gap, HistoryPage, Message, Page, Status
+from .message import Ack, Gap, HistoryPage, Message, Page, Snapshot, Status
 from .position import above, distance
 from .publisher import BlockingWriter, Publisher
+from .run import Run
 from .stream import Writer
 from .subscription import Subscription
 from .token import grant, segment
+from .topic_state import TopicState
 
 __all__ = [
     "Ack",
     "Admin",
+    "BlockingRun",
+    "BlockingState",
     "BlockingWriter",
     "BulkFailure",
     "Change",
@@ -42,8 +48,11 @@ __all__ = [
     "Page",
     "Pending",
     "Publisher",
+    "Run",
+    "Snapshot",
     "Status",
     "Subscription",
+    "TopicState",
     "Writer",
     "above",
     "connect",

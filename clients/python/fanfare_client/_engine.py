@@ -48,7 +48,7 @@ class Engine:
         self.settings, self.state = settings, state
         credentials = self._credentials = state.credentials
         self.http = AsyncHttp(ssl_context(settings.urls, settings.context))
-        self.topics = Topics(credentials, self._read_until_done, self.run, self.schedule_step)
+        self.topics = Topics(credentials, self.read_until_done, self.run, self.schedule_step)
         self.joins = Joins(credentials, self.schedule_step)
         self.sender = Sender(
             settings.urls, self.http, credentials, state.results, self.topics.on_ack, self.schedule_step
@@ -68,6 +68,8 @@ class Engine:
         self._tasks: set[asyncio.Task[None]] = set()
         # The readers whose `from_` function has not returned a position yet.
         self.loading: WeakSet[Reader] = WeakSet()
+        # What must forget the data of a user who logs out.
+        self.on_logout: set[Callable[[], None]] = set()
 
     @property
     def _connections(self) -> list[Connection]:
@@ -113,8 +115,13 @@ class Engine:
         """Returns the response to a request of the admin API, on which the node works for `extra` seconds."""
         return await self._read(params, path, max(_MIN_TIMEOUT, self.settings.timeout), method, json, extra)
 
-    async def _read_until_done(self, params: Params) -> Json:
-        return await self._read(params, "/v1/poll", None)
+    async def read_until_done(self, params: Params, path: str = "/v1/poll") -> Json:
+        """Like `read`, but without a timeout."""
+        return await self._read(params, path, None)
+
+    async def pause(self, duration: int) -> None:
+        """Waits for this many ms. Raises if the client ends first."""
+        await self._until(lambda: False, now() + duration)
 
     async def _read(
         self,
@@ -155,7 +162,7 @@ class Engine:
                     # The response was for a user who has logged out since.
                     continue
                 url += again.elsewhere
-                await self._until(lambda: False, now() + again.after)
+                await self.pause(again.after)
                 request.after_delay()
         finally:
             self._reading[request.topic] -= 1
@@ -308,6 +315,8 @@ class Engine:
             self.sender.stop()
             self.state.results.end(SIGNED_OUT)
             self.joins.end(SIGNED_OUT.failure())
+            for forget in self.on_logout:
+                forget()
         for connection in self._connections:
             connection.apply_token(now())
         if effect == "logout":

@@ -98,8 +98,13 @@ class Results:
     def __len__(self) -> int:
         return len(self._pending)
 
+    @property
+    def has_room_for_one(self) -> bool:
+        """Whether a writer that has nothing queued may add a message."""
+        return len(self) < _MAX_WITH_IDLE_WRITER
+
     def has_room(self, group: Group) -> bool:
-        return len(self) < _MAX_WITH_IDLE_WRITER and (self._grouped < _MAX_BULK or not group.waiting)
+        return self.has_room_for_one and (self._grouped < _MAX_BULK or not group.waiting)
 
     def create(self, topic: str, key: str, group: Group | None) -> Pending:
         pending = Pending(topic, key)

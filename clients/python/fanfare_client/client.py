@@ -23,10 +23,12 @@ from .failure import Failure, Json
 from .join import Join
 from .member import MEMBERS, MemberPage
 from .members import Members
-from .message import Ack, Encoder, End, HistoryPage, Page, Status, Via, new_draft, new_key
+from .message import Ack, Encoder, End, HistoryPage, Page, Snapshot, Status, Via, new_draft, new_key
+from .run import Opening, stop
 from .stream import Writer, publish_many
 from .subscription import Start as Start
 from .subscription import Subscription as Subscription
+from .topic_state import TopicState, read_state
 
 
 def connect(
@@ -139,6 +141,31 @@ class Fanfare:
     def stream(self, topic: str, *, author: Subject | None = None) -> Writer:
         """Returns a writer for messages that belong together. Subscribers get all of them, or a prefix."""
         return Writer(self._binding.engine, topic, author)
+
+    def open(self, topic: str, *, author: Subject | None = None) -> Opening:
+        """Begins a topic that ends, and returns its `Run`. Await it, or use it with `async with`.
+
+        It fails with `expectation_failed` if another writer was first, with `topic_ended` if `stop` was, and
+        with `unsupported` if the topic lacks the rule `end_after`.
+        """
+        return Opening(self._binding.engine, topic, author)
+
+    async def stop(self, topic: str) -> str:
+        """Ends a topic as `stopped`, also before it is opened. Returns the reason that won."""
+        return await stop(self._binding.engine, topic)
+
+    def state(self, topic: str) -> TopicState:
+        """Follows the newest value of each name in a topic with the rule `state`, and changes values."""
+        return TopicState(self._engine, topic, self.publish)
+
+    async def read_state(
+        self, topic: str, *, name: str | None = None, prefix: str | None = None, at_least: str | None = None
+    ) -> Snapshot:
+        """Fetches the values of a topic once: all, that of one `name`, or those whose names have a `prefix`.
+
+        `at_least`: a position that the node must have reached, such as that of your own ack.
+        """
+        return await read_state(self._engine, topic, name, prefix, at_least)
 
     async def publish_many(self, messages: Iterable[Outgoing] | AsyncIterable[Outgoing]) -> list[Ack]:
         """Publishes any number of messages to any topics, with backpressure. Returns the acks in order.

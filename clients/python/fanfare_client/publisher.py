@@ -19,12 +19,16 @@ from ._credentials import Credentials
 from ._history import confirm_deletion, deletion_params, explaining_old_nodes, history_params, read_history
 from ._http import BlockingHttp, Ended, Method, Params, read_urls, ssl_context
 from ._paging import Request, page_of
+from ._run_rules import end_of
+from ._values import STATE_PATH, read_snapshot, state_params
 from ._who import explain_unsupported, who_of
 from .admin import Admin, AdminRequest, Subject
+from .blocking_run import BlockingRun
+from .blocking_state import BlockingState
 from .bulk import Bulk, Outgoing
 from .failure import Failure, Json
 from .member import MemberPage
-from .message import Ack, Encoder, End, HistoryPage, Page, new_draft, new_key, size_failure
+from .message import Ack, Encoder, End, HistoryPage, Page, Snapshot, new_draft, new_key, size_failure
 from .stream import ENDED, NOTHING
 
 
@@ -111,6 +115,41 @@ class Publisher:
     def stream(self, topic: str, *, author: Subject | None = None) -> BlockingWriter:
         """Returns a writer for messages that belong together. See `Fanfare.stream`."""
         return BlockingWriter(self, topic, author)
+
+    def open(self, topic: str, *, author: Subject | None = None) -> BlockingRun:
+        """Begins a topic that ends, and returns its writer. See `Fanfare.open`."""
+        return BlockingRun(topic, partial(self._bind(topic), author=author))
+
+    def stop(self, topic: str) -> str:
+        """Ends a topic as `stopped`, also before it is opened. Returns the reason that won."""
+        try:
+            self.publish(topic, "", end="stopped")
+        except Failure as failure:
+            if (reason := end_of(failure)) is None:
+                raise
+            return reason
+        return "stopped"
+
+    def state(self, topic: str) -> BlockingState:
+        """Returns an object that gets, sets and updates the values of a topic with the rule `state`."""
+        return BlockingState(topic, self.read_state, self._bind)
+
+    def read_state(
+        self, topic: str, *, name: str | None = None, prefix: str | None = None, at_least: str | None = None
+    ) -> Snapshot:
+        """Fetches the values of a topic. See `Fanfare.read_state`."""
+        with explaining_old_nodes():
+            return read_snapshot(topic, self._read(STATE_PATH, state_params(topic, name, prefix, at_least)))
+
+    def _bind(self, topic: str) -> Callable[..., Ack]:
+        """Returns a `publish` for one topic, which fails once the current user has logged out."""
+        identity = self._nodes().tokens.credentials.identity
+
+        def publish(data: Any, **options: Any) -> Ack:
+            self._nodes().tokens.credentials.check_identity(identity, topic)
+            return self.publish(topic, data, **options)
+
+        return publish
 
     def refresh_token(self) -> None:
         """Calls the token function now. Later calls use the new token."""
@@ -246,9 +285,7 @@ class BlockingWriter:
 
     def __init__(self, publisher: Publisher, topic: str, author: Subject | None = None) -> None:
         self.topic = topic
-        self._author = author
-        self._publisher = publisher
-        self._identity = publisher._nodes().tokens.credentials.identity
+        self._publish = partial(publisher._bind(topic), author=author)
         self._failure: Exception | None = None
         self._last: Ack | None = None
         self._has_ended = False
@@ -272,10 +309,6 @@ class BlockingWriter:
         except Exception as error:
             self._failure = error
             raise
-
-    def _publish(self, data: Any, **options: Any) -> Ack:
-        self._publisher._nodes().tokens.credentials.check_identity(self._identity, self.topic)
-        return self._publisher.publish(self.topic, data, author=self._author, **options)
 
     def end(
         self,

@@ -1,0 +1,90 @@
+"""The state of a topic without I/O: reading it, applying messages to it, and the attempts of an update."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from typing import Any
+
+from ._http import NOT_A_NODE, Params
+from .failure import Failure, Json
+from .message import Gap, Message, Snapshot, read_item
+from .position import above, follows_a_message
+
+STATE_PATH = "/v1/state"
+_NO_VALUE = "0-0"
+# Each conflict means that another writer has succeeded, so this is reached only by one that starves.
+_MAX_CONFLICTS = 1_000
+_MAX_CONFLICT_DELAY = 100
+
+
+def state_params(topic: str, name: str | None, prefix: str | None, at_least: str | None) -> Params:
+    least = at_least if at_least is not None and follows_a_message(at_least) else None
+    params = {"topic": topic, "name": name, "prefix": prefix, "min_position": least}
+    return [(key, value) for key, value in params.items() if value is not None]
+
+
+def read_snapshot(topic: str, body: Json) -> Snapshot:
+    if not {"items", "head"} <= body.keys():
+        raise Failure("bad_response", NOT_A_NODE, topic=topic)
+    items = (read_item(raw) for raw in body["items"])
+    values = {item.set: item for item in items if isinstance(item, Message) and item.set}
+    return Snapshot(values, body["head"])
+
+
+class Values:
+    """A snapshot, with the later messages applied to it."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self.by_name = snapshot.values
+        self.position = snapshot.head
+        # An erasure announces thousands of deletions, so each must find its name quickly.
+        self._names = {message.position: name for name, message in snapshot.values.items()}
+
+    def apply(self, message: Message) -> bool:
+        """Applies the next message of the topic, and returns whether a value has changed."""
+        self.position = message.position
+        name = message.set or message.unset
+        if message.event == "$deleted" and isinstance(message.data, dict):
+            name = self._names.get(message.data.get("position", ""))
+        if name is None:
+            return False
+        old = self.by_name.get(name)
+        if old is not None:
+            del self._names[old.position]
+        if message.set is None:
+            return self.by_name.pop(name, None) is not None
+        self.by_name[name], self._names[message.position] = message, name
+        return True
+
+
+def snapshot_after(gap: Gap, loaded: Snapshot) -> Snapshot:
+    """Returns the state with which to continue after a gap.
+
+    A gap to the start of an epoch gives no `min_position`, so a node may return the deleted topic's values.
+    """
+    is_outdated = not follows_a_message(gap.to) and above(gap.to, loaded.head)
+    return Snapshot({}, gap.to) if is_outdated else loaded
+
+
+class Update:
+    """The attempts of one `update`."""
+
+    def __init__(self, default: Any) -> None:
+        self._default = default
+        self.conflicts = 0
+        # The position that the next read must have reached, to see the value that has won.
+        self.at_least: str | None = None
+
+    def begin(self, old: Message | None) -> tuple[Any, str]:
+        """Returns the argument of the function, which may change it in place, and the `expect_value`."""
+        if old is None:
+            return deepcopy(self._default), _NO_VALUE
+        return deepcopy(old.data), old.position
+
+    def on_failure(self, failure: Failure, chance: int) -> int:
+        """Returns the delay before the next attempt in ms, or raises unless the value had changed."""
+        self.conflicts += 1
+        if failure.code != "expectation_failed" or failure.value is None or self.conflicts >= _MAX_CONFLICTS:
+            raise failure
+        self.at_least = failure.head or failure.value
+        return chance % min(_MAX_CONFLICT_DELAY, 1 << self.conflicts)
