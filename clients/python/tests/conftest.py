@@ -6,8 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
+from fanfare_client import Publisher, grant
+
 from .clock import Clock
-from .cluster import ClosedNode, Cluster, closed_node, cluster
+from .cluster import ClosedNode, Cluster, closed_node, cluster, nobody
+from .responses import Responses
 
 
 @pytest.fixture
@@ -24,6 +27,18 @@ def short_call_interval(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("fanfare_client._credentials._CALL_INTERVAL", 20)
 
 
+@pytest.fixture
+def responses(monkeypatch: pytest.MonkeyPatch) -> Responses:
+    return Responses(monkeypatch)
+
+
+@pytest.fixture
+def blocking(responses: Responses) -> Iterator[Publisher]:
+    """A publisher that gets the scripted responses."""
+    with nobody() as url:
+        yield Publisher(url)
+
+
 @pytest.fixture(scope="module")
 def nodes() -> Iterator[Cluster]:
     """Three nodes. They stop after each module, because even an idle cluster slows other tests down."""
@@ -37,3 +52,14 @@ def guarded() -> Iterator[ClosedNode]:
     settings = {"AUTH__ANONYMOUS__SUBSCRIBE": "public.>", "AUTH__ANONYMOUS__PUBLISH": "public.>"}
     with closed_node(**settings) as node:
         yield node
+
+
+@pytest.fixture
+def token(guarded: ClosedNode) -> str:
+    """A token of that node that may do everything."""
+    return grant(guarded.secret, "backend", {"admin": True, "publish": [">"], "subscribe": [">"]})
+
+
+@pytest.fixture
+def backend(guarded: ClosedNode, token: str) -> Publisher:
+    return Publisher(guarded.url, token=token, timeout=60)

@@ -142,6 +142,20 @@ def test_the_program_with_a_writer_and_many_messages(dev: Cluster, tmp_path: Pat
     ]
 
 
+@pytest.mark.parametrize(
+    ("name", "topic", "rule"),
+    [("answer.py", "run.42", {"end_after": "30s"}), ("board.py", "board.*", {"state": "shared"})],
+)
+def test_a_program_that_needs_a_rule_prints_what_is_written_below_it(
+    dev: Cluster, tmp_path: Path, name: str, topic: str, rule: dict[str, str]
+) -> None:
+    Publisher(dev.url, timeout=60).admin.set_rule(topic, rule)
+    (tmp_path / name).write_text(program(name, dev.url))
+    done = run(tmp_path, name)
+    assert f"```text\n{done.stdout}```" in PAGES, done
+    assert done.stderr == ""
+
+
 def test_the_program_that_logs_in_and_out(guarded: ClosedNode, tmp_path: Path) -> None:
     (tmp_path / "login.py").write_text(program("login.py", guarded.url))
     done = run(tmp_path, "login.py", FANFARE_AUTH__SECRET=guarded.secret)
