@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from datetime import datetime, timezone
 
 from ._http import NOT_A_NODE, Params
-from .failure import Failure, Json
+from .failure import UPGRADE, Failure, Json
 from .message import HistoryPage, Message, is_keepalive, read_item
 
 
@@ -54,5 +54,5 @@ def explaining_old_nodes() -> Iterator[None]:
     except Failure as failure:
         if failure.code not in ("no_route", "method_not_allowed"):
             raise
-        why = "the node is too old for this: upgrade all nodes, then run `fanfare cluster upgrade`"
+        why = f"the node is too old for this: {UPGRADE}"
         raise Failure("unsupported", why, topic=failure.topic) from None

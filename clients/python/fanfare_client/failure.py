@@ -120,6 +120,9 @@ _HINTS: Final = {
     "unauthenticated": ": pass a valid token as `token=`",
     "token_expired": ": pass a function as `token=`, which returns a new one",
 }
+# The members and parameters that a node of an older release refuses as unknown.
+_NEWER_FIELDS: Final = ("end", "set", "unset", "expect_value", "author", "through")
+UPGRADE: Final = "upgrade all nodes, then run `fanfare cluster upgrade`"
 # The limit for a delay that a server requests, in ms, because a client that waits for hours looks dead.
 _MAX_RETRY_AFTER: Final = 300_000
 _NO_NETWORK: Final = (errno.ENETUNREACH, errno.ENETDOWN, errno.EADDRNOTAVAIL)
@@ -211,9 +214,14 @@ class Ending:
         text = {name: str(problem[name]) for name in names if problem.get(name)}
         text.setdefault("topic", topic or "")
         missing = f" ({text['topic']})" if code == "topic_not_found" and text["topic"] else ""
+        hint = _HINTS.get(code, "")
+        if text.get("field") in _NEWER_FIELDS and self.why.startswith(
+            ("unknown member", "unknown parameter")
+        ):
+            hint = f"; the node is too old for `{text['field']}`: {UPGRADE}"
         failure = Failure(
             code,
-            self.why + missing + _HINTS.get(code, ""),
+            self.why + missing + hint,
             outcome=outcome,
             field=text.get("field"),
             topic=text["topic"] or None,

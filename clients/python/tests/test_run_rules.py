@@ -268,6 +268,12 @@ def test_stop_returns_the_reason_that_won_even_after_a_lost_response(responses, 
     assert [blocking.stop("run"), blocking.stop("run")] == ["done", "stopped"]
 
 
+def test_the_error_of_an_older_node_says_what_to_do(responses, blocking):
+    responses.results.append(refused("invalid_argument", field="end", detail="unknown member"))
+    with pytest.raises(Failure, match=r"too old for `end`: upgrade"):
+        blocking.stop("run")
+
+
 def test_more_topics_are_stopped_at_once_than_the_queue_holds(responses):
     async def story(played, push):
         assert set(await asyncio.gather(*(push.stop(f"run.{n}") for n in range(1_100)))) == {"stopped"}
