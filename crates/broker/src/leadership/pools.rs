@@ -1,5 +1,5 @@
 //! Keeps the pools of a leadership current: their shares, the declared tenants, who holds the
-//! shard's topics, and how many are open.
+//! shard's topics and values, and how many topics are open.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use fanfare_core::fair::Usage;
 use fanfare_core::leader::Bytes;
 use fanfare_core::name::TopicName;
 use fanfare_core::quota::QuotaTable;
+use fanfare_core::topic::Topic;
 use fanfare_host::within;
 
 use super::Leadership;
@@ -56,29 +57,44 @@ impl Leadership {
     }
 
     async fn update_pools(&self) -> Result<(), Fault> {
-        let wanted = {
+        let (of_topics, of_values) = {
             // Under the lock, a flush cannot hide messages from both the buffer and the files.
             let shard = self.replica.read();
             let stored = self.replica.archive.tables().bytes() + shard.buffer_bytes();
             let mut pools = self.pools.lock();
             pools.protected.cap(stored);
-            pools.wanted_topic_sample(&shard)
+            (
+                pools.wanted_topic_sample(&shard),
+                pools.wanted_value_sample(&shard),
+            )
         };
-        if let Some(interval) = wanted {
-            let sample = self.sample_topics(interval).await?;
+        if let Some(interval) = of_topics {
+            let sample = self.sample_topics(interval, |_| 1).await?;
             let shard = self.replica.read();
             self.pools.lock().record_topics(&shard, &sample, interval);
+        }
+        if let Some(interval) = of_values {
+            let sample = self
+                .sample_topics(interval, |topic| topic.values().bytes)
+                .await?;
+            let shard = self.replica.read();
+            self.pools.lock().record_values(&shard, &sample, interval);
         }
         Ok(())
     }
 
-    /// Returns one in `interval` of the shard's topics.
-    async fn sample_topics(&self, interval: u64) -> Result<Vec<TopicName>, Fault> {
-        let (mut sample, mut visited, mut after) = (Vec::new(), 0_u64, None);
+    /// Returns one of the shard's topics for each `interval` of their total weight.
+    async fn sample_topics(
+        &self,
+        interval: u64,
+        weight: fn(&Topic) -> u64,
+    ) -> Result<Vec<TopicName>, Fault> {
+        let (mut sample, mut unsampled, mut after) = (Vec::new(), 0_u64, None);
         loop {
-            let scan = self.replica.scan(None, after.as_ref(), |_, name, _| {
-                visited += 1;
-                if visited.is_multiple_of(interval) {
+            let scan = self.replica.scan(None, after.as_ref(), |_, name, topic| {
+                unsampled += weight(topic);
+                while unsampled >= interval {
+                    unsampled -= interval;
                     sample.push(name.clone());
                 }
             });

@@ -110,6 +110,21 @@ impl Reserve {
         Ok(())
     }
 
+    /// Like [`Self::admit`], but only the names under fewer heavy branches than some other get a part of
+    /// the reserve. A flood therefore stops at the limit itself.
+    pub(crate) fn admit_lighter(
+        &mut self,
+        name: &str,
+        amount: u64,
+        fill: Fill,
+    ) -> Result<(), Crowded> {
+        if fill.is_at_limit() && self.heavy.above(name).count() >= self.heavy.depth() {
+            let prefix = self.heavy.above(name).last().map(label);
+            return Err(Crowded { prefix });
+        }
+        self.admit(name, amount, fill)
+    }
+
     /// Describes the pool for the operator.
     pub fn usage(&self, pool: Pool, fill: Fill) -> Usage {
         let heavy = fill.is_at_limit().then_some(&self.heavy);

@@ -106,16 +106,6 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Describes a pool that has no reserve, and so does not know who fills it.
-    pub(crate) fn of_total(pool: Pool, fill: Fill) -> Self {
-        Self {
-            pool,
-            fill,
-            prefix: None,
-            trimmed_ago: None,
-        }
-    }
-
     /// Describes a pool that is on its way to the limit. `sample` is a random one of its holders, and
     /// a prefix is named only if it has most of them.
     pub(crate) fn filling(pool: Pool, fill: Fill, sample: &[&str], tenants: &Tenants) -> Self {

@@ -17,7 +17,7 @@ use crate::shard::Shard;
 #[cfg(test)]
 mod tests;
 
-/// A shard at its limit of topics is judged by about this many of them.
+/// A shard at a limit of topics or of values is judged by about this many topics.
 const SAMPLED_TOPICS: u64 = 4_096;
 /// Below their limit, the prefix that has most keys is found among this many of them.
 const SAMPLED_KEYS: usize = 256;
@@ -49,6 +49,8 @@ pub struct Pools {
     tenants: Tenants,
     topics: Reserve,
     keys: Reserve,
+    open_topics: Reserve,
+    values: Reserve,
     ephemeral_share: Option<u64>,
     /// The time of each pool's last trim, and the prefix that filled it then.
     trims: BTreeMap<Pool, (Duration, Option<String>)>,
@@ -65,6 +67,8 @@ impl Pools {
         self.protected.invalidate();
         self.topics.invalidate();
         self.keys.invalidate();
+        self.open_topics.invalidate();
+        self.values.invalidate();
     }
 
     pub fn set_shares(&mut self, shares: Bytes) {
@@ -108,12 +112,18 @@ impl Pools {
         let mut open = shard.open_fill();
         open.used += ahead.drafts;
         if open.is_at_limit() && ahead.of_topic == 0 && shard.would_open(draft) {
-            return Err(refusals::open_topics_full());
+            self.open_topics
+                .refresh(open, &self.tenants, || shard.open_holders(SAMPLED_TOPICS));
+            let admitted = self.open_topics.admit(topic.as_str(), 1, open);
+            admitted.map_err(|crowded| refusals::open_topics_full(&crowded))?;
         }
-        let (growth, values) = (shard.value_growth(draft), self.value_fill(shard));
-        let needed = values.used + ahead.value_bytes + growth;
-        if growth > 0 && needed > values.limit && !shard.is_exempt(draft) {
-            return Err(refusals::values_full());
+        let growth = shard.value_growth(draft);
+        if growth > 0 && !shard.is_exempt(draft) {
+            // The last byte of the value must fit too.
+            let mut values = self.value_fill(shard);
+            values.used += ahead.value_bytes + growth - 1;
+            let admitted = self.values.admit_lighter(topic.as_str(), growth, values);
+            admitted.map_err(|crowded| refusals::values_full(&crowded))?;
         }
         if adds_key {
             self.keys
@@ -139,6 +149,16 @@ impl Pools {
         }
     }
 
+    /// Returns the fill by which the holders of values are looked for. The pool refuses before it is at
+    /// its limit, so it counts as full in its last quarter.
+    fn sampled_value_fill(&self, shard: &Shard) -> Fill {
+        let mut fill = self.value_fill(shard);
+        if fill.used >= fill.limit - fill.limit / 4 {
+            fill.used = fill.used.max(fill.limit);
+        }
+        fill
+    }
+
     /// Decides whether a room's presence events may create their topic, which `shard` must have loaded.
     pub fn admit_events(&mut self, topic: &TopicName, shard: &Shard) -> Result<(), Crowded> {
         match shard.new_row_bytes(topic) {
@@ -162,6 +182,20 @@ impl Pools {
         let holders = || sample.iter().map(|name| (name.as_str(), interval));
         self.topics
             .refresh(shard.topic_fill(), &self.tenants, holders);
+    }
+
+    /// Returns `Some(n)` if [`Self::record_values`] needs the topic of every nth byte of the values.
+    pub fn wanted_value_sample(&self, shard: &Shard) -> Option<u64> {
+        let interval = (shard.value_bytes() / SAMPLED_TOPICS).max(1);
+        let fill = self.sampled_value_fill(shard);
+        self.values.is_outdated(fill).then_some(interval)
+    }
+
+    /// Takes a sample of topics, each of which stands for `interval` bytes of values.
+    pub fn record_values(&mut self, shard: &Shard, sample: &[TopicName], interval: u64) {
+        let holders = || sample.iter().map(|name| (name.as_str(), interval));
+        let fill = self.sampled_value_fill(shard);
+        self.values.refresh(fill, &self.tenants, holders);
     }
 
     /// Records that a pool has been trimmed while `heaviest` filled it.
@@ -191,8 +225,14 @@ impl Pools {
             keys,
         ];
         if shard.level() >= ENDS {
-            all.push(Usage::of_total(Pool::OpenTopics, shard.open_fill()));
-            all.push(Usage::of_total(Pool::Values, self.value_fill(shard)));
+            let (open, sampled) = (shard.open_fill(), self.sampled_value_fill(shard));
+            self.open_topics
+                .refresh(open, &self.tenants, || shard.open_holders(SAMPLED_TOPICS));
+            all.push(self.open_topics.usage(Pool::OpenTopics, open));
+            all.push(Usage {
+                fill: self.value_fill(shard),
+                ..self.values.usage(Pool::Values, sampled)
+            });
         }
         all
     }

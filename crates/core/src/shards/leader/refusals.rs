@@ -43,9 +43,11 @@ pub(super) fn protected_full(crowded: &Crowded) -> Refusal {
 }
 
 /// The draft would add to the shard's values, which have their part of its share.
-pub(super) fn values_full() -> Refusal {
-    let detail = "the values of the topic's shard would exceed half of its share of `history.disk`: raise \
-                  that, remove values with `unset`, or delete topics";
+pub(super) fn values_full(crowded: &Crowded) -> Refusal {
+    let detail = format!(
+        "the values of the topic's shard would exceed half of its share of `history.disk`{crowded}: \
+         raise that, remove values with `unset`, or delete topics"
+    );
     let refusal = Refusal::for_publish(Code::StorageFull, detail);
     refusal.field("set").retry_after(5_000)
 }
@@ -76,8 +78,15 @@ pub(super) fn actions_not_ready() -> Refusal {
 }
 
 /// The draft would open a topic beyond the shard's limit.
-pub(super) fn open_topics_full() -> Refusal {
-    from_cause(Code::Overloaded, Cause::OpenTopics).as_publish()
+pub(super) fn open_topics_full(crowded: &Crowded) -> Refusal {
+    too_many_open(crowded).as_publish()
+}
+
+fn too_many_open(crowded: &Crowded) -> Refusal {
+    let detail = format!(
+        "the topic's shard has reached its limit of open topics{crowded}: end some, or lower `end_after`"
+    );
+    Refusal::new(Code::Overloaded, detail).retry_after(1_000)
 }
 
 /// A row of the outbox names an ephemeral topic, which could lose it.
@@ -213,10 +222,7 @@ fn from_cause(code: Code, cause: Cause) -> Refusal {
         )
         .field("set"),
         Cause::NoValues => because("an ephemeral topic has no values").field("unset"),
-        Cause::OpenTopics => because(
-            "the topic's shard has reached its limit of open topics: end some, or lower `end_after`",
-        )
-        .retry_after(1_000),
+        Cause::OpenTopics => too_many_open(&Crowded::default()),
         Cause::TopicValues => because(
             "the topic's values would exceed 4 MiB: remove some with `unset`, or use several topics",
         )

@@ -170,7 +170,7 @@ impl Shard {
         if let Some(cause) = self.value_conflict(draft, head.epoch) {
             return refused(cause);
         }
-        if self.open_fill().is_at_limit() && self.would_open(draft) {
+        if !self.may_hold(self.open_fill()) && self.would_open(draft) {
             return refused(Cause::OpenTopics);
         }
         Ok(())

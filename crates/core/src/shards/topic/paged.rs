@@ -115,7 +115,8 @@ impl Topic {
         self.paged.as_ref().map(|paged| &paged.extent)
     }
 
-    pub(crate) fn values(&self) -> ValueTotals {
+    /// Returns the number and the bytes of the values.
+    pub fn values(&self) -> ValueTotals {
         self.extent()
             .map(|extent| extent.values)
             .unwrap_or_default()

@@ -3,10 +3,12 @@
 use super::*;
 use crate::budget::disk::Contents;
 use crate::code::Code;
+use crate::end::MAX_OPEN_TOPICS;
 use crate::rule::PatternRules;
 use crate::shard::Command;
 use crate::shard::tests::{SHARDS, World, at_most};
 use crate::testing::{draft, end_after, keyed, setting, shared_state, topic, unsetting};
+use crate::topic::Topic;
 
 const SHARE: u64 = 1 << 20;
 
@@ -47,6 +49,14 @@ impl Leader {
             let visit = |name: &TopicName, _: &_| names.push(name.clone());
             shard.scan((None, None), Vec::new(), usize::MAX, visit);
             self.pools.record_topics(shard, &names, interval);
+        }
+        if let Some(interval) = self.pools.wanted_value_sample(shard) {
+            let mut names = Vec::new();
+            let visit = |name: &TopicName, topic: &Topic| {
+                names.extend((0..topic.values().bytes / interval).map(|_| name.clone()));
+            };
+            shard.scan((None, None), Vec::new(), usize::MAX, visit);
+            self.pools.record_values(shard, &names, interval);
         }
         self.admit(&draft)?;
         self.world.store(draft);
@@ -211,7 +221,7 @@ fn the_drafts_ahead_count_against_the_limit_of_open_topics() {
     world.rules("run.>", end_after(30));
     world.publish("run.open");
     let ahead = Ahead {
-        drafts: world.shard.open_fill().limit - 1,
+        drafts: Reserve::ceiling(world.shard.open_fill().limit) - 1,
         ..Ahead::default()
     };
     let code = |name: &str| {
@@ -222,4 +232,35 @@ fn the_drafts_ahead_count_against_the_limit_of_open_topics() {
         ["run.new", "run.open", "chat"].map(code),
         [Some(Code::Overloaded), None, None]
     );
+}
+
+#[test]
+fn a_flood_of_values_stops_at_their_limit_and_leaves_the_reserve_to_its_neighbour() {
+    let mut world = World::new();
+    world.rules("t.>", shared_state());
+    let mut leader = Leader::new(world);
+    let set = |tenant: &str, n: u64| setting(&format!("t.{tenant}.{n}"), "a", [0; 10_000]);
+    let (_, refusal) = leader.flood(|n| set("noisy", n));
+    assert!(refusal.detail.contains("`t.noisy`"), "{}", refusal.detail);
+    assert!(leader.world.shard.value_bytes() <= SHARE / 2);
+    assert_eq!(leader.named(Pool::Values).as_deref(), Some("t.noisy"));
+    // The neighbour is refused once it holds a quarter of the limit itself.
+    let (stored, _) = leader.flood(|n| set("quiet", n));
+    assert!((12..=16).contains(&stored), "{stored}");
+}
+
+#[test]
+fn a_flood_of_open_topics_is_refused_before_its_neighbour() {
+    let mut world = World::new();
+    world.shard = Shard::new(u32::try_from(MAX_OPEN_TOPICS / 64).unwrap());
+    for entry in std::mem::take(&mut world.log) {
+        world.apply(entry.command);
+    }
+    world.rules("t.>", end_after(30));
+    let mut leader = Leader::new(world);
+    let (stored, refusal) = leader.flood(|n| draft(&format!("t.noisy.{n}"), "x"));
+    assert_eq!((stored, refusal.code), (80, Code::Overloaded));
+    assert_eq!(leader.named(Pool::OpenTopics).as_deref(), Some("t.noisy"));
+    let (stored, _) = leader.flood(|n| draft(&format!("t.quiet.{n}"), "x"));
+    assert_eq!((stored, leader.world.shard.open_fill().used), (8, 88));
 }

@@ -62,6 +62,18 @@ impl Shard {
         }
     }
 
+    /// Returns about `count` of the open topics, with the number of topics that each stands for.
+    pub(crate) fn open_holders(&self, count: u64) -> impl Iterator<Item = (&str, u64)> {
+        let interval = (self.open_fill().used / count).max(1);
+        let sample = self
+            .outbound
+            .open
+            .deadlines
+            .iter()
+            .step_by(interval as usize);
+        sample.map(move |(topic, _)| (topic.as_str(), interval))
+    }
+
     /// Iterates over the open topics whose deadline has passed at a running time, the earliest first.
     pub fn idle_topics(&self, running_ms: u64) -> impl Iterator<Item = &TopicName> {
         let all = self.outbound.open.order.iter();
@@ -101,7 +113,7 @@ impl Shard {
             return;
         };
         // A draft is refused at the limit, but the announcement of a deletion is not.
-        if !self.open_fill().is_at_limit() || self.is_open(name) {
+        if self.may_hold(self.open_fill()) || self.is_open(name) {
             let deadline_ms = self.row.running_ms.saturating_add(millis(after));
             self.outbound.open.set(name, deadline_ms);
             step.digest.number(deadline_ms);
