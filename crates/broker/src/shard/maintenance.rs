@@ -70,6 +70,7 @@ impl Maintenance {
             share: self.share(&view, lead),
             epochs: if wants_epochs { EPOCH_BLOCK_SIZE } else { 0 },
             wall_ms: lead.clock.wall_ms(),
+            is_held: view.is_held(),
         };
         let begin = || {
             let epoch_counter = lead.clock.wall_ms().saturating_sub(EPOCH_ORIGIN_MS).max(1);

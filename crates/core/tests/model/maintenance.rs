@@ -60,6 +60,7 @@ impl World {
             rules: &self.rules,
             share: self.share,
             wall_ms: 0,
+            is_held: false,
             epochs: if lead.topics.wants_epochs() {
                 EPOCHS
             } else {

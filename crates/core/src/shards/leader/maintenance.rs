@@ -35,6 +35,8 @@ pub struct Wanted<'a> {
     pub epochs: u32,
     /// The leader's wall clock, for the messages that end idle topics.
     pub wall_ms: u64,
+    /// True while the cluster is held. It then refuses writers, so none of them may be taken for dead.
+    pub is_held: bool,
 }
 
 /// The memory use of a shard's ephemeral topics, which only the leader holds.
@@ -124,6 +126,10 @@ impl Maintenance {
             Command::SetHooks(wanted.hooks.table())
         } else if wanted.epochs > 0 {
             Command::ReserveEpochs(wanted.epochs)
+        } else if !shard.has_deadlines_paused(wanted.is_held) {
+            Command::PauseDeadlines {
+                is_paused: wanted.is_held,
+            }
         } else if self.ticks.begin(now, running_ms, shard) {
             Command::Tick
         } else if now >= self.end_at

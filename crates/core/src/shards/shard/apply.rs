@@ -220,6 +220,7 @@ impl Shard {
                 return Outcome::Deleted(self.trim_through(topic, *through, step));
             }
             Command::EndIdle { topics, wall_ms } => self.end_idle(topics, *wall_ms, step),
+            Command::PauseDeadlines { is_paused } => self.pause_deadlines(*is_paused, step),
             Command::SetHooks(table) => self.set_hooks(table, step),
             Command::Advance(all) => self.advance_cursors(all, step),
             Command::SetDevices(changes) => self.set_devices(changes, step),

@@ -141,6 +141,9 @@ pub enum Command {
         topics: Vec<TopicName>,
         wall_ms: u64,
     },
+    /// Takes the deadlines from all open topics, or gives those that have none their whole
+    /// `end_after` again. Requires feature level 11.
+    PauseDeadlines { is_paused: bool },
 }
 
 /// A value, and the offset of its message.
@@ -253,6 +256,7 @@ impl Command {
             | Self::ReserveEpochs(_)
             | Self::Tick
             | Self::Repair { .. }
+            | Self::PauseDeadlines { .. }
             | Self::Floor(_) => (&[], &[]),
         };
         names

@@ -26,6 +26,7 @@ wire_oneof! {
             cut: Cut { topics, entry }
             delete_topics: DeleteTopics { topics }
             end_idle: EndIdle { topics, wall_ms }
+            pause_deadlines: PauseDeadlines { is_paused }
             delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms, values }
             announce: Announce { wall_ms, rooms }
         }

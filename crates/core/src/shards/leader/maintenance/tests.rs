@@ -25,6 +25,7 @@ fn wanted(rules: &RuleTable, share: u64) -> Wanted<'_> {
         share,
         epochs: 0,
         wall_ms: 5,
+        is_held: false,
     }
 }
 
@@ -154,4 +155,33 @@ fn idle_topics_are_ended_in_batches_unless_their_rule_has_been_turned_off() {
         assert_eq!(world.shard.open_fill().used, left);
     }
     assert_eq!(ended(&world, &rules), None);
+}
+
+#[test]
+fn nothing_is_abandoned_during_the_hold_and_writers_then_have_their_whole_time() {
+    let mut world = World::new();
+    world.rules("run.>", end_after(30));
+    world.publish("run.1");
+    let rules = world.shard.header().rules;
+    // Each call stands for a new leader.
+    let open_after = |world: &mut World, ms: u64, is_held: bool| {
+        let wanted = Wanted {
+            is_held,
+            ..wanted(&rules, u64::MAX)
+        };
+        world.idle(ms);
+        let (begin, now) = (|| (100, Secret([7; 32])), world.now);
+        let mut maintenance = Maintenance::default();
+        let due = maintenance.next(Duration::ZERO, now, &wanted, &Held(0), &world.shard, begin);
+        if let Some(Due::Propose(command)) = due {
+            world.apply(command);
+        }
+        world.restart();
+        world.shard.open_fill().used
+    };
+    assert_eq!(open_after(&mut world, 60_000, true), 1);
+    assert_eq!(open_after(&mut world, 60_000, true), 1);
+    assert_eq!(open_after(&mut world, 0, false), 1);
+    assert_eq!(open_after(&mut world, 29_999, false), 1);
+    assert_eq!(open_after(&mut world, 1, false), 0);
 }

@@ -21,6 +21,8 @@ const MIN_TICK_MS: u64 = 1_000;
 const MAX_TICK_MS: u64 = 32_000;
 /// Within those, it is 1/N of the time until the next deadline.
 const TICK_DIVISOR: u64 = 100;
+/// The deadline of a topic while the cluster is held, so that its writer cannot reach it.
+const PAUSED: u64 = u64::MAX;
 
 #[derive(Debug, Default)]
 pub(super) struct OpenTopics {
@@ -45,6 +47,15 @@ impl OpenTopics {
         if let Some(old) = self.deadlines.remove(topic) {
             self.order.remove(&(old, topic.clone()));
         }
+    }
+
+    /// Iterates over the topics that are paused, or over those that are not.
+    fn with_pause(&self, is_paused: bool) -> impl Iterator<Item = &TopicName> {
+        let running = self.order.iter();
+        let running = running.take_while(move |(at, _)| !is_paused && *at != PAUSED);
+        let paused = self.order.iter().rev();
+        let paused = paused.take_while(move |(at, _)| is_paused && *at == PAUSED);
+        running.chain(paused).map(|(_, topic)| topic)
     }
 
     pub(super) fn freeze(&self) -> impl Iterator<Item = OutboundRow> + use<> {
@@ -156,6 +167,25 @@ impl Shard {
                 && let Some(message) = self.append_paged(name, &last, wall_ms, step)
             {
                 step.record_placed(name, message);
+            }
+        }
+    }
+
+    /// Returns true if the deadlines of all open topics are paused, or if none is.
+    pub(crate) fn has_deadlines_paused(&self, is_paused: bool) -> bool {
+        self.outbound.open.with_pause(!is_paused).next().is_none()
+    }
+
+    /// Applies [`Command::PauseDeadlines`](crate::shard::Command::PauseDeadlines).
+    pub(in crate::shards::shard) fn pause_deadlines(&mut self, is_paused: bool, step: &mut Step) {
+        let names: Vec<TopicName> = self.outbound.open.with_pause(!is_paused).cloned().collect();
+        step.digest.number(names.len() as u64);
+        for name in &names {
+            if is_paused {
+                self.outbound.open.set(name, PAUSED);
+            } else {
+                // Each has the rule, because turning it off removes a topic from these.
+                self.extend_deadline(name, step);
             }
         }
     }
