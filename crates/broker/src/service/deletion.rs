@@ -4,7 +4,7 @@ use fanfare_core::code::Code;
 use fanfare_core::leader::refusals::from_refused;
 use fanfare_core::link::ReadError;
 use fanfare_core::name::TopicName;
-use fanfare_core::position::{Offset, Position};
+use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::{Command, Outcome, Refused, ValueAt};
 use fanfare_core::state::StateRequest;
@@ -15,9 +15,6 @@ use crate::archive::Fault;
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
 
-/// The most values that one entry names, so that it fits into the smallest log segment.
-const MAX_VALUES: usize = 256;
-
 /// Commits a deletion, and returns how many of its messages were newly deleted.
 pub(super) async fn execute(leader: &LeaderHandle, deletion: Deletion) -> Result<u64, ReadError> {
     let mut found = find_values(&leader.lead, &deletion).await?;
@@ -27,16 +24,7 @@ pub(super) async fn execute(leader: &LeaderHandle, deletion: Deletion) -> Result
         found = find_values(&leader.lead, &deletion).await?;
     }
     let values = found.map_err(|why| ReadError::Refused(explain(why)))?;
-    if values.len() <= MAX_VALUES {
-        return commit(leader, &deletion, &deletion.offsets, values).await;
-    }
-    let mut deleted = 0;
-    for offsets in deletion.offsets.chunks(MAX_VALUES) {
-        let mut values = values.clone();
-        values.retain(|value| offsets.binary_search(&value.offset).is_ok());
-        deleted += commit(leader, &deletion, offsets, values).await?;
-    }
-    Ok(deleted)
+    commit(leader, deletion, values).await
 }
 
 /// Returns those of the messages that are values. All messages must exist by now, or one could become
@@ -64,17 +52,17 @@ async fn find_values(
     Ok(Ok(values.collect()))
 }
 
-/// Commits the deletion of some of the messages, of which `values` are values.
+/// Commits the deletion as one entry. Even with a name for each message, that is far smaller than the
+/// smallest log segment.
 async fn commit(
     leader: &LeaderHandle,
-    deletion: &Deletion,
-    offsets: &[Offset],
+    deletion: Deletion,
     values: Vec<ValueAt>,
 ) -> Result<u64, ReadError> {
     let command = Command::DeleteMessages {
-        topic: deletion.topic.clone(),
+        topic: deletion.topic,
         epoch: deletion.epoch,
-        offsets: offsets.to_vec(),
+        offsets: deletion.offsets,
         announce: deletion.announce,
         wall_ms: leader.lead.clock.wall_ms(),
         values,
