@@ -220,7 +220,7 @@ impl Run {
         }
         self.sent += 1;
         let outcome = match publisher.submit(draft).await {
-            Ok(mut pending) => pending.outcome().await,
+            Ok(mut pending) => outcome_of(&mut pending).await,
             Err(error) => Err(error),
         };
         let shown = self.on_outcome(outcome);
@@ -304,11 +304,11 @@ impl Run {
         failure
     }
 
-    fn on_outcome(&mut self, outcome: Result<Acked, PublishError>) -> Result<(), Failure> {
+    fn on_outcome(&mut self, outcome: Outcome) -> Result<(), Failure> {
         match outcome {
-            Ok(acked) => {
+            Ok(Stored { acked, end_after }) => {
                 self.acked += 1;
-                output::line(&shown(&acked, self.json))
+                output::line(&shown(&acked, end_after, self.json))
             }
             Err(error) if error.is_earlier_failed() => {
                 self.skipped += 1;
@@ -410,10 +410,25 @@ impl Run {
     }
 }
 
+/// An acknowledgement, and the rule `end_after` of its topic.
+struct Stored {
+    acked: Acked,
+    end_after: Option<Duration>,
+}
+
+type Outcome = Result<Stored, PublishError>;
+
+/// Cancel safe.
+async fn outcome_of(pending: &mut Pending) -> Outcome {
+    let acked = pending.outcome().await?;
+    let end_after = pending.end_after();
+    Ok(Stored { acked, end_after })
+}
+
 /// Waits for the outcome of the oldest pending message, or forever if there is none. Cancel safe.
-async fn first(pending: &mut VecDeque<Pending>) -> Result<Acked, PublishError> {
+async fn first(pending: &mut VecDeque<Pending>) -> Outcome {
     match pending.front_mut() {
-        Some(pending) => pending.outcome().await,
+        Some(pending) => outcome_of(pending).await,
         None => std::future::pending().await,
     }
 }
@@ -429,7 +444,7 @@ async fn paced(
 }
 
 /// Formats an acknowledgement.
-fn shown(acked: &Acked, json: bool) -> String {
+fn shown(acked: &Acked, end_after: Option<Duration>, json: bool) -> String {
     if json {
         let mut line = json!({
             "topic": acked.topic.as_str(),
@@ -442,6 +457,9 @@ fn shown(acked: &Acked, json: bool) -> String {
         }
         if let Some(ms) = acked.dedup_remaining_ms {
             line["dedup"] = json!({ "remaining_ms": ms });
+        }
+        if let Some(after) = end_after {
+            line["end_after_ms"] = json!(fanfare_core::millis(after));
         }
         return line.to_string();
     }
@@ -464,10 +482,12 @@ mod tests {
 
     #[test]
     fn an_ack_is_printed_as_a_position() {
-        let json = br#"{"topic":"news","position":"7-42","class":"durable","reached":"durable","duplicate":true,"dedup":{"remaining_ms":5}}"#;
+        let json = br#"{"topic":"news","position":"7-42","class":"durable","reached":"durable","duplicate":true,"dedup":{"remaining_ms":5},"end_after_ms":30000}"#;
         let acked = Acked::read(json).unwrap();
-        assert_eq!(shown(&acked, false), "7-42 duplicate");
-        let line: serde_json::Value = serde_json::from_str(&shown(&acked, true)).unwrap();
+        let end_after = Some(Duration::from_secs(30));
+        assert_eq!(shown(&acked, end_after, false), "7-42 duplicate");
+        let line: serde_json::Value =
+            serde_json::from_str(&shown(&acked, end_after, true)).unwrap();
         assert_eq!(
             line,
             serde_json::from_slice::<serde_json::Value>(json).unwrap()
