@@ -312,6 +312,7 @@ impl Stream {
             Since::Latest | Since::Earliest | Since::Last(_) => Answer::Recovered(self.beginning),
         };
         Resumed {
+            end: None,
             answer,
             start: self.history.start(),
             head: self.history.head(),

@@ -78,7 +78,7 @@ fn backward_page(BackwardResult { page, resumed }: BackwardResult) -> HistoryPag
 
 /// Converts the result of a fetch of exactly one topic, in which only the first item can be a gap.
 fn page(result: &FetchResult) -> HistoryPage {
-    let FetchedTopic { topic, resumed } = &result.topics[0];
+    let FetchedTopic { topic, resumed, .. } = &result.topics[0];
     let mut page = Page {
         gap: None,
         messages: Vec::new(),
