@@ -11,7 +11,7 @@ const DEFAULT_PAYLOAD = 65536, DEFAULT_FRAME = 262144 - 128;
 export const KEEPALIVE = "fanfare.keepalive";
 
 /** Returns whether an item is for the application, which does not get keepalives. @param {any} item */
-export const isContent = (item) => item.event !== KEEPALIVE || Boolean(item.end);
+export const isContent = (item) => item.event !== KEEPALIVE || Boolean(item.end || item.set || item.unset);
 
 /** @param {string} text */
 export const byteLength = (text) => new TextEncoder().encode(text).length;

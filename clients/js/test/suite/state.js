@@ -38,6 +38,12 @@ export function states(node) {
     });
   }
 
+  test("a change of a value is delivered although it has the event of a keepalive", async (t) => {
+    const client = node.client(t), topic = node.topic("board"), event = "fanfare.keepalive";
+    await client.publishMany([{ topic, data: 1, event, set: "a" }, { topic, data: "", event }, { topic, data: "", event, unset: "a" }]);
+    assert.deepEqual((await client.page(topic)).items.map(({ set, unset }) => [set, unset]), [["a", undefined], [undefined, "a"]]);
+  });
+
   test("values are read by name or prefix", async (t) => {
     const client = node.client(t), topic = node.topic("board");
     assert.deepEqual(dataOf(await readState(client, topic)), {});
