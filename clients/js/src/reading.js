@@ -125,35 +125,42 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
     return body;
   }
 
+  /** @type {import("../types/index.js").Fanfare["page"]} */
+  async function page(topic, { last = 50, before, atLeast } = {}) {
+    // For example, the 50 messages before 7-300 follow 7-249, but there are only 29 before 7-30.
+    const [epoch, offset] = (before ?? "0-0").split("-"), start = Number(offset) - last - 1;
+    const limit = before && start < 0 ? last + start || 1 : last;
+    let from = before ? `${epoch}-${Math.max(start, 0)}` : `last:${last}`, response;
+    /** @type {any[]} */
+    const items = [];
+    do {
+      response = await read(topic, from, limit - items.length, () => atLeast, {});
+      items.push(...response.items);
+      from = positionAfter(items.at(-1) ?? {});
+    } while (response.more && items.length < limit);
+    /** @type {import("../types/index.js").Page} */
+    const found = {
+      items: items.filter((item) => isContent(item) && (!before || above(before, positionAfter(item)))).map((item) => toPublicItem(item, true)),
+      head: response.head,
+      more: items.length >= last && !/-1$/.test(positionAfter(items[0])) && !items.some(({ reason }) => /trimmed|epoch_changed/.test(reason)),
+      ...(!before && response.end && { end: response.end }),
+    };
+    if (!found.more || items.some(isContent)) return found;
+    // The first item of a page is the `before` of the next, so only the last page may be empty.
+    const older = await page(topic, { last: 1000, before: items[0].position, atLeast });
+    return { ...found, items: older.items.slice(-last), more: older.more || older.items.length > last };
+  }
+
   return {
     get,
     read,
     call,
+    page,
     topics: () => [...pending].map(({ topic }) => topic),
 
     /** Skips the remaining backoff. */
     resetBackoff() {
       for (const one of pending) one.at = 0;
-    },
-
-    /** @type {import("../types/index.js").Fanfare["page"]} */
-    async page(topic, { last = 50, before, atLeast } = {}) {
-      // For example, the 50 messages before 7-300 follow 7-249, but there are only 29 before 7-30.
-      const [epoch, offset] = (before ?? "0-0").split("-"), start = Number(offset) - last - 1;
-      const limit = before && start < 0 ? last + start || 1 : last;
-      let from = before ? `${epoch}-${Math.max(start, 0)}` : `last:${last}`, response;
-      /** @type {any[]} */
-      const items = [];
-      do {
-        response = await read(topic, from, limit - items.length, () => atLeast, {});
-        items.push(...response.items);
-        from = positionAfter(items.at(-1) ?? {});
-      } while (response.more && items.length < limit);
-      return {
-        items: items.filter((item) => isContent(item) && (!before || above(before, positionAfter(item)))).map((item) => toPublicItem(item, true)),
-        head: response.head,
-        more: items.length >= last && !/-1$/.test(positionAfter(items[0])) && !items.some(({ reason }) => /trimmed|epoch_changed/.test(reason)),
-      };
     },
 
     /** @type {import("../types/index.js").Fanfare["history"]} */

@@ -316,6 +316,8 @@ export interface Page<T = any> {
   head: Position;
   /** Whether older messages exist. */
   more: boolean;
+  /** On the latest page of a topic that has ended: the reason. */
+  end?: EndReason;
 }
 
 export interface HistoryPage<T = any> {

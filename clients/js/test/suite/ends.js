@@ -136,6 +136,14 @@ export function ends(node) {
     await eventually(() => [list.get().state, list.get().end, matched], ["live", "stopped", ["a", "<stopped>"]]);
   });
 
+  test("a page has the end, and is empty only if nothing precedes its keepalives", async (t) => {
+    const client = node.client(t), topic = node.topic("run"), keepalive = { topic, data: "", event: "fanfare.keepalive" };
+    await client.publishMany([keepalive, { topic, data: "a" }, { topic, data: "b" }, keepalive, keepalive, { topic, data: "c", end: "done" }]);
+    const pages = [await client.page(topic, { last: 1 })];
+    while (pages.at(-1).more) pages.push(await client.page(topic, { last: 1, before: pages.at(-1).items[0].position }));
+    assert.deepEqual(pages.map(({ items, end }) => [items.map(brief), end]), [[["c<done>"], "done"], [["b"], undefined], [["a"], undefined], [[], undefined]]);
+  });
+
   test("short polling stops at the end", async (t) => {
     const client = node.client(t), topic = node.topic("run"), seen = [];
     await (await written(client, topic, "a")).end();
