@@ -11,5 +11,6 @@ const WebSocket = createRequire(join(library, "package.json"))("ws");
 console.error = (...parts) => process.stderr.write(`${parts.map((part) => part?.code ?? part).join(" ")}\n`);
 const client = connect(url, { transports: [transport], WebSocket });
 const print = (item) => console.log(JSON.stringify(item));
-await client.subscribe(topic, print, { from: "earliest", gap: print }).done.catch(console.error);
-await client.close();
+// An ordinary program does not handle `done`, and must survive the end all the same.
+client.subscribe(topic, print, { from: "earliest", gap: print });
+setInterval(() => {}, 60_000);

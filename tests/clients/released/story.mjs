@@ -17,6 +17,7 @@ import { until } from "../lib/until.mjs";
  * @property {(topic: string, transport: string, url: string) => string[]} command A program that reads the topic from its start at this
  *   address, and prints each item as a line of JSON.
  * @property {Record<string, string>} [env]
+ * @property {boolean} [keepsRunning] The program handles no error, and the end of its topic must not end it.
  */
 
 /** A reader that keeps retrying does so several times in this time. Nothing else can show that it has stopped. */
@@ -67,7 +68,7 @@ async function startReader(node, library, transport, topic) {
   const relay = await startRelay(transport === "grpc" ? node.grpc : node.edge);
   const [program, ...args] = library.command(topic, transport, relay.url);
   const child = spawn(program, args, { env: { ...process.env, ...library.env }, stdio: ["ignore", "pipe", "pipe"] });
-  const reader = { name: `${library.name} over ${transport} on ${topic}`, transport, topic, relay, child, items: [], errors: "" };
+  const reader = { name: `${library.name} over ${transport} on ${topic}`, keepsRunning: library.keepsRunning, transport, topic, relay, child, items: [], errors: "" };
   createInterface({ input: child.stdout }).on("line", (line) => reader.items.push(JSON.parse(line)));
   child.stderr.on("data", (text) => { reader.errors += text; });
   return reader;
@@ -84,15 +85,16 @@ async function untilEachHas(readers, count) {
 }
 
 /** @param {Reader} reader @param {{ requests: number, bytes: number }} before What it had sent before the last messages. @param {number} seconds */
-function verifyReader({ name, transport, topic, relay, child, items, errors }, before, seconds) {
+function verifyReader({ name, keepsRunning, transport, topic, relay, child, items, errors }, before, seconds) {
   assert.deepEqual(items.map(({ data }) => data), TOPICS[topic].map(({ data }) => data), name);
+  const isPoll = transport.endsWith("poll"), isTold = topic.startsWith("run.") && !isPoll;
   // A released library has no other way to finish than to report the code `topic_ended`.
-  const isEnd = (line) => topic.startsWith("run.") && /topic_ended|topics have ended|no topic is left/.test(line);
-  const isReconnect = (line) => topic.startsWith("run.") && line.includes("connecting again");
+  const isEnd = (line) => isTold && /topic_ended|topics have ended|no topic is left/.test(line);
+  const isReconnect = (line) => isTold && line.includes("connecting again");
   const lines = errors.split("\n").filter(Boolean);
   assert.deepEqual(lines.filter((line) => !isEnd(line) && !isReconnect(line)), [], name);
-  assert.ok((child.exitCode ?? child.signalCode) === null || lines.some(isEnd), `${name} has exited`);
-  const isPoll = transport.endsWith("poll"), { requests, bytes } = relay.sent;
+  assert.ok((child.exitCode ?? child.signalCode) === null || (!keepsRunning && lines.some(isEnd)), `${name} has exited`);
+  const { requests, bytes } = relay.sent;
   const [count, limit] = isPoll ? [requests - before.requests, MAX_POLLS * seconds] : [requests, MAX_STREAMS];
   assert.ok(count <= limit, `${name} has made ${count} requests\n${errors}`);
   assert.ok(bytes - before.bytes <= MAX_BYTES + (isPoll ? 1000 * limit : 0), `${name} has sent ${bytes} bytes`);
