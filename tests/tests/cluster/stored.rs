@@ -53,7 +53,8 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     let mut expected: Map<String, Value> = serde_json::from_slice(expected)?;
     let name = packed.file_name().and_then(|name| name.to_str());
     let level = name.and_then(|name| name.strip_prefix("level-")?.strip_suffix(".tar.gz"));
-    let has_cursors = level.and_then(|level| level.parse().ok()) >= Some(10_u32);
+    let level: Option<u32> = level.and_then(|level| level.parse().ok());
+    let has_cursors = level >= Some(10);
     let verify_cursors = async |lag| {
         if has_cursors {
             verify_hook_and_devices(&grpc, lag).await?;
@@ -90,7 +91,18 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     restarted.context("after kill -9")?;
     assert_eq!(actions::values(&node.node, "board.1").await?, ["a=1"]);
     actions::ends_as(&node.node, "run.1", "done").await?;
+    if level >= Some(11) {
+        verify_values_and_ends(&node.node).await?;
+    }
     verify_cursors(8).await
+}
+
+/// Verifies the recorded values and ends.
+pub(super) async fn verify_values_and_ends(node: &Node) -> Result<()> {
+    let values = actions::values(node, "stored.board").await?;
+    assert_eq!(values, ["a=old", "c=new"]);
+    actions::ends_as(node, "stored.run.1", "done").await?;
+    actions::ends_as(node, "stored.run.2", "stopped").await
 }
 
 /// Verifies the backlog of the paused hook, and the user's two devices.

@@ -13,7 +13,7 @@ use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Node;
 use serde_json::{Map, Value};
 
-use super::stored::{BASELINE, STORED, items, verify_hook_and_devices};
+use super::stored::{BASELINE, STORED, items, verify_hook_and_devices, verify_values_and_ends};
 use crate::support::TIMEOUT;
 
 const FIRST_WITH_SNAPSHOTS: &str = "level-11";
@@ -52,6 +52,7 @@ async fn restores(release: &str) -> Result<()> {
     }
     cluster.ready().await?;
     verify_hook_and_devices(grpc, 5).await?;
+    verify_values_and_ends(&cluster.nodes[0].node).await?;
 
     let recorded = fs::read(Path::new(STORED).join(format!("{release}.json")))?;
     let recorded: Map<String, Value> = serde_json::from_slice(&recorded)?;

@@ -226,7 +226,7 @@ fn then<T: Send + 'static>(
 fn respond(link: &Link<'_>, id: u32, result: Result<Body, Failure>) {
     let body = match result {
         Ok(body) => body,
-        Err(failure) if failure.is_fatal => return link.control().disconnect(failure.why),
+        Err(failure) if failure.is_fatal => return link.control().disconnect(*failure.why),
         Err(failure) => {
             if !failure.is_recorded {
                 link.control()

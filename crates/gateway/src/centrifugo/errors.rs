@@ -26,7 +26,7 @@ const POSITION_LOST: u16 = 112;
 /// The reason why a command has failed.
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
-    pub(super) why: Refusal,
+    pub(super) why: Box<Refusal>,
     code: u16,
     temporary: bool,
     /// True if the connection is closed instead of being sent an error.
@@ -42,7 +42,7 @@ impl From<Refusal> for Failure {
             temporary: why.is_retryable(),
             is_fatal: false,
             is_recorded: false,
-            why,
+            why: Box::new(why),
         }
     }
 }

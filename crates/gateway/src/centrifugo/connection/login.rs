@@ -82,7 +82,7 @@ impl Connection {
             if let Err(failure) =
                 ready.and_then(|ready| this.welcome(link, id, &login.expiry, ready))
             {
-                link.control().disconnect(failure.why);
+                link.control().disconnect(*failure.why);
             }
         }));
         Ok(())
