@@ -14,7 +14,6 @@ mod inheritance;
 mod ranges;
 mod text;
 
-pub use actions::{EndAfter, StateRule};
 pub use definitions::{DEFINITIONS, Definition, Kind, PatternRules, Value};
 pub use text::{age, parse_age, parse_duration, size};
 
@@ -196,6 +195,21 @@ pub enum PushAfter {
     /// pattern inherits: there it overrides the delay of a less specific pattern.
     Off,
     Delay(Duration),
+}
+
+/// The value of the rule `end_after`. `Off` is stored under the same conditions as for `push_after`.
+pub type EndAfter = PushAfter;
+
+/// The value of the rule `state`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum StateRule {
+    /// No value can be set. It is stored and sent as an absent rule, unless the pattern inherits.
+    #[default]
+    Off,
+    /// Whoever may publish may change every value.
+    Shared,
+    /// A token may change only the values of its subject.
+    Own,
 }
 
 impl PatternRules {

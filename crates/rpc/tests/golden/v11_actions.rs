@@ -66,6 +66,12 @@ fn the_same_log_leaves_the_same_ends_deadlines_and_values() {
         ("delete_value", 2_000, delete),
         ("runs", 3_000, place(runs)),
         ("end_idle", 33_000, end_idle),
+        ("pause", 34_000, Command::PauseDeadlines { is_paused: true }),
+        (
+            "resume",
+            35_000,
+            Command::PauseDeadlines { is_paused: false },
+        ),
         ("forget", DAY_MS, forget),
     ];
     let shard = assert_log_matches_golden("v11/actions", log);

@@ -2,23 +2,8 @@
 
 use std::time::Duration;
 
-use super::{Class, PatternRules, PushAfter, RuleTable};
+use super::{Class, EndAfter, PatternRules, RuleTable, StateRule};
 use crate::name::TopicName;
-
-/// The value of the rule `end_after`. `Off` is stored under the same conditions as for `push_after`.
-pub type EndAfter = PushAfter;
-
-/// The value of the rule `state`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum StateRule {
-    /// No value can be set. It is stored and sent as an absent rule, unless the pattern inherits.
-    #[default]
-    Off,
-    /// Whoever may publish may change every value.
-    Shared,
-    /// A token may change only the values of its subject.
-    Own,
-}
 
 impl PatternRules {
     /// Returns the silence after which a topic is abandoned, or `None` if topics cannot end.

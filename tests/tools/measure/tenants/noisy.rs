@@ -2,14 +2,16 @@
 
 use std::cell::Cell;
 use std::fmt::Write as _;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_bench as bench;
 use fanfare_tests::load::print_progress;
 use fanfare_tests::process::Processes;
 use futures_util::future::try_join_all;
 use serde_json::json;
+use tokio::sync::oneshot;
 
 use super::put_quota;
 use crate::stream::Stream;
@@ -86,17 +88,18 @@ pub async fn noisy_tenant(plan: &NoisyTenantPlan) -> Result<String> {
 }
 
 async fn measure(plan: &NoisyTenantPlan, cluster: &Processes, factor: u32) -> Result<Phase> {
-    let (counts, began, cpu) = (Counts::default(), Instant::now(), cluster.cpu()?);
+    let (began, cpu) = (Instant::now(), cluster.cpu()?);
     let load = bench::Plan {
         subscribers: 20,
         ..bench_plan(&cluster.nodes, plan.others.into(), plan.seconds)
     };
-    let outcome = tokio::select! {
-        outcome = run_bench(load, |_| {}) => outcome?,
-        ended = Box::pin(offer_to_all(cluster, factor * plan.rate, &counts)) => {
-            bail!("the noisy tenant has ended: {ended:?}")
-        }
-    };
+    let nodes = cluster.nodes.iter();
+    let addresses = Vec::from_iter(nodes.map(|process| process.node.grpc.clone()));
+    let (rate, (stop, stopped)) = (factor * plan.rate, oneshot::channel());
+    let noisy = std::thread::spawn(move || offer_to_all(&addresses, rate, stopped));
+    let outcome = run_bench(load, |_| {}).await?;
+    drop(stop);
+    let counts = noisy.join().ok().context("the noisy tenant panicked")??;
     let seconds = began.elapsed().as_secs_f64();
     let phase = Phase {
         ack_ms: ms(outcome.published.acked.latency.p99),
@@ -112,10 +115,26 @@ async fn measure(plan: &NoisyTenantPlan, cluster: &Processes, factor: u32) -> Re
     Ok(phase)
 }
 
-async fn offer_to_all(cluster: &Processes, rate: u32, counts: &Counts) -> Result<()> {
-    let nodes = cluster.nodes.iter();
-    try_join_all(nodes.map(|process| offer(&process.node.grpc, rate, counts))).await?;
-    Ok(())
+/// Runs the noisy tenant's client on this thread. A real one has its own machine, so the thread gets
+/// the lowest priority, and only the work that it causes in the nodes delays the others.
+fn offer_to_all(addresses: &[String], rate: u32, stopped: oneshot::Receiver<()>) -> Result<Counts> {
+    let thread = std::fs::read_link("/proc/thread-self")?;
+    let id = thread.file_name().context("the ID of this thread")?;
+    let renice = Command::new("renice").args(["19", "-p"]).arg(id).output();
+    ensure!(
+        renice.context("running renice")?.status.success(),
+        "renice failed"
+    );
+    let counts = Counts::default();
+    let offers = addresses.iter().map(|node| offer(node, rate, &counts));
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().build()?.block_on(async {
+        tokio::select! {
+            _ = stopped => Ok(()),
+            ended = try_join_all(offers) => bail!("the noisy tenant has ended: {ended:?}"),
+        }
+    })?;
+    Ok(counts)
 }
 
 /// Sends `rate` messages a second to one node for ever, whatever becomes of them.
