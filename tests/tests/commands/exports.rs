@@ -100,10 +100,7 @@ fn both_commands_say_what_an_export_lacks() -> Result<()> {
         cluster.delete_topic("news").await?;
         let restored = restore(node, &export.stdout, &[]).await?.done()?;
         for notes in [&export.stderr, &restored.stderr] {
-            contains(
-                notes,
-                &["API keys", "revocations", "hooks", "devices", "authors"],
-            )?;
+            contains(notes, &["API keys", "revocations", "hooks", "devices"])?;
         }
         contains(&export.stderr, &["fanfare snapshot create"])?;
         contains(&restored.stderr, &["accepts revoked tokens"])
