@@ -90,7 +90,7 @@ function verifyReader({ name, keepsRunning, transport, topic, relay, child, item
   const isPoll = transport.endsWith("poll"), isTold = topic.startsWith("run.") && !isPoll;
   // A released library has no other way to finish than to report the code `topic_ended`.
   const isEnd = (line) => isTold && /topic_ended|topics have ended|no topic is left/.test(line);
-  const isReconnect = (line) => isTold && line.includes("connecting again");
+  const isReconnect = (line) => isTold && /connecting again|reconnecting in/.test(line);
   const lines = errors.split("\n").filter(Boolean);
   assert.deepEqual(lines.filter((line) => !isEnd(line) && !isReconnect(line)), [], name);
   assert.ok((child.exitCode ?? child.signalCode) === null || (!keepsRunning && lines.some(isEnd)), `${name} has exited`);

@@ -32,7 +32,8 @@ export function commands(cluster) {
       (await cliJson(cluster, "hook", "list")).find(({ name }) => name === "audited");
     assert.deepEqual([typeof made, creator, changed, changer], ["number", "backend", null, null]);
     assert.deepEqual(listed,
-      { name: "audited", url, topics: ["audited.>"], presence: ["lobby.*"], state: "ok", lag: 0, oldest_ms: 0, missed: 0, last_error: null });
+      { name: "audited", url, topics: ["audited.>"], presence: ["lobby.*"], ends: [], state: "ok", lag: 0, oldest_ms: 0, missed: 0,
+        last_error: null });
 
     for (const args of [["set", "--batch=5"], ["pause"], ["resume"], ["rotate"], ["delete"]]) await atEdge("hook", ...args, "audited");
     assert.doesNotMatch((await atEdge("hook", "list")).stdout, /audited/);

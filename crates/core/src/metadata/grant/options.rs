@@ -97,7 +97,8 @@ impl Rights {
     fn not_the_owner(&self, field: &str) -> Refusal {
         let why = if self.subject.is_some() {
             "this topic has the rule `state = own`: the first segment of the name must be your \
-             token's `sub`"
+             token's `sub`, escaped as by the libraries' `segment`. Other names need an API key or \
+             the grant `delete`"
         } else {
             "this topic has the rule `state = own`: changing a value requires a token"
         };

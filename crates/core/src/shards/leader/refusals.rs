@@ -224,7 +224,8 @@ fn from_cause(code: Code, cause: Cause) -> Refusal {
         Cause::NoValues => because("an ephemeral topic has no values").field("unset"),
         Cause::OpenTopics => too_many_open(&Crowded::default()),
         Cause::TopicValues => because(
-            "the topic's values would exceed 4 MiB: remove some with `unset`, or use several topics",
+            "the topic's values would exceed 4 MiB: remove some with `unset` or `fanfare message \
+             delete --by`, or use several topics",
         )
         .field("set"),
     }
