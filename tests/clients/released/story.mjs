@@ -23,7 +23,7 @@ import { until } from "../lib/until.mjs";
 /** A reader that keeps retrying does so several times in this time. Nothing else can show that it has stopped. */
 const WATCH_MS = 5000;
 /** A stream may reconnect once after the end. The second limit, for polls, is for each second. */
-const MAX_STREAMS = 2, MAX_POLLS = 3;
+const MAX_RECONNECTS = 1, MAX_POLLS = 3;
 /** A loop on one connection has no new requests, but exceeds this. */
 const MAX_BYTES = 16_000;
 
@@ -95,7 +95,8 @@ function verifyReader({ name, keepsRunning, transport, topic, relay, child, item
   assert.deepEqual(lines.filter((line) => !isEnd(line) && !isReconnect(line)), [], name);
   assert.ok((child.exitCode ?? child.signalCode) === null || (!keepsRunning && lines.some(isEnd)), `${name} has exited`);
   const { requests, bytes } = relay.sent;
-  const [count, limit] = isPoll ? [requests - before.requests, MAX_POLLS * seconds] : [requests, MAX_STREAMS];
+  // A reader may need several attempts to begin, which says nothing about the end.
+  const [count, limit] = [requests - before.requests, isPoll ? MAX_POLLS * seconds : MAX_RECONNECTS];
   assert.ok(count <= limit, `${name} has made ${count} requests\n${errors}`);
   assert.ok(bytes - before.bytes <= MAX_BYTES + (isPoll ? 1000 * limit : 0), `${name} has sent ${bytes} bytes`);
 }
