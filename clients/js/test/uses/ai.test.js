@@ -95,6 +95,8 @@ test("the writer and the reader report how a response has ended", async (t) => {
     const outcomes = await Promise.all([respond(operator, `run.${reason}`, model), read(operator, `run.${reason}`, (word) => (text += word))]);
     assert.deepEqual([outcomes, text], [[reason, reason], "To be"]);
   }
+  await operator.stop("run.early");
+  assert.equal(await respond(operator, "run.early", assert.fail), "stopped");
 });
 
 test("a reply survives a reload, and appears on a second device", async (t) => {
