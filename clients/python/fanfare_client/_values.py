@@ -81,6 +81,13 @@ class Update:
             return deepcopy(self._default), _NO_VALUE
         return deepcopy(old.data), old.position
 
+    @staticmethod
+    def check(topic: str, data: Any) -> None:
+        """Raises if the function has returned nothing, as one does that only changes its argument."""
+        if data is None:
+            detail = "the function of `update` returned None: return the new data, or use `set` or `unset`"
+            raise Failure("invalid_argument", detail, outcome="not_placed", field="data", topic=topic)
+
     def on_failure(self, failure: Failure, chance: int) -> int:
         """Returns the delay before the next attempt in ms, or raises unless the value had changed."""
         self.conflicts += 1

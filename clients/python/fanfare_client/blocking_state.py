@@ -40,6 +40,7 @@ class BlockingState:
         while True:
             old, expected = update.begin(self.get(name, at_least=update.at_least))
             data = fn(old)
+            update.check(self.topic, data)
             try:
                 return publish(data, set=name, expect_value=expected, **options)
             except Failure as failure:

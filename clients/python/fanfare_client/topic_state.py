@@ -80,6 +80,7 @@ class TopicState:
                 old, expected = update.begin(await self._value_for(name, update))
                 new = fn(old)
                 data = await new if inspect.isawaitable(new) else new
+                update.check(self.topic, data)
                 credentials.check_identity(identity, self.topic)
                 try:
                     return await self.set(name, data, expect_value=expected, **options)

@@ -81,6 +81,22 @@ def test_concurrent_updates_of_both_clients_all_count(guarded, token, backend):
     assert backend.state(topic).get("votes").data == 20
 
 
+def test_an_update_that_returns_nothing_keeps_the_value(guarded, backend):
+    topic = topic_with(backend)
+    token = grant(guarded.secret, "anna", {"publish": [topic], "subscribe": [topic]})
+    backend.state(topic).set("cards", ["a"])
+
+    async def story():
+        async with connect(guarded.url, token=token) as push, push.state(topic) as board:
+            await board.update("cards", lambda cards: cards.append("b"))
+
+    with pytest.raises(Failure, match=r"invalid_argument: .*returned None"):
+        run(story())
+    with pytest.raises(Failure, match=r"invalid_argument: .*returned None"):
+        backend.state(topic).update("cards", lambda cards: cards.append("b"))
+    assert backend.state(topic).get("cards").data == ["a"]
+
+
 def test_a_user_changes_only_their_own_names(guarded, backend):
     topic, anna = topic_with(backend, state="own"), "anna@example.com"
     seen = Publisher(guarded.url, token=grant(guarded.secret, anna, {"publish": [topic]})).state(topic)
