@@ -184,11 +184,23 @@ async fn list(admin: &Admin, pattern: Option<&TopicPattern>, json: bool) -> Resu
             &info.start.to_string(),
             &info.head.to_string(),
             &info.bytes.to_string(),
-            info.name.as_str(),
+            &name_with_remarks(&topic),
         );
         output::result(json, info_json(&topic), text)
     };
     for_each_topic(admin, pattern, print).await
+}
+
+/// The end and the values follow the name, so that the columns are the same for all topics.
+fn name_with_remarks(row: &TopicRow) -> String {
+    let mut text = row.info.name.as_str().to_owned();
+    if let Some(end) = row.end {
+        text.push_str(&format!(" [end {end}]"));
+    }
+    if row.values > 0 {
+        text.push_str(&format!(" [{}]", count(row.values, "value")));
+    }
+    text
 }
 
 fn print_rules(rules: &[(TopicPattern, PatternRules)], json: bool) -> Result<(), Failure> {

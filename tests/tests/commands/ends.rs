@@ -47,6 +47,8 @@ fn sub_prints_the_lines_of_a_run_and_exits_by_the_reason_for_its_end() -> Result
         ensure!(!late.stderr.contains("a fanfare node?"), "{late}");
 
         succeeds(node, &["pub", "run.2", "sorry", "--end", "failed"]).await?;
+        let topics = succeeds(node, &["topic", "list"]).await?;
+        contains(&topics, &["run.1 [end done]", "run.2 [end failed]"])?;
         for transport in ["ws", "sse", "longpoll", "poll", "tail", "grpc"] {
             let sub = ["sub", "run.1", "run.2", "--transport", transport];
             let ended = piped(node, &sub).await?.exits(1)?;

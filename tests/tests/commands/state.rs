@@ -64,6 +64,8 @@ fn values_are_set_on_a_condition_and_outlast_a_trim() -> Result<()> {
             &succeeds(node, &["topic", "show", "board"]).await?,
             &["values 2"],
         )?;
+        let topics = succeeds(node, &["topic", "list"]).await?;
+        contains(&topics, &["board [2 values]"])?;
 
         let mut over_http = fanfare(node, &["state", "board", "--name=b", "--json"])?;
         let one = run_to_end(over_http.env_remove("FANFARE_GRPC"))
