@@ -1,6 +1,7 @@
 //! `fanfare state`: prints the values of a topic.
 
-use fanfare_client::{Client, Message, Received, ReceivedMessage, TopicName, TopicState};
+use fanfare_client::{Admin, Client, Message, Received, ReceivedMessage, TopicName, TopicState};
+use fanfare_core::rule::StateRule;
 use fanfare_core::state::StateRequest;
 use serde_json::json;
 
@@ -8,7 +9,7 @@ use crate::args::State;
 use crate::ask::count;
 use crate::failure::Failure;
 use crate::port::Port;
-use crate::{connection, output, subscribe, topic};
+use crate::{backup, connection, output, subscribe, topic};
 
 pub fn run(args: &State) -> Result<(), Failure> {
     let request = StateRequest {
@@ -20,7 +21,13 @@ pub fn run(args: &State) -> Result<(), Failure> {
     let (connection, is_json) = (&args.common.connection, args.common.json);
     if !connection.has_only_http() {
         return connection::run_admin(connection, async |_, admin| {
-            print(&request.topic, admin.state(&request).await?, is_json)
+            let state = admin.state(&request).await?;
+            let is_empty = state.values.is_empty();
+            print(&request.topic, state, is_json)?;
+            if is_empty && !is_json {
+                note_missing_rule(&admin, &request.topic).await;
+            }
+            Ok(())
         });
     }
     let mut endpoints = connection::endpoints(connection)?;
@@ -35,6 +42,18 @@ pub fn run(args: &State) -> Result<(), Failure> {
         };
         Port::Http.explain(&machine, &addresses, done).await
     })
+}
+
+/// A misspelled topic looks like an empty one. Callers who may not read the rules get no note.
+async fn note_missing_rule(admin: &Admin, topic: &TopicName) {
+    let Ok(table) = backup::table(admin).await else {
+        return;
+    };
+    if table.state(topic) == StateRule::Off {
+        output::note(&format!(
+            "`{topic}` lacks the rule `state`: check its name, or run `fanfare topic set PATTERN --state shared`"
+        ));
+    }
 }
 
 fn print(topic: &TopicName, state: TopicState, is_json: bool) -> Result<(), Failure> {

@@ -40,6 +40,10 @@ fn values_are_set_on_a_condition_and_outlast_a_trim() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         set_rule(node, "shared").await?;
+        let misspelled = piped(node, &["state", "bord"]).await?.done()?;
+        contains(&misspelled.stderr, &["0 values", "lacks the rule `state`"])?;
+        let empty = piped(node, &["state", "board"]).await?.done()?;
+        ensure!(!empty.stderr.contains("lacks"), "{empty}");
         let b = set(node, "b", "9007199254740993", "ben").await?;
         let a = set(node, "a", "first", "anna").await?;
         let late = ["pub", "board", "second", "--set=a", "--expect-value=0-0"];
