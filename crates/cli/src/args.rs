@@ -332,10 +332,14 @@ Examples:
   fanfare pub news tick --rate 10 --count 100
   fanfare pub board.7 '{\"column\": 2}' --set card-3   # needs the rule `state`
   fanfare pub run.42 '' --end stopped   # needs the rule `end_after`
-  make | fanfare pub run.43 - --end done
+  set -o pipefail; make 2>&1 | fanfare pub run.43 - && end=done || end=failed
+  fanfare pub run.43 '' --end $end
 
 Prints the position of each message once it is stored. If the response is lost, the message is \
 retried with the same idempotency key, so it is never stored twice.
+
+While standard input is silent, keepalives keep a topic with the rule `end_after` open. The command \
+cannot see whether the program before a pipe has failed, so send that end separately, as above.
 
 Messages are sent to the gRPC address, or to the HTTP address if only --url is set.")]
 pub struct Publish {

@@ -3,6 +3,8 @@
 //! Positions go to stdout, and progress and delays to stderr. When it reads stdin, the command
 //! retries through any outage, as `fanfare sub` does.
 
+mod ack;
+mod keepalive;
 mod template;
 
 use std::collections::VecDeque;
@@ -15,14 +17,13 @@ use fanfare_client::{
     Acked, Address, Code, Machine, Pending, PublishError, PublishOptions, PublishTimeouts,
     Publisher, ServerError, Via,
 };
-use fanfare_core::receipt::Reached;
 use fanfare_host::Clock;
-use serde_json::json;
 
 use crate::args::Publish;
 use crate::failure::Failure;
 use crate::port::Port;
 use crate::{connection, output, text};
+use keepalive::Keepalives;
 use template::{Source, Template};
 
 /// Maximum number of unacknowledged messages. It equals the publisher's in-flight limit, so that
@@ -114,6 +115,7 @@ struct Run {
     last_stall_note: Option<(Duration, String)>,
     /// The number of messages that look like text but are not UTF-8, and are published as bytes.
     non_utf8: u64,
+    keepalives: Keepalives,
 }
 
 impl Run {
@@ -145,6 +147,7 @@ impl Run {
             next_stall_check: now,
             last_stall_note: None,
             non_utf8: 0,
+            keepalives: Keepalives::default(),
         }
     }
 
@@ -155,6 +158,8 @@ impl Run {
             let room = open && pending.len() < MAX_PENDING;
             let due = self.next;
             let next_stall_check = self.next_stall_check;
+            let is_idle = open && self.lines && pending.is_empty();
+            let keepalive_at = self.keepalives.due(self.progress_at).filter(|_| is_idle);
             tokio::select! { biased;
                 () = self.clock.sleep_until(next_stall_check), if !pending.is_empty() => {
                     self.check_stall(publisher).await?;
@@ -191,6 +196,9 @@ impl Run {
                         }
                     }
                 },
+                () = self.clock.sleep_until(keepalive_at.unwrap_or(due)), if keepalive_at.is_some() => {
+                    pending.push_back(self.send_keepalive(publisher).await?);
+                }
             }
             if !open {
                 // Stop retrying indefinitely, so that the messages in flight report their outcome.
@@ -207,6 +215,14 @@ impl Run {
             )),
         }
         self.end()
+    }
+
+    async fn send_keepalive(&mut self, publisher: &Publisher) -> Result<Pending, Failure> {
+        let draft = self.template.keepalive()?;
+        self.progress_at = self.clock.now();
+        self.keepalives.is_pending = true;
+        let taken = publisher.submit(draft).await;
+        taken.map_err(|error| Failure::Unsuccessful(error.to_string()))
     }
 
     /// Publishes the end after the lines of stdin, unless readers would then miss one for good.
@@ -305,10 +321,20 @@ impl Run {
     }
 
     fn on_outcome(&mut self, outcome: Outcome) -> Result<(), Failure> {
+        if let Ok(stored) = &outcome {
+            self.keepalives.end_after = stored.end_after;
+        }
+        if std::mem::take(&mut self.keepalives.is_pending) {
+            return match outcome {
+                Ok(_) => Ok(()),
+                Err(PublishError::Refused(server_error)) => Err(connection::refused(&server_error)),
+                Err(error) => Err(Failure::Unsuccessful(format!("keepalive: {error}"))),
+            };
+        }
         match outcome {
             Ok(Stored { acked, end_after }) => {
                 self.acked += 1;
-                output::line(&shown(&acked, end_after, self.json))
+                output::line(&ack::shown(&acked, end_after, self.json))
             }
             Err(error) if error.is_earlier_failed() => {
                 self.skipped += 1;
@@ -441,56 +467,4 @@ async fn paced(
 ) -> Result<Option<Bytes>, Failure> {
     clock.sleep_until(due).await;
     source.next().await
-}
-
-/// Formats an acknowledgement.
-fn shown(acked: &Acked, end_after: Option<Duration>, json: bool) -> String {
-    if json {
-        let mut line = json!({
-            "topic": acked.topic.as_str(),
-            "class": acked.class.as_ref().map(|class| class.as_str()),
-            "reached": acked.reached.as_str(),
-            "duplicate": acked.duplicate,
-        });
-        if let Some(position) = acked.position {
-            line["position"] = json!(position.to_string());
-        }
-        if let Some(ms) = acked.dedup_remaining_ms {
-            line["dedup"] = json!({ "remaining_ms": ms });
-        }
-        if let Some(after) = end_after {
-            line["end_after_ms"] = json!(fanfare_core::millis(after));
-        }
-        return line.to_string();
-    }
-    let mut text = match acked.position {
-        Some(position) => position.to_string(),
-        None => "taken".to_owned(),
-    };
-    if acked.duplicate {
-        text.push_str(" duplicate");
-    }
-    if acked.reached.known() == Some(Reached::Ephemeral) {
-        text.push_str(" ephemeral");
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_ack_is_printed_as_a_position() {
-        let json = br#"{"topic":"news","position":"7-42","class":"durable","reached":"durable","duplicate":true,"dedup":{"remaining_ms":5},"end_after_ms":30000}"#;
-        let acked = Acked::read(json).unwrap();
-        let end_after = Some(Duration::from_secs(30));
-        assert_eq!(shown(&acked, end_after, false), "7-42 duplicate");
-        let line: serde_json::Value =
-            serde_json::from_str(&shown(&acked, end_after, true)).unwrap();
-        assert_eq!(
-            line,
-            serde_json::from_slice::<serde_json::Value>(json).unwrap()
-        );
-    }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fanfare_client::{Spelled as _, is_json};
-use fanfare_core::end::EndReason;
+use fanfare_core::end::{EndReason, KEEPALIVE};
 use fanfare_core::message::{
     Ack, Action, BadOption, Content, ContentType, Draft, DraftOptions, Key, Meta, OptionTexts, Tags,
 };
@@ -144,6 +144,19 @@ impl Template {
         if self.end.is_some() && self.count == Some(number) {
             set_end(&mut draft, self.end);
         }
+        Ok(draft)
+    }
+
+    /// Returns a keepalive, which has none of the key, tags and options of the lines.
+    pub(super) fn keepalive(&self) -> Result<Draft, Failure> {
+        let payload = Bytes::new();
+        let meta = Meta {
+            content_type: guess(&payload),
+            event: Some(or_usage_error("keepalive", KEEPALIVE.parse())?),
+            tags: Tags::default(),
+        };
+        let mut draft = Draft::new(self.draft.topic.clone(), ContentType::default(), payload);
+        draft.content.meta = Arc::new(meta);
         Ok(draft)
     }
 
