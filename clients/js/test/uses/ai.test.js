@@ -73,7 +73,7 @@ async function ask({ page }, firstWords) {
   writer.child.send({ say: firstWords });
 }
 
-test("the application has at most 15 lines", () => {
+test("the application has at most 15 lines besides its imports", () => {
   assert.ok(linesOf(blocks["js route.js"] + blocks["jsx chat.jsx"]) <= 15);
 });
 
