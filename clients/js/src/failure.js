@@ -41,7 +41,8 @@ function describe(cause) {
  * @param {End} end @param {"not_placed" | "unknown" | "none"} [outcome]
  */
 export function failure(end, outcome = "none") {
-  const { code = "cut", detail, field, topic, head, value, cause } = end, reason = (code === "topic_not_found" && topic) || describe(cause);
+  const { code = "cut", detail, field, topic, head, value, cause } = end;
+  const reason = (code === "topic_not_found" && topic) || (detail === "unknown member" && field) || describe(cause);
   const text = `${code}: ${detail || DETAILS[code] || "no reason was given"}${reason && ` (${reason})`}`;
   const error = new Failure(end instanceof Failure ? end.message : text, { code, outcome, field, topic, head, value, end: end.end, cause });
   return /** @type {import("../types/index.js").Failure} */ (error);
