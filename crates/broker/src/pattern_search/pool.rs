@@ -3,7 +3,7 @@
 //! Listing many topics again for each page would cost far more than the page. A large search that is
 //! in use is therefore never evicted for a new one. It is narrowed, or else the new one waits.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fanfare_core::pattern_link::MatchRequest;
@@ -19,6 +19,9 @@ const ABANDONED_TIME: Duration = Duration::from_secs(60);
 const TURN_TIME: Duration = Duration::from_secs(120);
 /// A narrowed search keeps 1/N of its topics, so that they are listed about N times at most.
 const NARROWING: usize = 4;
+/// The memory for reading ahead, which the searches that are in use share equally. A search keeps
+/// what it has when its share falls by up to half, so together they may have twice as much.
+const READ_AHEAD_BYTES: u64 = 32 << 20;
 
 #[derive(Clone, Copy)]
 struct Limits {
@@ -58,6 +61,7 @@ pub(super) struct Ticket {
     most_topics: usize,
     /// When it first advanced its reader.
     serving_since: Option<Duration>,
+    _counted: Arc<()>,
 }
 
 impl Ticket {
@@ -80,6 +84,8 @@ pub(super) struct Pool {
     kept: Vec<Kept>,
     /// This includes the searches that are serving a request.
     load: Load,
+    /// Each ticket has a clone.
+    tickets: Arc<()>,
 }
 
 impl Pool {
@@ -94,18 +100,23 @@ impl Pool {
             .filter(|(_, one)| one.ticket.replica.ptr_eq(&replica) && one.search.serves(request));
         // The others belong to readers that are further behind, and would have to start again.
         let best = usable.max_by_key(|(_, one)| (one.search.after(), one.ticket.is_admitted));
-        if let Some((at, _)) = best {
-            let Kept { ticket, search, .. } = self.kept.remove(at);
-            return (ticket, search);
-        }
-        let ticket = Ticket {
-            replica,
-            is_admitted: false,
-            load: Load::default(),
-            most_topics: 0,
-            serving_since: None,
+        let found = best.map(|(at, _)| at).map(|at| self.kept.remove(at));
+        let (ticket, mut search) = match found {
+            Some(Kept { ticket, search, .. }) => (ticket, search),
+            None => {
+                let ticket = Ticket {
+                    replica,
+                    is_admitted: false,
+                    load: Load::default(),
+                    most_topics: 0,
+                    serving_since: None,
+                    _counted: Arc::clone(&self.tickets),
+                };
+                (ticket, PatternSearch::new(request, goal))
+            }
         };
-        (ticket, PatternSearch::new(request, goal))
+        search.set_read_ahead(self.read_ahead_share());
+        (ticket, search)
     }
 
     /// Returns true if a search may continue. One that has grown large is admitted if there is room.
@@ -142,6 +153,23 @@ impl Pool {
             search,
             used: now,
         });
+        self.limit_read_ahead(now);
+    }
+
+    /// Returns the share of each search that serves a request or has read ahead.
+    fn read_ahead_share(&self) -> u64 {
+        let unused = (self.kept.iter()).filter(|one| one.search.read_ahead_bytes() == 0);
+        let all = Arc::strong_count(&self.tickets) - 1;
+        READ_AHEAD_BYTES / all.saturating_sub(unused.count()).max(1) as u64
+    }
+
+    /// Frees what idle searches have read ahead, and what far exceeds the shares of the others.
+    fn limit_read_ahead(&mut self, now: Duration) {
+        let share = self.read_ahead_share();
+        for one in &mut self.kept {
+            let is_idle = now >= one.used + IDLE_TIME;
+            one.search.set_read_ahead(if is_idle { 0 } else { share });
+        }
     }
 
     /// Frees the room of a search that has ended.

@@ -8,6 +8,7 @@ use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::pattern_link::{MatchRequest, Matched, MatchedItem, Matches, ShardPlace};
 use fanfare_core::shard::{At, Batch, MatchPlan, Shard};
 use fanfare_core::testing::{draft, retain};
+use fanfare_host::Open;
 use futures_util::FutureExt as _;
 
 use super::*;
@@ -355,4 +356,74 @@ async fn a_search_continues_where_a_cancelled_request_has_left_it() {
     assert!(!reader.items.is_empty(), "the listing has begun again");
     let all = published(&log.entries, &reader.request.pattern, 2);
     assert!(reader.finish(&node).await.unwrap().items == all);
+}
+
+/// Returns a log in which each of `a.0` to `a.39` gets twelve messages in turn, one in each entry.
+fn interleaved_log() -> Log {
+    let names = Vec::from_iter((0..480).map(|n| format!("a.{}", n % 40)));
+    log_of(&Vec::from_iter(names.iter().map(String::as_str)))
+}
+
+/// Returns a reader of small pages that has visited every topic of [`interleaved_log`].
+async fn reader_after_first_round(node: &Node) -> Reader {
+    let mut reader = Reader::new("a.*", 2);
+    reader.request.limit = 8;
+    while reader.items.len() < 40 {
+        assert!(reader.step(node, usize::MAX).await.unwrap());
+    }
+    reader
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_search_does_not_return_to_the_files_for_what_it_has_read_ahead() {
+    let log = interleaved_log();
+    let mut node = Node::start(new_disk(), 0);
+    node.catch_up(&log.entries).await;
+    node.checkpoint();
+    node.restart();
+    let mut reader = reader_after_first_round(&node).await;
+    // The node has no cache, so any further read of its files would fail.
+    for path in [node.files("msgs"), node.files("rows")].concat() {
+        let file = node.disk.open(&path, Open::Write).unwrap();
+        let zeros = vec![0; file.len().unwrap() as usize];
+        file.write_all_at(&zeros, 0).unwrap();
+    }
+    while reader.items.len() < 400 {
+        assert!(reader.step(&node, usize::MAX).await.unwrap());
+    }
+    let all = published(&log.entries, &reader.request.pattern, 2);
+    assert!(all.starts_with(&reader.items));
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_is_removed_after_it_was_read_ahead_is_not_delivered() {
+    let mut log = interleaved_log();
+    let mut node = filed(&log).await;
+    let reader = reader_after_first_round(&node).await;
+    let (passed, index) = (reader.items.len(), reader.request.after.index);
+    log.delete_message(&topic("a.1"), 5, false);
+    log.set_rules([("a.2", retain(3).into())]);
+    log.push(Command::Delete {
+        topic: topic("a.3"),
+        epoch: None,
+    });
+    node.catch_up(&log.entries).await;
+    node.checkpoint();
+    node.replica.shard.write().evict_rows(0, |_| false);
+
+    let rest = reader
+        .finish(&node)
+        .await
+        .unwrap()
+        .summary()
+        .split_off(passed);
+    for gap in [
+        "a.1 5 Deleted",
+        "a.2 9 Trimmed(Some(Count))",
+        "a.3 0 EpochChanged",
+    ] {
+        assert!(rest.iter().any(|item| item == gap), "{gap}: {rest:?}");
+    }
+    let new_reader = Reader::new("a.*", index).finish(&node).await.unwrap();
+    assert_eq!(rest, new_reader.summary());
 }

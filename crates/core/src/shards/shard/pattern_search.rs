@@ -4,6 +4,8 @@
 //! entry. It works in steps, between which entries are applied, and no step reads a file while it
 //! borrows the shard. docs/adr/022-wildcards-by-log-index.md explains where gaps appear.
 
+mod bookmark;
+mod bookmarks;
 mod page;
 mod visit;
 
@@ -20,6 +22,7 @@ use crate::name::{TopicName, TopicPattern};
 use crate::pattern_link::{MatchRequest, Matches, ShardPlace};
 use crate::position::Offset;
 use crate::topic::Row;
+use bookmarks::Bookmarks;
 
 /// The number of rows in memory that one step lists.
 const LIST_STEP: usize = 1_024;
@@ -52,6 +55,9 @@ pub struct PatternSearch {
     resident: BTreeSet<TopicName>,
     /// Each topic, with an entry before which it has no item after `after`.
     agenda: BTreeSet<(u64, TopicName)>,
+    bookmarks: Bookmarks,
+    /// The number of items in the last response.
+    last_items: usize,
     /// The entry and the reason of the latest gap that was seen.
     last_loss: Option<(u64, GapReason)>,
     /// The value of [`Matches::read_at`] in the last response.
@@ -143,6 +149,8 @@ impl PatternSearch {
             listing: Listing::Memory(None),
             resident: BTreeSet::new(),
             agenda: BTreeSet::new(),
+            bookmarks: Bookmarks::default(),
+            last_items: 0,
             last_loss: None,
             read_at: 0,
         }
@@ -166,6 +174,20 @@ impl PatternSearch {
     /// Returns the number of names that it holds.
     pub fn topic_count(&self) -> usize {
         self.agenda.len() + self.resident.len()
+    }
+
+    /// Sets the memory in which it may keep its place in each topic's files, and the messages that
+    /// follow there. A new search has none. If it holds more than twice as much, it drops everything.
+    pub fn set_read_ahead(&mut self, max_bytes: u64) {
+        self.bookmarks.max_bytes = max_bytes;
+        if self.bookmarks.bytes() / 2 > max_bytes {
+            self.bookmarks.clear();
+        }
+    }
+
+    /// Returns how much of that memory it uses.
+    pub fn read_ahead_bytes(&self) -> u64 {
+        self.bookmarks.bytes()
     }
 
     /// Returns true until all topics have been found.
@@ -194,6 +216,7 @@ impl PatternSearch {
         };
         self.horizon = entry - 1;
         self.agenda.retain(|(first, _)| *first < entry);
+        self.bookmarks.clear();
         true
     }
 

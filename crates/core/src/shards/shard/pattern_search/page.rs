@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::bookmark::Bookmark;
 use super::{Listing, PatternSearch};
 use crate::gap::{Gap, GapReason, TrimmedBy};
 use crate::name::TopicName;
@@ -13,6 +14,8 @@ use crate::shard::Shard;
 const MAX_PAGE: (u32, u64) = (1_000, 1 << 20);
 /// More gaps than this are replaced by one gap of the pattern.
 const MAX_GAPS: usize = 100;
+/// A page has room for at least this many topics, however short the last one was.
+const MIN_TOPICS: usize = 16;
 
 /// A search while it serves one request.
 #[derive(Debug)]
@@ -75,6 +78,21 @@ impl PatternPage {
         self.search.after.index
     }
 
+    pub(super) fn horizon(&self) -> u64 {
+        self.search.horizon
+    }
+
+    /// Takes a topic's bookmark for a visit, and returns the memory that it may have afterwards.
+    pub(super) fn take_bookmark(&mut self, name: &TopicName) -> (Bookmark, u64) {
+        let topics = self.search.agenda.len() + self.visiting.1 + self.visiting.0.len();
+        let bookmark = self.search.bookmarks.take(name);
+        (bookmark, self.search.bookmarks.share(topics))
+    }
+
+    pub(super) fn put_bookmark(&mut self, name: TopicName, bookmark: Bookmark) {
+        self.search.bookmarks.put(name, bookmark);
+    }
+
     /// Returns false while the topics of the reader's next entry are being read. If the response
     /// ended there, the next request would have to read the same topics again.
     pub fn may_stop(&self) -> bool {
@@ -83,10 +101,42 @@ impl PatternPage {
 
     /// Takes the next topics that may have items for this response.
     pub(super) fn next_topics(&mut self, count: usize) -> Vec<TopicName> {
+        if self.search.bookmarks.bytes() > 0 && self.visited.is_empty() && self.size.0 == 0 {
+            self.postpone_passed();
+            self.estimate_bound();
+        }
         let topics = Vec::from_iter(std::iter::from_fn(|| self.next_topic()).take(count));
         let names = topics.iter().map(|(_, name)| name.clone()).collect();
         self.visiting = (topics, self.visited.len());
         names
+    }
+
+    /// Moves the topics of the last page to their next entry, where a bookmark saves a visit for that.
+    fn postpone_passed(&mut self) {
+        let (after, search) = (self.after(), &mut self.search);
+        // More than these are left from the listing, and have no bookmarks.
+        let passed = (search.agenda.iter().take(2 * MAX_PAGE.0 as usize))
+            .take_while(|(entry, _)| *entry <= after);
+        for due in Vec::from_iter(passed.cloned()) {
+            let next = search.bookmarks.advance(&due.1, after);
+            if let Some(entry) = next.filter(|entry| *entry <= search.horizon) {
+                search.agenda.remove(&due);
+                search.agenda.insert((entry, due.1));
+            }
+        }
+    }
+
+    /// Ends the response where the first items of its topics are likely to fill it. Otherwise the
+    /// first topic that is visited would fill it alone, only to be displaced by the others.
+    fn estimate_bound(&mut self) {
+        let count = (2 * self.search.last_items).max(MIN_TOPICS);
+        let (after, agenda) = (self.after(), &self.search.agenda);
+        let mut entries = agenda.iter().map(|(entry, _)| *entry);
+        if let Some(entry) = entries.nth(count.min(self.limit.0) - 1)
+            && entry > after
+        {
+            self.bound = self.bound.min(entry);
+        }
     }
 
     fn next_topic(&mut self) -> Option<(u64, TopicName)> {
@@ -112,7 +162,10 @@ impl PatternPage {
         // The reader may stop anywhere in the response, so the topic stays due at its first item.
         let first = items.first().map(|item| item.entry);
         let first = first.filter(|entry| *entry <= self.search.horizon);
-        self.visited.extend(first.map(|entry| (entry, name)));
+        match first {
+            Some(entry) => self.visited.push((entry, name)),
+            None => drop(self.search.bookmarks.take(&name)),
+        }
         items.into_iter().for_each(|item| self.add(item));
     }
 
@@ -206,6 +259,7 @@ impl PatternPage {
         let entries = self.entries.into_iter().take_while(|(at, _)| *at <= index);
         let mut items: Vec<_> = entries.flat_map(|(_, (items, _))| items).collect();
         items.sort_by_cached_key(Matched::order);
+        search.last_items = items.len();
         let matches = Matches {
             gap: None,
             items,

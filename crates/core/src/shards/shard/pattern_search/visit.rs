@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use super::PatternPage;
+use super::bookmark::{Bookmark, Source, Stored};
 use crate::gap::{Gap, GapReason};
 use crate::injected::bug;
-use crate::message::Message;
 use crate::name::TopicName;
 use crate::pattern_link::{Matched, MatchedItem};
-use crate::position::Position;
-use crate::shard::walk::Walk;
+use crate::position::{Offset, Position};
 use crate::shard::{Files, Header, Shard};
 use crate::topic::{Row, Topic};
 
@@ -20,6 +19,7 @@ const VISIT_STEP: usize = 128;
 #[derive(Debug)]
 pub struct Visit {
     header: Header,
+    written: Option<u64>,
     /// The topics that remain, the next one last. Those without a row have it in the files.
     topics: Vec<(TopicName, Option<Arc<Topic>>)>,
 }
@@ -34,6 +34,7 @@ impl PatternPage {
         };
         (!names.is_empty()).then(|| Visit {
             header: shard.header(),
+            written: shard.written(),
             topics: names.into_iter().rev().filter_map(with_row).collect(),
         })
     }
@@ -48,22 +49,40 @@ impl Visit {
         read_row: impl Fn(&TopicName) -> Result<Option<Row>, F::Error>,
     ) -> Result<(), F::Error> {
         while let Some((name, resident)) = self.topics.last() {
+            let (mut bookmark, max_bytes) = page.take_bookmark(name);
             let topic = match resident {
-                Some(topic) => Some(Topic::clone(topic)),
-                None => read_row(name)?.map(Row::into_topic),
+                Some(topic) => Ok(Some(Topic::clone(topic))),
+                None => self.filed_topic(&mut bookmark, max_bytes, || read_row(name)),
             };
-            if let Some(mut topic) = topic {
-                self.header.adopt_repair(&mut topic);
-                let mut items = self.items(name, topic, page, files)?;
-                // Injected bug: a row from a file has forgotten what was trimmed.
-                if bug("B27") && resident.is_none() {
-                    items.retain(|item| item.loss().is_none());
-                }
-                page.add_topic(name.clone(), items);
+            let items = topic.and_then(|topic| match topic {
+                Some(topic) => self.items(name, topic, page, files, &mut bookmark, max_bytes),
+                None => Ok(Vec::new()),
+            });
+            // A read that the cache cannot serve is repeated, and needs the bookmark again.
+            page.put_bookmark(name.clone(), bookmark);
+            let mut items = items?;
+            // Injected bug: a row from a file has forgotten what was trimmed.
+            if bug("B27") && resident.is_none() {
+                items.retain(|item| item.loss().is_none());
             }
+            page.add_topic(name.clone(), items);
             self.topics.pop();
         }
         Ok(())
+    }
+
+    /// Returns a topic whose row is not in memory.
+    fn filed_topic<E>(
+        &self,
+        bookmark: &mut Bookmark,
+        max_bytes: u64,
+        read_row: impl FnOnce() -> Result<Option<Row>, E>,
+    ) -> Result<Option<Topic>, E> {
+        if let Some(topic) = bookmark.row(self.written) {
+            return Ok(Some(topic));
+        }
+        let topic = read_row()?.map(Row::into_topic);
+        Ok(topic.inspect(|topic| bookmark.keep_row(self.written, topic, max_bytes)))
     }
 
     /// Returns a topic's items after the reader's place, up to the first that does not fit the page.
@@ -73,27 +92,42 @@ impl Visit {
         mut topic: Topic,
         page: &PatternPage,
         files: &F,
+        bookmark: &mut Bookmark,
+        max_bytes: u64,
     ) -> Result<Vec<Matched>, F::Error> {
+        self.header.adopt_repair(&mut topic);
         let extent = self.header.current_extent(name, &topic).unwrap_or_default();
-        let Some(filed) = topic.apply_cuts(&extent) else {
+        let Some(newest) = topic.apply_cuts(&extent) else {
             return Ok(Vec::new());
         };
-        let walk = Walk::after_entry(files, (name, &extent), filed, page.after())?;
         let epoch = topic.history.epoch();
+        let source = Source {
+            files,
+            name,
+            extent: &extent,
+            epoch,
+            newest,
+            horizon: page.horizon(),
+            max_bytes,
+        };
+        let walk = bookmark.seek(&source, page.after())?;
         let matched = |entry, item| Matched {
             entry,
             topic: name.clone(),
             item,
         };
         let (mut items, mut size) = (Vec::new(), (0, 0));
-        let (offset, stamp) = walk.before;
-        if stamp.entry > page.after() && !extent.retains(offset, &stamp) {
+        if let Some(walk) = &walk
+            && let (offset, stamp) = walk.before
+            && stamp.entry > page.after()
+            && !extent.retains(offset, &stamp)
+        {
             let (from, to) = (Position::new(epoch.0, 0), Position { epoch, offset });
             let gap = Gap::new(GapReason::Trimmed(walk.trimmed_by()), from, to);
             items.push(matched(stamp.entry, MatchedItem::Gap(gap)));
         }
         let mut previous = 0;
-        let mut add = |entry: u64, offset, message: Result<Arc<Message>, GapReason>| {
+        let mut add = |entry: u64, offset: Offset, message: Stored| {
             let to = Position { epoch, offset };
             let gap = |reason| Gap {
                 missed: Some(1),
@@ -113,13 +147,7 @@ impl Visit {
             }
             fits
         };
-        if walk.read(|record| {
-            add(
-                record.stamp.entry,
-                record.offset,
-                record.into_message(epoch),
-            )
-        })? {
+        if bookmark.read(&source, walk, &mut add)? {
             for record in topic.history.records_after(page.after()) {
                 let message = Arc::clone(&record.message);
                 if !add(record.index, message.position.offset, Ok(message)) {

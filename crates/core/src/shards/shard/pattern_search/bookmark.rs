@@ -1,0 +1,210 @@
+//! Where a search has stopped in a topic's files, and the messages that it has read ahead.
+//!
+//! Finding a place in files costs far more than reading on, and a page has few messages of each topic.
+//! A bookmark holds only what never changes. The topic's current row says what is trimmed or deleted.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::extent::{Extent, Stamp};
+use crate::gap::GapReason;
+use crate::message::Message;
+use crate::name::TopicName;
+use crate::position::{Epoch, Offset};
+use crate::shard::walk::Walk;
+use crate::shard::{Files, ROW_BYTES};
+use crate::topic::{Filed, Topic};
+
+/// One visit reads at most this many messages that its page does not need.
+const MAX_READ_AHEAD: usize = 32;
+/// The stamps beyond the last kept message. They locate the next messages without a walk.
+const SPARE_STAMPS: usize = 4;
+/// The memory of a bookmark without a row or messages.
+const BOOKMARK_BYTES: u64 = 384;
+/// The memory of a kept message in addition to its cost, with the slack of the queues.
+const MESSAGE_BYTES: u64 = 96;
+
+/// A message, or the reason why its file has no content for it.
+pub(super) type Stored = Result<Arc<Message>, GapReason>;
+
+fn memory(message: &Stored) -> u64 {
+    MESSAGE_BYTES + message.as_ref().map_or(0, |one| one.content.cost())
+}
+
+/// The messages of a topic that are not in memory, and how far a bookmark may read ahead in them.
+pub(super) struct Source<'a, F> {
+    pub(super) files: &'a F,
+    pub(super) name: &'a TopicName,
+    pub(super) extent: &'a Extent,
+    pub(super) epoch: Epoch,
+    pub(super) newest: (Offset, Stamp),
+    /// The last entry of the search.
+    pub(super) horizon: u64,
+    pub(super) max_bytes: u64,
+}
+
+/// Consecutive messages of one topic. The default has none, and continues no reader.
+#[derive(Debug, Default)]
+pub(super) struct Bookmark {
+    epoch: Epoch,
+    /// The offset of the first stamp, and the entry of the message before it.
+    first: Offset,
+    previous_entry: u64,
+    stamps: VecDeque<Stamp>,
+    /// The messages of the first stamps, and their memory.
+    messages: VecDeque<Stored>,
+    message_bytes: u64,
+    /// The row that the files had for the topic, and [`Shard::written`](crate::shard::Shard::written)
+    /// at that time.
+    row: Option<Box<(Option<u64>, Topic)>>,
+}
+
+impl Bookmark {
+    pub(super) fn is_empty(&self) -> bool {
+        self.stamps.is_empty()
+    }
+
+    /// Returns the memory that it takes.
+    pub(super) fn bytes(&self) -> u64 {
+        let row = self.row.as_ref().and_then(|row| row.1.extent());
+        BOOKMARK_BYTES + self.message_bytes + row.map_or(0, |one| ROW_BYTES + one.mark_bytes())
+    }
+
+    /// Returns the topic's row, if it was read from the same files.
+    pub(super) fn row(&self, written: Option<u64>) -> Option<Topic> {
+        let row = self.row.as_ref().filter(|row| row.0 == written)?;
+        Some(row.1.clone())
+    }
+
+    /// Keeps a row from the files, unless it would leave no room for messages.
+    pub(super) fn keep_row(&mut self, written: Option<u64>, topic: &Topic, max_bytes: u64) {
+        let marks = topic.extent().map_or(0, Extent::mark_bytes);
+        let fits = BOOKMARK_BYTES + 2 * (ROW_BYTES + marks) <= max_bytes;
+        self.row = fits.then(|| Box::new((written, topic.clone())));
+    }
+
+    /// Drops the messages up to the entry `after`, and returns the entry of the next one if it is known.
+    pub(super) fn advance(&mut self, after: u64) -> Option<u64> {
+        while let Some(stamp) = self.stamps.front().copied()
+            && stamp.entry <= after
+        {
+            self.stamps.pop_front();
+            self.message_bytes -= self.messages.pop_front().as_ref().map_or(0, memory);
+            (self.first, self.previous_entry) = (self.first.next(), stamp.entry);
+        }
+        let next = self.stamps.front().map(|stamp| stamp.entry);
+        next.filter(|_| self.previous_entry <= after)
+    }
+
+    /// Moves to the first retained message after the entry `after`. Returns the walk that was needed
+    /// to find it, or `None` if the bookmark had it. In that case, no gap precedes it.
+    pub(super) fn seek<'a, F: Files>(
+        &mut self,
+        source: &Source<'a, F>,
+        after: u64,
+    ) -> Result<Option<Walk<'a, F>>, F::Error> {
+        // Retention keeps a suffix, so all that follow the first message are retained with it.
+        let is_valid = self.advance(after).is_some()
+            && self.epoch == source.epoch
+            && self.first.0 + self.stamps.len() as u64 <= source.newest.0.next().0
+            && (self.stamps.front()).is_some_and(|stamp| source.extent.retains(self.first, stamp));
+        if is_valid {
+            return Ok(None);
+        }
+        let topic = (source.name, source.extent);
+        let walk = Walk::after_entry(source.files, topic, source.newest, after)?;
+        *self = Self {
+            epoch: source.epoch,
+            first: walk.before.0.next(),
+            previous_entry: walk.before.1.entry,
+            row: self.row.take(),
+            ..Self::default()
+        };
+        Ok(Some(walk))
+    }
+
+    /// Calls `visit` with the entry and offset of each message from where [`Self::seek`] has moved,
+    /// until it returns false. Returns true if it has seen all that the files have.
+    pub(super) fn read<'a, F: Files>(
+        &mut self,
+        source: &Source<'a, F>,
+        walk: Option<Walk<'a, F>>,
+        mut visit: impl FnMut(u64, Offset, Stored) -> bool,
+    ) -> Result<bool, F::Error> {
+        let mut next = self.first;
+        for (stamp, message) in self.stamps.iter().zip(&self.messages) {
+            if !visit(stamp.entry, next, message.clone()) {
+                return Ok(false);
+            }
+            next = next.next();
+        }
+        let nearest = self.stamps.get(self.messages.len()).or(self.stamps.back());
+        let nearest = nearest.map(|stamp| stamp.entry);
+        let mut progress = Progress { next, ahead: None };
+        if let Some(entry) = nearest {
+            // The next message may be in another file, so only the walk can tell that one is damaged.
+            let stream = (source.name, source.extent.stream);
+            let mut records = source.files.records(stream, entry, next);
+            while progress.next <= source.newest.0
+                && let Some(Ok(record)) = records.next()
+                && record.offset == progress.next
+            {
+                if !self.take(source, record, &mut progress, &mut visit) {
+                    break;
+                }
+            }
+        }
+        if progress.ahead.is_some() {
+            return Ok(false);
+        }
+        let topic = (source.name, source.extent);
+        let walk = match walk {
+            Some(walk) => walk,
+            None => Walk::new(source.files, topic, source.newest, progress.next)?,
+        };
+        let read = walk.read(|record| self.take(source, record, &mut progress, &mut visit));
+        // The page does not depend on what is read ahead, so that may fail.
+        if progress.ahead.is_some() {
+            return Ok(false);
+        }
+        read
+    }
+
+    /// Passes the next message to `visit` if that wants more, and keeps it if there is room.
+    /// Returns true if the one after it should be read.
+    fn take<F>(
+        &mut self,
+        source: &Source<'_, F>,
+        record: Filed,
+        progress: &mut Progress,
+        visit: &mut impl FnMut(u64, Offset, Stored) -> bool,
+    ) -> bool {
+        let (offset, stamp) = (record.offset, record.stamp);
+        let message = record.into_message(source.epoch);
+        let at = (offset.0 - self.first.0) as usize;
+        let is_kept =
+            at == self.messages.len() && self.bytes() + memory(&message) <= source.max_bytes;
+        if is_kept {
+            self.message_bytes += memory(&message);
+            self.messages.push_back(message.clone());
+        }
+        if at == self.stamps.len() && at < self.messages.len() + SPARE_STAMPS {
+            self.stamps.push_back(stamp);
+        }
+        progress.next = offset.next();
+        progress.ahead = match progress.ahead {
+            None => (!visit(stamp.entry, offset, message)).then_some(0),
+            Some(count) => Some(count + 1),
+        };
+        let has_room =
+            |count: usize| is_kept && count < MAX_READ_AHEAD && stamp.entry <= source.horizon;
+        progress.ahead.is_none_or(has_room)
+    }
+}
+
+/// How far one read has come.
+struct Progress {
+    next: Offset,
+    /// The number of messages that were read since the page had enough, if it has.
+    ahead: Option<usize>,
+}
