@@ -1,9 +1,10 @@
 //! Reads start positions, pages of history, states and member lists, following redirects.
 //!
 //! Pages may come from any replica, and everything else comes from the leader. Concurrent requests
-//! for the head or the state of a topic share one call.
+//! for the head or the state of a topic share one call, and so do the polls of a shard.
 
 mod pages;
+mod polls;
 mod seek;
 mod values;
 
@@ -22,11 +23,13 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::state::StateRequest;
 use fanfare_host::RequestCoalescer;
 use fanfare_rpc::peer::Peer;
+use futures_util::future::Either;
 use tokio::sync::oneshot;
 
 use super::fetched_state::FetchedState;
 use crate::state::EdgeState;
 pub(crate) use pages::{PageRead, is_unreadable};
+use polls::{PollCalls, shared_position};
 
 /// How long a read waits while no leader is known (protocol section 2).
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,11 +51,13 @@ pub(crate) struct Reading {
     rounds: Arc<RequestCoalescer<(TopicName, bool), Read<Resumed>>>,
     /// The same for states.
     states: Arc<RequestCoalescer<StateRequest, Read<Arc<FetchedState>>>>,
+    polls: Arc<PollCalls>,
 }
 
 impl Reading {
     pub(crate) fn new(state: Arc<EdgeState>) -> Arc<Self> {
         Arc::new(Self {
+            polls: PollCalls::new(Arc::clone(&state), RESPONSE_TIMEOUT),
             state,
             rounds: RequestCoalescer::new(usize::MAX),
             states: RequestCoalescer::new(usize::MAX),
@@ -138,9 +143,13 @@ impl Reading {
             Duration::ZERO
         };
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
-        let call = |shard: ShardId, peer: Arc<dyn Peer>| {
+        let call = |shard: ShardId, node: NodeId, peer: Arc<dyn Peer>| {
+            if let Some(at) = shared_position(request) {
+                let response = self.polls.join(shard, node, topic, at);
+                return Either::Left(async move { response.await.ok() });
+            }
             let responses = peer.resume_from(shard, vec![request.clone()], wait_ms);
-            async move { responses.await.pop() }
+            Either::Right(async move { responses.await.pop() })
         };
         let within = READY_TIMEOUT.max(wait);
         let resumed = self
@@ -155,7 +164,7 @@ impl Reading {
         members: &TopicName,
         query: MemberQuery,
     ) -> Read<MemberList> {
-        let call = |shard: ShardId, peer: Arc<dyn Peer>| {
+        let call = |shard: ShardId, _, peer: Arc<dyn Peer>| {
             let response = peer.members(shard, query.clone());
             async move { Some(response.await) }
         };
@@ -171,7 +180,7 @@ impl Reading {
         leader: bool,
         within: Duration,
         extra_wait: Duration,
-        call: impl Fn(ShardId, Arc<dyn Peer>) -> F,
+        call: impl Fn(ShardId, NodeId, Arc<dyn Peer>) -> F,
     ) -> Read<T>
     where
         F: Future<Output = Option<Result<T, ReadError>>>,
@@ -187,7 +196,7 @@ impl Reading {
                 let respond_by = clock.now() + RESPONSE_TIMEOUT + extra_wait;
                 let response = tokio::select! {
                     biased;
-                    response = call(shard, peer) => response,
+                    response = call(shard, node, peer) => response,
                     () = clock.sleep_until(respond_by.min(deadline)) => None,
                 };
                 match response {

@@ -356,3 +356,32 @@ async fn one_refused_topic_refuses_the_whole_poll() {
     assert_eq!(fixture.cluster.reads(), (0, 0), "no request was sent");
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn polls_at_one_position_share_a_request_and_a_late_one_sees_a_new_message() {
+    let fixture = Fixture::start().await;
+    let at = fixture.cluster.publish("news", "1");
+    let url = format!("/v1/poll?topic=news&from={at}");
+    let responses = futures_util::future::join_all((0..50).map(|_| get(&fixture, &url))).await;
+    assert!(responses.iter().all(|one| one.items().is_empty()));
+    let (requests, _) = fixture.cluster.reads();
+    assert!(requests <= 3, "{requests}");
+    let at = fixture.cluster.publish("news", "2");
+    assert_eq!(get(&fixture, &url).await.items(), [format!("{at} 2")]);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn polls_ask_again_if_their_shared_call_fails() {
+    let fixture = Fixture::start().await;
+    let at = fixture.cluster.publish("news", "1");
+    fixture.cluster.crash();
+    let url = format!("/v1/poll?topic=news&from={at}");
+    let late = async {
+        fixture.deps.clock.sleep(Duration::from_millis(50)).await;
+        get(&fixture, &url).await
+    };
+    let (first, late) = tokio::join!(get(&fixture, &url), late);
+    assert_eq!((first.status, late.status), (200, 200));
+    fixture.close().await;
+}

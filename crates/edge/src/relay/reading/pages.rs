@@ -65,7 +65,7 @@ impl Reading {
     pub(crate) async fn page(self: &Arc<Self>, read: &PageRead) -> Read<Page> {
         self.state.deps.metrics.pages.inc();
         let (topic, after, leader) = (&read.topic, read.after, read.leader);
-        let call = |shard, peer| async move { Some(read.call(shard, peer, leader).await) };
+        let call = |shard, _, peer| async move { Some(read.call(shard, peer, leader).await) };
         let pending = self.call_with_retries(topic, leader, READY_TIMEOUT, Duration::ZERO, call);
         let mut page = match pending.await {
             Err(why) if is_unreadable(why.code) => {

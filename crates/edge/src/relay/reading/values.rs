@@ -46,7 +46,7 @@ impl Reading {
 
     async fn values_alone(&self, request: &StateRequest) -> Read<Arc<FetchedState>> {
         let topic = &request.topic;
-        let call = |shard: ShardId, peer: Arc<dyn Peer>| {
+        let call = |shard: ShardId, _, peer: Arc<dyn Peer>| {
             let response = peer.state(shard, request.clone());
             async move { Some(response.await) }
         };

@@ -1,0 +1,151 @@
+//! Sends the polls that continue from a position to a shard's leader together, whatever their topics.
+//!
+//! One call for each shard and node is in flight, and the leader confirms it with a majority once. A poll
+//! that arrives meanwhile waits for the next call, so no response is older than its request (C21).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::gap::{Resumed, Since};
+use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::link::{ReadError, ResumeRequest};
+use fanfare_core::name::TopicName;
+use fanfare_core::position::Position;
+use fanfare_host::within;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use crate::state::EdgeState;
+
+/// More different requests than this are sent in several calls at once.
+const MAX_REQUESTS: usize = 1_024;
+/// A call costs as much as dozens of polls. After one that has served this many, the next waits a
+/// moment, so that it also serves more.
+const BUSY_POLLS: usize = 16;
+const BUSY_PAUSE: Duration = Duration::from_millis(1);
+
+type Response = Result<Resumed, ReadError>;
+/// The response to one poll. The channel closes without one if the node has not responded.
+pub(crate) type PendingResume = oneshot::Receiver<Response>;
+type Senders = Vec<oneshot::Sender<Response>>;
+type Waiting = BTreeMap<(TopicName, Position), Senders>;
+type Target = (ShardId, NodeId);
+
+/// Returns the position from which a request continues, if it can share a call. The leader does not
+/// hold such a request, which would delay the others.
+pub(crate) fn shared_position(request: &ResumeRequest) -> Option<Position> {
+    let Since::After(at) = request.since else {
+        return None;
+    };
+    let is_plain = request.since != Since::FIRST && request.min_position.is_none();
+    (request.poll && is_plain).then_some(at)
+}
+
+/// The calls of an edge for its polls.
+pub(super) struct PollCalls {
+    state: Arc<EdgeState>,
+    timeout: Duration,
+    /// The polls that wait for the next call. A target is present while its task runs.
+    waiting: Mutex<BTreeMap<Target, Waiting>>,
+}
+
+impl PollCalls {
+    pub(super) fn new(state: Arc<EdgeState>, timeout: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            state,
+            timeout,
+            waiting: Mutex::default(),
+        })
+    }
+
+    /// Adds a poll to the next call to `node`.
+    pub(super) fn join(
+        self: &Arc<Self>,
+        shard: ShardId,
+        node: NodeId,
+        topic: &TopicName,
+        at: Position,
+    ) -> PendingResume {
+        let (sender, receiver) = oneshot::channel();
+        let target = (shard, node);
+        let is_idle = {
+            let mut waiting = self.waiting.lock();
+            let is_idle = !waiting.contains_key(&target);
+            let polls = waiting.entry(target).or_default();
+            polls.entry((topic.clone(), at)).or_default().push(sender);
+            is_idle
+        };
+        if is_idle {
+            let (running, ended) = (Arc::clone(self), Arc::clone(self));
+            let tasks = self.state.deps.tracker.without_panic_handler();
+            tasks.spawn_with_callback(running.run(target), move |outcome| {
+                // The polls that wait then try again, and start a new task.
+                if outcome.is_err() {
+                    ended.waiting.lock().remove(&target);
+                }
+            });
+        }
+        receiver
+    }
+
+    async fn run(self: Arc<Self>, target: Target) {
+        while let Some(waiting) = self.take(target) {
+            let polls: usize = waiting.values().map(Vec::len).sum();
+            join_all(split(waiting).into_iter().map(|one| self.call(target, one))).await;
+            if polls >= BUSY_POLLS {
+                self.state.deps.clock.sleep(BUSY_PAUSE).await;
+            }
+        }
+    }
+
+    /// Takes the polls that wait. If there are none, removes the target.
+    fn take(&self, target: Target) -> Option<Waiting> {
+        let mut waiting = self.waiting.lock();
+        let next = waiting.get_mut(&target).map(std::mem::take);
+        let next = next.filter(|next| !next.is_empty());
+        if next.is_none() {
+            waiting.remove(&target);
+        }
+        next
+    }
+
+    async fn call(&self, target: Target, call: Call) {
+        let (shard, node) = target;
+        let Some(peer) = self.state.directory.peer(node) else {
+            return;
+        };
+        let pending = peer.resume_from(shard, call.requests, 0);
+        let responses = within(&*self.state.deps.clock, self.timeout, pending).await;
+        for (response, senders) in responses.into_iter().flatten().zip(call.senders) {
+            for sender in senders {
+                // Sending only fails if the poll has stopped waiting.
+                sender.send(response.clone()).ok();
+            }
+        }
+    }
+}
+
+/// The requests of one call, and the polls that wait for each.
+#[derive(Default)]
+struct Call {
+    requests: Vec<ResumeRequest>,
+    senders: Vec<Senders>,
+}
+
+fn split(waiting: Waiting) -> Vec<Call> {
+    let mut calls = Vec::new();
+    calls.resize_with(waiting.len().div_ceil(MAX_REQUESTS), Call::default);
+    for (number, ((topic, at), senders)) in waiting.into_iter().enumerate() {
+        let call = &mut calls[number / MAX_REQUESTS];
+        call.requests.push(ResumeRequest {
+            topic,
+            since: Since::After(at),
+            poll: true,
+            min_position: None,
+        });
+        call.senders.push(senders);
+    }
+    calls
+}
