@@ -244,14 +244,14 @@ impl Edge {
 
     /// Returns a cheap way to check whether a fetch that found nothing would still find nothing.
     ///
-    /// Returns `None` if the result cannot be reused, or if this node cannot check it on its own.
+    /// Returns `None` if the result cannot be reused.
     pub fn snapshot(
         &self,
         principal: &Principal,
         request: &FetchRequest<'_>,
         result: &FetchResult,
     ) -> Option<PollSnapshot> {
-        PollSnapshot::new(self.state(), principal, request, result)
+        PollSnapshot::new(self.sessions.common(), principal, request, result)
     }
 
     /// Publishes one message and waits at most `timeout` for its receipt.

@@ -8,7 +8,7 @@ mod actor;
 pub(crate) mod attach;
 mod backpressure;
 mod command;
-mod common;
+pub(crate) mod common;
 mod control;
 pub(crate) mod delivery;
 mod event;

@@ -45,7 +45,7 @@ impl PollShortcut for NoShortcut {
         match *self {}
     }
 
-    fn replay(&self) -> Option<u64> {
+    async fn replay(&self) -> Option<u64> {
         match *self {}
     }
 

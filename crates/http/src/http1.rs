@@ -85,7 +85,7 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
             polls.clear();
             posts = None;
         }
-        if let Some(cached) = polls.replay(&input, context.clock.wall_ms()) {
+        if let Some(cached) = polls.replay(&input, context.clock.wall_ms()).await {
             if stream.write_all(cached).await.is_err() {
                 return Outcome::Disconnected;
             }

@@ -25,8 +25,9 @@ pub trait PollShortcut: Clone + Send + Sync + 'static {
     fn next_poll(&self) -> NextPoll<'_>;
 
     /// Admits a [`NextPoll::Identical`] request and returns its request id, if the last response is
-    /// still valid. The fast path then sends that response again with the new id and date.
-    fn replay(&self) -> Option<u64>;
+    /// still valid. The fast path then sends that response again with the new id and date. It does
+    /// not notice a disconnect meanwhile, so this must not wait for long.
+    fn replay(&self) -> impl Future<Output = Option<u64>> + Send;
 
     /// Admits a [`NextPoll::Continued`] request and returns its response. `has_etag` is true if the
     /// request carries the last response's `ETag` in `If-None-Match`.

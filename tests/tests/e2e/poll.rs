@@ -163,6 +163,28 @@ fn a_poll_repeated_on_its_connection_sees_new_messages_at_once() -> Result<()> {
 }
 
 #[test]
+fn a_repeated_poll_sees_an_acked_message_on_every_node() -> Result<()> {
+    Cluster::run(3, async |cluster| {
+        cluster.publish(0, "news", 1..=1).await?;
+        for (node, offset) in (0..3).zip(2..) {
+            let edge = &cluster.node(node).edge;
+            let head = get(edge, "/v1/poll?topic=news&from=latest").await?;
+            let next = head.next().context("no next")?;
+            let mut client = Plain::open(edge).await?;
+            for _ in 0..3 {
+                let reply = poll(&mut client, &next, None).await?;
+                contains(&reply.body, &["\"items\":[]"])?;
+            }
+            let other = (node + 1) % 3;
+            cluster.publish(other, "news", offset..=offset).await?;
+            let body = poll(&mut client, &next, None).await?.body;
+            ensure!(body.contains(&format!("\"data\":\"{offset}\"")), "{body}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
 fn head_gives_the_headers_of_the_short_poll() -> Result<()> {
     Cluster::run(1, async |cluster| {
         cluster.publish(0, "news", 1..=2).await?;

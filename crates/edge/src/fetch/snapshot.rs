@@ -1,25 +1,32 @@
 //! Checks cheaply whether a short poll that found nothing new would still find nothing new.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fanfare_core::gap::{Answer, Resumed, Since};
 use fanfare_core::grant::Act;
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ResumeRequest;
 use fanfare_core::seek::StartAt;
+use fanfare_host::within;
 use fanfare_rpc::peer::Peer;
 
 use super::{FetchRequest, FetchResult};
 use crate::auth::Principal;
-use crate::metrics::Metrics;
+use crate::relay::reading::{Reading, shared_position};
+use crate::session::common::Common;
 use crate::state::EdgeState;
 use crate::trace::Tracer;
 
+/// If the leaders take longer than this, the poll is served as a new one, which can retry.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// The state of a fetch's topics. While it is current, the same request has the same result.
 pub struct PollSnapshot {
-    /// This node's broker.
-    broker: Arc<dyn Peer>,
-    metrics: Arc<Metrics>,
+    state: Arc<EdgeState>,
+    /// This node's broker, if it has one.
+    broker: Option<Arc<dyn Peer>>,
+    reading: Arc<Reading>,
     topics: Vec<(ShardId, ResumeRequest, Resumed)>,
     /// The client's tracer, and the key of the event that counts its polls.
     trace: Option<(u64, Tracer)>,
@@ -27,7 +34,7 @@ pub struct PollSnapshot {
 
 impl PollSnapshot {
     pub(crate) fn new(
-        state: &EdgeState,
+        common: &Common,
         principal: &Principal,
         request: &FetchRequest<'_>,
         result: &FetchResult,
@@ -39,7 +46,8 @@ impl PollSnapshot {
         if !request.patterns.is_empty() {
             return None;
         }
-        let broker = state.directory.peer(state.deps.node)?;
+        let state = &common.state;
+        let broker = state.directory.peer(state.deps.node);
         let mut topics = Vec::with_capacity(result.topics.len());
         for (request, fetched) in request.attach_requests().zip(&result.topics) {
             // A request that only `insecure_open` allows must be counted each time.
@@ -56,24 +64,50 @@ impl PollSnapshot {
             }
             let request = request.resume();
             let shard = state.directory.shard_of(&request.topic)?;
-            let resumed = broker.try_resume(shard, &request)?;
-            let same = request.topic == fetched.topic && resumed == fetched.resumed;
-            topics.push(same.then_some((shard, request, resumed))?);
+            let can_check = shared_position(&request).is_some()
+                || (broker.as_ref()).is_some_and(|own| own.try_resume(shard, &request).is_some());
+            if !can_check || request.topic != fetched.topic {
+                return None;
+            }
+            topics.push((shard, request, fetched.resumed.clone()));
         }
         Some(Self {
+            state: Arc::clone(state),
             broker,
-            metrics: state.deps.metrics.clone(),
+            reading: Arc::clone(&common.reading),
             topics,
             trace: super::tracer(state, principal)
                 .map(|tracer| (request.trace_key(&tracer), tracer)),
         })
     }
 
-    /// Returns true if no topic has changed. This does not check the client's credentials.
-    pub fn is_current(&self) -> bool {
-        self.topics.iter().all(|(shard, request, resumed)| {
-            self.broker.try_resume(*shard, request).as_ref() == Some(resumed)
-        })
+    /// Returns true if no topic has changed, according to its leader at some time after this call.
+    /// This does not check the client's credentials.
+    pub async fn is_current(&self) -> bool {
+        let mut pending = Vec::new();
+        for (shard, request, known) in &self.topics {
+            let local = (self.broker.as_ref()).and_then(|own| own.try_resume(*shard, request));
+            match local {
+                Some(resumed) if resumed == *known => {}
+                Some(_) => return false,
+                None => match self.reading.resume_once(*shard, request) {
+                    Some(response) => pending.push((response, known)),
+                    None => return false,
+                },
+            }
+        }
+        if pending.is_empty() {
+            return true;
+        }
+        let are_unchanged = async {
+            for (response, known) in pending {
+                if !matches!(response.await, Ok(Ok(resumed)) if resumed == *known) {
+                    return false;
+                }
+            }
+            true
+        };
+        within(&*self.state.deps.clock, CHECK_TIMEOUT, are_unchanged).await == Some(true)
     }
 
     /// Updates the trace and the metrics as if the fetch had run again.
@@ -88,6 +122,6 @@ impl PollSnapshot {
         }
         let topics = self.topics.iter();
         let resumes = topics.filter(|(_, _, resumed)| resumed.answer != Answer::Latest);
-        self.metrics.resumes.add(resumes.count() as u64);
+        self.state.deps.metrics.resumes.add(resumes.count() as u64);
     }
 }

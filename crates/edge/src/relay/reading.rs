@@ -29,7 +29,8 @@ use tokio::sync::oneshot;
 use super::fetched_state::FetchedState;
 use crate::state::EdgeState;
 pub(crate) use pages::{PageRead, is_unreadable};
-use polls::{PollCalls, shared_position};
+use polls::PollCalls;
+pub(crate) use polls::{PendingResume, shared_position};
 
 /// How long a read waits while no leader is known (protocol section 2).
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -119,6 +120,18 @@ impl Reading {
         directory
             .peer(self.state.deps.node)?
             .try_resume(shard, request)
+    }
+
+    /// Asks the presumed leader once where a poll resumes. Returns `None` if the request cannot share
+    /// a call, or if no leader is known.
+    pub(crate) fn resume_once(
+        &self,
+        shard: ShardId,
+        request: &ResumeRequest,
+    ) -> Option<PendingResume> {
+        let at = shared_position(request)?;
+        let leader = self.state.directory.leader(shard)?;
+        Some(self.polls.join(shard, leader, &request.topic, at))
     }
 
     /// Resolves `first` with requests that leaders of every release understand.

@@ -36,7 +36,7 @@ impl Poller {
 
     /// Whether each of them may be repeated without authentication.
     async fn repeat(&mut self) -> (bool, bool) {
-        let short = self.short.replay().is_some();
+        let short = self.short.replay().await.is_some();
         (short, self.long.follow_up(false).await.is_some())
     }
 
@@ -73,8 +73,8 @@ async fn repeated_polls_count_towards_the_rate_limit() {
     // This rate allows a burst of four requests.
     let user = SignedIn::with(|config| config.edge.requests = Rate::of(2)).await;
     let mut poller = Poller::open(user).await;
-    assert!(poller.short.replay().is_some());
-    assert!(poller.short.replay().is_some());
+    assert!(poller.short.replay().await.is_some());
+    assert!(poller.short.replay().await.is_some());
     assert_eq!(poller.repeat().await, (false, false));
 }
 
@@ -83,4 +83,15 @@ async fn a_short_poll_is_not_repeated_after_a_message() {
     let mut poller = Poller::valid().await;
     poller.user.fixture.cluster.publish("news", "2");
     assert_eq!(poller.repeat().await, (false, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_poll_is_repeated_only_while_the_leader_on_another_node_confirms_it() {
+    let user = SignedIn::start().await;
+    user.fixture.cluster.elect(Some(NODES[1]));
+    let poller = Poller::open(user).await;
+    let cluster = &poller.user.fixture.cluster;
+    assert!(poller.short.replay().await.is_some());
+    cluster.mute(NODES[1]);
+    assert!(poller.short.replay().await.is_none());
 }

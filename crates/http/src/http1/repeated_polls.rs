@@ -69,10 +69,11 @@ impl<P: PollShortcut> RepeatedPolls<P> {
     }
 
     /// Returns the cached response, if `request` repeats the last one and the shortcut admits it.
-    pub(super) fn replay(&mut self, request: &[u8], now_ms: u64) -> Option<&[u8]> {
+    pub(super) async fn replay(&mut self, request: &[u8], now_ms: u64) -> Option<&[u8]> {
         match (&self.shortcut, &mut self.expected) {
             (Some(shortcut), Some(Expected::Identical(cached))) if cached.is_for(request) => {
-                Some(cached.refresh(shortcut.replay()?, now_ms))
+                let request_id = shortcut.replay().await?;
+                Some(cached.refresh(request_id, now_ms))
             }
             _ => None,
         }

@@ -102,11 +102,14 @@ impl fanfare_http::PollShortcut for PollShortcut {
         }
     }
 
-    fn replay(&self) -> Option<u64> {
-        let snapshot = match &self.next {
-            Next::Replay(snapshot) if snapshot.is_current() => snapshot,
-            Next::Replay(_) | Next::FollowUp(_) => return None,
+    async fn replay(&self) -> Option<u64> {
+        let Next::Replay(snapshot) = &self.next else {
+            return None;
         };
+        // The guards come afterwards, because the credentials may end while the leaders are asked.
+        if !snapshot.is_current().await {
+            return None;
+        }
         let edge = self.gateway.edge();
         admit(edge, Requester::Repeating(&self.principal)).ok()?;
         edge.deps().metrics.requests.inc();

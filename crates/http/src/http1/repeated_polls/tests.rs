@@ -29,7 +29,7 @@ impl PollShortcut for FakeShortcut {
         }
     }
 
-    fn replay(&self) -> Option<u64> {
+    async fn replay(&self) -> Option<u64> {
         self.admits.load(Ordering::Relaxed).then_some(0xabc)
     }
 
@@ -57,21 +57,26 @@ fn written(id: &str, time: &str) -> Vec<u8> {
     format!("HTTP/1.1 200 OK\r\nid: {id}\r\ndate: Thu, 01 Jan 1970 {time} GMT\r\n\r\n").into()
 }
 
-#[test]
-fn an_identical_poll_is_replayed_with_a_new_id_and_date_while_it_is_admitted() {
+#[tokio::test]
+async fn an_identical_poll_is_replayed_with_a_new_id_and_date_while_it_is_admitted() {
     let (mut polls, admits) = after(SHORT_POLL.clone(), None);
-    let replayed = polls.replay(&SHORT_POLL, 61_000).unwrap();
+    let replayed = polls.replay(&SHORT_POLL, 61_000).await.unwrap();
     assert_eq!(replayed, written("0000000000000abc", "00:01:01"));
-    assert!(polls.replay(b"GET /other HTTP/1.1\r\n\r\n", 0).is_none());
+    assert!(
+        polls
+            .replay(b"GET /other HTTP/1.1\r\n\r\n", 0)
+            .await
+            .is_none()
+    );
     admits.store(false, Ordering::Relaxed);
-    assert!(polls.replay(&SHORT_POLL, 0).is_none());
+    assert!(polls.replay(&SHORT_POLL, 0).await.is_none());
 }
 
 #[tokio::test]
 async fn a_long_poll_is_continued_only_from_the_last_cursor_while_it_is_admitted() {
     let poll = |cursor| Bytes::from(format!("GET /poll?cursor={cursor} HTTP/1.1\r\n\r\n"));
     let (mut polls, admits) = after(poll("a"), Some("b"));
-    assert!(polls.replay(&poll("a"), 0).is_none());
+    assert!(polls.replay(&poll("a"), 0).await.is_none());
     assert!(polls.follow_up(&poll("a")).await.is_none());
     assert!(polls.follow_up(&poll("b")).await.is_some());
     assert!(polls.follow_up(&poll("b")).await.is_none());
