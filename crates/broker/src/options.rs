@@ -7,10 +7,10 @@ use std::time::Duration;
 use fanfare_consensus::barrier::{Barrier, Barriers};
 use fanfare_consensus::{GroupConfig, GroupDeps};
 use fanfare_core::checksums::Reports;
-use fanfare_core::dedup::Dedup;
 use fanfare_core::fair::NodePool;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::presence;
+use fanfare_core::shard::{capacity_factor, max_keys};
 use fanfare_core::view::{Command, View};
 use fanfare_host::{Rng, Tasks};
 use tokio::sync::watch;
@@ -94,19 +94,16 @@ pub struct BrokerOptions {
     /// The memory limit for presence members in the shards that this node leads. Member lists have
     /// a separate limit of the same size. Default: 64 MiB.
     pub presence_bytes: u64,
-    /// The number of topics in a shard that may have an actor. Default: 100,000.
-    pub active_topics: u64,
-    /// The number of topics in a shard that may have listeners without existing. Default: 1,000,000.
-    pub absent_topics: u64,
+    /// Overrides a shard's limits of active and of absent topics.
+    pub shard_feeds: Option<u64>,
     /// The memory limit for the devices of all replicas on this node. Default: 1 GiB.
     pub push_bytes: u64,
     /// The part of that memory that the devices of one subject may use. Default: 1 MiB.
     pub push_subject_bytes: u64,
     /// Whether callers without a token may read every topic. Only then are their devices notified.
     pub is_open: bool,
-    /// The maximum number of idempotency keys per shard. It must be the same on all nodes. Default:
-    /// [`Dedup::MAX_ROWS`].
-    pub shard_keys: usize,
+    /// Overrides a shard's limit of idempotency keys. It must be the same on all nodes.
+    pub shard_keys: Option<usize>,
     /// How long a topic's actor is kept when it has no listeners and no messages. Default: 1 min.
     pub linger: Duration,
     /// The election timeout. Each replica picks a random value of up to twice this. Default: 500
@@ -120,6 +117,23 @@ pub struct BrokerOptions {
     pub min_held_at: u64,
 }
 
+/// The limits of each shard in a cluster of `shards` shards.
+impl BrokerOptions {
+    /// Returns the number of topics that may have an actor.
+    pub(crate) fn max_active_topics(&self, shards: u32) -> u64 {
+        (self.shard_feeds).unwrap_or(100_000 * u64::from(capacity_factor(shards)))
+    }
+
+    /// Returns the number of topics that may have listeners without existing.
+    pub(crate) fn max_absent_topics(&self, shards: u32) -> u64 {
+        (self.shard_feeds).unwrap_or(1_000_000 * u64::from(capacity_factor(shards)))
+    }
+
+    pub(crate) fn max_keys(&self, shards: u32) -> usize {
+        self.shard_keys.unwrap_or(max_keys(shards))
+    }
+}
+
 impl Default for BrokerOptions {
     fn default() -> Self {
         Self {
@@ -128,12 +142,11 @@ impl Default for BrokerOptions {
             scrub_every: Duration::from_secs(7 * 86_400),
             copy_rate: 64 << 20,
             presence_bytes: presence::DEFAULT_BYTES,
-            active_topics: 100_000,
-            absent_topics: 1_000_000,
+            shard_feeds: None,
             push_bytes: 1 << 30,
             push_subject_bytes: 1 << 20,
             is_open: false,
-            shard_keys: Dedup::MAX_ROWS,
+            shard_keys: None,
             linger: Duration::from_secs(60),
             election: GroupConfig::DEFAULT_ELECTION_TIMEOUT,
             replace_after: Duration::from_secs(180),

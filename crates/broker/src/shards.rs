@@ -237,7 +237,7 @@ impl State {
         self.placed.insert(shard, id);
         let shards = u32::try_from(view.shards.len()).unwrap_or(u32::MAX);
         let (shared, me) = (Arc::clone(&self.shared), me.clone());
-        let keys = shared.deps.options.shard_keys;
+        let keys = shared.deps.options.max_keys(shards);
         let replica = Arc::new(Replica::new(shards, keys, &shared.storage));
         let accepted = shared.loads.damage.lock().remove(&id);
         for damage in accepted.into_iter().flatten() {

@@ -15,7 +15,7 @@
 //! | 8 | presence, and API keys that allow it |
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
-//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster, the hold, topics that end, state, the grant `author`, key hashes without trace tags |
+//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster, the hold, topics that end, state, the grant `author`, key hashes without trace tags, more keys in each of few shards |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
@@ -138,3 +138,6 @@ pub const NAMED_AUTHORS: u32 = 11;
 
 /// From this level, the hash in an idempotency key's row omits the tags of a trace context.
 pub const UNTRACED_KEYS: u32 = 11;
+
+/// From this level, each shard of a cluster with fewer than 16 holds more idempotency keys.
+pub const FEW_SHARDS: u32 = 11;

@@ -288,7 +288,7 @@ impl Target {
         }
         let (shared, shard, id) = (&self.shared, self.shard, self.replica);
         let shards = u32::try_from(shared.deps.view().shards.len()).unwrap_or(u32::MAX);
-        let keys = shared.deps.options.shard_keys;
+        let keys = shared.deps.options.max_keys(shards);
         let replica = Arc::new(Replica::new(shards, keys, &shared.storage));
         let machine = ShardMachine::new(&shared.deps.barriers, (shard, id), Arc::clone(&replica));
         let adapt = move || replica.shard.write().leave_old_cluster();

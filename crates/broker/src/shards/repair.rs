@@ -43,7 +43,7 @@ pub(super) async fn create_repaired_replica(
     if found.map_err(|error| stored(error.to_string()))? {
         return Ok(());
     }
-    let keys = shared.deps.options.shard_keys;
+    let keys = shared.deps.options.max_keys(shards);
     let replica = Arc::new(Replica::new(shards, keys, &shared.storage));
     let machine = ShardMachine::new(&shared.deps.barriers, (shard, to), Arc::clone(&replica));
     let wall_ms = shared.deps.groups.clock.wall_ms();

@@ -129,6 +129,48 @@ struct RowLocation {
     number: u32,
 }
 
+/// The location of each row. A map stops its shard while it grows, so a large table has several.
+#[derive(Debug)]
+struct Index {
+    /// No map is ever iterated, so their order cannot make replicas diverge. The first row creates them.
+    maps: Vec<HashMap<KeyHash, RowLocation, FixedState>>,
+    map_count: usize,
+}
+
+impl Index {
+    fn new(map_count: usize) -> Self {
+        Self {
+            maps: Vec::new(),
+            map_count: map_count.max(1),
+        }
+    }
+
+    fn map_of(&self, hash: KeyHash) -> usize {
+        (hash.0[1] % self.map_count as u64) as usize
+    }
+
+    fn len(&self) -> usize {
+        self.maps.iter().map(HashMap::len).sum()
+    }
+
+    fn get(&self, hash: KeyHash) -> Option<&RowLocation> {
+        self.maps.get(self.map_of(hash))?.get(&hash)
+    }
+
+    fn insert(&mut self, hash: KeyHash, location: RowLocation) {
+        let at = self.map_of(hash);
+        self.maps.resize_with(self.map_count, HashMap::default);
+        self.maps[at].insert(hash, location);
+    }
+
+    fn remove(&mut self, hash: KeyHash) {
+        let at = self.map_of(hash);
+        if let Some(map) = self.maps.get_mut(at) {
+            map.remove(&hash);
+        }
+    }
+}
+
 /// The rows stored under one window, oldest first.
 #[derive(Clone, Debug, Default)]
 struct Queue {
@@ -150,8 +192,7 @@ pub struct Dedup {
     /// The number of rows from which it counts as full, without the reserve.
     limit: usize,
     queues: BTreeMap<u32, Queue>,
-    /// This map is never iterated, so its order cannot make replicas diverge.
-    index: HashMap<KeyHash, RowLocation, FixedState>,
+    index: Index,
     /// The topics of a random sample of the rows. It is in no snapshot, and affects no entry.
     topics: BTreeMap<KeyHash, TopicName>,
 }
@@ -167,6 +208,7 @@ pub(crate) type FrozenKeys = VecDeque<(u64, Ring<KeyRow, 512>)>;
 
 impl Dedup {
     /// The limit of rows in a shard, which is about 160 MiB with the index. Its reserve adds half.
+    /// A shard that is one of few [has more](crate::shard::max_keys).
     pub const MAX_ROWS: usize = 2_000_000;
 
     /// Creates an empty table with a limit of rows.
@@ -175,7 +217,7 @@ impl Dedup {
             limit,
             topics: BTreeMap::new(),
             queues: BTreeMap::new(),
-            index: HashMap::default(),
+            index: Index::new(limit.div_ceil(Self::MAX_ROWS)),
         }
     }
 
@@ -186,7 +228,7 @@ impl Dedup {
 
     /// Returns true if there are no rows.
     pub fn is_empty(&self) -> bool {
-        self.index.is_empty()
+        self.len() == 0
     }
 
     pub(crate) fn limit(&self) -> usize {
@@ -195,7 +237,7 @@ impl Dedup {
 
     /// Returns the row of a key and the milliseconds of running time that remain of its window.
     pub fn find(&self, hash: KeyHash, now_ms: u64) -> Option<(&KeyRow, u64)> {
-        let place = self.index.get(&hash)?;
+        let place = self.index.get(hash)?;
         let queue = self.queues.get(&place.window)?;
         let at = place.number.wrapping_sub(queue.base);
         let row = queue.rows.get(usize::try_from(at).ok()?)?;
@@ -205,7 +247,7 @@ impl Dedup {
 
     /// Returns true if the table has a row for this key.
     pub fn contains(&self, hash: KeyHash) -> bool {
-        self.index.contains_key(&hash)
+        self.index.get(hash).is_some()
     }
 
     /// Adds a row that expires after `window_ms`. Its hash must not be in the table, and rows must
@@ -226,17 +268,17 @@ impl Dedup {
         }
     }
 
-    /// Returns true if the rows of one window arrive fast enough to reach the limit before they expire.
+    /// Returns true if the rows of one window arrive fast enough to reach `limit` before they expire.
     /// The rate is that of their newer half, so a few old rows do not hide a flood.
-    pub(crate) fn is_filling(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_filling(&self, limit: usize, now_ms: u64) -> bool {
         self.queues.iter().any(|(window, queue)| {
             let count = queue.rows.len();
             let is_fast = |middle: &KeyRow| {
                 let age_ms = now_ms.saturating_sub(middle.time_ms);
                 (count as u64 / 2).saturating_mul(u64::from(*window))
-                    >= (self.limit as u64).saturating_mul(age_ms)
+                    >= (limit as u64).saturating_mul(age_ms)
             };
-            count > self.limit / BURST_DIVISOR && queue.rows.get(count / 2).is_some_and(is_fast)
+            count > limit / BURST_DIVISOR && queue.rows.get(count / 2).is_some_and(is_fast)
         })
     }
 
@@ -258,7 +300,7 @@ impl Dedup {
             while let Some(row) = queue.rows.first()
                 && expiry(*window, row) <= now_ms
             {
-                index.remove(&row.hash);
+                index.remove(row.hash);
                 if row.hash.is_sampled(interval) {
                     topics.remove(&row.hash);
                 }

@@ -383,9 +383,8 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle, public: &Public) -
             min_held_at: handle.min_held_at(),
             presence_bytes: shared.config.presence.bytes,
             election: shared.config.raft.election,
-            shard_keys: shared.shard_keys.unwrap_or(defaults.shard_keys),
-            active_topics: shared.shard_feeds.unwrap_or(defaults.active_topics),
-            absent_topics: shared.shard_feeds.unwrap_or(defaults.absent_topics),
+            shard_keys: shared.shard_keys,
+            shard_feeds: shared.shard_feeds,
             ..defaults
         },
     };

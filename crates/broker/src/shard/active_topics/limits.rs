@@ -20,9 +20,11 @@ pub(super) struct Limits {
 
 impl Limits {
     pub(super) fn new(lead: &Leadership) -> Self {
+        let options = &lead.deps.options;
+        let shards = u32::try_from(lead.deps.view().shards.len()).unwrap_or(u32::MAX);
         Self {
-            active: PrefixLimit::new(lead.deps.options.active_topics),
-            absent: PrefixLimit::new(lead.deps.options.absent_topics),
+            active: PrefixLimit::new(options.max_active_topics(shards)),
+            absent: PrefixLimit::new(options.max_absent_topics(shards)),
             ephemeral: lead.node_pools.ephemeral_topics.clone(),
         }
     }

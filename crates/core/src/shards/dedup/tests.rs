@@ -131,3 +131,24 @@ fn the_shortest_of_several_windows_counts() {
     assert!(!window.may_have_expired(1_000, 8_500));
     assert!(window.may_have_expired(2_000, 8_500));
 }
+
+#[test]
+fn a_table_with_several_maps_finds_and_expires_every_row() {
+    let mut dedup = Dedup::of(16 * Dedup::MAX_ROWS);
+    let hash = |number: u64| KeyHash([1, number]);
+    for number in 0..100 {
+        let row = KeyRow {
+            hash: hash(number),
+            offset: Offset(number),
+            content: 0,
+            time_ms: number,
+        };
+        dedup.insert(500, row);
+    }
+    dedup.expire(559);
+    assert_eq!(dedup.len(), 50);
+    for number in 0..100 {
+        let found = dedup.find(hash(number), 559).map(|(row, _)| row.offset.0);
+        assert_eq!(found, (number >= 50).then_some(number));
+    }
+}

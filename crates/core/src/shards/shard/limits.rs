@@ -4,14 +4,26 @@
 //! differ between replicas, so the leader decides that before it proposes a draft.
 
 use super::Shard;
+use crate::dedup::Dedup;
 use crate::fair::{Fill, Reserve};
-use crate::level::FAIR_POOLS;
+use crate::level::{FAIR_POOLS, FEW_SHARDS};
 use crate::message::{Action, Draft};
 use crate::name::TopicName;
 use crate::rule::{Class, CreatePolicy};
 
 /// About the bytes that a row takes in a file, without its name.
 const FILED_ROW_BYTES: u64 = 96;
+
+/// Returns the factor by which a shard's limits of keys and of topics in use are raised, so that a
+/// cluster of few shards has the capacity of one with 16.
+pub fn capacity_factor(shards: u32) -> u32 {
+    16_u32.div_ceil(shards.max(1))
+}
+
+/// Returns the limit of idempotency keys in each shard of a cluster, from the level [`FEW_SHARDS`].
+pub fn max_keys(shards: u32) -> usize {
+    Dedup::MAX_ROWS * capacity_factor(shards) as usize
+}
 
 fn row_bytes(name: &TopicName) -> u64 {
     FILED_ROW_BYTES + name.as_str().len() as u64
@@ -40,7 +52,15 @@ impl Shard {
     pub(crate) fn key_fill(&self) -> Fill {
         Fill {
             used: self.dedup.len() as u64,
-            limit: self.dedup.limit() as u64,
+            limit: self.key_limit() as u64,
+        }
+    }
+
+    fn key_limit(&self) -> usize {
+        if self.row.level >= FEW_SHARDS {
+            self.dedup.limit()
+        } else {
+            self.dedup.limit().min(Dedup::MAX_ROWS)
         }
     }
 
@@ -73,7 +93,7 @@ impl Shard {
 
     /// Returns true if keys arrive fast enough to reach their limit before they expire.
     pub(crate) fn keys_are_filling(&self) -> bool {
-        self.dedup.is_filling(self.row.running_ms)
+        self.dedup.is_filling(self.key_limit(), self.row.running_ms)
     }
 
     /// Returns true if the draft's key is stored, so that the draft would add nothing.

@@ -49,6 +49,7 @@ pub use command::{
     Outcome, Reader, Refused, RoomChange, TopicInfo, ValueAt,
 };
 pub use fanfare_types::replica::At;
+pub use limits::{capacity_factor, max_keys};
 pub use outbound::{HookBacklog, HookCursor, Losses, OutboundRow, PushCursor};
 pub use paging::Review;
 pub use pattern_search::{MatchPlan, PatternPage, PatternSearch, Visit};
@@ -104,15 +105,16 @@ impl Shard {
     pub fn new(shards: u32) -> Self {
         Self {
             shards,
+            dedup: Dedup::of(max_keys(shards)),
             ..Self::default()
         }
     }
 
     /// Sets the limit of the key table. All replicas of a shard must use the same value.
     #[must_use]
-    pub fn with_keys(self, max_keys: usize) -> Self {
+    pub fn with_keys(self, limit: usize) -> Self {
         Self {
-            dedup: Dedup::of(max_keys),
+            dedup: Dedup::of(limit),
             ..self
         }
     }

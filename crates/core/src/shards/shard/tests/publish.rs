@@ -212,3 +212,15 @@ fn nothing_is_placed_before_the_shard_has_begun() {
     let read = shard.resume_from(&name("news"), Since::Latest, false, Term(1));
     assert_eq!(read, Err(Unreadable::NotBegun));
 }
+
+#[test]
+fn few_shards_hold_as_many_keys_as_sixteen_from_level_11() {
+    let limit = |shards, level| {
+        let mut shard = Shard::new(shards);
+        shard.row.level = level;
+        shard.key_fill().limit / 1_000_000
+    };
+    let limits = |level| [1, 3, 15, 16, 64].map(|shards| limit(shards, level));
+    assert_eq!(limits(crate::level::FEW_SHARDS), [32, 12, 4, 2, 2]);
+    assert_eq!(limits(crate::level::FEW_SHARDS - 1), [2; 5]);
+}
