@@ -7,8 +7,8 @@ cluster: kubernetes
 # the cluster:
 # `fanfare cluster remove fanfare-3`.
 nodes: 3
-# The number of shards that topics are spread over. It cannot be changed later. Use 16 for a small cluster, or 64 for
-# one that will grow beyond 16 nodes.
+# The number of shards that topics are spread over. It cannot be changed later. 16 suits up to 16 nodes, and 64 more.
+# With 1 or 3, a cluster that stays at three nodes needs less CPU time for each message.
 shards: 16
 
 image:

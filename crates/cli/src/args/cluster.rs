@@ -38,8 +38,14 @@ Examples:
   fanfare cluster init --ops http://127.0.0.1:9100 --shards 64
   fanfare cluster init --wait 2m    # idempotent, for scripts
 
-The number of shards cannot be changed later. The default suits up to 16 nodes. Use 64 for 32 to 64 \
-busy nodes; more shards cost more CPU time for each message.")]
+The number of shards cannot be changed later. Each has one leader and three replicas, and the \
+fewer there are, the less CPU time a busy cluster needs for each message:
+   1  for at most three nodes. The cheapest, but one node leads all topics
+   3  for three nodes that share the leading. At most nine can store
+  16  for up to 16 nodes. Costs more, above all if publishers wait for acks
+  64  for more than 16 nodes. Costs the most, also while idle
+
+Fewer than 16 shards have room for as many topics and idempotency keys as 16.")]
 pub struct Init {
     /// Admin address of any node.
     #[arg(long, env = "FANFARE_OPS", default_value = super::DEFAULT_OPS_URL.as_str())]

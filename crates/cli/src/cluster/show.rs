@@ -84,6 +84,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     if let Some(time) = snapshot_age(survey) {
         text.push_str(&format!("the last snapshot started {} ago\n", age(time)));
     }
+    text.extend(few_shards_remark(overview).map(|remark| remark + "\n"));
     text.push_str(&zones_text(survey));
     text.push_str(&format!(
         "view {}, {led} of {} shards have a leader\n",
@@ -92,6 +93,21 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     ));
     text.push_str(&shards_text(overview, |_| true));
     text
+}
+
+/// Returns a remark if some storage nodes can never lead. No node reports it, because it is no fault.
+fn few_shards_remark(overview: &Overview) -> Option<String> {
+    let stays = |node: &&NodeOverview| {
+        !node.is_edge() && !node.departing && node.state != Some(NodeState::Gone)
+    };
+    let nodes = overview.nodes.iter().filter(stays).count();
+    let shards = overview.shards.len();
+    (shards > 0 && nodes > shards).then(|| {
+        format!(
+            "there are more storage nodes ({nodes}) than shards ({shards}), so some lead none; \
+             only a new cluster can have more shards"
+        )
+    })
 }
 
 /// Formats a table of the edge nodes after an empty line, or nothing if there are none.
@@ -205,6 +221,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
         "version": overview.version,
         "held": survey.hold.is_some(),
         "nodes": overview.nodes.iter().map(node).collect::<Vec<_>>(),
+        "remarks": Vec::from_iter(few_shards_remark(overview)),
         "snapshot_age_ms": snapshot_age(survey).map(fanfare_core::millis),
         "shards": shards_json(overview, |_| true),
         "zones": zones_json(survey),
@@ -339,6 +356,18 @@ SHARD  LEADER  TERM  REPLICAS (entries behind)
         }
         assert!(!text.contains("old"), "{text}");
         assert!(status_text(&survey, true).contains("old"));
+    }
+
+    #[test]
+    fn more_storage_nodes_than_shards_are_remarked_on() {
+        let mut survey = survey([]);
+        assert_eq!(status_json(&survey)["remarks"], json!([]));
+        survey.overview.shards.pop();
+        let remark = "there are more storage nodes (2) than shards (1)";
+        assert!(status_text(&survey, false).contains(remark));
+        assert!(status_json(&survey)["remarks"].to_string().contains(remark));
+        survey.overview.nodes[1].departing = true;
+        assert!(!status_text(&survey, false).contains("than shards"));
     }
 
     #[test]
