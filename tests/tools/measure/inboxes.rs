@@ -3,6 +3,7 @@
 
 mod capacity;
 mod fill;
+mod pattern_catch_up;
 mod read;
 mod restart;
 mod snapshots;
@@ -22,6 +23,7 @@ use fanfare_tests::wire::grpc::{self, pb};
 use tempfile::TempDir;
 
 pub use capacity::{CapacityPlan, capacity};
+pub use pattern_catch_up::{PatternCatchUpPlan, pattern_catch_up};
 pub use restart::{InboxesPlan, inboxes};
 pub use snapshots::{SnapshotsPlan, snapshots};
 pub use transfer::{CatchUpPlan, MovePlan, catch_up, move_shard};

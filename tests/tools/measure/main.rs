@@ -41,8 +41,8 @@ use idle::{IdlePlan, idle};
 use idle_cluster::{IdleClusterPlan, idle_cluster};
 use idle_patterns::{IdlePatternsPlan, idle_patterns};
 use inboxes::{
-    CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, SnapshotsPlan, capacity, catch_up, inboxes,
-    move_shard, snapshots,
+    CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, PatternCatchUpPlan, SnapshotsPlan, capacity,
+    catch_up, inboxes, move_shard, pattern_catch_up, snapshots,
 };
 use members::{MembersPlan, members};
 use open_topics::{OpenTopicsPlan, open_topics};
@@ -87,6 +87,7 @@ enum Command {
     Capacity(CapacityPlan),
     Move(MovePlan),
     CatchUp(CatchUpPlan),
+    PatternCatchUp(PatternCatchUpPlan),
     Snapshots(SnapshotsPlan),
     Abandoned(AbandonedPlan),
     Responses(ResponsesPlan),
@@ -117,6 +118,7 @@ fn main() -> anyhow::Result<()> {
         Command::Capacity(plan) => runtime.block_on(capacity(&plan))?,
         Command::Move(plan) => runtime.block_on(move_shard(&plan))?,
         Command::CatchUp(plan) => runtime.block_on(catch_up(&plan))?,
+        Command::PatternCatchUp(plan) => runtime.block_on(pattern_catch_up(&plan))?,
         Command::Snapshots(plan) => runtime.block_on(snapshots(&plan))?,
         Command::Abandoned(plan) => runtime.block_on(abandoned(&plan))?,
         Command::Responses(plan) => runtime.block_on(responses(&plan))?,

@@ -202,7 +202,7 @@ fn history_bytes(node: &Process, extensions: &[&str]) -> Result<u64> {
 }
 
 /// Scrubs the running nodes, after which their logs have no messages.
-async fn purge_logs(cluster: &Processes) -> Result<()> {
+pub(super) async fn purge_logs(cluster: &Processes) -> Result<()> {
     let scrub = async |address: &String| {
         let admin = grpc::cluster_admin(address).await?;
         let started = admin.clone().start_scrub(pb::StartScrubRequest {}).await?;
