@@ -3,6 +3,7 @@
 
 mod capacity;
 mod fill;
+mod one_shard;
 mod pattern_catch_up;
 mod read;
 mod restart;
@@ -23,6 +24,7 @@ use fanfare_tests::wire::grpc::{self, pb};
 use tempfile::TempDir;
 
 pub use capacity::{CapacityPlan, capacity};
+pub use one_shard::{OneShardPlan, one_shard};
 pub use pattern_catch_up::{PatternCatchUpPlan, pattern_catch_up};
 pub use restart::{InboxesPlan, inboxes};
 pub use snapshots::{SnapshotsPlan, snapshots};

@@ -41,8 +41,8 @@ use idle::{IdlePlan, idle};
 use idle_cluster::{IdleClusterPlan, idle_cluster};
 use idle_patterns::{IdlePatternsPlan, idle_patterns};
 use inboxes::{
-    CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, PatternCatchUpPlan, SnapshotsPlan, capacity,
-    catch_up, inboxes, move_shard, pattern_catch_up, snapshots,
+    CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, OneShardPlan, PatternCatchUpPlan,
+    SnapshotsPlan, capacity, catch_up, inboxes, move_shard, one_shard, pattern_catch_up, snapshots,
 };
 use members::{MembersPlan, members};
 use open_topics::{OpenTopicsPlan, open_topics};
@@ -85,6 +85,7 @@ enum Command {
     Edges(EdgesPlan),
     Inboxes(InboxesPlan),
     Capacity(CapacityPlan),
+    OneShard(OneShardPlan),
     Move(MovePlan),
     CatchUp(CatchUpPlan),
     PatternCatchUp(PatternCatchUpPlan),
@@ -116,6 +117,7 @@ fn main() -> anyhow::Result<()> {
         Command::Edges(plan) => runtime.block_on(edges(&plan))?,
         Command::Inboxes(plan) => runtime.block_on(inboxes(&plan))?,
         Command::Capacity(plan) => runtime.block_on(capacity(&plan))?,
+        Command::OneShard(plan) => runtime.block_on(one_shard(&plan))?,
         Command::Move(plan) => runtime.block_on(move_shard(&plan))?,
         Command::CatchUp(plan) => runtime.block_on(catch_up(&plan))?,
         Command::PatternCatchUp(plan) => runtime.block_on(pattern_catch_up(&plan))?,

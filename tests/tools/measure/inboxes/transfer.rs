@@ -14,7 +14,7 @@ use super::{COPY_TIMEOUT, Inboxes, Options, PREFIX, Report, TIMEOUT, read, start
 use crate::testbed::mib;
 
 const RECEIVED: &str = "fanfare_history_received_bytes_total";
-const INSTALLED: &str = "fanfare_snapshots_installed_total";
+pub(super) const INSTALLED: &str = "fanfare_snapshots_installed_total";
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Bytes and memory for the move of a large shard whose sender is killed half way.
@@ -223,7 +223,7 @@ pub(super) async fn purge_logs(cluster: &Processes) -> Result<()> {
 }
 
 /// Hands all shards to a node, so that reads use its files. Returns its gRPC endpoint.
-async fn lead_all(cluster: &Processes, at: usize, shards: u32) -> Result<[String; 1]> {
+pub(super) async fn lead_all(cluster: &Processes, at: usize, shards: u32) -> Result<[String; 1]> {
     let node = cluster.nodes.get(at).context("no such node")?;
     let endpoint = [node.node.grpc.clone()];
     for shard in 0..shards {
