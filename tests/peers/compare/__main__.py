@@ -3,6 +3,7 @@
   .ci/peers                  measures all scenarios, and updates the tables of docs/figures.md
   .ci/peers cluster          the same for three nodes, and for the one-node figures in the table of ratios
   .ci/peers poll-64          the same for one scenario
+  .ci/peers cluster-backend  the same for one scenario on three nodes, with the ratios that it is part of
   .ci/peers cluster-throughput --print --repetitions 1 --column fanfare --column JetStream
                              a quick look, which changes no file
   .ci/peers --guard          runs the tool's tests and a few scenarios; exits with 1 if fanfare exceeds a limit
@@ -12,6 +13,7 @@ Three nodes of NATS need version 2.10 or later.
 
 environment:
   FANFARE_BIN  the binary to measure (default: one is built with the profile `dist`)
+  MEASURE_BIN  the binary of fanfare-measure, for cluster-wildcard (default: likewise)
   NATS_SERVER  the binary of NATS (default: nats-server on PATH)
   TMPDIR       where the servers keep their data; it should be on a disk"""
 
@@ -36,14 +38,15 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog=".ci/peers", description=__doc__, epilog=LISTING,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="NAME", help="a scenario, or a part of the names of several")
-    parser.add_argument("--repetitions", type=int, default=3, metavar="N", help="runs of each cell (default: 3)")
+    parser.add_argument("--repetitions", type=int, metavar="N",
+                        help="runs of each cell (default: 5 if a scenario has three nodes, and otherwise 3)")
     parser.add_argument("--print", action="store_true", help="only print the tables")
     parser.add_argument("--column", action="append", metavar="NAME",
                         choices=list(dict.fromkeys([*single.COLUMNS, *cluster.COLUMNS])),
                         help="measure only this column of the tables; can be repeated, and implies --print")
     parser.add_argument("--guard", action="store_true", help="check the limits, and write nothing")
     args = parser.parse_args()
-    if args.repetitions < 1:
+    if args.repetitions is not None and args.repetitions < 1:
         parser.error("--repetitions must be at least 1")
     if args.guard and (args.names or args.column):
         parser.error("--guard has its own scenarios and columns")
@@ -63,8 +66,8 @@ def choose(names: list[str], columns: list[str] | None) -> list[Cell]:
         if not found:
             raise SystemExit(f"peers: no scenario is named `{word}`\n{LISTING}")
         cells += [cell for name in found for cell in cells_of(name)]
-    if "cluster" in names:
-        cells += [cell for ratio in RATIOS for cell in ratio.cells()]
+    ratios = [ratio for ratio in RATIOS if "cluster" in names or ratio.cell in cells]
+    cells += [cell for ratio in ratios for cell in ratio.cells()]
     if (cluster.OVERLOAD, cluster.FANFARE) in cells:
         cells.append((cluster.THROUGHPUT, cluster.FANFARE))
     cells = [cell for cell in dict.fromkeys(cells) if not columns or cell[1] in columns]
@@ -94,25 +97,27 @@ def available(cells: list[Cell], nats: str | None) -> list[Cell]:
 
 
 def measure_all(setup: Setup, cells: list[Cell], repetitions: int) -> Results:
-    """Measures the cells in turns, so that a temporary disturbance does not affect all runs of one cell."""
+    """Measures the cells in turns, so that a temporary disturbance does not affect all runs of one cell.
+
+    Every other repetition reverses the order of the clusters, so that a drift favours none of them."""
     results: Results = {}
 
-    def record(cell: Cell, outcome: Result | str) -> None:
+    def record(cell: Cell, repetition: int, outcome: Result | str) -> None:
         if not isinstance(outcome, str):
-            results.setdefault(cell, []).append(outcome)
+            results.setdefault(cell, []).append(outcome | {"repetition": repetition})
         summary = f"FAILED: {outcome}" if isinstance(outcome, str) else json.dumps(outcome)
         print(f"peers: {cell[0]}: {cell[1]}: {summary}", file=sys.stderr, flush=True)
 
     for repetition in range(repetitions):
-        for column in cluster.COLUMNS:
+        for column in reversed(cluster.COLUMNS) if repetition % 2 else cluster.COLUMNS:
             scenarios = [name for name in cluster.SCENARIOS if (name, column) in cells]
             for name, outcome in cluster.measure(setup, column, scenarios, repetition):
-                record((name, column), outcome)
+                record((name, column), repetition, outcome)
         for cell in (cell for cell in cells if cell[0] in single.SCENARIOS):
             try:
-                record(cell, single.measure(setup, cell))
+                record(cell, repetition, single.measure(setup, cell))
             except FAILURES as why:
-                record(cell, str(why))
+                record(cell, repetition, str(why))
     return results
 
 
@@ -136,15 +141,19 @@ def main() -> None:
     setup = Setup(fanfare=fanfare or build(ROOT, "dist", "fanfare", "-p", "fanfare-cli"),
                   tool=build(TOOL, "release", "fanfare-peers"),
                   nats=nats or "nats-server", server_cpu=cpus[0], client_cpu=cpus[1])
-    results = measure_all(setup, cells, args.repetitions)
+    if any(name == cluster.CATCH_UP for name, _ in cells):
+        flags = ("-p", "fanfare-tools", "--bin", "fanfare-measure")
+        setup = setup._replace(measure=find_program("MEASURE_BIN") or build(ROOT, "dist", "fanfare-measure", *flags))
+    repetitions = args.repetitions or (5 if any(name in cluster.SCENARIOS for name, _ in cells) else 3)
+    results = measure_all(setup, cells, repetitions)
     if args.guard:
         sys.exit(0 if guard.within_limits(cells, results) else 1)
     tables.show(results)
     if not (args.print or args.column):
         # A row of which a ratio needed only some cells must not replace the complete one.
         complete = {name for name in TITLES if set(cells_of(name)) <= set(chosen)}
-        tables.write(setup, results, complete, args.repetitions)
-    if failed := [" ".join(cell) for cell in cells if len(results.get(cell, [])) < args.repetitions]:
+        tables.write(setup, results, complete, repetitions)
+    if failed := [" ".join(cell) for cell in cells if len(results.get(cell, [])) < repetitions]:
         raise SystemExit(f"peers: some or all runs failed: {'; '.join(failed)}")
 
 

@@ -1,5 +1,6 @@
 """The scenarios in which each server runs as three nodes."""
 
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -8,18 +9,21 @@ from functools import partial
 from typing import NamedTuple
 
 from .nodes import Cluster, elections, start_fanfare, start_jetstream
-from .processes import FAILURES, Result, Setup, run_tool
+from .processes import FAILURES, Result, Setup, run, run_tool
 
 FANFARE, MANY_SHARDS, FEW_SHARDS = "fanfare", "fanfare, 64 shards", "fanfare, 3 shards"
-JETSTREAM, JETSTREAM_SYNC = "JetStream", "JetStream, always syncing"
+ONE_SHARD = "fanfare, 1 shard"
+JETSTREAM, JETSTREAM_SYNC, MANY_STREAMS = "JetStream", "JetStream, always syncing", "JetStream, 16 streams"
 COLUMNS: dict[str, Callable[[ExitStack, Setup], Cluster]] = {
     FANFARE: start_fanfare,
     MANY_SHARDS: partial(start_fanfare, shards=64),
     FEW_SHARDS: partial(start_fanfare, shards=3),
+    ONE_SHARD: partial(start_fanfare, shards=1),
     JETSTREAM: start_jetstream,
+    MANY_STREAMS: partial(start_jetstream, streams=16),
     JETSTREAM_SYNC: partial(start_jetstream, sync=True),
 }
-NATS_COLUMNS = (JETSTREAM, JETSTREAM_SYNC)
+NATS_COLUMNS = (JETSTREAM, MANY_STREAMS, JETSTREAM_SYNC)
 SETTLE = 1  # seconds between the elections of a new cluster and its first clients
 OVERLOAD_ROUNDS = 5
 NEW_BEST = 1.2  # A smaller gain in throughput may be noise.
@@ -30,11 +34,14 @@ class Scenario(NamedTuple):
     arguments: str
     columns: tuple[str, ...] = (FANFARE,)
     subscriber: str = "fanfare-ws"
+    publisher: str = "fanfare-grpc"
     # Whether it must not run on a cluster that earlier scenarios have used.
     new_cluster: bool = False
 
 
 THROUGHPUT, OVERLOAD, FAILOVER = "cluster-throughput", "cluster-overload", "cluster-failover"
+BACKEND, LARGE, MANY_TOPICS = "cluster-backend", "cluster-large", "cluster-many-topics"
+CATCH_UP = "cluster-wildcard"
 TOPICS = "fanout --subs 1000 --topics 1000 --pubs 16"
 # Scenarios run in this order, so that light loads do not pay for the snapshots of heavy ones.
 SCENARIOS = {
@@ -46,8 +53,16 @@ SCENARIOS = {
                              subscriber="fanfare-poll"),
     "cluster-longpoll": Scenario("1,000 long polls, 20 messages a second: CPU per response; p50, p99",
                                  "fanout --rate 20 --msgs 60", subscriber="fanfare-longpoll"),
-    THROUGHPUT: Scenario("messages a second, 512 in flight", f"{TOPICS} --window 512 --secs 5", tuple(COLUMNS),
-                         new_cluster=True),
+    BACKEND: Scenario("messages a second: 1 KiB, from 32 workers that each wait for their ack",
+                      "fanout --subs 1000 --topics 1000 --pubs 32 --window 32 --size 1024 --msgs 10000",
+                      (FANFARE, ONE_SHARD, JETSTREAM, MANY_STREAMS), publisher="fanfare-http", new_cluster=True),
+    LARGE: Scenario("messages a second: 16 KiB, 128 in flight", f"{TOPICS} --window 128 --size 16384 --msgs 5000",
+                    (FANFARE, JETSTREAM), new_cluster=True),
+    MANY_TOPICS: Scenario("messages a second: 10,000 topics, 512 in flight",
+                          "fanout --subs 10000 --topics 10000 --pubs 16 --window 512 --msgs 50000",
+                          (FANFARE, JETSTREAM), new_cluster=True),
+    THROUGHPUT: Scenario("messages a second, 512 in flight", f"{TOPICS} --window 512 --secs 5",
+                         (FANFARE, MANY_SHARDS, FEW_SHARDS, JETSTREAM, JETSTREAM_SYNC), new_cluster=True),
     # A stream holds only 1,024 publishes without a response, so an open loop needs many streams. The load outlasts
     # the publish timeout of 5 s, so that a queue that only grows shows as refusals.
     OVERLOAD: Scenario("offered twice the best throughput: acks a second",
@@ -55,6 +70,9 @@ SCENARIOS = {
     # With fewer topics, each gets a message every 0.1 s, which is the resolution of the result.
     FAILOVER: Scenario("write pause after `kill -9` of a leader, p99",
                        "failover --subs 100 --topics 100 --pubs 16 --rate 1000 --secs 4", new_cluster=True),
+    # These are the arguments of fanfare-measure, which starts a node of its own.
+    CATCH_UP: Scenario("one node reads from files: CPU per message of a wildcard; by topic",
+                       "pattern-catch-up --rounds 1", (ONE_SHARD,)),
 }
 
 
@@ -65,6 +83,11 @@ def measure(setup: Setup, column: str, scenarios: list[str], repetition: int) ->
         cluster = None
         for name in (name for name in SCENARIOS if name in scenarios):
             try:
+                if name == CATCH_UP:
+                    stack.close()
+                    cluster = None
+                    yield name, catch_up(setup)
+                    continue
                 if cluster is None or SCENARIOS[name].new_cluster:
                     stack.close()
                     cluster = COLUMNS[column](stack, setup)
@@ -90,13 +113,24 @@ def client(setup: Setup, cluster: Cluster, column: str, name: str, repetition: i
     choices = len(pids) - 1 if name == FAILOVER else len(pids)
     node = cluster.nodes[(busiest + 1 + repetition % choices) % len(pids)]
     subscriber, publisher = (
-        ("nats-republished", "nats-js") if column in NATS_COLUMNS else (scenario.subscriber, "fanfare-grpc")
+        ("nats-republished", "nats-js") if column in NATS_COLUMNS else (scenario.subscriber, scenario.publisher)
     )
+    publish_port = node.subscribe_port if publisher == "fanfare-http" else node.publish_port
     arguments = (f"{scenario.arguments} --subscribe {subscriber}:{node.subscribe_port} "
-                 f"--publish {publisher}:{node.publish_port}")
+                 f"--publish {publisher}:{publish_port}")
     if name == FAILOVER:
         arguments += f" --kill {pids[busiest]}"
     return lambda more: run_tool(setup, f"{arguments} {more}", pids)
+
+
+def catch_up(setup: Setup) -> Result:
+    """Reads the same messages from files with a wildcard, and by topic."""
+    output = run("env", f"FANFARE_BIN={setup.fanfare}", str(setup.measure), *SCENARIOS[CATCH_UP].arguments.split())
+    found = re.search(r"([\d.]+) µs for each message by pattern, ([\d.]+) µs by topic", output)
+    if not found:
+        raise RuntimeError(f"fanfare-measure has printed no result: {output}")
+    by_pattern, by_topic = map(float, found.groups())
+    return {"cpu_us": by_pattern, "by_topic_us": by_topic, "of_by_topic": by_pattern / by_topic}
 
 
 def overload(cluster: Cluster, load: Callable[[str], Result], best: float | None) -> Result:

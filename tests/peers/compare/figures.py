@@ -6,7 +6,22 @@ from collections.abc import Callable
 from operator import itemgetter
 from typing import NamedTuple
 
-from .cluster import FAILOVER, FANFARE, FEW_SHARDS, JETSTREAM, JETSTREAM_SYNC, MANY_SHARDS, OVERLOAD, THROUGHPUT
+from .cluster import (
+    BACKEND,
+    CATCH_UP,
+    FAILOVER,
+    FANFARE,
+    FEW_SHARDS,
+    JETSTREAM,
+    JETSTREAM_SYNC,
+    LARGE,
+    MANY_SHARDS,
+    MANY_STREAMS,
+    MANY_TOPICS,
+    ONE_SHARD,
+    OVERLOAD,
+    THROUGHPUT,
+)
 from .processes import Cell, Result, Results
 
 
@@ -46,8 +61,10 @@ def single_cell(scenario: str, runs: list[Result]) -> str:
 
 
 def cluster_cell(scenario: str, runs: list[Result]) -> str:
-    if scenario == THROUGHPUT:
+    if scenario in (THROUGHPUT, BACKEND, LARGE, MANY_TOPICS):
         return rounded(median(runs, "per_s"))
+    if scenario == CATCH_UP:
+        return "; ".join(f"{rounded(median(runs, field))} µs" for field in ("cpu_us", "by_topic_us"))
     if scenario == FAILOVER:
         return f"{rounded(median(runs, 'pause_s'))} s"
     if scenario == OVERLOAD:
@@ -75,7 +92,7 @@ def overload_outcomes(runs: list[Result]) -> str:
 
 
 class Ratio(NamedTuple):
-    """A row of the summary: the median of one cell, divided by that of another if there is one."""
+    """A row of the summary: the median of a cell's runs, each divided by the same run of the base if there is one."""
 
     title: str
     value: Callable[[Result], float]
@@ -90,8 +107,12 @@ class Ratio(NamedTuple):
     def of(self, results: Results) -> float | None:
         if not all(cell in results for cell in self.cells()):
             return None
-        medians = [statistics.median(map(self.value, results[cell])) for cell in self.cells()]
-        return medians[0] / medians[1] if self.base else medians[0]
+        runs = results[self.cell]
+        if not self.base:
+            return statistics.median(map(self.value, runs))
+        bases = {run["repetition"]: self.value(run) for run in results[self.base]}
+        ratios = [self.value(run) / bases[run["repetition"]] for run in runs if run["repetition"] in bases]
+        return statistics.median(ratios) if ratios else None
 
     def target(self, value: float) -> str:
         if self.at_least is not None:
@@ -107,11 +128,23 @@ def versus(scenario: str, column: str) -> tuple[Cell, Cell]:
 
 RATIOS = [
     Ratio("messages a second, relative to JetStream", itemgetter("per_s"), *versus(THROUGHPUT, JETSTREAM),
-          at_least=0.6),
+          at_least=1),
+    Ratio("messages a second to 10,000 topics, relative to JetStream", itemgetter("per_s"),
+          *versus(MANY_TOPICS, JETSTREAM), at_least=1),
+    Ratio("messages of 16 KiB a second, relative to JetStream", itemgetter("per_s"), *versus(LARGE, JETSTREAM),
+          at_least=0.9),
+    Ratio("messages a second from workers that wait, relative to JetStream", itemgetter("per_s"),
+          *versus(BACKEND, JETSTREAM), at_least=0.6),
+    Ratio("messages a second from workers that wait, 1 shard relative to 1 stream", itemgetter("per_s"),
+          (BACKEND, ONE_SHARD), (BACKEND, JETSTREAM), at_least=1),
+    Ratio("messages a second from workers that wait, 16 shards relative to 16 streams", itemgetter("per_s"),
+          *versus(BACKEND, MANY_STREAMS), at_least=1),
     Ratio("messages a second, relative to JetStream always syncing", itemgetter("per_s"),
           *versus(THROUGHPUT, JETSTREAM_SYNC)),
     Ratio("messages a second with 64 shards, relative to 3 shards", itemgetter("per_s"), (THROUGHPUT, MANY_SHARDS),
           (THROUGHPUT, FEW_SHARDS), at_least=0.5),
+    Ratio("CPU per message at 200 a second, relative to JetStream", itemgetter("cpu_us"),
+          *versus("cluster-rate-200", JETSTREAM), at_most=1.4),
     Ratio("CPU per message at 200 a second, relative to JetStream always syncing", itemgetter("cpu_us"),
           *versus("cluster-rate-200", JETSTREAM_SYNC), at_most=1),
     Ratio("p50 at 1,000 a second, relative to JetStream", itemgetter("p50_us"), *versus("cluster-rate-1000", JETSTREAM),
@@ -120,8 +153,11 @@ RATIOS = [
           at_most=1),
     Ratio("acks a second at twice the best throughput, relative to the best", itemgetter("of_best"),
           (OVERLOAD, FANFARE), at_least=0.9),
-    Ratio("CPU per short poll, relative to one Nchan", cpu, ("cluster-poll", FANFARE), ("poll-64", "Nchan")),
+    Ratio("CPU per short poll, relative to one Nchan", cpu, ("cluster-poll", FANFARE), ("poll-64", "Nchan"),
+          at_most=1.5),
     Ratio("CPU per long poll, relative to one Nchan", cpu, ("cluster-longpoll", FANFARE), ("longpoll-1000", "Nchan")),
+    Ratio("one node: CPU per message of a wildcard's catch-up from files, relative to reading by topic",
+          itemgetter("of_by_topic"), (CATCH_UP, ONE_SHARD), at_most=5),
     Ratio("one node: CPU per HTTP publish in memory, relative to Nchan", cpu, *versus("topics-1000-http", "Nchan"),
           at_most=1.3),
     Ratio("one node: CPU to accept and subscribe a WebSocket, relative to Nchan", cpu, *versus("accept-10000", "Nchan"),

@@ -7,12 +7,14 @@ import socket
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from .processes import TOOL, Setup, free_ports, run, server, temporary_directory, write_config
 
 NAMES = ("n0", "n1", "n2")
 ELECTION_TIMEOUT = 60  # seconds
+DIVIDED_TOPICS = 1000  # A load on several streams has at most this many topics.
 T = TypeVar("T")
 
 
@@ -25,7 +27,7 @@ class Node(NamedTuple):
 
 class Cluster(NamedTuple):
     nodes: list[Node]
-    # Waits until every shard, or the stream, has a leader, and returns the index of each leader's node.
+    # Waits until every shard or stream has a leader, and returns the index of each leader's node.
     leaders: Callable[[], list[int]]
 
 
@@ -39,14 +41,16 @@ def wait_for(what: str, attempt: Callable[[], T | None]) -> T:
 
 
 def start_fanfare(stack: ExitStack, setup: Setup, shards: int | None = None) -> Cluster:
-    """Starts a cluster with default settings. It stops when the stack is closed."""
+    """Starts a cluster with default settings, apart from a timeout. It stops when the stack is closed."""
     ports = free_ports(4 * len(NAMES))
     edge, grpc, peer, ops = (ports[at::4] for at in range(4))
     seeds = ",".join(f"127.0.0.1:{port}" for port in peer)
     nodes = []
     for at, name in enumerate(NAMES):
         directory = temporary_directory(stack)
-        command = [setup.fanfare, "serve", "--insecure-open", "--cluster", "peers", "--name", name,
+        # A publisher connects long before its first request.
+        command = ["env", "FANFARE_EDGE__HEADER_TIMEOUT=60s",
+                   setup.fanfare, "serve", "--insecure-open", "--cluster", "peers", "--name", name,
                    "--data", str(directory / "data"), "--seeds", seeds]
         for flag, port in (("--edge", edge), ("--grpc", grpc), ("--peer", peer), ("--ops", ops)):
             command += [flag, f"127.0.0.1:{port[at]}"]
@@ -84,8 +88,8 @@ def elections(cluster: Cluster) -> int:
     return total
 
 
-def start_jetstream(stack: ExitStack, setup: Setup, sync: bool = False) -> Cluster:
-    """Starts a cluster with one stream of three replicas. It stops when the stack is closed."""
+def start_jetstream(stack: ExitStack, setup: Setup, sync: bool = False, streams: int = 1) -> Cluster:
+    """Starts a cluster whose streams have three replicas. It stops when the stack is closed."""
     ports = free_ports(2 * len(NAMES))
     client, route = ports[0::2], ports[1::2]
     routes = ", ".join(f"nats://127.0.0.1:{port}" for port in route)
@@ -99,15 +103,24 @@ def start_jetstream(stack: ExitStack, setup: Setup, sync: bool = False) -> Clust
         pid = stack.enter_context(server(setup, [setup.nats, "-c", str(config)], directory, [client[at]]))
         nodes.append(Node(pid, client[at], client[at]))
 
-    stream = (TOOL / "servers/nats-stream.json").read_text()
-
-    def leaders() -> list[int] | None:
+    def leader(config: dict[str, Any]) -> int | None:
         # Creating a stream is idempotent, and the response names its leader.
-        response = nats_request(client[0], "$JS.API.STREAM.CREATE.BENCH", stream)
-        leader = response.get("cluster", {}).get("leader")
-        return [NAMES.index(leader)] if leader else None
+        response = nats_request(client[0], f"$JS.API.STREAM.CREATE.{config['name']}", json.dumps(config))
+        name = response.get("cluster", {}).get("leader")
+        return NAMES.index(name) if name else None
 
-    return Cluster(nodes, lambda: wait_for("a leader of the JetStream stream", leaders))
+    return Cluster(nodes, lambda: [wait_for(f"a leader of the stream {config['name']}", partial(leader, config))
+                                   for config in stream_configs(streams)])
+
+
+def stream_configs(count: int) -> list[dict[str, Any]]:
+    """Divides the topics among streams. The first keeps its name, or the tool would try to create that stream."""
+    config = json.loads((TOOL / "servers/nats-stream.json").read_text())
+    if count == 1:
+        return [config]
+    return [config | {"name": f"{config['name']}{at or ''}",
+                      "subjects": [f"bench.t{topic}" for topic in range(at, DIVIDED_TOPICS, count)]}
+            for at in range(count)]
 
 
 def nats_request(port: int, subject: str, body: str) -> dict[str, Any]:

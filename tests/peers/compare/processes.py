@@ -35,6 +35,7 @@ class Setup(NamedTuple):
     nats: str
     server_cpu: int
     client_cpu: int
+    measure: str | None = None  # fanfare-measure, if a scenario needs it
 
 
 def run(*command: str) -> str:

@@ -42,6 +42,7 @@ scenarios:
   failover the same, but --kill gets SIGKILL after a second: the longest wait of each topic for an ack
 options (default):
   --subs (1000)  --topics (1)  --pubs (1)  --msgs (1000)
+  --size (128)   bytes of a message
   --window (32)  messages in flight
   --rate         messages per second, instead of --window
   --secs         how long to publish, instead of --msgs
@@ -136,6 +137,7 @@ fn read(scenario: &str, mut options: Options) -> Result<(Scenario, Run), String>
         topics: options.maybe("topics")?.unwrap_or(1),
         pubs: options.maybe("pubs")?.unwrap_or(1),
         msgs: options.maybe("msgs")?.unwrap_or(1000),
+        size: options.maybe("size")?.unwrap_or(128),
         duration: options.maybe("secs")?.map(Duration::from_secs),
         pace: options
             .maybe("rate")?
@@ -144,6 +146,9 @@ fn read(scenario: &str, mut options: Options) -> Result<(Scenario, Run), String>
     options.done()?;
     if run.pubs == 0 || run.topics == 0 || run.subs < run.topics {
         return Err("a run has a publisher, a topic, and a subscriber for each topic".into());
+    }
+    if run.size < meter::STAMP_LEN {
+        return Err(format!("--size is at least {}", meter::STAMP_LEN));
     }
     if run.kill.is_some_and(|pid| !run.pids.contains(&pid)) {
         return Err("--kill takes one of the processes in --pid".into());

@@ -7,9 +7,6 @@ use crate::engine::{Engine, STALL};
 use crate::meter::{now_ns, write_stamp};
 use crate::scenarios::Run;
 
-/// Bytes of a message.
-const PAYLOAD: usize = 128;
-
 /// When the next message is published.
 #[derive(Clone, Copy)]
 pub enum Pace {
@@ -43,7 +40,7 @@ impl Publishing {
             copies: (run.subs / run.topics) as u64,
             numbers: vec![0; run.topics],
             conns: run.pubs,
-            payload: vec![b'.'; PAYLOAD],
+            payload: vec![b'.'; run.size],
             published: 0,
         })
     }

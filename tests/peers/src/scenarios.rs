@@ -23,6 +23,8 @@ pub struct Run {
     pub topics: usize,
     pub pubs: usize,
     pub msgs: u64,
+    /// The bytes of a message.
+    pub size: usize,
     /// How long to publish. If set, it replaces `msgs`.
     pub duration: Option<Duration>,
     pub pace: Pace,
