@@ -1,9 +1,11 @@
 //! Simulated users in a few topics, and their observers: followers of `$members.T` and a client
 //! that queries the members. All record their actions and observations for the presence checker.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_checker::Run;
+use fanfare_client::Tokens;
 use fanfare_client::Transport::{Grpc, LongPoll, Poll, Sse, Tail, Ws};
 use fanfare_workload::{
     Environment, Start, Subscriber, SubscriberOptions, User, UserOptions, exponential, members,
@@ -63,14 +65,26 @@ pub struct Users {
 impl Users {
     /// Starts `count` users who join and leave. With no users there are no observers either.
     pub fn start(&mut self, count: usize, env: &Environment) {
+        self.start_with(count, env, |_| Arc::clone(&env.machine.tokens));
+    }
+
+    /// Like `start`, with the source of each user's tokens. A member must be the subject of its token.
+    pub fn start_with(
+        &mut self,
+        count: usize,
+        env: &Environment,
+        tokens_of: impl Fn(&str) -> Arc<dyn Tokens>,
+    ) {
         for n in 0..count {
+            let (name, mut own) = (format!("m{n}"), env.clone());
+            own.machine.tokens = tokens_of(&name);
             // Every fifth is in two topics, and every seventh is a guest.
             let user = User {
-                name: format!("m{n}"),
+                name,
                 topics: (n..=n + usize::from(n % 5 == 0)).map(topic).collect(),
                 is_guest: n % 7 == 6,
                 options: USER,
-                env: env.clone(),
+                env: own,
                 frozen: self.frozen.clone(),
                 version: 0.into(),
             };

@@ -182,20 +182,12 @@ async fn join(transport: Transport, node: &Node, member: &str) -> Result<Connect
         stay: Duration::from_secs(20),
         ..Visit::default()
     };
-    Connection::open(
-        &machine::current().connector,
-        transport,
-        node,
-        &visit,
-        || (),
-    )
-    .await
+    Connection::open(&machine::current(), transport, node, &visit, || ()).await
 }
 
 /// Returns the IDs of the topic's members.
 async fn query_members(via: QueryTransport, node: &Node) -> Result<BTreeSet<String>> {
-    let (roll, _) =
-        presence::query_members(&machine::current().connector, via, node, TOPIC).await?;
+    let (roll, _) = presence::query_members(&machine::current(), via, node, TOPIC).await?;
     Ok(roll.members.into_iter().map(|member| member.id).collect())
 }
 

@@ -18,6 +18,7 @@ use crate::Environment;
 use crate::grpc::pb::publish_stream_response::Result as Response;
 use crate::grpc::pb::publisher_client::PublisherClient;
 use crate::grpc::{self, pb};
+use crate::wire::credential::authorized;
 
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -148,7 +149,8 @@ impl Publisher {
         let connecting = grpc::channel(&self.env.machine.connector, &address);
         let mut client = PublisherClient::new(timeout(CONNECT_TIMEOUT, connecting).await??);
         let (requests, receiver) = mpsc::channel(self.options.in_flight);
-        let opening = client.publish_stream(ReceiverStream::new(receiver).fuse());
+        let drafts = ReceiverStream::new(receiver).fuse();
+        let opening = client.publish_stream(authorized(&self.env.machine, drafts));
         Ok(Call {
             responses: timeout(OPEN_TIMEOUT, opening).await??.into_inner(),
             name: format!("{}/{turn}", self.name),

@@ -234,9 +234,9 @@ impl Session<'_> {
             Transport::LongPoll => POLL_WAIT + RESPONSE_TIMEOUT,
             _ => RESPONSE_TIMEOUT,
         };
-        let connector = &self.user.env.machine.connector;
+        let machine = &self.user.env.machine;
         let before_join = || self.record_join(visit);
-        let opening = Connection::open(connector, self.transport, &self.node, visit, before_join);
+        let opening = Connection::open(machine, self.transport, &self.node, visit, before_join);
         let connection = timeout(limit, Box::pin(opening)).await??;
         self.record(|session, topic| Event::Joined { session, topic });
         Ok(connection)
@@ -327,7 +327,7 @@ impl Session<'_> {
 /// faults, and are ignored.
 pub async fn record_members(env: &Environment, via: QueryTransport, node: &Node, topic: &str) {
     let asked = nanos(env.events.now());
-    let query = query_members(&env.machine.connector, via, node, topic);
+    let query = query_members(&env.machine, via, node, topic);
     if let Ok(Ok((roll, whole))) = timeout(RESPONSE_TIMEOUT, query).await {
         let event = Event::Answer {
             topic: topic.to_owned(),

@@ -16,6 +16,7 @@ use crate::grpc::pb::publisher_client::PublisherClient;
 use crate::grpc::pb::topic_admin_client::TopicAdminClient;
 use crate::grpc::{self, pb};
 use crate::publisher::{CONNECT_TIMEOUT, RETRY_DELAY, acked};
+use crate::wire::credential::authorized;
 use crate::{Environment, Node, checker_position};
 
 /// How long a node may take to respond. It gives up by itself after 5 s.
@@ -142,7 +143,7 @@ impl Caller {
     async fn attempt(&mut self, name: &str, draft: pb::Draft) -> Result<Outcome> {
         let mut client = PublisherClient::new(self.channel().await?);
         let op = self.record_attempt(name, &draft)?;
-        let request = pb::PublishRequest { draft: Some(draft) };
+        let request = authorized(&self.env.machine, pb::PublishRequest { draft: Some(draft) });
         let response = timeout(RESPONSE_TIMEOUT, client.publish(request)).await;
         let response = response.unwrap_or_else(|_| Err(tonic::Status::unknown("no response")));
         let status = match response {
@@ -236,7 +237,7 @@ impl Caller {
         let (topic, at) = (topic.to_string(), wire_position(at));
         if removal == Removal::Trim {
             let through = Some(at);
-            let request = pb::TrimRequest { topic, through };
+            let request = authorized(&self.env.machine, pb::TrimRequest { topic, through });
             timeout(RESPONSE_TIMEOUT, admin.trim(request)).await??;
         } else {
             let request = pb::DeleteMessageRequest {
@@ -244,6 +245,7 @@ impl Caller {
                 positions: vec![at],
                 announce: false,
             };
+            let request = authorized(&self.env.machine, request);
             timeout(RESPONSE_TIMEOUT, admin.delete_message(request)).await??;
         }
         Ok(())

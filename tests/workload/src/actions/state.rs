@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use bytes::Bytes;
 use fanfare_checker::{Event, Value, hash};
 use fanfare_client::{EventName, Message, PatternRules, Position, Since, TopicName};
 use fanfare_core::message::Action;
@@ -14,7 +13,6 @@ use fanfare_core::rule::StateRule;
 use fanfare_core::state::StateRequest;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, try_join, try_join_all};
-use http::Method;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +21,8 @@ use super::session::{Item, Session};
 use super::{ActionLoad, STATE_PREFIX, draft_name};
 use crate::grpc::pb;
 use crate::grpc::pb::history_client::HistoryClient;
-use crate::wire::http::{HttpResponse, ensure_ok, open_over, query};
+use crate::wire::credential::authorized;
+use crate::wire::http::{HttpResponse, get_as, query};
 use crate::wire::seen::{Seen, position, text};
 use crate::{Environment, checker_position, nanos};
 
@@ -243,10 +242,8 @@ async fn over_http(caller: &Caller, request: &StateRequest) -> Result<Map> {
     pairs.extend(at_least.as_deref().map(|at| ("min_position", at)));
     let path = format!("/v1/state?{}", query(&pairs));
     let stream = caller.env.machine.connector.connect(&edge).await?;
-    let response = open_over(stream, &edge, Method::GET, &path, &[], Bytes::new()).await?;
-    let body = HttpResponse::read(ensure_ok(response).await?)
-        .await?
-        .json()?;
+    let response = get_as(&caller.env.machine, stream, &edge, &path).await?;
+    let body = HttpResponse::read(response).await?.json()?;
     let mut map = Map::new(position(&body, "head")?);
     for item in body["items"].as_array().context("there are no items")? {
         let Seen::Message(message) = Seen::from_json(item)? else {
@@ -266,6 +263,7 @@ async fn over_grpc(caller: &mut Caller, request: &StateRequest) -> Result<Map> {
         min_position: request.min_position.map(wire_position),
     };
     let mut client = HistoryClient::new(caller.channel().await?);
+    let request = authorized(&caller.env.machine, request);
     let state = client.state(request).await?.into_inner();
     let mut map = Map::new(crate::wire::grpc::position(state.head)?);
     for value in state.values {

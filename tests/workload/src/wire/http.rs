@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use fanfare_client::Machine;
+use fanfare_host::Stream;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
@@ -13,8 +15,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::credential::bearer;
 use super::machine::connect;
-
 use super::refused::Refused;
 
 /// A complete response.
@@ -95,6 +97,26 @@ pub async fn open_over(
         request = request.header(*name, *value);
     }
     Ok(sender.send_request(request.body(Full::new(body))?).await?)
+}
+
+/// Sends a GET request with the machine's token over an existing connection, and applies [`ensure_ok`].
+pub async fn get_as(
+    machine: &Machine,
+    stream: Stream,
+    address: &str,
+    path: &str,
+) -> Result<Response<Incoming>> {
+    let bearer = bearer(machine);
+    let header = bearer.as_deref().map(|value| ("authorization", value));
+    let response = open_over(
+        stream,
+        address,
+        Method::GET,
+        path,
+        header.as_slice(),
+        Bytes::new(),
+    );
+    ensure_ok(response.await?).await
 }
 
 /// Returns the response if its status is 200. Otherwise the error is a [`Refused`].

@@ -1,6 +1,7 @@
 //! Clients that implement the wire protocol without the product's encoders, as third-party clients
 //! would.
 
+pub mod credential;
 pub mod grpc;
 pub mod http;
 pub mod machine;

@@ -1,17 +1,15 @@
 //! Presence on every transport: connections that join topics without subscribing, and queries of
 //! the members.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use ::http::Method;
 use anyhow::{Context as _, Result, bail, ensure};
-use bytes::Bytes;
 use fanfare_checker::{Named, Roll};
-use fanfare_client::{Connector, Transport};
+use fanfare_client::{Machine, Transport};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 
+use super::credential::{authorized, token};
 use super::http::{self, HttpResponse};
 use super::refused::Refused;
 use super::ws::{Ws, WsEvent};
@@ -51,12 +49,13 @@ impl Connection {
     /// Connects, and waits until the node confirms that all topics are joined. `before_join` is
     /// called once the node is reached, and before it can learn of the visit.
     pub async fn open(
-        connector: &Arc<dyn Connector>,
+        machine: &Machine,
         transport: Transport,
         node: &Node,
         visit: &Visit,
         before_join: impl FnOnce(),
     ) -> Result<Self> {
+        let connector = &machine.connector;
         let heartbeat_ms = visit.heartbeat.map(|every| every.as_millis() as u32);
         if transport == Transport::Grpc {
             let mut client = SubscriberClient::new(grpc::channel(connector, &node.grpc).await?);
@@ -66,7 +65,7 @@ impl Connection {
                 ..pb::SubscribeRequest::default()
             };
             before_join();
-            let stream = client.subscribe(request).await;
+            let stream = client.subscribe(authorized(machine, request)).await;
             let stream = stream.map_err(Refused::from_status)?.into_inner();
             return Ok(Self::Grpc(Box::new(stream)));
         }
@@ -77,6 +76,9 @@ impl Connection {
             if let Some(ms) = heartbeat_ms {
                 hello["heartbeat_ms"] = json!(ms);
             }
+            if let Some(token) = token(machine) {
+                hello["token"] = json!(token);
+            }
             ws.request(&hello, "welcome").await?;
             before_join();
             let mut connection = Self::Ws(Box::new(ws));
@@ -85,8 +87,7 @@ impl Connection {
         }
         before_join();
         let url = visit.url(transport);
-        let response = http::open_over(stream, &node.edge, Method::GET, &url, &[], Bytes::new());
-        let response = http::ensure_ok(response.await?).await?;
+        let response = http::get_as(machine, stream, &node.edge, &url).await?;
         if is_poll(transport) {
             HttpResponse::read(response).await?;
             return Ok(Self::Polled);
@@ -205,16 +206,17 @@ pub enum QueryTransport {
 
 /// Queries a node for the members of a topic. Also returns whether they all fit in the response.
 pub async fn query_members(
-    connector: &Arc<dyn Connector>,
+    machine: &Machine,
     transport: QueryTransport,
     node: &Node,
     topic: &str,
 ) -> Result<(Roll, bool)> {
+    let connector = &machine.connector;
     if transport == QueryTransport::Http {
         let stream = connector.connect(&node.edge).await?;
         let url = format!("/v1/members?topic={topic}&limit={LIMIT}");
-        let response = http::open_over(stream, &node.edge, Method::GET, &url, &[], Bytes::new());
-        let response = HttpResponse::read(http::ensure_ok(response.await?).await?).await?;
+        let response = http::get_as(machine, stream, &node.edge, &url).await?;
+        let response = HttpResponse::read(response).await?;
         // Callers ignore errors during faults, but no fault excuses a malformed response.
         let json = response.json().expect("the response is JSON");
         let roll = members::parse(&json).expect("the response is a member list");
@@ -226,7 +228,7 @@ pub async fn query_members(
         ..pb::ListMembersRequest::default()
     };
     let mut client = PresenceClient::new(grpc::channel(connector, &node.grpc).await?);
-    let response = client.list(request).await;
+    let response = client.list(authorized(machine, request)).await;
     let response = response.map_err(Refused::from_status)?.into_inner();
     let named = |member: pb::Member| Named {
         id: member.id,
