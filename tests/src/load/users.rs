@@ -81,7 +81,9 @@ impl Users {
             // Every fifth is in two topics, and every seventh is a guest.
             let user = User {
                 name,
-                topics: (n..=n + usize::from(n % 5 == 0)).map(topic).collect(),
+                topics: (n..=n + usize::from(n % 5 == 0))
+                    .map(|n| topic(env, n))
+                    .collect(),
                 is_guest: n % 7 == 6,
                 options: USER,
                 env: own,
@@ -134,14 +136,14 @@ pub fn with_slow_nodes(run: Run) -> Run {
     }
 }
 
-fn topic(n: usize) -> String {
-    format!("room.{}", n % TOPICS)
+fn topic(env: &Environment, n: usize) -> String {
+    format!("room.{}", env.events.in_round(n % TOPICS))
 }
 
 async fn follow(n: usize, env: Environment) {
     for turn in 0.. {
         let stop = CancellationToken::new();
-        let topic = format!("{}{}", members::PREFIX, topic(n));
+        let topic = format!("{}{}", members::PREFIX, topic(&env, n));
         let follower = Subscriber {
             name: format!("f{n}.{turn}"),
             topic: topic.parse().expect("the name is valid"),
@@ -170,7 +172,7 @@ async fn keep_querying(home: usize, env: Environment) {
         tick.tick().await;
         let via = [QueryTransport::Http, QueryTransport::Grpc][n / TOPICS % 2];
         if let Some(node) = env.nodes.at(home) {
-            record_members(&env, via, &node, &topic(n)).await;
+            record_members(&env, via, &node, &topic(&env, n)).await;
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The record of a run: every observation with its time, and the acked positions to wait for.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,8 @@ struct State {
     drafts: BTreeMap<String, String>,
     /// By edge address, the time until which packets from clients may have been lost.
     lossy_until: BTreeMap<String, Duration>,
+    /// The number of calls of [`EventLog::begin_round`].
+    round: u64,
     ops: u64,
     acks: u64,
     messages: u64,
@@ -195,6 +198,25 @@ impl EventLog {
         state.lines.get(n..).unwrap_or_default().to_vec()
     }
 
+    /// Forgets all that was observed, so that a long run can be checked in rounds, with bounded
+    /// memory. The clients of the previous round must have finished.
+    pub fn begin_round(&self) {
+        let mut state = self.state.lock();
+        state.lines.clear();
+        state.acked.clear();
+        state.drafts.clear();
+        state.round += 1;
+    }
+
+    /// Returns a name for the `n`-th of something. It differs in each round, because the checker must
+    /// know a topic from its first message on.
+    pub fn in_round(&self, n: impl Display) -> String {
+        match self.state.lock().round {
+            0 => n.to_string(),
+            round => format!("{round}-{n}"),
+        }
+    }
+
     /// Removes and returns all lines, sorted by time.
     pub fn take(&self) -> Vec<Line> {
         let mut lines = std::mem::take(&mut self.state.lock().lines);
@@ -267,5 +289,24 @@ mod tests {
         log.record("run", Event::Trouble { node, what, over });
         let line = &log.state.lock().lines[0];
         assert_eq!((line.t, line.wall), (5_000_000, 5));
+    }
+
+    #[test]
+    fn a_new_round_has_other_names_and_no_observations() {
+        let log = EventLog::new(Arc::new(Preempted::default()));
+        let acked = Event::Acked {
+            op: log.op(),
+            topic: log.in_round(7),
+            epoch: 1,
+            offset: 1,
+            class: "durable".to_owned(),
+            reached: Reached::Durable,
+            duplicate: false,
+        };
+        log.record("p0", acked);
+        assert_eq!(log.acked("7"), Some(Position::new(1, 1)));
+        log.begin_round();
+        assert_eq!((log.acked("7"), log.take()), (None, Vec::new()));
+        assert_eq!((log.in_round(7).as_str(), log.op()), ("1-7", 2));
     }
 }

@@ -71,6 +71,18 @@ pub struct OutboundReaders {
 }
 
 impl OutboundReaders {
+    /// Starts only the server, for a caller that creates its own hook.
+    pub fn listen(env: Environment, listener: impl Listener, healed: CancellationToken) -> Self {
+        let state = Default::default();
+        let endpoint = Arc::new(Endpoint { env, healed, state });
+        Self {
+            _server: AbortOnDropHandle::new(tokio::spawn(Arc::clone(&endpoint).serve(listener))),
+            followed: Vec::new(),
+            has_ends_hook: false,
+            endpoint,
+        }
+    }
+
     /// Creates the readers in a healthy cluster. No request fails once `healed` is cancelled.
     pub async fn start(
         env: Environment,
@@ -80,14 +92,8 @@ impl OutboundReaders {
     ) -> Result<Self> {
         let node = env.nodes.at(0).context("no node is known")?;
         let channel = grpc::channel(&env.machine.connector, &node.grpc).await?;
-        let state = Default::default();
-        let endpoint = Arc::new(Endpoint { env, healed, state });
-        let mut readers = Self {
-            _server: AbortOnDropHandle::new(tokio::spawn(Arc::clone(&endpoint).serve(listener))),
-            followed: Vec::new(),
-            has_ends_hook: options.ends,
-            endpoint,
-        };
+        let mut readers = Self::listen(env, listener, healed);
+        readers.has_ends_hook = options.ends;
         let rule = pb::PutRuleRequest {
             pattern: "inbox.*".to_owned(),
             rules: Some(pb::Rules {
@@ -135,7 +141,8 @@ impl OutboundReaders {
         Ok(readers)
     }
 
-    fn follow(&mut self, reader: &str, topics: &[String], may_skip: bool) {
+    /// Records that a reader must get the messages of these topics, which have none yet.
+    pub fn follow(&mut self, reader: &str, topics: &[String], may_skip: bool) {
         for topic in topics.iter().cloned() {
             self.followed.push((reader.to_owned(), topic.clone()));
             let events = &self.endpoint.env.events;
@@ -173,17 +180,19 @@ impl OutboundReaders {
 
     /// Waits until every reader is at the head and every room is vacated. After a timeout, it is
     /// the checker that reports what is missing.
-    pub async fn finish(self) -> Result<()> {
+    pub async fn finish(mut self) -> Result<()> {
+        self.finish_round().await
+    }
+
+    /// Like `finish`, but the server continues, and forgets what the readers have followed.
+    pub async fn finish_round(&mut self) -> Result<()> {
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         while !self.is_done() && Instant::now() < deadline {
             sleep(Duration::from_millis(200)).await;
         }
-        self.endpoint
-            .state
-            .lock()
-            .malformed
-            .take()
-            .map_or(Ok(()), Err)
+        self.followed.clear();
+        let state = std::mem::take(&mut *self.endpoint.state.lock());
+        state.malformed.map_or(Ok(()), Err)
     }
 
     fn is_done(&self) -> bool {

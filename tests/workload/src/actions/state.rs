@@ -106,14 +106,14 @@ pub(super) fn run(
     Box::pin(async move { try_join(writing, try_join_all(readers)).await.map(drop) })
 }
 
-fn topic(n: u64) -> Result<TopicName> {
-    Ok(format!("{STATE_PREFIX}{}", n % TOPICS).parse()?)
+fn topic(env: &Environment, n: u64) -> Result<TopicName> {
+    Ok(format!("{STATE_PREFIX}{}", env.events.in_round(n % TOPICS)).parse()?)
 }
 
 async fn write(mut writer: Caller, stop: CancellationToken) -> Result<()> {
-    let with_deletions = topic(0)?;
+    let with_deletions = topic(&writer.env, 0)?;
     while !stop.is_cancelled() {
-        let topic = topic(writer.below(TOPICS))?;
+        let topic = topic(&writer.env, writer.below(TOPICS))?;
         let name = if writer.below(4) == 0 {
             format!("cold.{}", writer.below(COLD_NAMES))
         } else {
@@ -151,7 +151,7 @@ async fn write(mut writer: Caller, stop: CancellationToken) -> Result<()> {
 
 /// Follows the `n`-th topic until the writers have finished, and the map has their last change.
 async fn read(mut reader: Caller, n: u64, written: CancellationToken) -> Result<()> {
-    let mut request = StateRequest::new(topic(n)?);
+    let mut request = StateRequest::new(topic(&reader.env, n)?);
     let topic = request.topic.clone();
     loop {
         let mut map = load(&mut reader, &request).await?;
