@@ -27,7 +27,8 @@ use futures_util::future::try_join_all;
 use tokio::task::JoinSet;
 
 use super::testbed::{ensure_descriptors, mib};
-use client::{Client, SECRET};
+use crate::secured::SECRET;
+use client::Client;
 use noisy::{Counts, Flood};
 use quiet::Quiet;
 

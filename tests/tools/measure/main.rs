@@ -6,6 +6,7 @@
 mod abandoned;
 mod abuse;
 mod acks;
+mod backend;
 mod cost;
 mod dialects;
 mod edges;
@@ -20,6 +21,7 @@ mod open_topics;
 mod patterns;
 mod responses;
 mod returns;
+mod secured;
 mod stalled;
 mod stream;
 mod tenants;
@@ -33,6 +35,7 @@ use clap::Parser;
 use abandoned::{AbandonedPlan, abandoned};
 use abuse::{AbusePlan, abuse};
 use acks::{AckPlan, acks};
+use backend::{BackendPlan, backend};
 use dialects::{DialectsPlan, dialects};
 use edges::{EdgesPlan, edges};
 use floods::{FloodsPlan, floods};
@@ -74,6 +77,7 @@ enum Command {
     Floods(FloodsPlan),
     Returns(ReturnsPlan),
     Acks(AckPlan),
+    Backend(BackendPlan),
     Patterns(PatternsPlan),
     IdlePatterns(IdlePatternsPlan),
     Tenants(TenantsPlan),
@@ -106,6 +110,7 @@ fn main() -> anyhow::Result<()> {
         Command::Floods(plan) => runtime.block_on(floods(&plan))?,
         Command::Returns(plan) => runtime.block_on(returns(&plan))?,
         Command::Acks(plan) => runtime.block_on(acks(&plan))?,
+        Command::Backend(plan) => runtime.block_on(backend(&plan))?,
         Command::Patterns(plan) => runtime.block_on(patterns(&plan))?,
         Command::IdlePatterns(plan) => runtime.block_on(idle_patterns(&plan))?,
         Command::Tenants(plan) => runtime.block_on(tenants(&plan))?,

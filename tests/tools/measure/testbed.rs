@@ -110,8 +110,17 @@ pub(super) fn healthy(node: &Process, subscribers: usize, rate: u32, seconds: u6
 
 /// Runs `fanfare bench`. Fails unless every message was acked and reached every subscriber.
 pub(super) async fn run_bench(plan: bench::Plan, tick: impl FnMut(&Progress)) -> Result<Outcome> {
+    run_bench_on(Machine::real(), plan, tick).await
+}
+
+/// Like [`run_bench`], with the tokens and the connector of this machine.
+pub(super) async fn run_bench_on(
+    machine: Machine,
+    plan: bench::Plan,
+    tick: impl FnMut(&Progress),
+) -> Result<Outcome> {
     let (_interrupt, interrupts) = watch::channel(0);
-    let outcome = Box::pin(bench::run(plan, Machine::real(), interrupts, tick)).await?;
+    let outcome = Box::pin(bench::run(plan, machine, interrupts, tick)).await?;
     let (published, delivered) = (&outcome.published, &outcome.delivered);
     let all_arrived = delivered.behind == 0 && delivered.gaps.is_empty();
     let complete = published.acked.count == published.sent && all_arrived;

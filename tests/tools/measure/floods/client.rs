@@ -9,7 +9,8 @@ use fanfare_tests::wire::ws::Ws;
 use jsonwebtoken::{EncodingKey, Header};
 use serde_json::{Value, json};
 
-pub const SECRET: &str = "a-secret-for-measurements-of-32-bytes-and-more";
+use crate::secured::SECRET;
+
 /// The generator of P-256, which serves as the public key of every browser.
 const BROWSER_KEY: &str =
     "BGsX0fLhLEJH-Lzm5WOkQPJ3A32BLeszoPShOUXYmMKWT-NC4v4af5uO5-tKfA-eFivOM1drMV7Oy7ZAaDe_UfU";
