@@ -22,6 +22,7 @@ mod patterns;
 mod responses;
 mod returns;
 mod secured;
+mod soak;
 mod stalled;
 mod stream;
 mod tenants;
@@ -52,6 +53,7 @@ use open_topics::{OpenTopicsPlan, open_topics};
 use patterns::{PatternsPlan, patterns};
 use responses::{ResponsesPlan, responses};
 use returns::{ReturnsPlan, returns};
+use soak::{SoakPlan, soak};
 use stalled::{StalledPlan, stalled};
 use tenants::{NoisyTenantPlan, TenantsPlan, UsagePlan, noisy_tenant, tenants, usage};
 use values::{ValuesPlan, values};
@@ -67,6 +69,7 @@ use values::{ValuesPlan, values};
 ///     fanfare-measure capacity --scale 0.1
 ///     fanfare-measure snapshots --topics 1000000
 ///     fanfare-measure values --topics 10000
+///     fanfare-measure soak --seconds 300 --dir /tmp/soak
 #[derive(Parser)]
 #[command(name = "fanfare-measure", verbatim_doc_comment)]
 enum Command {
@@ -98,6 +101,7 @@ enum Command {
     Responses(ResponsesPlan),
     OpenTopics(OpenTopicsPlan),
     Values(ValuesPlan),
+    Soak(SoakPlan),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -131,6 +135,7 @@ fn main() -> anyhow::Result<()> {
         Command::Responses(plan) => runtime.block_on(responses(&plan))?,
         Command::OpenTopics(plan) => runtime.block_on(open_topics(&plan))?,
         Command::Values(plan) => runtime.block_on(values(&plan))?,
+        Command::Soak(plan) => runtime.block_on(soak(&plan))?,
     };
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())
