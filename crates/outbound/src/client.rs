@@ -32,6 +32,8 @@ pub use target::Target;
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(60);
 /// How often a request moves to another connection after an HTTP/2 server has declined it.
 const MAX_DECLINED: u32 = 2;
+/// The most bytes of a body that [`Client::post`] reads.
+const MAX_BODY: usize = 4 << 10;
 
 /// How a client treats its servers.
 #[derive(Clone, Copy)]
@@ -114,10 +116,24 @@ impl Client {
         headers: &[(&'static str, &str)],
         body: Bytes,
     ) -> Result<Response, Error> {
+        let headers = self.header_map(headers)?;
+        let (response, _) = self.exchange(target, headers, body, MAX_BODY).await?;
+        Ok(response)
+    }
+
+    /// Like [`post`](Self::post), with exactly these headers. The flag is true if the whole body
+    /// was read.
+    pub(crate) async fn exchange(
+        &self,
+        target: &Target,
+        headers: HeaderMap,
+        body: Bytes,
+        max_body: usize,
+    ) -> Result<(Response, bool), Error> {
         let (pool, dialer) = (&self.0, &self.0.dialer);
         let mut declined = 0;
         loop {
-            let headers = self.header_map(headers)?;
+            let headers = headers.clone();
             let mut lease = pool.lease(target).await?;
             let head = match lease.connection.send(target, headers, body.clone()).await {
                 Err(Error::NotSent) if lease.is_reused => continue,
@@ -132,14 +148,20 @@ impl Client {
                 lease.stop_sharing();
             }
             let mut response = Response::new(&head, self.wall_ms());
+            let mut is_whole = false;
             let rest = async {
-                if response.read_body(head.into_body()).await {
+                is_whole = response.read_body(head.into_body(), max_body).await;
+                if is_whole {
                     lease.release().await;
                 }
             };
             fanfare_host::within(&*dialer.network.clock, dialer.options.body_timeout, rest).await;
-            return Ok(response);
+            return Ok((response, is_whole));
         }
+    }
+
+    pub(crate) fn user_agent(&self) -> Option<HeaderValue> {
+        HeaderValue::from_str(&self.0.dialer.network.user_agent).ok()
     }
 
     fn header_map(&self, headers: &[(&'static str, &str)]) -> Result<HeaderMap, Error> {
@@ -150,7 +172,7 @@ impl Client {
             value.set_sensitive(name == AUTHORIZATION || name.starts_with("apns-"));
             map.append(name, value);
         }
-        if let Ok(agent) = HeaderValue::from_str(&self.0.dialer.network.user_agent) {
+        if let Some(agent) = self.user_agent() {
             map.insert(USER_AGENT, agent);
         }
         Ok(map)

@@ -8,9 +8,6 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde_json::Value;
 
-/// The most bytes of a body that are read.
-const MAX_BODY: usize = 4 << 10;
-
 #[derive(Debug)]
 pub(crate) struct Response {
     pub(crate) status: StatusCode,
@@ -28,12 +25,12 @@ impl Response {
         }
     }
 
-    /// Reads the beginning of the body. Returns true if that was all of it.
-    pub(super) async fn read_body(&mut self, mut body: Incoming) -> bool {
+    /// Reads up to `max` bytes of the body. Returns true if that was all of it.
+    pub(super) async fn read_body(&mut self, mut body: Incoming, max: usize) -> bool {
         while let Some(frame) = body.frame().await {
             let Ok(frame) = frame else { return false };
             let data = frame.into_data().unwrap_or_default();
-            let room = MAX_BODY - self.body.len();
+            let room = max - self.body.len();
             self.body.extend_from_slice(&data[..data.len().min(room)]);
             if data.len() > room {
                 return false;
