@@ -1,4 +1,4 @@
-//! Centrifugo's WebSocket protocol, in JSON and Protobuf, and its server API (docs/centrifugo.md).
+//! Centrifugo's client protocol, its server API and its proxies (docs/centrifugo.md).
 //!
 //! A channel is the topic of the same name, and a stream position is that topic's position.
 
@@ -18,11 +18,14 @@ mod info;
 mod orders;
 mod payload;
 mod presence;
+mod proxy;
 mod publication;
 mod reply;
+mod sink;
 #[cfg(test)]
 mod tests;
 mod token;
+mod uni_sse;
 mod wire;
 
 use std::sync::Arc;
@@ -30,7 +33,7 @@ use std::sync::Arc;
 use crate::Gateway;
 use crate::dialect::{Dialect, SecretSource};
 use crate::router::Routes;
-pub use config::Config;
+pub use config::{Config, ProxyConfig};
 #[cfg(any(test, fuzzing))]
 pub use fuzzing::fuzz;
 
@@ -67,6 +70,10 @@ impl Dialect for Config {
         let settings = Arc::new(config::Settings::new(self, gateway));
         gateway.cluster().register(orders::Orders);
         api::add_routes(routes, &settings);
-        handshake::add_routes(routes, settings);
+        let proxies = proxy::Proxies::new(&self.proxy, gateway);
+        if self.uni_sse {
+            uni_sse::add_routes(routes, settings.clone(), proxies.clone());
+        }
+        handshake::add_routes(routes, settings, proxies);
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::{Clock, Rng, Tasks};
+use fanfare_outbound::client::Network;
 
 pub use crate::secret::Hidden;
 use crate::secret::Secrets;
@@ -49,6 +50,8 @@ pub struct GatewayDeps {
     pub rng: Arc<dyn Rng>,
     pub clock: Arc<dyn Clock>,
     pub tasks: Tasks,
+    /// For the dialects that call an application's backend.
+    pub network: Arc<Network>,
     pub secrets: Secrets,
     /// Returns the reason why load balancers should avoid this node, if there is one.
     pub ready: Box<dyn Fn() -> Result<(), Reason> + Send + Sync>,

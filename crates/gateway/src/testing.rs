@@ -17,9 +17,14 @@ use fanfare_edge::config::EdgeConfig;
 use fanfare_edge::limits::Rate;
 use fanfare_edge::session::Wire;
 use fanfare_edge::token::Keys;
-use fanfare_host::{RealClock, SeededRng, Tasks};
+use fanfare_host::simulated::{self, Machine};
+use fanfare_host::{RealClock, SeededRng, Tasks, TlsConnector};
+use fanfare_outbound::client::{Descriptors, Network};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 pub(crate) use self::http::{HttpResponse, NEWS, batch, call, post, remote_post};
 use crate::config::{GatewayConfig, GatewayDeps, Hosts};
@@ -43,6 +48,7 @@ fn deps(
     GatewayDeps {
         clock: Arc::new(RealClock::new()),
         tasks,
+        network: network(&machine()),
         secrets: Secrets::new(),
         rng: Arc::new(SeededRng::new(7)),
         ready: Box::new(ready),
@@ -52,9 +58,26 @@ fn deps(
     }
 }
 
+fn machine() -> Machine {
+    simulated::Network::new(Duration::from_millis(1)).machine()
+}
+
+fn network(machine: &Machine) -> Arc<Network> {
+    Arc::new(Network {
+        clock: Arc::new(RealClock::new()),
+        connector: Arc::new(machine.clone()),
+        tls: TlsConnector::new(Arc::new(machine.clone())),
+        descriptors: Descriptors::new(64, Arc::new(Semaphore::new(0))),
+        tasks: TaskTracker::new(),
+        stop: CancellationToken::new(),
+        user_agent: "test".to_owned(),
+    })
+}
+
 /// Returns a router with a dialect and its inline secrets, on the edge of `base` if that has one.
 pub(crate) fn dialect_router(base: &Gateway, dialect: &dyn Dialect) -> HttpRouter {
     let mut deps = deps(base.deps().tasks.clone(), || Ok(()));
+    deps.network = Arc::clone(&base.deps().network);
     for source in dialect.secrets().into_iter().filter(|one| one.is_set()) {
         let keys = Keys::hmac(source.value.0.as_bytes()).unwrap();
         deps.secrets.insert(source.key, Secret::from(keys).0);
@@ -85,6 +108,8 @@ impl Config {
 pub(crate) struct Fixture {
     inner: fanfare_edge::testing::Fixture,
     pub(crate) gateway: Gateway,
+    /// The gateway's outgoing connections reach the listeners of this machine.
+    pub(crate) machine: Machine,
     pub(crate) readiness: Arc<Mutex<Result<(), Reason>>>,
     pub(crate) router: HttpRouter,
     pub(crate) grpc: GrpcApi,
@@ -104,7 +129,9 @@ impl Fixture {
         let readiness = Arc::new(Mutex::new(Ok(())));
         let current = readiness.clone();
         let inner = fanfare_edge::testing::Fixture::open(config.edge).await;
-        let deps = deps(inner.deps.tracker.clone(), move || *current.lock());
+        let mut deps = deps(inner.deps.tracker.clone(), move || *current.lock());
+        let machine = machine();
+        deps.network = network(&machine);
         let gateway = Gateway::new(config.http, inner.edge.config(), deps);
         gateway.start(inner.edge.clone());
         Self {
@@ -113,6 +140,7 @@ impl Fixture {
             wait_budget: WaitBudget::new(inner.deps.clock.clone()),
             inner,
             gateway,
+            machine,
             readiness,
         }
     }

@@ -20,6 +20,7 @@ pub(crate) struct Outbound {
     /// The machine's connector, without the mutual TLS that nodes use between them.
     pub(crate) connector: Arc<dyn Connector>,
     pub(crate) tls: TlsConnector,
+    pub(crate) network: Arc<Network>,
     pub(crate) hooks: HookClient,
     pub(crate) providers: Arc<Providers>,
     /// Set once the edge exists, which is built after the broker and keeps it alive.
@@ -34,6 +35,7 @@ impl Outbound {
             connector: Arc::clone(&network.connector),
             tls: network.tls.clone(),
             clock: Arc::clone(&network.clock),
+            network: Arc::clone(&network),
             hooks: HookClient::new(&network),
             providers: Arc::new(Providers::new(network)),
             edge: Arc::default(),

@@ -4,6 +4,7 @@ mod methods;
 pub(super) mod params;
 mod sequence;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -112,7 +113,11 @@ impl Backend {
 /// Authenticates a request, and counts it against its address unless it is a backend's.
 async fn authenticate(settings: &Settings, call: &Call) -> Result<Principal, Refusal> {
     let (edge, client) = (call.edge(), call.client.clone());
-    match (presented_key(call), &settings.api_key) {
+    let in_query = key_in_query(settings, call);
+    match (
+        presented_key(call).or(in_query.as_deref()),
+        &settings.api_key,
+    ) {
         (Some(key), Some(own)) if own.equals(key.as_bytes()) => {
             if key.len() < UNGUESSABLE_KEY_BYTES {
                 edge.limiter().check(edge.deps().clock.now(), &client)?;
@@ -155,6 +160,17 @@ fn presented_key(call: &Call) -> Option<&str> {
     };
     let header = call.header(&HeaderName::from_static("x-api-key"));
     header.filter(|key| !key.is_empty()).or_else(authorization)
+}
+
+/// Returns the parameter `api_key` if it is `centrifugo.api_key`. Native keys must stay out of URLs.
+fn key_in_query<'a>(settings: &Settings, call: &'a Call) -> Option<Cow<'a, str>> {
+    let mut pairs = form_urlencoded::parse(call.query().as_bytes());
+    let (_, key) = pairs.find(|(name, _)| name == "api_key")?;
+    settings
+        .api_key
+        .as_ref()?
+        .equals(key.as_bytes())
+        .then_some(key)
 }
 
 fn json(value: &impl Serialize) -> Box<RawValue> {

@@ -3,9 +3,14 @@
 use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 /// Replaces a channel's first `$`, so that no channel is a system topic.
 const ESCAPED_DOLLAR: &str = "%24";
+/// What an escaping [`Naming`] percent-encodes, apart from the characters beyond ASCII.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'*').add(b'>');
+/// Stands for an empty segment. Every other `%` of an escaped name has two digits after it.
+const EMPTY_SEGMENT: &str = "%";
 /// Topics with this prefix use `#` for Pusher's users, which are not the users of this dialect.
 const PUSHER_PREFIX: &str = "pusher.";
 
@@ -15,26 +20,56 @@ pub(super) enum Naming {
     Dots,
     /// Colons and dots change places.
     Colons,
+    /// Like the first two, but what a topic name cannot contain is percent-encoded.
+    EscapedDots,
+    EscapedColons,
 }
 
 impl Naming {
     pub(super) fn topic(self, channel: &str) -> Result<TopicName, Refusal> {
         let invalid = |why: &str| Refusal::new(Code::InvalidTopic, format!("`channel` {why}"));
-        if channel.starts_with(ESCAPED_DOLLAR) {
+        if !self.is_escaping() && channel.starts_with(ESCAPED_DOLLAR) {
             return Err(invalid("must not begin with `%24`"));
         }
-        self.escape(channel)
-            .parse()
+        let mut name = self.escape(channel);
+        if self.is_escaping() && name.ends_with('.') {
+            name.push_str(EMPTY_SEGMENT);
+        }
+        name.parse()
             .map_err(|why| invalid(&format!("must be a valid topic name: {why}")))
     }
 
-    /// Converts a channel, or the start of one, without validating it.
+    /// Converts the start of a channel to the start of its topic, without validating it.
     pub(super) fn escape(self, channel: &str) -> String {
-        self.convert(channel, "$", ESCAPED_DOLLAR)
+        if !self.is_escaping() {
+            return self.convert(channel, "$", ESCAPED_DOLLAR);
+        }
+        let encoded = utf8_percent_encode(channel, ESCAPED).to_string();
+        let converted = self.convert(&encoded, "$", ESCAPED_DOLLAR);
+        let mut name = String::with_capacity(converted.len());
+        for segment in converted.split_inclusive('.') {
+            if segment == "." {
+                name.push_str(EMPTY_SEGMENT);
+            }
+            name.push_str(segment);
+        }
+        name
     }
 
     pub(super) fn channel(self, topic: &TopicName) -> String {
-        self.convert(topic.as_str(), ESCAPED_DOLLAR, "$")
+        if !self.is_escaping() {
+            return self.convert(topic.as_str(), ESCAPED_DOLLAR, "$");
+        }
+        let segments = topic.as_str().split('.');
+        let segments = segments.map(|one| if one == EMPTY_SEGMENT { "" } else { one });
+        let encoded = self.convert(&Vec::from_iter(segments).join("."), ESCAPED_DOLLAR, "$");
+        percent_decode_str(&encoded)
+            .decode_utf8_lossy()
+            .into_owned()
+    }
+
+    fn is_escaping(self) -> bool {
+        matches!(self, Self::EscapedDots | Self::EscapedColons)
     }
 
     fn convert(self, name: &str, prefix: &str, replacement: &str) -> String {
@@ -42,8 +77,8 @@ impl Naming {
             .strip_prefix(prefix)
             .map_or(("", name), |rest| (replacement, rest));
         let swap = |character| match (self, character) {
-            (Self::Colons, '.') => ':',
-            (Self::Colons, ':') => '.',
+            (Self::Colons | Self::EscapedColons, '.') => ':',
+            (Self::Colons | Self::EscapedColons, ':') => '.',
             _ => character,
         };
         start.chars().chain(rest.chars().map(swap)).collect()

@@ -1,4 +1,4 @@
-//! The two formats of WebSocket messages.
+//! The two formats of WebSocket messages, and that of an event stream.
 
 use bytes::{Buf as _, Bytes};
 use fanfare_core::receipt::Refusal;
@@ -7,8 +7,9 @@ use serde::Serialize;
 
 use super::command::Command;
 use super::errors::{malformed, protocol_error};
-use super::reply::Reply;
-use crate::socket::{Frames, put_binary, put_text};
+use super::reply::{Body, Reply};
+use crate::socket::{put_binary, put_text};
+use crate::stream::put_piece;
 
 /// The limit on the content of a reply. The Swift and Python SDKs drop the connection at 1 MiB, and
 /// the rest is reserved for the envelope.
@@ -20,39 +21,41 @@ pub(super) enum Format {
     Json,
     /// Messages that each follow their length.
     Protobuf,
+    /// Server-sent events that each have one push, as JSON.
+    Events { chunked: bool },
 }
 
 impl Format {
-    pub(super) const fn subprotocol(self) -> &'static str {
+    /// Returns a name that no other format has. For a WebSocket, it is the subprotocol.
+    pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Json => "centrifuge-json",
             Self::Protobuf => "centrifuge-protobuf",
+            Self::Events { chunked: false } => "centrifuge-events",
+            Self::Events { chunked: true } => "centrifuge-chunked-events",
         }
+    }
+
+    pub(super) fn is_stream(self) -> bool {
+        matches!(self, Self::Events { .. })
     }
 
     /// Removes the first command from a message.
     pub(super) fn take_command(self, message: &mut Bytes) -> Result<Command, Refusal> {
         match self {
             _ if message.is_empty() => Ok(Command::default()),
-            Self::Json => take_json(message),
+            Self::Json | Self::Events { .. } => take_json(message),
             Self::Protobuf => Command::decode_length_delimited(message)
                 .map_err(|error| protocol_error(malformed("a command", error))),
         }
     }
 
-    /// Appends a WebSocket frame with one reply.
+    /// Appends a WebSocket frame or an event with one reply.
     pub(super) fn put_frame(self, out: &mut Vec<u8>, reply: &Reply) {
         match self {
             Self::Json => put_text(out, |out| put_json(out, reply)),
             Self::Protobuf => put_binary(out, |out| put_protobuf(out, reply)),
-        }
-    }
-
-    /// Queues a reply for one client.
-    pub(super) fn send(self, frames: &mut Frames, reply: &Reply) {
-        match self {
-            Self::Json => frames.text(|out| put_json(out, reply)),
-            Self::Protobuf => frames.binary(|out| put_protobuf(out, reply)),
+            Self::Events { chunked } => put_piece(out, chunked, |out| put_event(out, reply)),
         }
     }
 
@@ -61,7 +64,7 @@ impl Format {
         const DELIMITER: usize = 4;
         DELIMITER
             + match self {
-                Self::Json => to_json(value).len(),
+                Self::Json | Self::Events { .. } => to_json(value).len(),
                 Self::Protobuf => value.encoded_len(),
             }
     }
@@ -79,6 +82,17 @@ fn take_json(message: &mut Bytes) -> Result<Command, Refusal> {
     let rest = message[commands.byte_offset()..].trim_ascii_start().len();
     message.advance(message.len() - rest);
     Ok(command)
+}
+
+/// A stream has only pushes, so they lack the envelope. The reply to `connect` has their form.
+fn put_event(out: &mut Vec<u8>, reply: &Reply) {
+    out.extend_from_slice(b"data: ");
+    if let Some(Body::Push(push)) = &reply.body {
+        put_json(out, push);
+    } else {
+        put_json(out, reply);
+    }
+    out.extend_from_slice(b"\n\n");
 }
 
 fn put_protobuf(out: &mut Vec<u8>, reply: &Reply) {

@@ -33,6 +33,8 @@ pub(super) struct Command {
     pub(super) ping: Option<Ignored>,
     #[prost(message, optional, tag = "12")]
     pub(super) send: Option<Ignored>,
+    #[prost(message, optional, tag = "13")]
+    pub(super) rpc: Option<Rpc>,
     #[prost(message, optional, tag = "14")]
     pub(super) refresh: Option<Refresh>,
     #[prost(message, optional, tag = "15")]
@@ -45,12 +47,21 @@ pub(super) struct Connect {
     #[prost(string, tag = "1")]
     #[serde(deserialize_with = "or_default")]
     pub(super) token: String,
+    #[prost(bytes = "bytes", tag = "2")]
+    #[serde(with = "payload")]
+    pub(super) data: Bytes,
     #[prost(btree_map = "string, message", tag = "3")]
     #[serde(deserialize_with = "or_default")]
     pub(super) subs: BTreeMap<String, Subscribe>,
     #[prost(string, tag = "4")]
     #[serde(deserialize_with = "or_default")]
     pub(super) name: String,
+    #[prost(string, tag = "5")]
+    #[serde(deserialize_with = "or_default")]
+    pub(super) version: String,
+    #[prost(btree_map = "string, string", tag = "6")]
+    #[serde(deserialize_with = "or_default")]
+    pub(super) headers: BTreeMap<String, String>,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
@@ -70,6 +81,9 @@ pub(super) struct Subscribe {
     #[prost(uint64, tag = "7")]
     #[serde(deserialize_with = "or_default")]
     pub(super) offset: u64,
+    #[prost(bytes = "bytes", tag = "8")]
+    #[serde(with = "payload")]
+    pub(super) data: Bytes,
     #[prost(bool, tag = "11")]
     #[serde(deserialize_with = "or_default")]
     pub(super) join_leave: bool,
@@ -115,6 +129,17 @@ pub(super) struct History {
     #[prost(bool, tag = "9")]
     #[serde(deserialize_with = "or_default")]
     pub(super) reverse: bool,
+}
+
+#[derive(Clone, PartialEq, Message, Deserialize)]
+#[serde(default)]
+pub(super) struct Rpc {
+    #[prost(bytes = "bytes", tag = "1")]
+    #[serde(with = "payload")]
+    pub(super) data: Bytes,
+    #[prost(string, tag = "2")]
+    #[serde(deserialize_with = "or_default")]
+    pub(super) method: String,
 }
 
 /// A position, in which an empty epoch stands for the current one.
@@ -188,7 +213,7 @@ impl Subscribe {
 }
 
 /// Treats `null` like a missing member.
-fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
+pub(super) fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     Option::deserialize(deserializer).map(Option::unwrap_or_default)

@@ -1,5 +1,7 @@
 //! The `[centrifugo]` section of the configuration, and its parsed form.
 
+mod proxy;
+
 use std::path::PathBuf;
 
 use fanfare_core::name::{TopicName, TopicPattern};
@@ -9,6 +11,8 @@ use super::channel::Naming;
 use crate::Gateway;
 use crate::config::Hidden;
 use crate::dialect::{Secret, SecretSource};
+pub use proxy::ProxyConfig;
+pub(super) use proxy::passable;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -26,6 +30,8 @@ pub struct Config {
     pub api_key_file: PathBuf,
     /// The character of a channel that separates the segments of its topic: `.` (default) or `:`.
     pub separator: String,
+    /// Percent-encodes what a topic name cannot contain, instead of refusing the channel.
+    pub escape_channels: bool,
     /// Reserves the channel `NAME#A,B` for the users A and B.
     pub user_channels: bool,
     /// Does so in the topics of these patterns and in no others, whatever `user_channels` is.
@@ -36,6 +42,20 @@ pub struct Config {
     pub join_leave: Vec<String>,
     /// What counts as one member: `connection` (default) or `user`.
     pub member: String,
+    /// The patterns of topics that have neither `history` nor recovery.
+    pub no_history: Vec<String>,
+    /// The patterns of topics in which a recovery returns only the latest publication.
+    pub cache_recovery: Vec<String>,
+    /// The patterns of topics to which a user may publish while subscribed.
+    pub subscriber_publish: Vec<String>,
+    /// The same for clients without a user.
+    pub anonymous_subscriber_publish: Vec<String>,
+    /// Subscribes each user to `#USER`, or with a namespace to `NAMESPACE:#USER`.
+    pub personal_channel: bool,
+    pub personal_channel_namespace: String,
+    /// Serves `/connection/uni_sse`.
+    pub uni_sse: bool,
+    pub proxy: ProxyConfig,
 }
 
 impl Default for Config {
@@ -49,11 +69,20 @@ impl Default for Config {
             api_key: Hidden::default(),
             api_key_file: PathBuf::new(),
             separator: ".".to_owned(),
+            escape_channels: false,
             user_channels: false,
             user_channel_patterns: Vec::new(),
             presence: Vec::new(),
             join_leave: Vec::new(),
             member: "connection".to_owned(),
+            no_history: Vec::new(),
+            cache_recovery: Vec::new(),
+            subscriber_publish: Vec::new(),
+            anonymous_subscriber_publish: Vec::new(),
+            personal_channel: false,
+            personal_channel_namespace: String::new(),
+            uni_sse: false,
+            proxy: ProxyConfig::default(),
         }
     }
 }
@@ -90,19 +119,59 @@ impl Config {
             ),
             ("centrifugo.presence", &self.presence),
             ("centrifugo.join_leave", &self.join_leave),
+            ("centrifugo.no_history", &self.no_history),
+            ("centrifugo.cache_recovery", &self.cache_recovery),
+            ("centrifugo.subscriber_publish", &self.subscriber_publish),
+            (
+                "centrifugo.anonymous_subscriber_publish",
+                &self.anonymous_subscriber_publish,
+            ),
         ] {
-            for bad in patterns
-                .iter()
-                .filter(|one| one.parse::<TopicPattern>().is_err())
-            {
-                let why = format!(
-                    "`{bad}` is not a topic pattern. For the namespace `chat:`, write `chat.>` and \
-                     set `centrifugo.separator` to \":\""
-                );
-                problem(key, &why);
-            }
+            check_patterns(key, patterns, problem);
+        }
+        let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+        if !self.personal_channel_namespace.chars().all(is_allowed) {
+            let why = "must be the name of a namespace, of letters, digits, `-`, `_` and `.`";
+            problem("centrifugo.personal_channel_namespace", why);
+        }
+        self.proxy.validate(problem);
+    }
+
+    fn naming(&self) -> Naming {
+        match (&*self.separator, self.escape_channels) {
+            (":", false) => Naming::Colons,
+            (":", true) => Naming::EscapedColons,
+            (_, false) => Naming::Dots,
+            (_, true) => Naming::EscapedDots,
         }
     }
+
+    fn personal_prefix(&self) -> String {
+        match &*self.personal_channel_namespace {
+            "" => "#".to_owned(),
+            namespace => format!("{namespace}:#"),
+        }
+    }
+}
+
+fn check_patterns(key: &str, patterns: &[String], problem: &mut dyn FnMut(&str, &str)) {
+    let is_invalid = |one: &&String| one.parse::<TopicPattern>().is_err();
+    for bad in patterns.iter().filter(is_invalid) {
+        let why = format!(
+            "`{bad}` is not a topic pattern. For the namespace `chat:`, write `chat.>` and set \
+             `centrifugo.separator` to \":\""
+        );
+        problem(key, &why);
+    }
+}
+
+/// What a client that returns to a channel receives.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Recovery {
+    /// The channel has no history.
+    Nothing,
+    Latest,
+    Everything,
 }
 
 /// What all connections and API requests of a node share.
@@ -116,6 +185,12 @@ pub(super) struct Settings {
     pub(super) presence: Patterns,
     pub(super) join_leave: Patterns,
     pub(super) member_is_user: bool,
+    no_history: Patterns,
+    cache_recovery: Patterns,
+    pub(super) subscriber_publish: Patterns,
+    pub(super) anonymous_subscriber_publish: Patterns,
+    /// What precedes the user in a personal channel, if there are any.
+    personal_prefix: Option<String>,
 }
 
 impl Settings {
@@ -126,11 +201,7 @@ impl Settings {
             issuer: config.issuer.clone(),
             audience: config.audience.clone(),
             api_key: api_key.is_set().then(|| gateway.secret(&api_key.key)),
-            naming: if config.separator == ":" {
-                Naming::Colons
-            } else {
-                Naming::Dots
-            },
+            naming: config.naming(),
             user_channels: match &config.user_channel_patterns[..] {
                 [] if config.user_channels => Patterns::new(&[">".to_owned()]),
                 listed => Patterns::new(listed),
@@ -138,14 +209,34 @@ impl Settings {
             presence: Patterns::new(&config.presence),
             join_leave: Patterns::new(&config.join_leave),
             member_is_user: config.member == "user",
+            no_history: Patterns::new(&config.no_history),
+            cache_recovery: Patterns::new(&config.cache_recovery),
+            subscriber_publish: Patterns::new(&config.subscriber_publish),
+            anonymous_subscriber_publish: Patterns::new(&config.anonymous_subscriber_publish),
+            personal_prefix: config.personal_channel.then(|| config.personal_prefix()),
         }
+    }
+
+    pub(super) fn recovery(&self, topic: &TopicName) -> Recovery {
+        if self.no_history.contains(topic) {
+            Recovery::Nothing
+        } else if self.cache_recovery.contains(topic) {
+            Recovery::Latest
+        } else {
+            Recovery::Everything
+        }
+    }
+
+    pub(super) fn personal_channel(&self, user: &str) -> Option<String> {
+        let prefix = self.personal_prefix.as_ref().filter(|_| !user.is_empty())?;
+        Some(format!("{prefix}{user}"))
     }
 }
 
 pub(super) struct Patterns(Vec<TopicPattern>);
 
 impl Patterns {
-    fn new(validated: &[String]) -> Self {
+    pub(super) fn new(validated: &[String]) -> Self {
         Self(
             validated
                 .iter()

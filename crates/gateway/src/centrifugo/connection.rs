@@ -5,9 +5,11 @@
 
 mod login;
 mod prepare;
+mod publish;
 mod requests;
 mod subscribe;
 mod tasks;
+mod transports;
 
 use std::sync::Arc;
 
@@ -15,25 +17,50 @@ use bytes::Bytes;
 use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
-use futures_util::FutureExt as _;
+use fanfare_edge::Edge;
+use fanfare_edge::publish::PublishStream;
+use fanfare_edge::session::{self, Control, SessionHandle};
+use futures_util::future::{BoxFuture, FutureExt as _};
 
 use super::client_id::ClientId;
 use super::codec::Format;
 use super::command::Command;
 use super::config::Settings;
 use super::errors::{Failure, UNKNOWN_METHOD, protocol_error};
+use super::proxy::Caller;
 use super::reply::{Body, ClientInfo, Empty, Reply};
 use super::token::Verifier;
 use super::wire::CentrifugoWire;
+use crate::Gateway;
 use crate::socket::{self, Closed, Incoming, Protocol};
 use subscribe::{Pending, Subscription};
 
-type Link<'a> = socket::Link<'a, Connection>;
+type Link<'a> = dyn Transport + 'a;
+type Work = BoxFuture<'static, Continuation>;
 /// What remains to be done once a future has completed.
 type Continuation = Box<dyn FnOnce(&mut Connection, &mut Link<'_>) + Send>;
 
+/// What a connection needs from its WebSocket or event stream. [`socket::Link`] describes the methods.
+pub(super) trait Transport {
+    fn gateway(&self) -> &Gateway;
+    fn control(&self) -> Control<CentrifugoWire>;
+    fn handle(&self) -> &SessionHandle<CentrifugoWire>;
+    fn spawn(&mut self, work: Work);
+    fn spawn_exclusive(&mut self, work: Work);
+    /// Lets further messages be as large as the client's grants allow.
+    fn allow_granted_sizes(&mut self);
+    fn pace(&mut self) -> Result<(), Refusal>;
+    fn submit(&mut self, command: session::Command);
+
+    fn edge(&self) -> &Edge {
+        self.gateway().edge()
+    }
+}
+
 pub(super) struct Connection {
     settings: Arc<Settings>,
+    /// `None` if the node has no proxies.
+    caller: Option<Box<Caller>>,
     format: Format,
     id: ClientId,
     phase: Phase,
@@ -45,8 +72,10 @@ pub(super) struct Connection {
     resubscribes: bool,
     subscriptions: Vec<Subscription>,
     pending: Vec<Pending>,
-    /// The number of history and presence requests in progress.
+    /// The number of history, presence and RPC requests in progress.
     reads: u8,
+    /// Orders the publications that no grant allows.
+    publishes: Option<Box<PublishStream>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,7 +90,7 @@ impl Protocol for Connection {
     type Wire = CentrifugoWire;
     type Done = Continuation;
 
-    fn receive(&mut self, link: &mut Link<'_>, message: Incoming) {
+    fn receive(&mut self, link: &mut socket::Link<'_, Self>, message: Incoming) {
         let command = match message {
             Incoming::Data(mut data) => self
                 .format
@@ -78,17 +107,12 @@ impl Protocol for Connection {
         }
     }
 
-    fn done(&mut self, link: &mut Link<'_>, continuation: Continuation) {
+    fn done(&mut self, link: &mut socket::Link<'_, Self>, continuation: Continuation) {
         continuation(self, link);
     }
 
-    fn woken(&mut self, link: &mut Link<'_>) {
-        for task in link
-            .handle()
-            .with_wire(|wire| std::mem::take(&mut wire.tasks))
-        {
-            self.run_task(link, task);
-        }
+    fn woken(&mut self, link: &mut socket::Link<'_, Self>) {
+        self.run_tasks(link);
     }
 
     fn closed(&mut self, _: Closed) {
@@ -97,9 +121,15 @@ impl Protocol for Connection {
 }
 
 impl Connection {
-    pub(super) fn new(settings: Arc<Settings>, format: Format, id: ClientId) -> Self {
+    pub(super) fn new(
+        settings: Arc<Settings>,
+        caller: Option<Caller>,
+        format: Format,
+        id: ClientId,
+    ) -> Self {
         Self {
             settings,
+            caller: caller.map(Box::new),
             format,
             id,
             phase: Phase::New,
@@ -109,6 +139,7 @@ impl Connection {
             subscriptions: Vec::new(),
             pending: Vec::new(),
             reads: 0,
+            publishes: None,
         }
     }
 
@@ -187,11 +218,10 @@ impl Connection {
                 .map_err(Failure::fatal)?;
         } else if command.ping.is_some() {
             respond(link, id, Ok(Body::Ping(Empty {})));
+        } else if let Some(request) = &command.rpc {
+            self.rpc(link, id, request)?;
         } else {
-            return Err(Failure::new(
-                UNKNOWN_METHOD,
-                "method not found: fanfare does not offer RPC",
-            ));
+            return Err(Failure::new(UNKNOWN_METHOD, "method not found"));
         }
         Ok(())
     }
@@ -217,16 +247,23 @@ impl Connection {
 fn then<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
     next: impl FnOnce(&mut Connection, &mut Link<'_>, T) + Send + 'static,
-) -> impl Future<Output = Continuation> + Send + 'static {
-    work.map(|output| -> Continuation {
+) -> Work {
+    let work = work.map(|output| -> Continuation {
         Box::new(|connection, link| next(connection, link, output))
-    })
+    });
+    work.boxed()
 }
 
 fn respond(link: &Link<'_>, id: u32, result: Result<Body, Failure>) {
     let body = match result {
         Ok(body) => body,
-        Err(failure) if failure.is_fatal => return link.control().disconnect(*failure.why),
+        Err(failure) if failure.is_fatal => {
+            if let Some(code) = failure.chosen_close_code() {
+                link.handle()
+                    .with_wire(|wire| wire.close_as = Some((failure.why.code, code)));
+            }
+            return link.control().disconnect(*failure.why);
+        }
         Err(failure) => {
             if !failure.is_recorded {
                 link.control()

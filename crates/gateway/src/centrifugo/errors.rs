@@ -3,8 +3,10 @@
 //! A client reconnects after a close code from 3000 to 3499, and stops after one from 3500 to 3999.
 
 use std::fmt::Display;
+use std::ops::Range;
 
 use fanfare_core::code::Code;
+use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use http::StatusCode;
 
@@ -18,15 +20,20 @@ pub(super) const UNKNOWN_METHOD: u16 = 104;
 pub(super) const ALREADY_SUBSCRIBED: u16 = 105;
 const LIMIT_EXCEEDED: u16 = 106;
 const BAD_REQUEST: u16 = 107;
-const NOT_OFFERED: u16 = 108;
+pub(super) const NOT_OFFERED: u16 = 108;
 const TOKEN_EXPIRED: u16 = 109;
+const EXPIRED: u16 = 110;
 pub(super) const TOO_MANY_REQUESTS: u16 = 111;
 const POSITION_LOST: u16 = 112;
+
+/// The close codes that a backend may choose.
+pub(super) const CLOSE_CODES: Range<u16> = 3000..5000;
 
 /// The reason why a command has failed.
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
     pub(super) why: Box<Refusal>,
+    /// The error code, or the close code that was chosen for a fatal failure.
     code: u16,
     temporary: bool,
     /// True if the connection is closed instead of being sent an error.
@@ -60,6 +67,54 @@ impl Failure {
         Self::new(NOT_OFFERED, format!("fanfare does not offer {feature}"))
     }
 
+    /// Creates the error that a backend has chosen.
+    pub(super) fn chosen_error(code: u16, message: &str, temporary: bool) -> Self {
+        let kind = if temporary {
+            Code::NotReady
+        } else {
+            Code::Forbidden
+        };
+        Self {
+            code,
+            ..Refusal::new(kind, format!("{message:.1000}")).into()
+        }
+    }
+
+    /// Closes the connection with one of [`CLOSE_CODES`].
+    pub(super) fn chosen_close(code: u16, reason: &str) -> Self {
+        Self {
+            code,
+            ..Self::fatal(Refusal::new(Code::Disconnected, format!("{reason:.1000}")))
+        }
+    }
+
+    /// Returns the close code that replaces the usual one of the refusal.
+    pub(super) fn chosen_close_code(&self) -> Option<u16> {
+        (self.is_fatal && CLOSE_CODES.contains(&self.code)).then_some(self.code)
+    }
+
+    /// Turns an error into a close, for a transport that has no replies.
+    pub(super) fn into_close(self) -> Self {
+        if self.is_fatal {
+            return self;
+        }
+        let code = match self.code {
+            DENIED => 3507,
+            TOKEN_EXPIRED | EXPIRED => 3005,
+            TOO_MANY_REQUESTS => 3013,
+            _ => 3004,
+        };
+        Self {
+            code,
+            is_fatal: true,
+            ..self
+        }
+    }
+
+    pub(super) fn expired() -> Self {
+        Self::new(EXPIRED, "expired: the proxy's `expire_at` is in the past")
+    }
+
     pub(super) fn position_lost() -> Self {
         Self::new(
             POSITION_LOST,
@@ -88,6 +143,12 @@ impl Failure {
             is_recorded: true,
             ..why.into()
         }
+    }
+
+    /// Names the topic under which the failure is traced.
+    pub(super) fn about(mut self, topic: TopicName) -> Self {
+        self.why.topic = Some(topic);
+        self
     }
 
     /// Makes a client retry after an expired token. Clients do that on their own only in `connect`

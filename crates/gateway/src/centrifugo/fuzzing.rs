@@ -13,7 +13,7 @@ use super::codec::{Format, to_json};
 use super::command::History;
 use super::reply::ClientInfo;
 use super::token::Claims;
-use super::{info, presence, publication};
+use super::{info, presence, proxy, publication};
 
 /// The entry point of the fuzz target.
 pub fn fuzz(data: &[u8]) {
@@ -28,6 +28,7 @@ pub fn fuzz(data: &[u8]) {
     if let Ok(claims) = serde_json::from_slice(data) {
         Claims::read(&claims).ok();
     }
+    proxy::read_all(data);
     let text = String::from_utf8_lossy(data);
     check_channel(&text);
     if let Ok(epoch) = text.parse::<EpochRef>() {
@@ -91,7 +92,12 @@ fn check_delivery(content: Content) {
 
 fn check_channel(name: &str) {
     assert!(channel::matches(name, &name.replace('*', "ab")));
-    for naming in [Naming::Dots, Naming::Colons] {
+    for naming in [
+        Naming::Dots,
+        Naming::Colons,
+        Naming::EscapedDots,
+        Naming::EscapedColons,
+    ] {
         if let Ok(topic) = naming.topic(name) {
             assert!(!topic.is_system());
             assert_eq!(naming.channel(&topic), name);

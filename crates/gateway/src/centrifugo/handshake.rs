@@ -12,7 +12,9 @@ use super::codec::Format;
 use super::config::Settings;
 use super::connection::Connection;
 use super::errors::close_code;
+use super::proxy::{Caller, Proxies};
 use super::publication::Encoding;
+use super::sink::Sink;
 use super::wire::CentrifugoWire;
 use crate::call::Call;
 use crate::router::Routes;
@@ -20,20 +22,24 @@ use crate::socket::{Endpoint, put_close};
 
 static ENDPOINT: Endpoint = Endpoint {
     transport: TRANSPORT,
-    subprotocols: &[Format::Json.subprotocol(), Format::Protobuf.subprotocol()],
+    subprotocols: &[Format::Json.name(), Format::Protobuf.name()],
     max_message: limit::FRAME,
     binary: true,
     put_refusal: |out, why| put_close(out, close_code(why.code), &why.detail),
 };
 
-pub(super) fn add_routes(routes: &mut Routes, settings: Arc<Settings>) {
+pub(super) fn add_routes(
+    routes: &mut Routes,
+    settings: Arc<Settings>,
+    proxies: Option<Arc<Proxies>>,
+) {
     routes.add("/connection/websocket", ENDPOINT.route(), move |call, _| {
-        ready(Ok(accept(settings.clone(), &call)))
+        ready(Ok(accept(settings.clone(), proxies.clone(), &call)))
     });
 }
 
-fn accept(settings: Arc<Settings>, call: &Call) -> Response {
-    let is_protobuf = ENDPOINT.subprotocol(&call.headers) == Some(Format::Protobuf.subprotocol())
+fn accept(settings: Arc<Settings>, proxies: Option<Arc<Proxies>>, call: &Call) -> Response {
+    let is_protobuf = ENDPOINT.subprotocol(&call.headers) == Some(Format::Protobuf.name())
         || call
             .query()
             .split('&')
@@ -48,7 +54,9 @@ fn accept(settings: Arc<Settings>, call: &Call) -> Response {
         naming: settings.naming,
     };
     let id = ClientId::random(&*call.edge().deps().rng);
-    ENDPOINT.accept(call, Connection::new(settings, format, id), move |frames| {
-        CentrifugoWire::new(frames, encoding, id)
+    let caller = proxies.map(|proxies| Caller::new(proxies, call, id, format));
+    let connection = Connection::new(settings, caller, format, id);
+    ENDPOINT.accept(call, connection, move |frames| {
+        CentrifugoWire::new(Sink::Socket(frames), encoding, id)
     })
 }

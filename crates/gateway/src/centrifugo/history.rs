@@ -18,7 +18,8 @@ use fanfare_edge::session::TopicStart;
 
 use super::codec::Format;
 use super::command::{self, StreamPosition};
-use super::errors::Failure;
+use super::config::{Recovery, Settings};
+use super::errors::{Failure, NOT_OFFERED};
 use super::publication;
 use super::reply::{History, Publication};
 
@@ -34,11 +35,16 @@ pub(super) struct Reader {
 impl Reader {
     pub(super) fn new(
         edge: &Edge,
+        settings: &Settings,
         mut principal: Principal,
         topic: TopicName,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, Failure> {
         edge.access().check_still_valid(&principal.rights)?;
         principal.rights.check(Act::Read, &topic)?;
+        if settings.recovery(&topic) == Recovery::Nothing {
+            let why = "not available: this channel has no history (`centrifugo.no_history`)";
+            return Err(Failure::new(NOT_OFFERED, why));
+        }
         // Each page would otherwise appear in the user's trace as a client that polls.
         principal.rights.subject = None;
         Ok(Self {

@@ -85,7 +85,7 @@ async fn deliver(
             if wire.tasks.len() >= MAX_WAITING {
                 report.send(busy()).ok();
             } else if !wire.has_ended {
-                wire.tasks.push(Task::Order(order.clone(), report));
+                wire.add_task(Task::Order(order.clone(), report));
             }
         });
         failures.push(failure);

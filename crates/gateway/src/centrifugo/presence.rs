@@ -132,7 +132,7 @@ pub(super) fn pushes(changes: &Changes, channel: &str, format: Format) -> Bytes 
     let change = |member| MemberChange {
         info: Some(client_of(member)),
     };
-    let frames = changes.encoded(format.subprotocol(), || {
+    let frames = changes.encoded(format.name(), || {
         let left = changes.left.iter().map(change).map(PushEvent::Leave);
         let joined = changes.joined.iter().map(change).map(PushEvent::Join);
         let mut out = Vec::new();

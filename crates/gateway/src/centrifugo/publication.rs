@@ -15,6 +15,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::Encoder;
 use fanfare_protocol::json::{is_json, utf8};
+use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -30,22 +31,70 @@ use crate::problem::invalid;
 const INFO_TAG: &str = "centrifugo.info";
 /// Marks a publication that is only for the clients that are subscribed when it is published.
 const SKIP_HISTORY_TAG: &str = "centrifugo.skip_history";
+/// Begins the stored form of a key that no native tag could have, such as `eventType`.
+const ESCAPED_TAG: &str = "centrifugo.tag.";
+const MAX_TAG_KEY: usize = 64;
 /// The most that a push can hold, next to its channel, tags and sender.
 const MAX_DATA: usize = 1_000 << 10;
 
 /// Returns the content that a backend publishes.
 pub(super) fn from_backend(
     data: Bytes,
-    mut tags: BTreeMap<String, String>,
+    tags: BTreeMap<String, String>,
     skips_history: bool,
 ) -> Result<Content, Refusal> {
-    if let Some(key) = tags.keys().find(|key| is_reserved(key)) {
-        return Err(invalid(format!("the tag `{key:.64}` is reserved")));
+    let tags = stored_tags(tags, skips_history)?;
+    content(data, Tags::new(tags).map_err(bad_field)?)
+}
+
+fn stored_tags(
+    tags: BTreeMap<String, String>,
+    skips_history: bool,
+) -> Result<Vec<(String, String)>, Refusal> {
+    let mut stored = Vec::new();
+    for (key, value) in tags {
+        if is_reserved(&key) {
+            return Err(invalid(format!("the tag `{key:.64}` is reserved")));
+        }
+        let escaped = escape_key(&key);
+        if escaped.len() > MAX_TAG_KEY {
+            return Err(invalid(format!(
+                "the key of the tag `{key:.64}` is too long"
+            )));
+        }
+        stored.push((escaped, value));
     }
     if skips_history {
-        tags.insert(SKIP_HISTORY_TAG.to_owned(), "true".to_owned());
+        stored.push((SKIP_HISTORY_TAG.to_owned(), "true".to_owned()));
     }
-    content(data, Tags::new(tags).map_err(bad_field)?)
+    Ok(stored)
+}
+
+/// Percent-encodes a key if necessary, with `_` in place of `%`.
+fn escape_key(key: &str) -> String {
+    let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-');
+    if key.bytes().all(|byte| is_plain(byte) || byte == b'_') && !key.starts_with(ESCAPED_TAG) {
+        return key.to_owned();
+    }
+    let mut escaped = ESCAPED_TAG.to_owned();
+    for byte in key.bytes().take(MAX_TAG_KEY) {
+        if is_plain(byte) {
+            escaped.push(byte.into());
+        } else {
+            escaped.push_str(&format!("_{byte:02x}"));
+        }
+    }
+    escaped
+}
+
+fn unescape_key(key: &str) -> String {
+    let Some(escaped) = key.strip_prefix(ESCAPED_TAG) else {
+        return key.to_owned();
+    };
+    let encoded = escaped.replace('_', "%");
+    percent_decode_str(&encoded)
+        .decode_utf8_lossy()
+        .into_owned()
 }
 
 fn is_reserved(tag: &str) -> bool {
@@ -58,12 +107,28 @@ pub(super) fn skips_history(message: &Message) -> bool {
     tags.iter().any(|(key, _)| key == SKIP_HISTORY_TAG)
 }
 
-/// Returns the content that a client publishes. The edge records the user, as the author.
-pub(super) fn from_client(data: Bytes, mut sender: ClientInfo) -> Result<Content, Refusal> {
-    sender.user.clear();
-    let tags = Tags::new(long_tag::split(INFO_TAG, &info::store(sender)));
+/// Returns the content that a client publishes.
+pub(super) fn from_client(data: Bytes, sender: ClientInfo) -> Result<Content, Refusal> {
     let too_large = |_| invalid("a message has room for 4 KiB of the tokens' `info`: shorten it");
-    content(data, tags.map_err(too_large)?)
+    content(data, Tags::new(sender_tags(sender)).map_err(too_large)?)
+}
+
+/// Like [`from_client`], with what the publish proxy has added.
+pub(super) fn from_proxy(
+    data: Bytes,
+    sender: ClientInfo,
+    tags: BTreeMap<String, String>,
+    skips_history: bool,
+) -> Result<Content, Refusal> {
+    let mut tags = stored_tags(tags, skips_history)?;
+    tags.extend(sender_tags(sender));
+    content(data, Tags::new(tags).map_err(bad_field)?)
+}
+
+/// The user is left out, because the edge records it as the author.
+fn sender_tags(mut sender: ClientInfo) -> Vec<(String, String)> {
+    sender.user.clear();
+    long_tag::split(INFO_TAG, &info::store(sender))
 }
 
 fn content(payload: Bytes, tags: Tags) -> Result<Content, Refusal> {
@@ -135,7 +200,7 @@ pub(super) fn of(message: &Message, format: Format) -> Option<Publication> {
         }),
         offset: message.position.offset.0,
         tags: tags
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .map(|(key, value)| (unescape_key(key), value.to_owned()))
             .collect(),
     })
 }

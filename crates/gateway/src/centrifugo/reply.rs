@@ -15,7 +15,7 @@ pub(super) struct Reply {
     #[prost(uint32, tag = "1")]
     #[serde(skip_serializing_if = "is_default")]
     pub(super) id: u32,
-    #[prost(oneof = "Body", tags = "2, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15")]
+    #[prost(oneof = "Body", tags = "2, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
     #[serde(flatten)]
     pub(super) body: Option<Body>,
 }
@@ -43,6 +43,8 @@ pub(super) enum Body {
     History(History),
     #[prost(message, tag = "12")]
     Ping(Empty),
+    #[prost(message, tag = "13")]
+    Rpc(RpcResult),
     #[prost(message, tag = "14")]
     Refresh(Refreshed),
     #[prost(message, tag = "15")]
@@ -54,7 +56,7 @@ pub(super) struct Push {
     #[prost(string, tag = "2")]
     #[serde(skip_serializing_if = "is_default")]
     pub(super) channel: String,
-    #[prost(oneof = "PushEvent", tags = "4, 5, 6, 7, 8, 9, 12")]
+    #[prost(oneof = "PushEvent", tags = "4, 5, 6, 7, 8, 9, 11, 12")]
     #[serde(flatten)]
     pub(super) event: Option<PushEvent>,
 }
@@ -74,6 +76,8 @@ pub(super) enum PushEvent {
     Message(Notice),
     #[prost(message, tag = "9")]
     Subscribe(ServerSubscribed),
+    #[prost(message, tag = "11")]
+    Disconnect(Disconnected),
     #[prost(message, tag = "12")]
     Refresh(Expiry),
 }
@@ -102,12 +106,16 @@ pub(super) struct Connected {
     #[prost(uint32, tag = "4")]
     #[serde(skip_serializing_if = "is_default")]
     pub(super) ttl: u32,
+    #[prost(bytes = "bytes", tag = "5")]
+    #[serde(skip_serializing_if = "is_default", with = "payload")]
+    pub(super) data: Bytes,
     #[prost(btree_map = "string, message", tag = "6")]
     #[serde(skip_serializing_if = "is_default")]
     pub(super) subs: BTreeMap<String, Subscribed>,
     #[prost(uint32, tag = "7")]
     pub(super) ping: u32,
     #[prost(bool, tag = "8")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(super) pong: bool,
 }
 
@@ -120,8 +128,10 @@ pub(super) struct Subscribed {
     #[serde(skip_serializing_if = "is_default")]
     pub(super) ttl: u32,
     #[prost(bool, tag = "3")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(super) recoverable: bool,
     #[prost(string, tag = "6")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(super) epoch: String,
     #[prost(bool, tag = "8")]
     #[serde(skip_serializing_if = "is_default")]
@@ -129,6 +139,7 @@ pub(super) struct Subscribed {
     #[prost(uint64, tag = "9")]
     pub(super) offset: u64,
     #[prost(bool, tag = "10")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(super) positioned: bool,
     #[prost(bytes = "bytes", tag = "11")]
     #[serde(skip_serializing_if = "is_default", with = "payload")]
@@ -141,12 +152,15 @@ pub(super) struct Subscribed {
 #[derive(Clone, PartialEq, Message, Serialize)]
 pub(super) struct ServerSubscribed {
     #[prost(bool, tag = "1")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(super) recoverable: bool,
     #[prost(string, tag = "4")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(super) epoch: String,
     #[prost(uint64, tag = "5")]
     pub(super) offset: u64,
     #[prost(bool, tag = "6")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(super) positioned: bool,
     #[prost(bytes = "bytes", tag = "7")]
     #[serde(skip_serializing_if = "is_default", with = "payload")]
@@ -159,6 +173,21 @@ pub(super) struct Unsubscribed {
     pub(super) code: u32,
     #[prost(string, tag = "3")]
     pub(super) reason: String,
+}
+
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub(super) struct Disconnected {
+    #[prost(uint32, tag = "1")]
+    pub(super) code: u32,
+    #[prost(string, tag = "2")]
+    pub(super) reason: String,
+}
+
+#[derive(Clone, PartialEq, Message, Serialize)]
+pub(super) struct RpcResult {
+    #[prost(bytes = "bytes", tag = "1")]
+    #[serde(skip_serializing_if = "is_default", with = "payload")]
+    pub(super) data: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message, Serialize)]
@@ -269,6 +298,15 @@ impl Reply {
                 event: Some(event),
             }),
         )
+    }
+
+    /// Returns the last push of a stream, which has no close code.
+    pub(super) fn disconnect(code: u16, reason: &str) -> Self {
+        let close = Disconnected {
+            code: code.into(),
+            reason: reason.to_owned(),
+        };
+        Self::push("", PushEvent::Disconnect(close))
     }
 }
 

@@ -1,8 +1,11 @@
 //! Tests of the adapter against a fake cluster. Those with real clients are in `tests/dialects`.
 
 mod backend;
+mod channels;
 mod client;
+mod proxies;
 mod restrictions;
+mod uni_sse;
 
 use fanfare_core::code::Code;
 use fanfare_core::end::EndReason;

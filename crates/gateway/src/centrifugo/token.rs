@@ -64,6 +64,7 @@ pub(super) struct Claims {
     subscriptions: BTreeMap<String, ChannelOptions>,
     /// Replaces `exp` once the token has been accepted.
     expire_at: Option<u64>,
+    meta: Option<Value>,
 }
 
 impl Claims {
@@ -90,6 +91,7 @@ impl Claims {
             },
             subscriptions,
             expire_at: claim(claims, "expire_at")?,
+            meta: claim(claims, "meta")?,
         })
     }
 }
@@ -110,18 +112,31 @@ fn claim<T: DeserializeOwned + Default>(
     }
 }
 
-/// What a connection token establishes.
+/// What has admitted a client.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    Nothing,
+    Token,
+    Proxy,
+}
+
+/// What a connection token or the connect proxy establishes.
 pub(super) struct Login {
-    /// The rights, which include the [`GRACE`].
+    pub(super) source: Source,
+    /// The rights, which include the [`GRACE`] of a token.
     pub(super) principal: Principal,
     pub(super) expiry: Expiry,
     pub(super) info: Bytes,
+    /// The data for the client's `connected` event.
+    pub(super) data: Bytes,
+    /// What only the proxies see.
+    pub(super) meta: Option<Value>,
     pub(super) subscriptions: BTreeMap<String, ChannelOptions>,
 }
 
-/// What a subscription token establishes.
+/// What a subscription token or the subscribe proxy establishes.
 pub(super) struct Permit {
-    /// The lifetime, which includes the [`GRACE`].
+    /// The lifetime, which includes the [`GRACE`] of a token.
     pub(super) validity: Validity,
     pub(super) expiry: Expiry,
     pub(super) options: ChannelOptions,
@@ -143,9 +158,12 @@ impl Verifier {
     pub(super) async fn login(&self, token: &str, client: Client) -> Result<Login, Refusal> {
         if token.is_empty() {
             return Ok(Login {
+                source: Source::Nothing,
                 principal: self.edge.access().authenticate(None, client)?,
                 expiry: Expiry::default(),
                 info: Bytes::new(),
+                data: Bytes::new(),
+                meta: None,
                 subscriptions: BTreeMap::new(),
             });
         }
@@ -200,9 +218,12 @@ impl Verifier {
             (info, _) => info,
         };
         Ok(Login {
+            source: Source::Token,
             expiry: expiry(&self.edge, principal.rights.expires_ms)?,
             principal: principal.with_grace(GRACE),
             info,
+            data: Bytes::new(),
+            meta: claims.meta,
             subscriptions: claims.subscriptions,
         })
     }

@@ -19,12 +19,14 @@ use super::command::StreamPosition;
 use super::errors::{Failure, close_code};
 use super::publication::{Encoding, notice, skips_history};
 use super::reply::{Body, Empty, Reply};
+use super::sink::Sink;
 use super::token::ChannelOptions;
 use crate::encoded::{gap_record, shared};
 use crate::socket::{Frames, SocketWire};
+use crate::stream::{Output, StreamWire};
 
 pub(super) struct CentrifugoWire {
-    frames: Frames,
+    pub(super) sink: Sink,
     pub(super) encoding: Encoding,
     pub(super) client: ClientId,
     /// True once `connect` has its reply, before which a client expects nothing else.
@@ -67,9 +69,9 @@ pub(super) enum Order {
 }
 
 impl CentrifugoWire {
-    pub(super) fn new(frames: Frames, encoding: Encoding, client: ClientId) -> Self {
+    pub(super) fn new(sink: Sink, encoding: Encoding, client: ClientId) -> Self {
         Self {
-            frames,
+            sink,
             encoding,
             client,
             is_connected: false,
@@ -88,13 +90,30 @@ impl CentrifugoWire {
     }
 
     pub(super) fn reply(&mut self, reply: &Reply) {
-        self.encoding.format.send(&mut self.frames, reply);
+        self.sink.reply(self.encoding.format, reply);
+    }
+
+    pub(super) fn add_task(&mut self, task: Task) {
+        self.tasks.push(task);
+        self.sink.wake_stream();
     }
 }
 
 impl SocketWire for CentrifugoWire {
     fn frames(&mut self) -> &mut Frames {
-        &mut self.frames
+        match &mut self.sink {
+            Sink::Socket(frames) => frames,
+            Sink::Stream { .. } => unreachable!("only the task of a WebSocket asks for its frames"),
+        }
+    }
+}
+
+impl StreamWire for CentrifugoWire {
+    fn output(&mut self) -> &mut Output {
+        match &mut self.sink {
+            Sink::Stream { output, .. } => output,
+            Sink::Socket(_) => unreachable!("only the body of a stream asks for its output"),
+        }
     }
 }
 
@@ -108,7 +127,7 @@ impl Wire for CentrifugoWire {
             .sum();
         let mut recovering = self.recovering.iter();
         let Some(&(_, end)) = recovering.find(|(topic, _)| topic == target.topic) else {
-            self.frames.push(pushes.frames.part(range.clone()));
+            self.sink.push(pushes.frames.part(range.clone()));
             return range.end - range.start;
         };
         let messages = &run.run().messages;
@@ -116,8 +135,8 @@ impl Wire for CentrifugoWire {
             let message = &messages[index as usize];
             message.position > end || !skips_history(message) || pushes.omitted.contains(&index)
         };
-        let frames = &mut self.frames;
-        self.omitted += (pushes.frames).parts(range.clone(), is_due, |part| frames.push(part));
+        let sink = &mut self.sink;
+        self.omitted += (pushes.frames).parts(range.clone(), is_due, |part| sink.push(part));
         let sent = &messages[..range.end as usize];
         if sent.last().is_some_and(|last| last.position >= end) {
             self.set_recovery_end(target.topic, None);
@@ -151,7 +170,10 @@ impl Wire for CentrifugoWire {
     )]
     fn send(&mut self, event: Event) {
         match event {
-            Event::Heartbeat if self.is_connected => self.reply(&Reply::default()),
+            Event::Heartbeat if self.is_connected => {
+                self.reply(&Reply::default());
+                self.sink.wake_stream();
+            }
             Event::Published { id, .. } => {
                 self.reply(&Reply::new(id as u32, Body::Publish(Empty {})))
             }
@@ -165,12 +187,12 @@ impl Wire for CentrifugoWire {
                 ..
             } => {
                 self.set_recovery_end(&topic, None);
-                self.tasks.push(Task::Lost(topic, why));
+                self.add_task(Task::Lost(topic, why));
             }
             Event::Disconnect { why, .. } => {
                 let chosen = self.close_as.filter(|(reason, _)| *reason == why.code);
                 let code = chosen.map_or(close_code(why.code), |(_, code)| code);
-                self.frames.close(code, &why.detail);
+                self.sink.close(self.encoding.format, code, &why.detail);
                 self.has_ended = true;
                 self.tasks.clear();
             }
@@ -179,7 +201,7 @@ impl Wire for CentrifugoWire {
     }
 
     fn flush(&mut self) -> (bool, Flush) {
-        self.frames.flush()
+        self.sink.flush()
     }
 
     fn wants_wake(&self) -> bool {
@@ -187,10 +209,16 @@ impl Wire for CentrifugoWire {
     }
 
     fn has_room(&self) -> bool {
-        self.frames.has_room()
+        self.sink.has_room()
     }
 
     fn queued_bytes(&self) -> usize {
-        self.frames.queued_bytes()
+        self.sink.queued_bytes()
+    }
+
+    fn abort(&mut self) {
+        if let Sink::Stream { output, .. } = &mut self.sink {
+            output.abort();
+        }
     }
 }

@@ -72,11 +72,6 @@ impl Frames {
         self.put(|out| put_text_with(out, put));
     }
 
-    /// Queues a binary message whose content `put` appends.
-    pub(crate) fn binary(&mut self, put: impl FnOnce(&mut Vec<u8>)) {
-        self.put(|out| put_binary(out, put));
-    }
-
     pub(crate) fn ping(&mut self) {
         self.put(put_ping);
     }

@@ -397,7 +397,8 @@ pub(super) fn is_secret(key: &str) -> bool {
     let last = key.rsplit('.').next().unwrap_or(key);
     let is_named = |word: &str| last == word || last.ends_with(&format!("_{word}"));
     let words = ["token", "secret", "password", "api_key"];
-    key == "outbox.url" || words.into_iter().any(is_named)
+    matches!(key, "outbox.url" | "centrifugo.proxy.static_headers")
+        || words.into_iter().any(is_named)
 }
 
 /// Returns true if a value is a secret, or may be one that was given instead of its file.

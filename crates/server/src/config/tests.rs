@@ -230,6 +230,7 @@ fn every_setting_has_its_value_and_where_it_came_from() {
 fn secrets_are_distinguished_from_their_files() {
     use super::layers::is_secret;
     assert!(is_secret("auth.join_token") && is_secret("token") && is_secret("a.api_key"));
+    assert!(is_secret("centrifugo.proxy.static_headers"));
     assert!(!is_secret("join_token_file") && !is_secret("peer.tls.key") && !is_secret("name"));
 }
 

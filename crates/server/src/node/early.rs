@@ -68,6 +68,7 @@ impl Public {
             rng,
             clock: Arc::clone(&base.clock),
             tasks: base.tracker.clone(),
+            network: Arc::clone(&base.outbound.network),
             secrets,
             ready: Box::new(move || health.ready()),
             starting: refusal,

@@ -40,7 +40,8 @@ impl Backend {
         };
         Ok(Ok(match method {
             Method::History => {
-                let reader = history::Reader::new(edge, self.principal.clone(), topic()?)?;
+                let reader =
+                    history::Reader::new(edge, &self.settings, self.principal.clone(), topic()?)?;
                 json(
                     &reader
                         .read(params.all()?, Format::Json, BATCH_BYTES)

@@ -14,7 +14,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::centrifugo::channel::Naming;
-use crate::centrifugo::errors::{Failure, close_code, malformed};
+use crate::centrifugo::errors::{CLOSE_CODES, Failure, close_code, malformed};
 use crate::centrifugo::orders::{self, Action};
 use crate::centrifugo::payload::Base64;
 use crate::centrifugo::wire::Order;
@@ -270,7 +270,7 @@ impl<'a> Params<'a> {
     fn close(&self) -> Result<Action, Refusal> {
         let code = match self.get("code")? {
             0 => close_code(Code::Disconnected),
-            code @ 3000..5000 => code,
+            code if CLOSE_CODES.contains(&code) => code,
             _ => return Err(invalid("`disconnect.code` must be from 3000 to 4999")),
         };
         let reason: Option<String> = self.get("reason")?;

@@ -6,6 +6,9 @@ fn each_channel_has_its_own_topic() {
         (Naming::Dots, "chat:v1.2", "chat:v1.2"),
         (Naming::Colons, "chat:v1.2", "chat.v1:2"),
         (Naming::Dots, "$members.$a", "%24members.$a"),
+        (Naming::EscapedColons, "$chat:v1.2", "%24chat.v1:2"),
+        (Naming::EscapedColons, ":a::b c:", "%.a.%.b%20c.%"),
+        (Naming::EscapedDots, "%24.%.*>é", "%2524.%25.%2A%3E%C3%A9"),
     ] {
         let mapped = naming.topic(channel).unwrap();
         assert_eq!(

@@ -1,19 +1,22 @@
-//! The commands that carry a connection token: `connect` and `refresh`.
+//! The commands that establish who the client is: `connect` and `refresh`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use fanfare_core::code::Code;
+use fanfare_core::grant::Act;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::session::Options;
-use futures_util::future::try_join_all;
+use futures_util::future::{FutureExt as _, TryFutureExt as _, try_join_all};
 
-use super::prepare::{Plan, Ready};
+use super::prepare::{Plan, Ready, connection_permit};
 use super::{Connection, Link, Phase, respond, then};
-use crate::centrifugo::command::{Connect, Subscribe};
+use crate::centrifugo::channel::Access;
+use crate::centrifugo::command::{Connect, StreamPosition, Subscribe};
 use crate::centrifugo::errors::Failure;
 use crate::centrifugo::reply::{Body, Connected, Expiry, Refreshed, Reply};
-use crate::centrifugo::token::Login;
+use crate::centrifugo::token::{ChannelOptions, Login, Source};
 use crate::problem::unauthenticated;
 
 const PING_SECONDS: u32 = 15;
@@ -28,10 +31,32 @@ impl Connection {
         self.phase = Phase::Connecting;
         // The Dart SDK subscribes again only after it has reconnected.
         self.resubscribes = request.name != "dart";
-        let login = self.verify_login(link, std::mem::take(&mut request.token))?;
+        if let Some(caller) = &mut self.caller {
+            caller.emulate_headers(&request);
+        }
+        let (token, mut asking) = (std::mem::take(&mut request.token), None);
+        if let Some(caller) = &self.caller
+            && token.is_empty()
+        {
+            let client = link.control().principal()?.client;
+            asking = caller.connect(self.verifier(link), client, &request);
+        }
+        let login = match asking {
+            Some(asking) => asking,
+            None => self
+                .verify_login(link, token)?
+                .map_err(refuse_login)
+                .boxed(),
+        };
         link.spawn_exclusive(then(login, move |this, link, login| {
-            if let Err(why) = login.and_then(|login| this.log_in(link, id, login, request)) {
-                refuse_connect(link, id, why);
+            let begun = login
+                .and_then(|login| this.log_in(link, id, login, &request).map_err(refuse_login));
+            match begun {
+                Ok(()) => {}
+                Err(failure) if this.format.is_stream() => {
+                    respond(link, id, Err(failure.into_close()))
+                }
+                Err(failure) => respond(link, id, Err(failure)),
             }
         }));
         Ok(())
@@ -46,41 +71,63 @@ impl Connection {
         Ok(async move { verifier.login(&token, client).await })
     }
 
-    /// Opens the session, and prepares the subscriptions that the token lists.
+    /// Opens the session, and prepares its server-side subscriptions.
     fn log_in(
         &mut self,
         link: &mut Link<'_>,
         id: u32,
-        login: Login,
-        request: Connect,
+        mut login: Login,
+        request: &Connect,
     ) -> Result<(), Refusal> {
+        self.user = login.principal.rights.subject.clone().unwrap_or_default();
+        let personal = self.settings.personal_channel(&self.user);
         let options = Options {
             heartbeat: Duration::from_secs(PING_SECONDS.into()),
             // Most SDKs reset their timeout only when they receive a ping.
             fixed_heartbeat: true,
-            extra_topics: 0,
-            name: Some(request.name).filter(|name| !name.is_empty()),
+            extra_topics: usize::from(personal.is_some()),
+            name: Some(request.name.clone()).filter(|name| !name.is_empty()),
         };
         link.control().open(&login.principal, options)?;
-        link.allow_large_messages(|gateway, grants| gateway.limits_for(grants).frame);
-        self.user = login.principal.rights.subject.unwrap_or_default();
+        link.allow_granted_sizes();
+        if let Some(caller) = &mut self.caller {
+            caller.note_login(&login);
+        }
         self.info = login.info;
 
+        // A stream names its channels here. If the connect proxy was asked, it has chosen them.
+        let mut requested: Vec<&String> = Vec::new();
+        if self.format.is_stream() && login.source != Source::Proxy {
+            requested.extend(request.subs.keys());
+            requested.retain(|one| {
+                !login.subscriptions.contains_key(*one) && Some(*one) != personal.as_ref()
+            });
+        }
         let max = link.edge().config().sessions.topics;
-        if login.subscriptions.len() > max {
-            let why = format!("a token can list at most {max} channels (`edge.max_topics`)");
+        if login.subscriptions.len() + requested.len() > max {
+            let why = format!("a connection can have at most {max} channels (`edge.max_topics`)");
             return Err(Refusal::new(Code::LimitExceeded, why));
         }
-        let mut preparing = Vec::new();
+        if let Some(channel) = personal {
+            login.subscriptions.entry(channel).or_default();
+        }
+        let since = |channel: &str| request.subs.get(channel).and_then(Subscribe::since);
+        let mut plans = Vec::new();
         for (channel, options) in login.subscriptions {
             let topic = self.settings.naming.topic(&channel)?;
-            let since = request.subs.get(&channel).and_then(Subscribe::since);
-            let plan = Plan::server_side(link, topic, options, since)?;
-            preparing.push(self.preparer(link).prepare(plan));
+            plans.push(Plan::server_side(link, topic, options, since(&channel))?);
         }
-        link.spawn_exclusive(then(try_join_all(preparing), move |this, link, ready| {
+        for channel in requested {
+            plans.extend(self.plan_requested(link, channel, since(channel))?);
+        }
+        let preparing = plans
+            .into_iter()
+            .map(|plan| self.preparer(link).prepare(plan));
+        let preparing = try_join_all(Vec::from_iter(preparing));
+        let (expiry, data) = (login.expiry, login.data);
+        link.spawn_exclusive(then(preparing, move |this, link, ready| {
             if let Err(failure) =
-                ready.and_then(|ready| this.welcome(link, id, &login.expiry, ready))
+                ready.and_then(|ready| this.welcome(link, id, &expiry, data, ready))
             {
                 link.control().disconnect(*failure.why);
             }
@@ -88,11 +135,39 @@ impl Connection {
         Ok(())
     }
 
+    /// Returns `None` for a channel that needs a token or the subscribe proxy, or is not allowed.
+    fn plan_requested(
+        &self,
+        link: &Link<'_>,
+        channel: &str,
+        since: Option<StreamPosition>,
+    ) -> Result<Option<Plan>, Refusal> {
+        let topic = self.settings.naming.topic(channel)?;
+        let is_proxied = self
+            .caller
+            .as_ref()
+            .is_some_and(|caller| caller.decides_subscription(&topic));
+        let is_granted = link.handle().grants().may(Act::Subscribe, &topic);
+        let permit = match self.access(&topic) {
+            Ok(Access::ByName) => Some(connection_permit(link, ChannelOptions::default())?),
+            Ok(Access::ByGrants) if is_granted && !is_proxied => None,
+            Ok(Access::ByGrants) | Err(_) => return Ok(None),
+        };
+        Ok(Some(Plan {
+            topic,
+            permit,
+            since,
+            join_leave: false,
+            is_server_side: true,
+        }))
+    }
+
     fn welcome(
         &mut self,
         link: &Link<'_>,
         id: u32,
         expiry: &Expiry,
+        data: Bytes,
         ready: Vec<Ready>,
     ) -> Result<(), Failure> {
         let naming = self.settings.naming;
@@ -101,13 +176,14 @@ impl Connection {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             expires: expiry.expires,
             ttl: expiry.ttl,
+            data,
             subs: BTreeMap::from_iter(
                 ready
                     .iter()
                     .map(|one| (naming.channel(&one.plan.topic), one.reply())),
             ),
             ping: PING_SECONDS,
-            pong: true,
+            pong: !self.format.is_stream(),
         };
         self.phase = Phase::Connected;
         link.handle().write(|wire| {
@@ -152,6 +228,9 @@ impl Connection {
         for subscription in &mut self.subscriptions {
             subscription.check_watch(&rights.grants);
         }
+        if let Some(caller) = &mut self.caller {
+            caller.note_login(&login);
+        }
         if !login.info.is_empty() {
             self.info = login.info;
         }
@@ -165,9 +244,10 @@ impl Connection {
 }
 
 /// Only error 109 makes a client request a new token. It then closes the connection itself.
-fn refuse_connect(link: &Link<'_>, id: u32, why: Refusal) {
-    match why.code == Code::TokenExpired {
-        true => respond(link, id, Err(why.into())),
-        false => link.control().disconnect(why),
+fn refuse_login(why: Refusal) -> Failure {
+    if why.code == Code::TokenExpired {
+        why.into()
+    } else {
+        Failure::fatal(why)
     }
 }

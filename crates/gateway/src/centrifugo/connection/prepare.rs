@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fanfare_core::bookmark::Bookmark;
 use fanfare_core::gap::Since;
-use fanfare_core::grant::Act;
+use fanfare_core::grant::{Act, Grants};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Offset;
 use fanfare_core::receipt::Refusal;
@@ -12,13 +12,16 @@ use fanfare_edge::auth::Validity;
 use fanfare_edge::session::{Control, Prepared, Start};
 
 use super::{Connection, Link};
-use crate::centrifugo::command::StreamPosition;
-use crate::centrifugo::config::Settings;
+use crate::Gateway;
+use crate::centrifugo::codec::{Format, MAX_CONTENT};
+use crate::centrifugo::command::{History, StreamPosition};
+use crate::centrifugo::config::{Recovery, Settings};
 use crate::centrifugo::errors::Failure;
+use crate::centrifugo::history::Reader;
 use crate::centrifugo::reply::{Expiry, Subscribed};
 use crate::centrifugo::token::{ChannelOptions, Permit};
 use crate::centrifugo::wire::CentrifugoWire;
-use crate::cluster::{Cluster, Watch};
+use crate::cluster::Watch;
 
 /// A subscription as a client or a backend has requested it.
 pub(super) struct Plan {
@@ -87,6 +90,7 @@ pub(super) fn connection_permit(
 pub(super) struct Ready {
     pub(super) plan: Plan,
     pub(super) prepared: Prepared,
+    pub(super) has_history: bool,
     pub(super) is_member: bool,
     pub(super) watch: Option<Watch>,
 }
@@ -94,6 +98,11 @@ pub(super) struct Ready {
 impl Ready {
     pub(super) fn reply(&self) -> Subscribed {
         let Bookmark { epoch, offset } = self.prepared.bookmark();
+        let (epoch, offset) = if self.has_history {
+            (epoch.to_string(), offset.0)
+        } else {
+            (String::new(), 0)
+        };
         let expiry = self
             .plan
             .permit
@@ -103,10 +112,10 @@ impl Ready {
         Subscribed {
             expires,
             ttl,
-            recoverable: true,
-            positioned: true,
-            epoch: epoch.to_string(),
-            offset: offset.0,
+            recoverable: self.has_history,
+            positioned: self.has_history,
+            epoch,
+            offset,
             was_recovering: self.plan.since.is_some(),
             recovered: self.prepared.recovered(),
             data: self
@@ -120,7 +129,7 @@ impl Ready {
 
 pub(super) struct Preparer {
     control: Control<CentrifugoWire>,
-    cluster: Cluster,
+    gateway: Gateway,
     settings: Arc<Settings>,
 }
 
@@ -128,15 +137,28 @@ impl Connection {
     pub(super) fn preparer(&self, link: &Link<'_>) -> Preparer {
         Preparer {
             control: link.control(),
-            cluster: link.gateway().cluster().clone(),
+            gateway: link.gateway().clone(),
             settings: self.settings.clone(),
         }
     }
 }
 
 impl Preparer {
-    pub(super) async fn prepare(self, plan: Plan) -> Result<Ready, Failure> {
-        let prepared = self.find_start(&plan).await.map_err(Failure::recorded)?;
+    pub(super) async fn prepare(self, mut plan: Plan) -> Result<Ready, Failure> {
+        let recovery = self.settings.recovery(&plan.topic);
+        let has_history = recovery != Recovery::Nothing;
+        if !has_history {
+            plan.since = None;
+        }
+        let prepared = if let Some(known) = &plan.since
+            && recovery == Recovery::Latest
+        {
+            // The future is large, and few subscriptions need it.
+            Box::pin(self.start_at_latest(&plan, known)).await?
+        } else {
+            let started = self.find_start(&plan, plan.since.as_ref()).await;
+            started.map_err(Failure::recorded)?
+        };
         let topic = &plan.topic;
         let is_member = plan.setting("presence", self.settings.presence.contains(topic));
         let is_forced = plan.setting(
@@ -147,22 +169,73 @@ impl Preparer {
             && plan.setting("join_leave", true)
             && (is_member || self.control.handle().grants().may(Act::Presence, topic));
         let watch = match watches {
-            true => Some(self.cluster.watch(topic, None).await?.1),
+            true => Some(self.gateway.cluster().watch(topic, None).await?.1),
             false => None,
         };
         Ok(Ready {
             plan,
             prepared,
+            has_history,
             is_member,
             watch,
         })
     }
 
-    async fn find_start(&self, plan: &Plan) -> Result<Prepared, Refusal> {
+    /// Starts before the latest publication, unless the client has it already.
+    async fn start_at_latest(
+        &self,
+        plan: &Plan,
+        known: &StreamPosition,
+    ) -> Result<Prepared, Failure> {
+        // This authorizes the subscription, which includes reading its history.
+        let at_head = self
+            .find_start(plan, None)
+            .await
+            .map_err(Failure::recorded)?;
+        let mut principal = self.control.principal().map_err(Failure::recorded)?;
+        principal.rights = principal.rights.and(&Grants {
+            history: Vec::from_iter(plan.topic.as_str().parse().ok()),
+            ..Grants::default()
+        });
+        // The last message is not always a publication that a recovery may return.
+        let request = History {
+            limit: 1,
+            reverse: true,
+            ..History::default()
+        };
+        let reader = Reader::new(
+            self.gateway.edge(),
+            &self.settings,
+            principal,
+            plan.topic.clone(),
+        )?;
+        let page = reader.read(request, Format::Protobuf, MAX_CONTENT).await?;
+        let latest = page.publications.first().map(|one| one.offset);
+        let current = latest.unwrap_or(page.offset).max(1)..=page.offset;
+        let offset = if known.epoch == page.epoch && current.contains(&known.offset) {
+            known.offset
+        } else if let Some(latest) = latest {
+            latest.saturating_sub(1)
+        } else {
+            return Ok(at_head);
+        };
+        let since = StreamPosition {
+            offset,
+            epoch: page.epoch,
+        };
+        let started = self.find_start(plan, Some(&since)).await;
+        started.map_err(Failure::recorded)
+    }
+
+    async fn find_start(
+        &self,
+        plan: &Plan,
+        since: Option<&StreamPosition>,
+    ) -> Result<Prepared, Refusal> {
         const HEAD: Start = Start::Since(Since::Latest);
         let permit = plan.permit.as_ref().map(|permit| permit.validity);
         let prepare = |start| self.control.prepare(plan.topic.clone(), start, permit);
-        let Some(since) = &plan.since else {
+        let Some(since) = since else {
             return prepare(HEAD).await;
         };
         let epoch = match since.epoch.is_empty() {

@@ -1,42 +1,34 @@
-//! The commands that use a channel without changing the connection: publish, history and presence.
+//! The commands that only return something: history, presence and RPC.
 
 use fanfare_core::grant::Act;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
-use fanfare_edge::session::Command;
 
 use super::subscribe::Subscription;
 use super::{Connection, Link, respond, then};
 use crate::centrifugo::codec::MAX_CONTENT;
-use crate::centrifugo::command::{History, Publish};
-use crate::centrifugo::errors::Failure;
+use crate::centrifugo::command::{History, Rpc};
+use crate::centrifugo::errors::{Failure, UNKNOWN_METHOD};
+use crate::centrifugo::history;
 use crate::centrifugo::presence::Room;
-use crate::centrifugo::reply::Body;
-use crate::centrifugo::{history, publication};
+use crate::centrifugo::reply::{Body, RpcResult};
 
 /// Further commands wait at this many reads, because each reply may take a megabyte.
 const MAX_READS: u8 = 4;
 
 impl Connection {
-    pub(super) fn publish(
-        &self,
+    pub(super) fn rpc(
+        &mut self,
         link: &mut Link<'_>,
         id: u32,
-        topic: Result<TopicName, Refusal>,
-        request: Publish,
+        request: &Rpc,
     ) -> Result<(), Failure> {
-        if request.kind != 0 {
-            return Err(Failure::not_offered("map channels"));
-        }
-        let topic = topic?;
-        let info = self.check_channel(&topic)?.map(|one| one.info.clone());
-        link.gateway().check_data_size(&topic, request.data.len())?;
-        let content =
-            publication::from_client(request.data, self.client_info(info.unwrap_or_default()))?;
-        link.submit(Command::Publish {
-            id: id.into(),
-            draft: publication::draft(topic, content, None),
-            in_order: false,
+        let Some(asking) = self.caller.as_ref().and_then(|caller| caller.rpc(request)) else {
+            let why = "method not found: RPC needs `centrifugo.proxy.rpc_url`";
+            return Err(Failure::new(UNKNOWN_METHOD, why));
+        };
+        self.spawn_read(link, id, async move {
+            asking.await.map(|data| Body::Rpc(RpcResult { data }))
         });
         Ok(())
     }
@@ -51,7 +43,7 @@ impl Connection {
         self.check_channel(&topic)?;
         let principal = link.control().principal().map_err(Failure::recorded)?;
         let (reader, format) = (
-            history::Reader::new(link.edge(), principal, topic)?,
+            history::Reader::new(link.edge(), &self.settings, principal, topic)?,
             self.format,
         );
         self.spawn_read(link, id, async move {
@@ -91,7 +83,10 @@ impl Connection {
     }
 
     /// Returns the channel's subscription. Without one, the channel's name must not exclude the user.
-    fn check_channel(&self, topic: &TopicName) -> Result<Option<&Subscription>, Refusal> {
+    pub(super) fn check_channel(
+        &self,
+        topic: &TopicName,
+    ) -> Result<Option<&Subscription>, Refusal> {
         match self.subscription(topic) {
             None => self.access(topic).map(|_| None),
             subscription => Ok(subscription),

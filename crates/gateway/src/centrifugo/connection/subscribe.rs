@@ -14,17 +14,20 @@ use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 
 use super::prepare::{Plan, Ready, connection_permit};
-use super::{Connection, Link, respond, then};
+use super::{Connection, Link, Work, respond, then};
 use crate::centrifugo::channel::{self, Access};
 use crate::centrifugo::command::{SubRefresh, Subscribe};
+use crate::centrifugo::config::Recovery;
 use crate::centrifugo::errors::{ALREADY_SUBSCRIBED, Failure};
 use crate::centrifugo::presence;
 use crate::centrifugo::reply::{Body, Reply};
 use crate::centrifugo::token::{ChannelOptions, Permit};
 use crate::cluster::Watch;
-use crate::socket::SocketWire as _;
 
 const OTHER_KINDS: &str = "map and shared poll subscriptions";
+/// Further commands wait for the proxy at this many pending subscriptions, so that one client cannot
+/// take all calls of the node.
+const MAX_ASKING: usize = 4;
 
 pub(super) struct Subscription {
     pub(super) topic: TopicName,
@@ -92,7 +95,8 @@ impl Connection {
         if self.subscription(&topic).is_some() {
             return Err(Failure::new(ALREADY_SUBSCRIBED, "already subscribed"));
         }
-        let must_recover = request.must_recover();
+        let must_recover =
+            request.must_recover() && self.settings.recovery(&topic) == Recovery::Everything;
         let mut plan = Plan {
             topic: topic.clone(),
             permit: None,
@@ -100,20 +104,26 @@ impl Connection {
             join_leave: request.join_leave,
             is_server_side: false,
         };
-        let mut verifying = None;
+        let (mut permitting, mut is_proxied) = (None, false);
         if !request.token.is_empty() {
-            verifying = Some(self.verify_permit(link, topic.clone(), request.token));
+            permitting = Some(
+                self.verify_permit(link, topic.clone(), request.token)
+                    .boxed(),
+            );
         } else if self.access(&topic)? == Access::ByName {
             plan.permit = Some(connection_permit(link, ChannelOptions::default())?);
+        } else if let Some(caller) = &self.caller {
+            permitting = caller.subscribe(self.verifier(link), &topic, &request.data);
+            is_proxied = permitting.is_some();
         }
-        let preparer = self.preparer(link);
+        let (preparer, about) = (self.preparer(link), topic.clone());
         let preparing = async move {
-            if let Some(verifying) = verifying {
-                plan.permit = Some(verifying.await?);
+            if let Some(permitting) = permitting {
+                plan.permit = Some(permitting.await.map_err(|failure| failure.about(about))?);
             }
             preparer.prepare(plan).await
         };
-        self.spawn_pending(link, topic, preparing, move |this, link, ready| {
+        let work = self.add_pending(topic, preparing, move |this, link, ready| {
             let begun = ready.and_then(|ready| {
                 if must_recover && !ready.prepared.recovered() {
                     return Err(Failure::position_lost());
@@ -125,6 +135,11 @@ impl Connection {
                 respond(link, id, Err(failure));
             }
         });
+        if is_proxied && self.pending.len() >= MAX_ASKING {
+            link.spawn_exclusive(work);
+        } else {
+            link.spawn(work);
+        }
         Ok(())
     }
 
@@ -137,31 +152,27 @@ impl Connection {
         let (verifier, user, client) = (self.verifier(link), self.user.clone(), self.id);
         let channel = self.settings.naming.channel(&topic);
         async move {
-            let mut permit = verifier.permit(&token, &user, client, &channel).await;
-            if let Err(failure) = &mut permit {
-                failure.why.topic = Some(topic);
-            }
-            permit
+            let permit = verifier.permit(&token, &user, client, &channel).await;
+            permit.map_err(|failure| failure.about(topic))
         }
     }
 
-    /// Runs `preparing` and then `next`, while other requests for the topic wait.
-    pub(super) fn spawn_pending(
+    /// Returns the work that runs `preparing` and then `next`. Other requests for the topic wait for it.
+    pub(super) fn add_pending(
         &mut self,
-        link: &mut Link<'_>,
         topic: TopicName,
         preparing: impl Future<Output = Result<Ready, Failure>> + Send + 'static,
         next: impl FnOnce(&mut Self, &mut Link<'_>, Result<Ready, Failure>) + Send + 'static,
-    ) {
+    ) -> Work {
         self.pending.push(Pending {
             topic: topic.clone(),
             waiters: Vec::new(),
         });
-        link.spawn(then(preparing, move |this, link, ready| {
+        then(preparing, move |this, link, ready| {
             this.pending.retain(|one| one.topic != topic);
             this.pending.shrink_to_fit();
             next(this, link, ready);
-        }));
+        })
     }
 
     /// Starts a subscription. If that succeeds, `reply` precedes all pushes of the channel.
@@ -176,6 +187,7 @@ impl Connection {
             prepared,
             is_member,
             watch,
+            ..
         } = ready;
         let info = plan.options().map(ChannelOptions::info).unwrap_or_default();
         let membership = is_member
@@ -237,7 +249,7 @@ impl Connection {
             handle.write(|wire| {
                 has_room = wire.has_room();
                 if has_room {
-                    wire.frames().push(frames);
+                    wire.sink.push(frames);
                 }
             });
             has_room

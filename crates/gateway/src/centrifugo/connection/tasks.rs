@@ -14,10 +14,15 @@ use crate::centrifugo::token::{self, GRACE};
 use crate::centrifugo::wire::{Order, Report, Task};
 
 impl Connection {
-    pub(super) fn run_task(&mut self, link: &mut Link<'_>, task: Task) {
-        match task {
-            Task::Lost(topic, why) => self.report_loss(link, &topic, why),
-            Task::Order(order, report) => self.run_order_in_turn(link, order, report),
+    pub(super) fn run_tasks(&mut self, link: &mut Link<'_>) {
+        let tasks = link
+            .handle()
+            .with_wire(|wire| std::mem::take(&mut wire.tasks));
+        for task in tasks {
+            match task {
+                Task::Lost(topic, why) => self.report_loss(link, &topic, why),
+                Task::Order(order, report) => self.run_order_in_turn(link, order, report),
+            }
         }
     }
 
@@ -114,7 +119,7 @@ impl Connection {
             self.settings.naming.channel(&plan.topic),
         );
         let preparing = self.preparer(link).prepare(plan);
-        self.spawn_pending(link, topic, preparing, move |this, link, ready| {
+        let work = self.add_pending(topic, preparing, move |this, link, ready| {
             let begun = ready.and_then(|ready| {
                 let push = Reply::push(&channel, PushEvent::Subscribe(ready.reply().into()));
                 this.begin(link, ready, Some(&push))
@@ -123,6 +128,7 @@ impl Connection {
                 report.send(failure).ok();
             }
         });
+        link.spawn(work);
     }
 }
 

@@ -3,6 +3,7 @@
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use crate::centrifugo::Config;
@@ -30,10 +31,16 @@ pub(super) struct Client(WebSocketStream<fanfare_host::Stream>);
 
 impl Client {
     pub(super) async fn dial(fixture: &Fixture) -> Self {
-        let handshake = client_async(
-            "ws://edge.example/connection/websocket",
-            fixture.connect(64 << 10),
-        );
+        Self::dial_with(fixture, &[]).await
+    }
+
+    pub(super) async fn dial_with(fixture: &Fixture, headers: &[(&'static str, &str)]) -> Self {
+        let url = "ws://edge.example/connection/websocket";
+        let mut request = url.into_client_request().unwrap();
+        for &(name, value) in headers {
+            request.headers_mut().insert(name, value.parse().unwrap());
+        }
+        let handshake = client_async(request, fixture.connect(64 << 10));
         Self(handshake.await.unwrap().0)
     }
 

@@ -1,0 +1,125 @@
+//! Asks an application's backend about connections, subscriptions, publications and RPC.
+//!
+//! A call runs in its connection's task, so a slow backend delays only the client that it concerns.
+//! Without a valid response in time, the client gets the temporary error 100 and no access.
+
+mod caller;
+mod results;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+use fanfare_host::{Clock, LogThrottle, escape_controls, within};
+use fanfare_outbound::client::Target;
+use fanfare_outbound::proxy::ProxyClient;
+use http::{HeaderMap, HeaderName};
+use serde::de::DeserializeOwned;
+use tokio::sync::Semaphore;
+
+use super::codec::MAX_CONTENT;
+use super::config::{Patterns, ProxyConfig, passable};
+use super::errors::Failure;
+use crate::Gateway;
+pub(super) use caller::Caller;
+pub(super) use results::Edit;
+#[cfg(any(test, fuzzing))]
+pub(super) use results::read_all;
+
+/// What the connections of a node share.
+pub(super) struct Proxies {
+    connect: Option<Arc<Proxy>>,
+    subscribe: Option<Arc<Proxy>>,
+    publish: Option<Arc<Proxy>>,
+    rpc: Option<Arc<Proxy>>,
+    subscribe_topics: Patterns,
+    publish_topics: Patterns,
+    headers: Vec<HeaderName>,
+    emulated_headers: Vec<HeaderName>,
+    static_headers: HeaderMap,
+    base64: bool,
+    include_meta: bool,
+    anonymous: bool,
+}
+
+impl Proxies {
+    /// Returns `None` if no URL is set.
+    pub(super) fn new(config: &ProxyConfig, gateway: &Gateway) -> Option<Arc<Self>> {
+        let deps = gateway.deps();
+        let proxy = |name: &'static str, url: &str| {
+            Target::parse(url).ok().map(|target| {
+                Arc::new(Proxy {
+                    name,
+                    client: ProxyClient::new(&deps.network, target),
+                    clock: Arc::clone(&deps.clock),
+                    timeout: config.timeout,
+                    calls: Semaphore::new(config.max_calls),
+                    log: LogThrottle::every(Duration::from_secs(10)),
+                })
+            })
+        };
+        let all = Self {
+            connect: proxy("connect", &config.connect_url),
+            subscribe: proxy("subscribe", &config.subscribe_url),
+            publish: proxy("publish", &config.publish_url),
+            rpc: proxy("rpc", &config.rpc_url),
+            subscribe_topics: Patterns::new(&config.subscribe),
+            publish_topics: Patterns::new(&config.publish),
+            headers: passable(&config.headers),
+            emulated_headers: passable(&config.emulated_headers),
+            static_headers: config.parse_static_headers().unwrap_or_default(),
+            base64: config.base64,
+            include_meta: config.include_meta,
+            anonymous: config.anonymous,
+        };
+        let urls = [&all.connect, &all.subscribe, &all.publish, &all.rpc];
+        let is_used = urls.iter().any(|one| one.is_some());
+        is_used.then(|| Arc::new(all))
+    }
+}
+
+/// One URL. Each has its own connections and limit, so that one that hangs leaves the others usable.
+struct Proxy {
+    name: &'static str,
+    client: ProxyClient,
+    clock: Arc<dyn Clock>,
+    timeout: Duration,
+    calls: Semaphore,
+    log: LogThrottle,
+}
+
+impl Proxy {
+    /// Returns the `result` of the response, if it has one.
+    async fn call<T: DeserializeOwned>(
+        &self,
+        headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<Option<T>, Failure> {
+        let Ok(_permit) = self.calls.try_acquire() else {
+            return Err(self.fail("too many calls are waiting (`centrifugo.proxy.max_calls`)"));
+        };
+        // The handshakes of a new connection have large futures.
+        let calling = Box::pin(self.client.call(headers, body, MAX_CONTENT));
+        let Some(response) = within(&*self.clock, self.timeout, calling).await else {
+            return Err(self.fail("no response in time (`centrifugo.proxy.timeout`)"));
+        };
+        let verdict = response.and_then(|body| results::read(&body));
+        verdict.map_err(|why| self.fail(&why))?
+    }
+
+    /// Only the log has the cause, because it may describe the backend or quote its response.
+    fn fail(&self, why: &str) -> Failure {
+        let name = self.name;
+        if self.log.is_due(self.clock.now()) {
+            let why = escape_controls(why);
+            tracing::warn!(
+                %why,
+                "a call to `centrifugo.proxy.{name}_url` has failed, so its client got error 100"
+            );
+        }
+        let detail = format!("internal server error: the {name} proxy has failed");
+        Refusal::new(Code::NotReady, detail).into()
+    }
+}
