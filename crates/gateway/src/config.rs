@@ -31,8 +31,18 @@ pub enum Origins {
     /// The same host name and loopback hosts, on any port (`fanfare dev`).
     Loopback,
     /// The same host and these origins, each `SCHEME://HOST[:PORT]` in lower case. A `*` matches
-    /// subdomains.
+    /// subdomains. The entry [`ANY_ORIGIN`] admits all other pages, without their cookies.
     Listed(Vec<String>),
+}
+
+/// The entry of `edge.allowed_origins` that stands for every page.
+pub const ANY_ORIGIN: &str = "*";
+
+impl Origins {
+    /// Returns true if pages of every origin may connect.
+    pub fn admits_any(&self) -> bool {
+        matches!(self, Self::Listed(listed) if listed.iter().any(|entry| entry == ANY_ORIGIN))
+    }
 }
 
 /// The values of `Host` that are allowed. Restricting them prevents DNS rebinding.

@@ -50,6 +50,7 @@ impl Origin {
             (Some(origin), None) if may(origin, host(request).as_ref(), allowed) => {
                 Self::Allowed(origin.clone())
             }
+            (Some(_), None) if allowed.admits_any() => Self::Allowed(HeaderValue::from_static("*")),
             (Some(_), _) => Self::Refused,
         }
     }
@@ -180,6 +181,7 @@ fn request_headers(sent: &HeaderMap) -> HeaderValue {
     HeaderValue::try_from(all).unwrap_or(HeaderValue::from_static(REQUEST_HEADERS))
 }
 
+/// Returns true if a page may connect with its cookies.
 fn may(origin: &HeaderValue, host: Option<&Authority>, allowed: &Origins) -> bool {
     let Ok(text) = origin.to_str() else {
         return false;

@@ -91,6 +91,7 @@ impl Config {
         each.chain(data)
             .chain(self.auth.tenant_warning())
             .chain(self.edge.origin_warnings())
+            .chain(self.open_origin_warning())
             .chain(self.push.web.contact_warning())
             .collect()
     }

@@ -209,7 +209,8 @@ pub struct Edge {
     /// Also accepts connections without TLS when `tls` is set.
     pub cleartext: bool,
     /// Origins whose pages may connect in addition to those of the same host, such as
-    /// `https://app.example`, `https://*.app.example` or `capacitor://localhost`.
+    /// `https://app.example`, `https://*.app.example` or `capacitor://localhost`. With `*`, all
+    /// other pages may connect too, without cookies.
     pub allowed_origins: Vec<String>,
     /// `Host` names that are accepted in addition to `localhost`, loopback addresses, and the
     /// listening and advertised addresses.

@@ -1,12 +1,17 @@
 //! Normalizes the entries of `edge.allowed_origins` and `edge.allowed_hosts` to the form that
 //! browsers send.
 
-use super::Edge;
+use fanfare_gateway::config::ANY_ORIGIN;
 
-/// Returns an origin as `SCHEME://HOST[:PORT]` in lower case, without a default port or a path. The
-/// error explains why no browser would send it.
+use super::{Config, Edge};
+
+/// Returns `*`, or an origin as `SCHEME://HOST[:PORT]` in lower case, without a default port or a
+/// path. The error explains why no browser would send it.
 pub(crate) fn origin(entry: &str) -> Result<String, &'static str> {
     let entry = entry.trim().to_ascii_lowercase();
+    if entry == ANY_ORIGIN {
+        return Ok(entry);
+    }
     let is_scheme = |scheme: &str| {
         let allowed = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
         scheme.starts_with(|c: char| c.is_ascii_alphabetic()) && scheme.chars().all(allowed)
@@ -22,8 +27,12 @@ pub(crate) fn origin(entry: &str) -> Result<String, &'static str> {
         _ => None,
     };
     // Firefox and Safari give an extension a different host in each installation.
-    if name != "*" || default_port.is_some() {
+    if name != "*" {
         check_name(name)?;
+    } else if default_port.is_some() {
+        return Err(
+            "write `*` alone for all pages, or `https://*.app.example` for the subdomains of a name",
+        );
     }
     if name.strip_prefix("*.").is_some_and(is_top_level) {
         return Err("a wildcard for a whole top-level domain would allow pages of any site");
@@ -83,6 +92,18 @@ fn is_top_level(domain: &str) -> bool {
 pub(super) fn refused(entry: &str) -> Option<&'static str> {
     let is_web = entry.starts_with("http://") || entry.starts_with("https://");
     origin(entry).err().filter(|_| !is_web)
+}
+
+impl Config {
+    /// Returns a warning if every web page may do everything.
+    pub(super) fn open_origin_warning(&self) -> Option<String> {
+        let mut entries = self.edge.allowed_origins.iter();
+        (self.insecure_open && entries.any(|entry| entry.trim() == ANY_ORIGIN)).then(|| {
+            "`edge.allowed_origins` has `*`, and `insecure_open` is set: any page that somebody in this \
+             network visits can read, publish and delete everything"
+                .to_owned()
+        })
+    }
 }
 
 impl Edge {

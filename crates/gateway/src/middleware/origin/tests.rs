@@ -61,6 +61,30 @@ fn a_page_is_allowed_by_its_host_or_by_the_configuration() {
 }
 
 #[test]
+fn a_page_that_only_the_wildcard_admits_cannot_use_cookies() {
+    let origins = Origins::Listed(vec!["*".to_owned(), "https://app.example".to_owned()]);
+    for (page, allowed, is_trusted) in [
+        ("https://app.example", "https://app.example", true),
+        ("https://push.example", "https://push.example", true),
+        ("https://blog.example", "*", false),
+        ("null", "*", false),
+        ("*", "*", false),
+    ] {
+        let request = request("push.example", page);
+        let origin = Origin::of(&request, &origins);
+        assert_eq!(origin.trusted(request.headers()), is_trusted, "{page}");
+        let mut response = Response::default();
+        origin.add_cors_headers(&mut response, &origins);
+        let headers = response.headers();
+        assert_eq!(headers[header::ACCESS_CONTROL_ALLOW_ORIGIN], allowed);
+        assert_eq!(
+            headers.contains_key(header::ACCESS_CONTROL_ALLOW_CREDENTIALS),
+            is_trusted
+        );
+    }
+}
+
+#[test]
 fn a_shared_response_for_subdomains_allows_every_origin() {
     let only = Origins::Listed(vec!["https://*.app.example".to_owned()]);
     let every = Origin::Allowed(HeaderValue::from_static("*"));

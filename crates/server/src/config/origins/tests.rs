@@ -3,6 +3,7 @@ use super::*;
 #[test]
 fn origins_are_written_as_browsers_send_them() {
     for (entry, sent) in [
+        (" *", "*"),
         ("capacitor://localhost", "capacitor://localhost"),
         ("chrome-extension://abcdef/", "chrome-extension://abcdef"),
         ("moz-extension://*", "moz-extension://*"),
@@ -24,7 +25,7 @@ fn origins_are_written_as_browsers_send_them() {
 
 #[test]
 fn an_entry_that_never_matches_is_reported_and_only_refused_if_it_is_no_web_origin() {
-    for entry in ["*", "null", "app.example", "file://"] {
+    for entry in ["*.example", "null", "app.example", "file://"] {
         assert!(refused(entry).is_some(), "{entry}");
     }
     for (entry, warning) in [
@@ -45,4 +46,14 @@ fn an_entry_that_never_matches_is_reported_and_only_refused_if_it_is_no_web_orig
         assert_eq!(refused(entry), None);
         assert!(edge.origin_warnings()[0].contains(warning), "{entry}");
     }
+}
+
+#[test]
+fn all_pages_are_a_reason_to_warn_only_on_an_open_node() {
+    let mut config = Config::default();
+    config.edge.allowed_origins = vec!["*".to_owned()];
+    assert!(config.edge.origin_warnings().is_empty());
+    assert_eq!(config.open_origin_warning(), None);
+    config.insecure_open = true;
+    assert!(config.open_origin_warning().is_some());
 }
