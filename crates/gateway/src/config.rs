@@ -53,6 +53,9 @@ pub enum Hosts {
     /// `localhost`, IP addresses and these hosts, in lower case and without ports. A `*` matches
     /// subdomains.
     Listed(Vec<String>),
+    /// Like `Listed`, for a node whose operator has listed no hosts. A dialect's request is exempt
+    /// if DNS rebinding cannot be behind it, because backends use names such as `centrifugo:8000`.
+    Implicit(Vec<String>),
 }
 
 /// What a node provides to its gateway.

@@ -17,6 +17,8 @@ pub(crate) struct Route {
     /// True if the response is the same for everyone. Such a route accepts any `Host`, because
     /// monitors often send one of their own.
     pub(crate) public: bool,
+    /// True if the route belongs to a dialect, whose clients may use the old server's host name.
+    pub(crate) is_dialect: bool,
     /// True if the response has no end.
     pub(crate) streaming: bool,
     /// True if requests count against `edge.per_ip.requests`.
@@ -78,6 +80,7 @@ impl Route {
         Self {
             render_error,
             renders_all_errors: true,
+            is_dialect: true,
             ..Self::allowing(allow)
         }
     }
@@ -95,6 +98,7 @@ impl Route {
         Self {
             allow,
             public: false,
+            is_dialect: false,
             streaming: false,
             rate_limited: true,
             frequent: false,

@@ -91,18 +91,18 @@ pub(super) fn check_page(context: &RequestContext, request: &Request) -> Option<
         "/" => Route::get().allow,
         _ => "GET, HEAD, POST, OPTIONS",
     };
-    check_host_and_preflight(context, allow, request)
+    check_host_and_preflight(context, &Route::allowing(allow), request)
 }
 
 /// Responds to a wrong host or a preflight. Unlike the other checks, this needs no edge.
 pub(super) fn check_host_and_preflight(
     context: &RequestContext,
-    allow: &'static str,
+    route: &Route,
     request: &Request,
 ) -> Option<Response> {
-    match wrong_host(request, &context.gateway.config().hosts) {
+    match wrong_host(request, route, &context.gateway.config().hosts) {
         Some(refusal) => Some(problem(&refusal, &context.id)),
-        None => preflight(context, allow, request),
+        None => preflight(context, route.allow, request),
     }
 }
 
@@ -110,7 +110,7 @@ pub(super) fn check_host_and_preflight(
 fn check_source(context: &RequestContext, route: &Route, request: &Request) -> Option<Response> {
     let gateway = &context.gateway;
     if !route.public {
-        if let Some(refusal) = wrong_host(request, &gateway.config().hosts) {
+        if let Some(refusal) = wrong_host(request, route, &gateway.config().hosts) {
             return Some(refuse(context, route, request, refusal));
         }
         if context.origin == Origin::Refused {

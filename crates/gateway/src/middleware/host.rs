@@ -6,19 +6,32 @@ use std::net::IpAddr;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use http::uri::Authority;
-use http::{Request, header};
+use http::{Method, Request, header};
 
 use crate::config::Hosts;
+use crate::route::{OriginRule, Route};
 
 /// Refuses a request for a host that is not allowed. Two hosts are refused too, because a proxy may
 /// have used the other one (RFC 9112, 3.2).
-pub(super) fn wrong_host<B>(request: &Request<B>, hosts: &Hosts) -> Option<Refusal> {
+pub(super) fn wrong_host<B>(request: &Request<B>, route: &Route, hosts: &Hosts) -> Option<Refusal> {
     if request.headers().get_all(header::HOST).iter().count() > 1 {
         let why = "a request must name exactly one host";
         return Some(Refusal::new(Code::InvalidArgument, why).field("Host"));
     }
+    if matches!(hosts, Hosts::Implicit(_)) && route.is_dialect && !rebinding_helps(request, route) {
+        return None;
+    }
     let why = "the request's Host is not in `edge.allowed_hosts`";
     (!host_allowed(request, hosts)).then(|| Refusal::new(Code::OriginNotAllowed, why))
+}
+
+/// Returns false if no page can have sent this request, or if every page may send it anyway.
+/// Browsers add `Origin` to each POST and WebSocket handshake, and scripts cannot set `Upgrade`.
+fn rebinding_helps<B>(request: &Request<B>, route: &Route) -> bool {
+    let headers = request.headers();
+    let needs_origin = request.method() == Method::POST || headers.contains_key(header::UPGRADE);
+    let may_be_page = !needs_origin || headers.contains_key(header::ORIGIN);
+    may_be_page && !matches!(route.origins, OriginRule::Any)
 }
 
 /// Returns false for a host name that is not ours, which may be a DNS rebinding attack.
@@ -26,7 +39,7 @@ pub(super) fn wrong_host<B>(request: &Request<B>, hosts: &Hosts) -> Option<Refus
 /// Such an attack always sends a name. IP addresses and a missing host are allowed, because load
 /// balancers and monitors send those.
 fn host_allowed<B>(request: &Request<B>, hosts: &Hosts) -> bool {
-    let Hosts::Listed(listed) = hosts else {
+    let (Hosts::Listed(listed) | Hosts::Implicit(listed)) = hosts else {
         return true;
     };
     let named = request.headers().get(header::HOST);

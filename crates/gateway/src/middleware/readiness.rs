@@ -21,7 +21,7 @@ pub(super) fn check(
     if let Some(respond) = &route.while_starting {
         return Some(respond(gateway, id, request));
     }
-    check_host_and_preflight(context, route.allow, request)
+    check_host_and_preflight(context, route, request)
         .or_else(|| Some(route.refuse(gateway, id, request, &(gateway.deps().starting)())))
 }
 

@@ -43,6 +43,7 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     pub(crate) fn route(&'static self) -> Route {
         Route {
+            is_dialect: true,
             render_error,
             refuse_upgraded: Some(Box::new(|gateway, request, refusal| {
                 self.send_refusal(gateway, request.headers(), request.extensions(), refusal)

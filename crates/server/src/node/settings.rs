@@ -18,18 +18,21 @@ use crate::keys;
 
 /// Returns the settings of the HTTP API.
 pub(super) fn gateway(config: &Config, mode: &Mode) -> GatewayConfig {
-    // With DNS rebinding, a foreign page can do whatever needs no credential. `Host` is therefore
-    // checked whenever anonymous clients may do anything.
     let open = config.insecure_open || config.auth.anonymous != Allowed::default();
     let config = &config.edge;
-    let hosts = match open || !config.allowed_hosts.is_empty() {
-        true => Hosts::Listed(hosts(config)),
-        false => Hosts::Any,
-    };
     let origins = match (mode.loopback_origins, config.allowed_origins.is_empty()) {
         (true, _) => Origins::Loopback,
         (false, true) => Origins::SameHost,
         (false, false) => Origins::Listed(normalized(&config.allowed_origins, origins::origin)),
+    };
+    // With DNS rebinding, a foreign page can do whatever needs no credential. `Host` is therefore
+    // checked whenever anonymous clients may do anything, unless every page is welcome to that.
+    let hosts = if !config.allowed_hosts.is_empty() {
+        Hosts::Listed(hosts(config))
+    } else if open && !origins.admits_any() {
+        Hosts::Implicit(hosts(config))
+    } else {
+        Hosts::Any
     };
     GatewayConfig {
         origins,

@@ -32,7 +32,42 @@ fn a_foreign_host_name_is_treated_as_dns_rebinding() {
     let twice = Request::get("/").header("host", "10.0.3.7");
     let twice = twice.header("host", "evil.example").body(()).unwrap();
     for hosts in [&hosts, &Hosts::Any] {
-        let wrong = wrong_host(&twice, hosts).map(|refusal| refusal.code);
+        let wrong = wrong_host(&twice, &Route::get(), hosts).map(|refusal| refusal.code);
         assert_eq!(wrong, Some(Code::InvalidArgument));
+    }
+}
+
+#[test]
+fn a_dialects_backend_may_use_any_name_until_hosts_are_listed() {
+    let (implicit, listed) = (Hosts::Implicit(Vec::new()), Hosts::Listed(Vec::new()));
+    let native = Route::post();
+    let dialect = Route {
+        is_dialect: true,
+        ..Route::post()
+    };
+    let for_all_pages = Route {
+        is_dialect: true,
+        origins: OriginRule::Any,
+        ..Route::get()
+    };
+    for (route, method, headers, is_allowed) in [
+        (&dialect, "POST", "", true),
+        (&dialect, "GET", "upgrade", true),
+        (&for_all_pages, "GET", "origin", true),
+        (&dialect, "GET", "", false),
+        (&dialect, "POST", "origin", false),
+        (&dialect, "GET", "upgrade origin", false),
+        (&native, "POST", "", false),
+    ] {
+        let mut request = Request::builder()
+            .method(method)
+            .header("host", "centrifugo:8000");
+        for name in headers.split_whitespace() {
+            request = request.header(name, "x");
+        }
+        let request = request.body(()).unwrap();
+        let refusal = wrong_host(&request, route, &implicit);
+        assert_eq!(refusal.is_none(), is_allowed, "{method} {headers}");
+        assert!(wrong_host(&request, route, &listed).is_some());
     }
 }

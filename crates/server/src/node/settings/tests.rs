@@ -32,3 +32,16 @@ fn allowed_hosts_include_the_advertised_name() {
             .all(|name| hosts.iter().any(|host| host == name))
     );
 }
+
+#[test]
+fn anonymous_access_restricts_hosts_unless_every_page_may_connect() {
+    let accepted = |config: &Config| gateway(config, &Mode::default()).hosts;
+    let mut config = Config::default();
+    assert_eq!(accepted(&config), Hosts::Any);
+    config.auth.anonymous.subscribe = vec!["news".to_owned()];
+    assert!(matches!(accepted(&config), Hosts::Implicit(_)));
+    config.edge.allowed_origins = vec!["*".to_owned()];
+    assert_eq!(accepted(&config), Hosts::Any);
+    config.edge.allowed_hosts = vec!["push.example".to_owned()];
+    assert!(matches!(accepted(&config), Hosts::Listed(_)));
+}
