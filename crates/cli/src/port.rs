@@ -46,12 +46,13 @@ impl Port {
         }
     }
 
-    /// Identifies a port by its response to `GET /healthz`, which only the admin port serves.
+    /// Identifies a port by its response to `GET /healthz`. The HTTP port serves that only with a dialect.
     pub fn identify(status: u16, text: &str) -> Option<Self> {
         match (status, text) {
             (200, "") => Some(Self::Grpc),
             (200, "ok") => Some(Self::Admin),
             (404, text) if text.contains("\"no_route\"") => Some(Self::Http),
+            (200 | 503, text) if text.starts_with(r#"{"health":"#) => Some(Self::Http),
             _ => None,
         }
     }
@@ -111,6 +112,7 @@ mod tests {
         assert_eq!(Port::identify(200, "ok"), Some(Port::Admin));
         let problem = r#"{"status":404,"code":"no_route"}"#;
         assert_eq!(Port::identify(404, problem), Some(Port::Http));
+        assert_eq!(Port::identify(200, r#"{"health":"OK"}"#), Some(Port::Http));
         assert_eq!(Port::identify(404, "<html>"), None, "an unrelated server");
         let text = Port::Grpc.instead_of(Port::Http, "http://n1:8080");
         assert!(

@@ -13,6 +13,7 @@ mod console;
 pub mod dialect;
 mod encoded;
 mod grpc;
+mod health;
 pub mod mercure;
 mod middleware;
 mod problem;
@@ -148,6 +149,10 @@ impl Gateway {
     ) -> HttpRouter {
         let mut routes = Routes::new(self);
         v1::add_routes(&mut routes);
+        let mut dialects = dialects.into_iter().peekable();
+        if dialects.peek().is_some() {
+            health::add_routes(&mut routes, "");
+        }
         for dialect in dialects {
             dialect.add_routes(&mut routes, self);
         }

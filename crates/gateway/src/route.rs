@@ -75,6 +75,17 @@ impl Route {
         }
     }
 
+    /// Returns the policy of a health check, which `respond` also serves while the node is starting.
+    pub(crate) fn health_check(respond: fn(&Gateway) -> Response) -> Self {
+        Self {
+            public: true,
+            // A refused health check would take the node away from all clients.
+            rate_limited: false,
+            while_starting: Some(Box::new(move |gateway, _, _| respond(gateway))),
+            ..Self::get()
+        }
+    }
+
     /// Returns the policy of a dialect's route, all of whose errors have the dialect's format.
     pub(crate) fn dialect(allow: &'static str, render_error: RenderError) -> Self {
         Self {

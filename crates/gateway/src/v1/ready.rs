@@ -14,15 +14,8 @@ use crate::route::Route;
 use crate::router::Routes;
 
 pub(super) fn add_routes(routes: &mut Routes) {
-    let route = Route {
-        public: true,
-        // A refused health check would take the node away from all clients.
-        rate_limited: false,
-        while_starting: Some(Box::new(|gateway, _, _| respond(gateway))),
-        ..Route::get()
-    };
     let handler = |call: Call, _| ready(Ok(respond(call.gateway())));
-    routes.add("/v1/ready", route, handler);
+    routes.add("/v1/ready", Route::health_check(respond), handler);
 }
 
 /// Returns 200 if clients should be sent to this node, or else 503 with the reason.
