@@ -17,7 +17,7 @@ use percent_encoding::percent_decode_str;
 use crate::Gateway;
 use crate::console::ConsoleRequest;
 use crate::middleware::context::RequestContext;
-use crate::middleware::guard;
+use crate::middleware::{guard, host, origin};
 use crate::route::FailedRequest;
 
 /// A request that has passed the middleware, without its body.
@@ -155,6 +155,12 @@ impl Call {
             reject_api_key(token.expose(), "Cookie")?;
         }
         Ok(token)
+    }
+
+    /// Returns true if a page of this origin may use its cookies here.
+    pub(crate) fn trusts_page(&self, page: &str) -> bool {
+        let host = host::host(&self.uri, &self.headers);
+        origin::trusts(page, host.as_ref(), &self.gateway().config().origins)
     }
 
     /// Returns a header's value, and refuses the request if the header is repeated.

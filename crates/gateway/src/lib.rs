@@ -16,6 +16,7 @@ mod grpc;
 mod health;
 pub mod mercure;
 mod middleware;
+mod origin_list;
 mod problem;
 pub mod pusher;
 mod queue;

@@ -73,6 +73,7 @@ impl Dialect for Config {
             ("mercure.subscriber_secret", PRESET_SECRET),
             ("mercure.anonymous", "true"),
             ("mercure.subscriptions", "true"),
+            ("mercure.publish_origins", "*"),
             ("mercure.issuer", "https://localhost"),
             ("mercure.audience", "https://localhost/.well-known/mercure"),
         ]

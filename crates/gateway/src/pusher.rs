@@ -17,7 +17,6 @@ mod event;
 mod fuzzing;
 mod handshake;
 mod json;
-mod origins;
 mod run;
 mod services;
 mod socket_id;

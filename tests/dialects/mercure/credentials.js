@@ -78,7 +78,7 @@ export function credentials({ nodes: [n1, n2], edge, addEdge }, { origin }) {
       assert.deepEqual(await reader.through("allowed"), ["allowed"]);
     });
 
-    it(`${version.name}: reads a cookie after the header, and only for GET`, async (t) => {
+    it(`${version.name}: reads a cookie after the header, and by default only for GET`, async (t) => {
       const Cookie = `theme=dark; ${version.cookie}=${version.token("subscribe", ["*"])}`;
       assert.equal(await seesPrivate(t, edge, { Cookie }), true);
       assert.equal(await seesPrivate(t, edge, { Cookie, ...bearer(version.token("subscribe", ["other"])) }), false);
@@ -89,10 +89,11 @@ export function credentials({ nodes: [n1, n2], edge, addEdge }, { origin }) {
     });
   }
 
-  it("reads the parameter `authorization` only for GET", async (t) => {
+  it("reads the parameter `authorization` of subscribers and publishers", async (t) => {
     assert.equal(await seesPrivate(t, n2, {}, { authorization: V0.token("subscribe", ["*"]) }), true);
     assert.equal(await seesPrivate(t, n2, {}, { access_token: V1.token("subscribe", ["*"]), token: BACKEND }), false);
-    assert.equal((await post(n2, { topic: "refused" }, {}, { authorization: PUBLISHER })).status, 401);
+    assert.equal((await post(n2, { topic: "by parameter" }, {}, { authorization: PUBLISHER })).status, 200);
+    assert.equal((await post(n2, { topic: "refused" }, {}, { authorization: V0.token("subscribe", ["*"]) })).status, 401);
   });
 
   it("accepts the variants of valid tokens", async (t) => {

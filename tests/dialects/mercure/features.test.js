@@ -3,6 +3,7 @@
 import { describe } from "node:test";
 import { startCluster } from "../harness.js";
 import { startBrowser } from "./browser.js";
+import { chat } from "./chat.js";
 import { credentials } from "./credentials.js";
 import { toml } from "./hub.js";
 import { libraries } from "./libraries.js";
@@ -14,5 +15,5 @@ const browser = await startBrowser();
 const cluster = await startCluster({ toml, env: browser.env });
 
 describe("Mercure", { concurrency: 8 }, () => {
-  for (const define of [streams, libraries, subscriptions, updates, credentials]) define(cluster, browser);
+  for (const define of [streams, libraries, subscriptions, updates, credentials, chat]) define(cluster, browser);
 });

@@ -8,7 +8,8 @@ use fanfare_edge::token::{self, BadToken, Signed};
 use fanfare_protocol::header::{bearer, cookie};
 use fanfare_protocol::secret::Secret;
 use http::HeaderValue;
-use http::header::COOKIE;
+use http::header::{COOKIE, ORIGIN, REFERER};
+use url::Url;
 
 use super::TRANSPORT;
 use super::claims::{Action, Scope};
@@ -62,17 +63,17 @@ fn subject_of(token: &Signed) -> Option<String> {
     check_subject(&text).is_ok().then_some(text)
 }
 
-fn find_token(hub: &Hub, call: &Call, action: Action) -> Result<Secret, Failure> {
+/// Returns the token in `Authorization`, which is how backends send theirs.
+pub(super) fn header_token(call: &Call) -> Result<Option<Secret>, Failure> {
     let header = call
         .single_header("Authorization")
         .map_err(Failure::SeveralTokens)?;
-    if let Some(token) = header.map(bearer).transpose()?.flatten() {
+    Ok(header.map(bearer).transpose()?.flatten())
+}
+
+fn find_token(hub: &Hub, call: &Call, action: Action) -> Result<Secret, Failure> {
+    if let Some(token) = header_token(call)? {
         return Ok(token);
-    }
-    if action == Action::Publish {
-        return Err(Failure::NoToken(
-            "a publisher must send its token as `Authorization: Bearer TOKEN`",
-        ));
     }
     let mut parameter = None;
     for field in fields(call.query().as_bytes()).filter(|field| field.name == "authorization") {
@@ -87,13 +88,32 @@ fn find_token(hub: &Hub, call: &Call, action: Action) -> Result<Secret, Failure>
             .iter()
             .map(HeaderValue::as_bytes),
     );
-    match cookie(&cookies, &hub.config.cookie_names()) {
-        Some(token) if call.context.origin.trusted(&call.headers) => Ok(token),
-        Some(_) => Err(Failure::NoToken(
-            "a cookie counts only for pages in `edge.allowed_origins`",
-        )),
-        None => Err(Failure::NoToken(
-            "send a token in `Authorization: Bearer`, the parameter `authorization` or the cookie",
-        )),
+    let token = cookie(&cookies, &hub.config.cookie_names()).ok_or(Failure::NoToken(
+        "send a token in `Authorization: Bearer`, the parameter `authorization` or the cookie",
+    ))?;
+    let is_trusted = match action {
+        Action::Subscribe => call.context.origin.trusted(&call.headers),
+        Action::Publish => call.trusts_page(&publishing_page(hub, call)?),
+    };
+    if !is_trusted {
+        return Err(Failure::NoToken(
+            "a cookie counts only for pages that `edge.allowed_origins` lists by name",
+        ));
     }
+    Ok(token)
+}
+
+/// Returns the origin of a page that may publish with its cookie. Any site can make a browser post
+/// a form with that cookie, so a request that does not name its page is refused.
+fn publishing_page(hub: &Hub, call: &Call) -> Result<String, Failure> {
+    let page = if call.headers.contains_key(ORIGIN) {
+        call.header(&ORIGIN).map(str::to_owned)
+    } else {
+        let referer = call.header(&REFERER).and_then(|text| Url::parse(text).ok());
+        referer.map(|url| url.origin().ascii_serialization())
+    };
+    page.filter(|page| hub.publish_origins.contains(page))
+        .ok_or(Failure::NoToken(
+            "a cookie publishes only if `Origin`, or else `Referer`, is in `mercure.publish_origins`",
+        ))
 }

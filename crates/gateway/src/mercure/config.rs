@@ -9,6 +9,7 @@ use url::Url;
 use super::HUB_PATH;
 use crate::config::Hidden;
 use crate::dialect::SecretSource;
+use crate::origin_list;
 
 pub(super) const METADATA_PREFIX: &str = "/.well-known/oauth-protected-resource";
 
@@ -31,8 +32,10 @@ pub struct Config {
     /// The `iss` and `aud` of 1.0 tokens, which are refused unless both are set.
     pub issuer: String,
     pub audience: String,
-    /// The cookie with a subscriber's token. Default: the standard names of both versions.
+    /// The cookie with a page's token. Default: the standard names of both versions.
     pub cookie_name: String,
+    /// The pages that may publish with the cookie, among those whose cookies the edge accepts.
+    pub publish_origins: Vec<String>,
     /// Sends `$cursor` events. Default: `true`.
     pub cursor_events: bool,
     /// Takes an update with an `id` for a retry if an equal one was stored within `dedup_age`.
@@ -53,6 +56,7 @@ impl Default for Config {
             issuer: String::new(),
             audience: String::new(),
             cookie_name: String::new(),
+            publish_origins: Vec::new(),
             cursor_events: true,
             deduplicate: false,
         }
@@ -77,6 +81,9 @@ impl Config {
         if self.cookie_names()[0].parse::<HeaderName>().is_err() {
             let why = "must be one cookie name, such as `mercureAuthorization`";
             problem("mercure.cookie_name", why);
+        }
+        for why in origin_list::problems(&self.publish_origins) {
+            problem("mercure.publish_origins", &why);
         }
         for (key, value) in [
             ("mercure.issuer", &self.issuer),

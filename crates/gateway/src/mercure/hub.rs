@@ -8,11 +8,13 @@ use super::log::Log;
 use super::selector::Registry;
 use crate::Gateway;
 use crate::dialect::{Secret, SecretSource};
+use crate::origin_list::OriginList;
 
 pub(super) struct Hub {
     pub(super) config: Config,
     pub(super) publishers: Role,
     pub(super) subscribers: Role,
+    pub(super) publish_origins: OriginList,
     pub(super) log: Arc<Log>,
     pub(super) ids: Ids,
 }
@@ -33,6 +35,7 @@ impl Hub {
             config: config.clone(),
             publishers: role(config.publisher_source()),
             subscribers: role(config.subscriber_source()),
+            publish_origins: OriginList::new(&config.publish_origins),
             log: Arc::new(Log::new()),
             ids: Ids::default(),
         }

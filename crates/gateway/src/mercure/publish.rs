@@ -12,7 +12,7 @@ use fanfare_protocol::header::idempotency_key;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use super::auth::authenticate;
+use super::auth::{authenticate, header_token};
 use super::claims::{Action, Scope};
 use super::errors::Failure;
 use super::events::id_of;
@@ -25,6 +25,9 @@ use crate::call::Call;
 
 pub(super) async fn publish(hub: &Hub, call: &Call, body: Body) -> Result<Response, Failure> {
     let (principal, scope) = call.count_if_refused(authenticate_publisher(hub, call))?;
+    if header_token(call)?.is_none() {
+        call.count()?;
+    }
     let max = call.gateway().max_payload(&hub.log.topic);
     // Percent-encoding can triple the size of an update.
     let form = body::read(call, body, 3 * max + 1_024).await?;

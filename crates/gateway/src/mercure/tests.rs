@@ -14,7 +14,7 @@ use super::log::TOPIC;
 use super::update::META;
 use super::wire::MercureWire;
 use super::{Config, HUB_PATH};
-use crate::config::Hidden;
+use crate::config::{Hidden, Origins};
 use crate::testing::{Fixture, assert_contains, call, dialect_router, remote_post, sign_jwt};
 
 async fn start() -> Fixture {
@@ -42,6 +42,23 @@ fn with_publishers(mut fixture: Fixture, deduplicate: bool) -> Fixture {
 fn signed(action: &str) -> http::request::Builder {
     let token = sign_jwt(&json!({"mercure": {action: ["*"]}}));
     remote_post(HUB_PATH).header("Authorization", format!("Bearer {token}"))
+}
+
+/// Gives a fixture a hub at which these pages may publish.
+fn with_publish_origins(mut fixture: Fixture, entries: &str) -> Fixture {
+    let config = Config {
+        publisher_secret: Hidden("secret".to_owned()),
+        publish_origins: entries.split_whitespace().map(str::to_owned).collect(),
+        ..Config::default()
+    };
+    fixture.router = dialect_router(&fixture.gateway, &config);
+    fixture
+}
+
+/// Returns a POST whose cookie allows publishing to all topics.
+fn with_cookie() -> http::request::Builder {
+    let token = sign_jwt(&json!({"mercure": {"publish": ["*"]}}));
+    remote_post(HUB_PATH).header("Cookie", format!("mercureAuthorization={token}"))
 }
 
 /// Publishes stored updates as one run.
@@ -78,12 +95,20 @@ fn data(text: &str) -> String {
 fn an_invalid_setting_is_reported_by_its_key() {
     let config = Config {
         cookie_name: "a, b".into(),
+        publish_origins: vec!["https://app.example/chat".into()],
         issuer: "app\r".into(),
         ..Config::default()
     };
     let mut keys = Vec::new();
     config.validate(&mut |key, _| keys.push(key.to_owned()));
-    assert_eq!(keys, ["mercure.cookie_name", "mercure.issuer"]);
+    assert_eq!(
+        keys,
+        [
+            "mercure.cookie_name",
+            "mercure.publish_origins",
+            "mercure.issuer"
+        ]
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -180,6 +205,53 @@ async fn all_requests_but_those_of_publishers_count_against_their_address() {
     assert_eq!(fixture.send(remote_post(HUB_PATH), "").await.status, 429);
     let subscriber = fixture.send(signed("publish").method("GET"), "").await;
     assert_contains(&subscriber.body, "rate_limited");
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cookie_publishes_only_from_a_page_that_both_lists_have() {
+    const CHAT: &str = "https://chat.example";
+    const SHOP: &str = "https://shop.example";
+    const OTHER: &str = "https://other.example";
+    let origins = Origins::Listed([CHAT, SHOP, "*"].map(str::to_owned).to_vec());
+    let mut fixture = Fixture::with(|config| config.http.origins = origins).await;
+    let mut published = 0;
+    for (entries, origin, referer, status) in [
+        ("", Some(CHAT), None, 401),
+        (CHAT, Some(CHAT), None, 200),
+        (CHAT, None, Some("https://chat.example/rooms?id=1"), 200),
+        (CHAT, None, None, 401),
+        (CHAT, Some(SHOP), Some(CHAT), 401),
+        (CHAT, Some("null"), Some(CHAT), 401),
+        (CHAT, None, Some("https://chat.example@other.example/"), 401),
+        (OTHER, Some(OTHER), None, 401),
+        ("*", Some(SHOP), None, 200),
+        ("*", Some(OTHER), None, 401),
+        ("*", None, Some(OTHER), 401),
+        ("*", None, None, 401),
+    ] {
+        fixture = with_publish_origins(fixture, entries);
+        let mut request = with_cookie();
+        for (name, value) in [("Origin", origin), ("Referer", referer)] {
+            if let Some(value) = value {
+                request = request.header(name, value);
+            }
+        }
+        let response = fixture.send(request, "topic=a").await;
+        assert_eq!(response.status, status, "{entries} {origin:?} {referer:?}");
+        published += usize::from(status == 200);
+    }
+    assert_eq!(fixture.cluster.placed(TOPIC).len(), published);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_that_publishes_counts_against_its_address() {
+    let fixture = with_publish_origins(Fixture::with_low_rate().await, "*");
+    for status in [200, 200, 429] {
+        let request = with_cookie().header("Origin", "https://edge.example");
+        assert_eq!(fixture.send(request, "topic=a").await.status, status);
+    }
     fixture.close().await;
 }
 

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use http::uri::Authority;
-use http::{Method, Request, header};
+use http::{HeaderMap, Method, Request, Uri, header};
 
 use crate::config::Hosts;
 use crate::route::{OriginRule, Route};
@@ -44,7 +44,7 @@ fn host_allowed<B>(request: &Request<B>, hosts: &Hosts) -> bool {
     };
     let named = request.headers().get(header::HOST);
     let unnamed = named.is_none_or(|host| host.as_bytes().trim_ascii().is_empty());
-    match host(request) {
+    match host(request.uri(), request.headers()) {
         None => unnamed && request.uri().authority().is_none(),
         Some(authority) => {
             let mut host = Cow::Borrowed(authority.host());
@@ -59,17 +59,9 @@ fn host_allowed<B>(request: &Request<B>, hosts: &Hosts) -> bool {
 }
 
 /// Returns the request's host. HTTP/2 has it in the URI.
-pub(super) fn host<B>(request: &Request<B>) -> Option<Authority> {
-    let named = || {
-        request
-            .headers()
-            .get(header::HOST)?
-            .to_str()
-            .ok()?
-            .parse()
-            .ok()
-    };
-    request.uri().authority().cloned().or_else(named)
+pub(crate) fn host(uri: &Uri, headers: &HeaderMap) -> Option<Authority> {
+    let named = || headers.get(header::HOST)?.to_str().ok()?.parse().ok();
+    uri.authority().cloned().or_else(named)
 }
 
 /// Returns true if an origin or a host matches an entry, in which `*` matches one or more labels.

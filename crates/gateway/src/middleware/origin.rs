@@ -45,11 +45,15 @@ impl Origin {
     /// Classifies a request.
     pub(crate) fn of<B>(request: &Request<B>, allowed: &Origins) -> Self {
         let mut values = request.headers().get_all(header::ORIGIN).iter();
+        let is_trusted = |origin: &HeaderValue| {
+            let host = host(request.uri(), request.headers());
+            origin
+                .to_str()
+                .is_ok_and(|text| trusts(text, host.as_ref(), allowed))
+        };
         match (values.next(), values.next()) {
             (None, _) => Self::Absent,
-            (Some(origin), None) if may(origin, host(request).as_ref(), allowed) => {
-                Self::Allowed(origin.clone())
-            }
+            (Some(origin), None) if is_trusted(origin) => Self::Allowed(origin.clone()),
             (Some(_), None) if allowed.admits_any() => Self::Allowed(HeaderValue::from_static("*")),
             (Some(_), _) => Self::Refused,
         }
@@ -181,12 +185,9 @@ fn request_headers(sent: &HeaderMap) -> HeaderValue {
     HeaderValue::try_from(all).unwrap_or(HeaderValue::from_static(REQUEST_HEADERS))
 }
 
-/// Returns true if a page may connect with its cookies.
-fn may(origin: &HeaderValue, host: Option<&Authority>, allowed: &Origins) -> bool {
-    let Ok(text) = origin.to_str() else {
-        return false;
-    };
-    // `null` and malformed origins are never allowed.
+/// Returns true if a page of the origin `text` may connect with its cookies.
+pub(crate) fn trusts(text: &str, host: Option<&Authority>, allowed: &Origins) -> bool {
+    // `null` and malformed origins are never trusted.
     let Some((scheme, authority)) = text.split_once("://") else {
         return false;
     };

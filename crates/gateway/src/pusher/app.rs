@@ -10,15 +10,15 @@ use fanfare_edge::config::EdgeDeps;
 
 use super::channel::topic_prefix;
 use super::config::AppConfig;
-use super::origins::Origins;
 use super::webhook_event::{Name, WebhookEvent};
 use super::webhook_queue::WebhookQueue;
 use crate::dialect::Secret;
+use crate::origin_list::OriginList;
 use crate::problem::unauthenticated;
 
 pub(super) struct App {
     pub(super) config: AppConfig,
-    pub(super) origins: Origins,
+    origins: OriginList,
     /// Allows reading the app's topics. The adapter verifies each channel's signature itself.
     pub(super) client_grants: Arc<Grants>,
     pub(super) backend_grants: Arc<Grants>,
@@ -42,7 +42,7 @@ impl App {
             ..client.clone()
         };
         Self {
-            origins: Origins::new(&config.allowed_origins),
+            origins: OriginList::new(&config.allowed_origins),
             client_grants: Arc::new(client),
             backend_grants: Arc::new(backend),
             webhook_queue: WebhookQueue::default(),
@@ -53,6 +53,11 @@ impl App {
 
     pub(super) fn id(&self) -> &str {
         &self.config.app_id
+    }
+
+    /// Returns true if pages of this origin may connect.
+    pub(super) fn allows_origin(&self, origin: &str) -> bool {
+        self.config.allowed_origins.is_empty() || self.origins.contains(origin)
     }
 
     /// Returns the patterns of the app's topics.

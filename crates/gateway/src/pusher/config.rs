@@ -7,10 +7,10 @@ use fanfare_core::hook::Hooks;
 use fanfare_outbound::hook::check_url;
 use serde::{Deserialize, Serialize};
 
-use super::origins;
 use super::webhook_event::Name;
 use crate::config::Hidden;
 use crate::dialect::SecretSource;
+use crate::origin_list;
 
 /// The first app, whose keys are those of [`AppConfig`], and any further apps. The keys are
 /// repeated, because serde cannot report an unknown key or its path through `flatten`.
@@ -158,14 +158,8 @@ impl Config {
             } else if !keys.insert(app.key) {
                 problem("key", "another app has the same key");
             }
-            for entry in &app.allowed_origins {
-                if origins::normalize(entry).is_none() {
-                    let why = format!(
-                        "`{entry}` must be a host or an origin, such as app.example, *.app.example \
-                         or https://app.example:8443"
-                    );
-                    problem("allowed_origins", &why);
-                }
+            for why in origin_list::problems(&app.allowed_origins) {
+                problem("allowed_origins", &why);
             }
         }
     }

@@ -5,7 +5,7 @@ use super::api::signature::Query;
 use super::channel::Channel;
 use super::decode::{self, Request};
 use super::event::Event;
-use super::origins::Origins;
+use crate::origin_list::OriginList;
 
 const APP_ID: &str = "7";
 
@@ -32,7 +32,7 @@ pub fn fuzz(data: &[u8]) {
     assert!(!query.signed_forms().is_empty());
     query.signature("key", 1_000).ok();
     query.verify_body(data).ok();
-    if Origins::new(&["*.app.example".to_owned()]).allows(&text) {
+    if OriginList::new(&["*.app.example".to_owned()]).contains(&text) {
         assert!(text.to_ascii_lowercase().contains(".app.example"));
     }
 }

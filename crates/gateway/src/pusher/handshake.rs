@@ -68,7 +68,7 @@ fn connect(apps: &[Arc<App>], call: &Call) -> Response {
     }
     // A client without an origin is not a browser, and could have sent any.
     if let Some(origin) = call.headers.get(ORIGIN)
-        && !app.origins.allows(origin.to_str().unwrap_or_default())
+        && !app.allows_origin(origin.to_str().unwrap_or_default())
     {
         let why = "this origin is not in the app's `allowed_origins`";
         return refuse(Code::OriginNotAllowed, UNAUTHORIZED, why);

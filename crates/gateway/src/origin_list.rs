@@ -1,11 +1,11 @@
-//! Decides which pages may connect to an app. An entry is a host, as on Reverb, or an origin.
+//! A list of pages in a dialect's settings. An entry is `*`, a host, as on Reverb, or an origin.
 
 use crate::middleware::host::is_listed;
 
-pub(super) struct Origins(Vec<String>);
+pub(crate) struct OriginList(Vec<String>);
 
-impl Origins {
-    pub(super) fn new(entries: &[String]) -> Self {
+impl OriginList {
+    pub(crate) fn new(entries: &[String]) -> Self {
         Self(
             entries
                 .iter()
@@ -14,8 +14,8 @@ impl Origins {
         )
     }
 
-    pub(super) fn allows(&self, origin: &str) -> bool {
-        if self.0.is_empty() || self.0.iter().any(|entry| entry == "*") {
+    pub(crate) fn contains(&self, origin: &str) -> bool {
+        if self.0.iter().any(|entry| entry == "*") {
             return true;
         }
         normalize(origin).is_some_and(|origin| {
@@ -31,8 +31,19 @@ impl Origins {
     }
 }
 
+/// Returns an explanation for each entry that can match nothing.
+pub(crate) fn problems(entries: &[String]) -> impl Iterator<Item = String> {
+    let invalid = entries.iter().filter(|entry| normalize(entry).is_none());
+    invalid.map(|entry| {
+        format!(
+            "`{entry}` must be a host or an origin, such as app.example, *.app.example or \
+             https://app.example:8443"
+        )
+    })
+}
+
 /// Returns an entry in the form that browsers send, or `None` if it can match nothing.
-pub(super) fn normalize(entry: &str) -> Option<String> {
+fn normalize(entry: &str) -> Option<String> {
     let entry = entry.trim().to_ascii_lowercase();
     let entry = entry.strip_suffix('/').unwrap_or(&entry);
     let default_port = match entry.split_once("://") {

@@ -14,7 +14,7 @@ fn an_entry_is_a_host_or_an_origin() {
         (" HTTPS://App.example:443/", "https://app.example", true),
         ("https://app.example", "http://app.example", false),
     ] {
-        let origins = Origins::new(&[entry.to_owned()]);
-        assert_eq!(origins.allows(origin), expected, "{entry} {origin}");
+        let origins = OriginList::new(&[entry.to_owned()]);
+        assert_eq!(origins.contains(origin), expected, "{entry} {origin}");
     }
 }
