@@ -25,6 +25,7 @@ pub struct Config {
     pub client_events: bool,
     pub subscription_count: bool,
     pub watchlists: bool,
+    pub resume: bool,
     pub allowed_origins: Vec<String>,
     pub webhook_url: String,
     pub webhook_events: Vec<String>,
@@ -50,6 +51,8 @@ pub struct AppConfig {
     pub subscription_count: bool,
     /// Tells signed-in users which users of their watchlists are online.
     pub watchlists: bool,
+    /// Lets clients with the resume plugin request retained events. Default: `true`.
+    pub resume: bool,
     /// The hosts or origins whose pages may connect. If empty, all may.
     pub allowed_origins: Vec<String>,
     /// Where webhooks are sent. If empty, there are none.
@@ -74,6 +77,7 @@ impl Default for Config {
             client_events: true,
             subscription_count: false,
             watchlists: false,
+            resume: true,
             allowed_origins: Vec::new(),
             webhook_url: String::new(),
             webhook_events: Name::ALL.map(|name| <&str>::from(name).to_owned()).into(),
@@ -92,6 +96,7 @@ impl Config {
             client_events: self.client_events,
             subscription_count: self.subscription_count,
             watchlists: self.watchlists,
+            resume: self.resume,
             allowed_origins: self.allowed_origins.clone(),
             webhook_url: self.webhook_url.clone(),
             webhook_events: self.webhook_events.clone(),

@@ -1,6 +1,7 @@
 //! Tests of the adapter against a fake cluster. Those with real clients are in `tests/dialects`.
 
 mod client;
+mod settings;
 
 use fanfare_core::code::Code;
 use fanfare_core::testing::{retain, retain_age};
@@ -217,7 +218,7 @@ async fn a_client_that_stops_reading_gets_4100() {
 
 #[tokio::test(start_paused = true)]
 async fn only_requests_without_a_valid_signature_count_against_their_address() {
-    let fixture = configure(Fixture::with_low_rate().await);
+    let fixture = configure(Fixture::with_low_rate().await, json!({}));
     let batch = json!([{"channel": "news", "name": "n", "data": "1"}]);
     for status in [401, 401, 429] {
         assert_eq!(trigger(&fixture, batch.clone()).await, 200);

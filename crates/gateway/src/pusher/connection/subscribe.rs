@@ -53,7 +53,12 @@ impl Connection {
         channel: Channel,
         request: &Subscribe,
     ) -> Result<(), Refusal> {
-        let (member, resume) = (self.authorize(&channel, request)?, request.resume()?);
+        let member = self.authorize(&channel, request)?;
+        let resume = if self.app.config.resume {
+            request.resume()?
+        } else {
+            None
+        };
         let id = member.as_ref().map(|member| member.id.clone());
         if let Some(id) = &id {
             // Laravel Echo never signs in, so this is the only name that its users have.

@@ -17,12 +17,15 @@ pub(super) fn config(json: Value) -> Config {
 }
 
 pub(super) async fn start() -> Fixture {
-    configure(Fixture::start().await)
+    configure(Fixture::start().await, json!({}))
 }
 
-pub(super) fn configure(mut fixture: Fixture) -> Fixture {
-    let config = config(json!({"app_id": "7", "key": "key", "secret": "secret"}));
-    fixture.router = dialect_router(&fixture.gateway, &config);
+/// Gives a fixture the app, with these additional settings.
+pub(super) fn configure(mut fixture: Fixture, mut settings: Value) -> Fixture {
+    for (key, value) in [("app_id", "7"), ("key", "key"), ("secret", "secret")] {
+        settings[key] = value.into();
+    }
+    fixture.router = dialect_router(&fixture.gateway, &config(settings));
     fixture
 }
 
