@@ -14,6 +14,8 @@ export const STRICT = credentials("strict");
 export const NUMERIC = credentials("1234");
 /** An app for the test that counts everything in it. */
 export const COUNTED = credentials("counted");
+/** An app with the settings of one that has moved from Reverb. */
+export const REVERB = credentials("reverb");
 
 const keys = ({ appId, key, secret }) => `app_id = "${appId}"\nkey = "${key}"\nsecret = "${secret}"`;
 export const toml = `
@@ -32,6 +34,10 @@ ${keys(COUNTED)}
 
 [[pusher.apps]]
 ${keys(NUMERIC)}
+
+[[pusher.apps]]
+${keys(REVERB)}
+client_event_rate = 0
 `;
 
 export const SUCCEEDED = "pusher_internal:subscription_succeeded";

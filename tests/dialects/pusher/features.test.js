@@ -10,9 +10,10 @@ import { credentials } from "./credentials.js";
 import { libraries } from "./libraries.js";
 import { plugin } from "./plugin.js";
 import { presence } from "./presence.js";
+import { reverb } from "./reverb.js";
 
 const cluster = await startCluster({ toml });
 
 describe("Pusher", { concurrency: 8 }, () => {
-  for (const define of [connections, presence, channels, credentials, api, plugin, libraries]) define(cluster);
+  for (const define of [connections, presence, channels, credentials, api, plugin, libraries, reverb]) define(cluster);
 });

@@ -11,6 +11,7 @@ use super::webhook_event::Name;
 use crate::config::Hidden;
 use crate::dialect::SecretSource;
 use crate::origin_list;
+use crate::socket::pace;
 
 /// The first app, whose keys are those of [`AppConfig`], and any further apps. The keys are
 /// repeated, because serde cannot report an unknown key or its path through `flatten`.
@@ -23,6 +24,7 @@ pub struct Config {
     pub secret: Hidden,
     pub secret_file: PathBuf,
     pub client_events: bool,
+    pub client_event_rate: u32,
     pub subscription_count: bool,
     pub watchlists: bool,
     pub resume: bool,
@@ -47,6 +49,9 @@ pub struct AppConfig {
     pub secret_file: PathBuf,
     /// Lets clients send `client-…` events. Default: `true`.
     pub client_events: bool,
+    /// The client events that a connection may send per second, and at once. With 0, only the limit
+    /// of frames applies. Default: 10.
+    pub client_event_rate: u32,
     /// Sends subscribers the number of a channel's subscriptions.
     pub subscription_count: bool,
     /// Tells signed-in users which users of their watchlists are online.
@@ -75,6 +80,7 @@ impl Default for Config {
             secret: Hidden::default(),
             secret_file: PathBuf::new(),
             client_events: true,
+            client_event_rate: 10,
             subscription_count: false,
             watchlists: false,
             resume: true,
@@ -94,6 +100,7 @@ impl Config {
             secret: self.secret.clone(),
             secret_file: self.secret_file.clone(),
             client_events: self.client_events,
+            client_event_rate: self.client_event_rate,
             subscription_count: self.subscription_count,
             watchlists: self.watchlists,
             resume: self.resume,
@@ -145,6 +152,14 @@ impl Config {
                 problem("secret", "an app needs `secret` or `secret_file`");
             }
             app.validate_webhooks(&mut problem);
+            let max_rate = pace::RATE.per_second;
+            if app.client_event_rate > max_rate {
+                let why = format!(
+                    "must be at most {max_rate}, the frames that a connection may send per second. \
+                     Write 0 for no further limit"
+                );
+                problem("client_event_rate", &why);
+            }
             let in_id = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
             if !(1..=32).contains(&app.app_id.len()) || !app.app_id.bytes().all(in_id) {
                 problem("app_id", "must have 1 to 32 letters, digits, `_` or `-`");

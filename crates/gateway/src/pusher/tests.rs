@@ -20,11 +20,11 @@ fn an_incomplete_or_repeated_app_is_reported_by_its_key() {
     assert!(!config(json!({"watchlists": true})).is_enabled());
     let app = json!({"app_id": "b", "key": "b", "secret": "s"});
     let mut keys = Vec::new();
-    config(json!({"app_id": "a.b", "allowed_origins": ["a/b"], "apps": [app, app]}))
+    config(json!({"app_id": "a.b", "client_event_rate": 201, "allowed_origins": ["a/b"], "apps": [app, app]}))
         .check(&mut |key, _| keys.push(key.replace("pusher.", "")));
     assert_eq!(
         keys.join(" "),
-        "secret app_id key allowed_origins apps[1].app_id apps[1].key"
+        "secret client_event_rate app_id key allowed_origins apps[1].app_id apps[1].key"
     );
 }
 

@@ -7,7 +7,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_edge::limits::Rate;
 
 /// This is far above the rate of a page that changes its topics while the user scrolls.
-const RATE: Rate = Rate {
+pub(crate) const RATE: Rate = Rate {
     per_second: 200,
     burst: 2_000,
 };

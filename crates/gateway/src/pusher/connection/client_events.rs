@@ -14,11 +14,6 @@ use crate::pusher::decode::ClientFrame;
 use crate::pusher::event::CLIENT_PREFIX;
 use crate::pusher::services::{ClientEvent, ClientEvents};
 
-const RATE: Rate = Rate {
-    per_second: 10,
-    burst: 10,
-};
-
 /// The topics of all apps. A connection has no grant to publish, because its events are not stored.
 static ALL_APPS: LazyLock<Grants> = LazyLock::new(|| Grants {
     publish: Vec::from_iter("pusher.>".parse().ok()),
@@ -76,11 +71,16 @@ impl Connection {
         link.gateway()
             .check_data_size(channel.topic(), event.data.len())?;
         let now = link.edge().deps().clock.now();
-        if RATE.take(&mut self.client_events_spent, now, 1).is_err() {
-            return refuse(
-                Code::RateLimited,
-                "a connection can send at most 10 client events per second",
+        let per_second = self.app.config.client_event_rate;
+        let rate = Rate {
+            per_second,
+            burst: per_second,
+        };
+        if per_second > 0 && rate.take(&mut self.client_events_spent, now, 1).is_err() {
+            let why = format!(
+                "a connection can send at most {per_second} client events per second (`client_event_rate`)"
             );
+            return Err(Refusal::new(Code::RateLimited, why).topic(channel.topic().clone()));
         }
         let publisher = link.edge().publisher();
         let counted = publisher.admit_event(channel.topic(), event.data.len());
