@@ -38,7 +38,8 @@ export function api({ nodes: [n1, n2, n3], edge }) {
     await shows(get("/channels", { filter_by_prefix: "a." }), { channels: { "a..b;c=@": {} } });
     await shows(get("/channels/presence-hall", { info: "user_count,subscription_count" }), { occupied: true, user_count: 2, subscription_count: 3 });
     await shows(get("/channels/a..b;c=@", { info: "subscription_count" }), { occupied: true, subscription_count: 3 });
-    await shows(get("/channels/empty"), { occupied: false });
+    await shows(get("/channels/presence-hall"), { occupied: true, subscription_count: 3 });
+    await shows(get("/channels/empty"), { occupied: false, subscription_count: 0 });
     await shows(get("/channels/presence-empty/users"), { users: [] });
     await shows(async () => (await query(counted, "/channels/presence-hall/users")).users.map(({ id }) => id).sort(), ["anna", "ben"]);
 

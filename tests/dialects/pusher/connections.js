@@ -37,7 +37,6 @@ export function connections({ nodes: [n1, n2], edge, addEdge, cli }) {
     await assertRefused(await dial(t, n1, { app: { key: "unknown" } }), 4001);
     await assertRefused(await dial(t, n1, { search: "protocol=4" }), 4007);
     await assertRefused(await dial(t, n1, { search: "protocol=8" }), 4007);
-    await assertRefused(await dial(t, n1, { search: "" }), 4008);
     await assertRefused(await dial(t, n1, { app: STRICT, origin: "https://shop.example.test" }), 4009);
     const client = connect(t, n1, { app: { key: "unknown" } });
     assert.equal(await client.codes.next(), 4001);

@@ -10,7 +10,6 @@ use crate::problem::status_of;
 
 pub(super) const UNKNOWN_APP: u16 = 4001;
 pub(super) const UNSUPPORTED_PROTOCOL: u16 = 4007;
-pub(super) const NO_PROTOCOL: u16 = 4008;
 pub(super) const UNAUTHORIZED: u16 = 4009;
 const RECONNECT_LATER: u16 = 4100;
 const RECONNECT_NOW: u16 = 4200;

@@ -11,7 +11,7 @@ use http::header::ORIGIN;
 
 use super::app::App;
 use super::connection::Connection;
-use super::errors::{NO_PROTOCOL, UNAUTHORIZED, UNKNOWN_APP, UNSUPPORTED_PROTOCOL};
+use super::errors::{UNAUTHORIZED, UNKNOWN_APP, UNSUPPORTED_PROTOCOL};
 use super::socket_id::SocketId;
 use super::wire::PusherWire;
 use super::{Apps, TRANSPORT, encode};
@@ -52,14 +52,9 @@ fn connect(apps: &[Arc<App>], call: &Call) -> Response {
         );
     };
     let mut query = form_urlencoded::parse(call.query().as_bytes());
-    let Some((_, protocol)) = query.find(|(name, _)| name == "protocol") else {
-        return refuse(
-            Code::ProtocolError,
-            NO_PROTOCOL,
-            "the URL needs `?protocol=7`",
-        );
-    };
-    if !matches!(&*protocol, "5" | "6" | "7") {
+    // Reverb and soketi need no `protocol`, so clients without an SDK leave it out.
+    let protocol = query.find(|(name, _)| name == "protocol");
+    if protocol.is_some_and(|(_, version)| !matches!(&*version, "5" | "6" | "7")) {
         return refuse(
             Code::ProtocolError,
             UNSUPPORTED_PROTOCOL,

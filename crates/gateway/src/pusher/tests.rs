@@ -46,7 +46,6 @@ async fn a_bad_handshake_is_refused_after_the_upgrade() {
     for (path, code) in [
         ("/app/other?protocol=7", 4001),
         ("/app/key?protocol=4", 4007),
-        ("/app/key", 4008),
     ] {
         Client::dial(&fixture, path).await.expect_close(code).await;
     }

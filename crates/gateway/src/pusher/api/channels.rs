@@ -74,9 +74,11 @@ pub(super) async fn list(request: Request) -> Result<Value, Refusal> {
 }
 
 pub(super) async fn show(request: Request) -> Result<Value, Refusal> {
+    // soketi reports the count without being asked.
+    let info = request.query.get("info").unwrap_or("subscription_count");
     let wanted = Attributes {
         occupied: true,
-        ..request.attributes()
+        ..Attributes::parse(info)
     };
     let mut infos = describe(&request, vec![(request.channel()?, wanted)]).await?;
     Ok(infos.pop().unwrap_or_default())
