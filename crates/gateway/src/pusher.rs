@@ -22,6 +22,7 @@ mod services;
 mod socket_id;
 #[cfg(test)]
 mod tests;
+mod user_id;
 mod webhook_event;
 mod webhook_queue;
 mod webhooks;

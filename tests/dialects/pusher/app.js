@@ -38,6 +38,7 @@ ${keys(NUMERIC)}
 [[pusher.apps]]
 ${keys(REVERB)}
 client_event_rate = 0
+numeric_user_ids = true
 `;
 
 export const SUCCEEDED = "pusher_internal:subscription_succeeded";

@@ -10,6 +10,7 @@ use fanfare_edge::config::EdgeDeps;
 
 use super::channel::topic_prefix;
 use super::config::AppConfig;
+use super::user_id::IdFormat;
 use super::webhook_event::{Name, WebhookEvent};
 use super::webhook_queue::WebhookQueue;
 use crate::dialect::Secret;
@@ -53,6 +54,14 @@ impl App {
 
     pub(super) fn id(&self) -> &str {
         &self.config.app_id
+    }
+
+    pub(super) fn id_format(&self) -> IdFormat {
+        if self.config.numeric_user_ids {
+            IdFormat::Numeric
+        } else {
+            IdFormat::Text
+        }
     }
 
     /// Returns true if pages of this origin may connect.

@@ -28,6 +28,7 @@ pub struct Config {
     pub subscription_count: bool,
     pub watchlists: bool,
     pub resume: bool,
+    pub numeric_user_ids: bool,
     pub allowed_origins: Vec<String>,
     pub webhook_url: String,
     pub webhook_events: Vec<String>,
@@ -58,6 +59,8 @@ pub struct AppConfig {
     pub watchlists: bool,
     /// Lets clients with the resume plugin request retained events. Default: `true`.
     pub resume: bool,
+    /// Sends the ids of members as numbers if they are integers, as Reverb and soketi do.
+    pub numeric_user_ids: bool,
     /// The hosts or origins whose pages may connect. If empty, all may.
     pub allowed_origins: Vec<String>,
     /// Where webhooks are sent. If empty, there are none.
@@ -84,6 +87,7 @@ impl Default for Config {
             subscription_count: false,
             watchlists: false,
             resume: true,
+            numeric_user_ids: false,
             allowed_origins: Vec::new(),
             webhook_url: String::new(),
             webhook_events: Name::ALL.map(|name| <&str>::from(name).to_owned()).into(),
@@ -104,6 +108,7 @@ impl Config {
             subscription_count: self.subscription_count,
             watchlists: self.watchlists,
             resume: self.resume,
+            numeric_user_ids: self.numeric_user_ids,
             allowed_origins: self.allowed_origins.clone(),
             webhook_url: self.webhook_url.clone(),
             webhook_events: self.webhook_events.clone(),

@@ -15,6 +15,7 @@ use super::channel::Channel;
 use super::errors::{close_code, status};
 use super::event::Event;
 use super::socket_id::SocketId;
+use super::user_id::{IdFormat, UserId};
 use crate::cluster::Members;
 use crate::encoded::gap_record;
 use crate::socket::{put_close, put_text};
@@ -30,7 +31,7 @@ struct Frame<'a, D> {
     channel: Option<&'a str>,
     data: D,
     #[serde(skip_serializing_if = "Option::is_none")]
-    user_id: Option<&'a str>,
+    user_id: Option<UserId<'a>>,
 }
 
 impl<D: Serialize> Frame<'_, D> {
@@ -64,7 +65,7 @@ pub(super) fn put_event(
     out: &mut Vec<u8>,
     channel: &str,
     event: &Event<'_>,
-    user_id: Option<&str>,
+    user_id: Option<UserId<'_>>,
 ) {
     let frame = Frame {
         event: &event.name,
@@ -108,16 +109,19 @@ pub(super) fn subscription_error(channel: &str, why: &Refusal) -> Bytes {
     frame("pusher:subscription_error", Some(channel), data)
 }
 
-pub(super) fn succeeded(channel: &Channel, members: Option<&Members>) -> Bytes {
+pub(super) fn succeeded(channel: &Channel, members: Option<&Members>, format: IdFormat) -> Bytes {
     #[derive(Serialize)]
     struct Presence<'a> {
         count: u64,
-        ids: Vec<&'a str>,
+        ids: Vec<UserId<'a>>,
         hash: BTreeMap<&'a str, Option<&'a RawValue>>,
     }
     let presence = members.map(|Members { members, count, .. }| {
         let hash = BTreeMap::from_iter(members.iter().map(|one| (one.id.as_str(), info(one))));
-        let (count, ids) = (*count, hash.keys().copied().collect());
+        let (count, ids) = (
+            *count,
+            hash.keys().copied().map(|id| format.apply(id)).collect(),
+        );
         ("presence", Presence { count, ids, hash })
     });
     notice(
@@ -127,19 +131,24 @@ pub(super) fn succeeded(channel: &Channel, members: Option<&Members>) -> Bytes {
     )
 }
 
-pub(super) fn member_changes(channel: &Channel, joined: &[Member], left: &[Member]) -> Bytes {
+pub(super) fn member_changes(
+    channel: &Channel,
+    joined: &[Member],
+    left: &[Member],
+    format: IdFormat,
+) -> Bytes {
     #[derive(Serialize)]
     struct Added<'a> {
-        user_id: &'a str,
+        user_id: UserId<'a>,
         user_info: Option<&'a RawValue>,
     }
     let removed = left.iter().map(|member| {
-        let data = json!({"user_id": member.id.as_str()});
+        let data = json!({"user_id": format.apply(member.id.as_str())});
         notice("pusher_internal:member_removed", Some(channel), data)
     });
     let added = joined.iter().map(|member| {
         let data = Added {
-            user_id: member.id.as_str(),
+            user_id: format.apply(member.id.as_str()),
             user_info: info(member),
         };
         notice("pusher_internal:member_added", Some(channel), data)

@@ -11,6 +11,7 @@ use super::channel::Channel;
 use super::encode;
 use super::event::Event;
 use super::socket_id::SocketId;
+use super::user_id::IdFormat;
 use super::webhook_event::{Name, WebhookEvent};
 use super::wire::PusherWire;
 use crate::cluster::Service;
@@ -46,13 +47,13 @@ impl ClientEvent {
         }
     }
 
-    fn frame(&self, channel: &Channel) -> Bytes {
+    fn frame(&self, channel: &Channel, format: IdFormat) -> Bytes {
         let mut out = Vec::new();
         encode::put_event(
             &mut out,
             &channel.name(),
             &self.event(),
-            self.user_id.as_deref(),
+            self.user_id.as_deref().map(|id| format.apply(id)),
         );
         out.into()
     }
@@ -71,7 +72,12 @@ impl Service for ClientEvents {
         edge.roster()
             .write_to_subscribers(&topic, |wire: &mut PusherWire| {
                 if wire.socket != event.sender {
-                    wire.push(frame.get_or_insert_with(|| event.frame(&channel)).clone());
+                    let format = wire.app.id_format();
+                    wire.push(
+                        frame
+                            .get_or_insert_with(|| event.frame(&channel, format))
+                            .clone(),
+                    );
                 }
             });
     }

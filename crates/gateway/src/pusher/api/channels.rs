@@ -90,9 +90,10 @@ pub(super) async fn users(request: Request) -> Result<Value, Refusal> {
         return Err(invalid("only presence channels have users"));
     }
     let members = request.cluster().members(channel.topic()).await?.members;
+    let format = request.app.id_format();
     let users = members
         .iter()
-        .map(|member| json!({"id": member.id.as_str()}));
+        .map(|member| json!({"id": format.apply(member.id.as_str())}));
     Ok(json!({"users": Value::from_iter(users)}))
 }
 

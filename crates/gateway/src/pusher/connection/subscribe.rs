@@ -18,6 +18,7 @@ use crate::pusher::channel::{Channel, Kind};
 use crate::pusher::decode::{self, Subscribe};
 use crate::pusher::encode;
 use crate::pusher::run::{Counter, EventFrames};
+use crate::pusher::user_id::IdFormat;
 use crate::pusher::webhook_event::{Name, WebhookEvent};
 use crate::pusher::wire::{ActiveChannel, PusherWire};
 
@@ -148,6 +149,7 @@ impl Connection {
             membership,
             result,
         } = attempt;
+        let format = self.app.id_format();
         let Some(subscription) = self.subscription(serial) else {
             return membership.into_iter().for_each(Membership::leave);
         };
@@ -159,7 +161,7 @@ impl Connection {
         let is_miss = matches!(&result, Ok(ready) if matches!(ready.cached, Cached::Miss));
         let missed = is_miss.then(|| plan.channel.clone());
         let kind = plan.channel.kind();
-        if let Err(why) = result.and_then(|ready| subscription.begin(link, plan, ready)) {
+        if let Err(why) = result.and_then(|ready| subscription.begin(link, plan, ready, format)) {
             return self.fail_subscription(link, serial, why);
         }
         self.expect_client_events(link, kind);
@@ -220,10 +222,16 @@ impl Connection {
 
 impl Subscription {
     /// Sends the success, and starts everything that follows it.
-    fn begin(&mut self, link: &mut Link<'_>, plan: Plan, ready: Ready) -> Result<(), Refusal> {
+    fn begin(
+        &mut self,
+        link: &mut Link<'_>,
+        plan: Plan,
+        ready: Ready,
+        format: IdFormat,
+    ) -> Result<(), Refusal> {
         let (channel, serial) = (plan.channel, self.serial);
         let (members, watch) = ready.presence.unzip();
-        let success = encode::succeeded(&channel, members.as_ref());
+        let success = encode::succeeded(&channel, members.as_ref(), format);
         match ready.prepared {
             Some(prepared) => {
                 let mut counter = plan.resume.map(|resume| Counter {
@@ -255,7 +263,7 @@ impl Subscription {
         }
         self.watch = watch;
         if let Some(watch) = &mut self.watch {
-            watchers::report_members(watch, link, channel, serial);
+            watchers::report_members(watch, link, channel, serial, format);
         } else if plan.reports_count {
             let (retry, cluster) = (Retry::new(link.edge()), link.gateway().cluster().clone());
             link.spawn(async move {

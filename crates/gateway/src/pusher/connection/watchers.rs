@@ -8,12 +8,19 @@ use super::{Link, send};
 use crate::cluster::Watch;
 use crate::pusher::channel::Channel;
 use crate::pusher::encode;
+use crate::pusher::user_id::IdFormat;
 use crate::pusher::wire::PusherWire;
 
-pub(super) fn report_members(watch: &mut Watch, link: &Link<'_>, channel: Channel, serial: u64) {
+pub(super) fn report_members(
+    watch: &mut Watch,
+    link: &Link<'_>,
+    channel: Channel,
+    serial: u64,
+    format: IdFormat,
+) {
     let session = link.handle().clone();
     watch.start(move |changes| {
-        let encode = || encode::member_changes(&channel, &changes.joined, &changes.left);
+        let encode = || encode::member_changes(&channel, &changes.joined, &changes.left, format);
         offer(
             &session,
             Some(serial),
