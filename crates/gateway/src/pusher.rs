@@ -30,9 +30,9 @@ mod wire;
 
 use std::sync::{Arc, OnceLock};
 
-use crate::Gateway;
 use crate::dialect::{Dialect, SecretSource};
 use crate::router::Routes;
+use crate::{Gateway, health};
 use app::App;
 pub use config::{AppConfig, Config};
 #[cfg(any(test, fuzzing))]
@@ -88,7 +88,12 @@ impl Dialect for Config {
         cluster.register(services::Terminate);
         cluster.register(services::AppsWithHooks(apps.clone()));
         gateway.0.pusher_apps.0.get_or_init(|| apps.clone());
-        handshake::add_routes(routes, apps.clone());
-        api::add_routes(routes, apps);
+        if let Some(prefix) = self.prefix() {
+            handshake::add_routes(routes, &prefix, apps.clone());
+            api::add_routes(routes, &prefix, apps.clone());
+            health::add_routes(routes, &prefix);
+        }
+        handshake::add_routes(routes, "", apps.clone());
+        api::add_routes(routes, "", apps);
     }
 }

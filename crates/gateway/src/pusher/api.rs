@@ -40,8 +40,12 @@ struct Request {
     body: Bytes,
 }
 
-pub(super) fn add_routes(routes: &mut Routes, apps: Apps) {
-    let mut api = Api { routes, apps };
+pub(super) fn add_routes(routes: &mut Routes, prefix: &str, apps: Apps) {
+    let mut api = Api {
+        routes,
+        prefix: prefix.into(),
+        apps,
+    };
     api.add(POST, "/apps/{app}/events", publish::trigger);
     api.add(POST, "/apps/{app}/batch_events", publish::trigger_batch);
     api.add(GET, "/apps/{app}/channels", channels::list);
@@ -57,6 +61,7 @@ pub(super) fn add_routes(routes: &mut Routes, apps: Apps) {
 
 struct Api<'a> {
     routes: &'a mut Routes,
+    prefix: Arc<str>,
     apps: Apps,
 }
 
@@ -69,21 +74,31 @@ impl Api<'_> {
             origins: OriginRule::Any,
             ..Route::backend(methods, render_error)
         };
-        let apps = self.apps.clone();
-        self.routes.add(path, route, move |call, body| {
-            let apps = apps.clone();
-            async move {
-                let request = Request::authenticate(&apps, call, body).await?;
-                Ok(respond(StatusCode::OK, &handler(request).await?))
-            }
-        });
+        let (apps, prefix) = (self.apps.clone(), self.prefix.clone());
+        self.routes.add(
+            &format!("{}{path}", self.prefix),
+            route,
+            move |call, body| {
+                let (apps, prefix) = (apps.clone(), prefix.clone());
+                async move {
+                    let request = Request::authenticate(&apps, &prefix, call, body).await?;
+                    Ok(respond(StatusCode::OK, &handler(request).await?))
+                }
+            },
+        );
     }
 }
 
 impl Request {
-    async fn authenticate(apps: &[Arc<App>], call: Call, body: Body) -> Result<Self, Refusal> {
+    async fn authenticate(
+        apps: &[Arc<App>],
+        prefix: &str,
+        call: Call,
+        body: Body,
+    ) -> Result<Self, Refusal> {
         let query = Query::parse(call.query());
-        let (app, body) = call.count_if_refused(read_signed(apps, &call, &query, body).await)?;
+        let (app, body) =
+            call.count_if_refused(read_signed(apps, prefix, &call, &query, body).await)?;
         let (grants, client) = (app.backend_grants.clone(), call.client.clone());
         let principal =
             call.edge()
@@ -106,6 +121,7 @@ impl Request {
 /// Returns the app that has signed a request, and the body.
 async fn read_signed(
     apps: &[Arc<App>],
+    prefix: &str,
     call: &Call,
     query: &Query,
     body: Body,
@@ -114,7 +130,7 @@ async fn read_signed(
     let unknown = || Refusal::new(Code::NoRoute, "no app has this id: check `pusher.app_id`");
     let app = apps.iter().find(|app| app.id() == id).ok_or_else(unknown)?;
     // The signature covers the body's digest, so it can be verified before the body is read.
-    query.verify(app, call)?;
+    query.verify(app, prefix, call)?;
     let body = crate::body::read(call, body, BATCH_BYTES).await?;
     query.verify_body(&body)?;
     Ok((Arc::clone(app), body))

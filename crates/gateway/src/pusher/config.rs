@@ -34,6 +34,8 @@ pub struct Config {
     pub webhook_events: Vec<String>,
     /// More apps, which inherit nothing from the first.
     pub apps: Vec<AppConfig>,
+    /// A prefix under which the routes of all apps are served too, like `REVERB_SERVER_PATH`.
+    pub path: String,
 }
 
 /// The settings of one app.
@@ -92,6 +94,7 @@ impl Default for Config {
             webhook_url: String::new(),
             webhook_events: Name::ALL.map(|name| <&str>::from(name).to_owned()).into(),
             apps: Vec::new(),
+            path: String::new(),
         }
     }
 }
@@ -127,6 +130,12 @@ impl Config {
         self.sections().skip(usize::from(!self.has_first_app()))
     }
 
+    /// Returns `path` with a `/` at the start and none at the end, unless it is empty.
+    pub(super) fn prefix(&self) -> Option<String> {
+        let path = self.path.trim_matches('/');
+        (!path.is_empty()).then(|| format!("/{path}"))
+    }
+
     fn has_first_app(&self) -> bool {
         let has_secret = self.first_app().secret_source("pusher").is_set();
         has_secret || !self.app_id.is_empty() || !self.key.is_empty()
@@ -149,6 +158,13 @@ impl Config {
         if !self.webhook_url.is_empty() && !self.has_first_app() {
             let why = "needs `pusher.app_id`, `key` and `secret`. Each of `pusher.apps` has its own `webhook_url`";
             problem("pusher.webhook_url", why);
+        }
+        let in_path = |byte: u8| byte.is_ascii_alphanumeric() || b"/._~-".contains(&byte);
+        if !self.path.bytes().all(in_path) {
+            problem(
+                "pusher.path",
+                "must be a path such as /ws, of letters, digits or any of `/._~-`",
+            );
         }
         let (mut ids, mut keys) = (BTreeSet::new(), BTreeSet::new());
         for (section, app) in self.defined_apps() {

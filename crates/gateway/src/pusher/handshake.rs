@@ -28,12 +28,12 @@ static ENDPOINT: Endpoint = Endpoint {
     put_refusal: encode::put_refusal,
 };
 
-pub(super) fn add_routes(routes: &mut Routes, apps: Apps) {
+pub(super) fn add_routes(routes: &mut Routes, prefix: &str, apps: Apps) {
     let route = Route {
         origins: OriginRule::Any,
         ..ENDPOINT.route()
     };
-    routes.add("/app/{key}", route, move |call, _| {
+    routes.add(&format!("{prefix}/app/{{key}}"), route, move |call, _| {
         std::future::ready(Ok(connect(&apps, &call)))
     });
 }

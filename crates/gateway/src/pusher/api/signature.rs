@@ -27,25 +27,28 @@ impl Query {
         pair.map(|(_, value)| value.as_str())
     }
 
-    pub(super) fn verify(&self, app: &App, call: &Call) -> Result<(), Refusal> {
+    /// `prefix` is the part of the request's path before `/apps`.
+    pub(super) fn verify(&self, app: &App, prefix: &str, call: &Call) -> Result<(), Refusal> {
         let now_secs = call.edge().deps().clock.wall_ms() / 1_000;
         let signature = self.signature(&app.config.key, now_secs)?;
         let base = call.gateway().config().base_path.as_str();
-        let bare = call
-            .path()
-            .strip_prefix(base)
-            .filter(|rest| rest.starts_with("/apps/"));
-        let path = bare.unwrap_or(call.path());
+        let path = call.path().strip_prefix(prefix).unwrap_or(call.path());
+        // The SDKs differ in whether they sign the prefix that they were given.
+        let whole = format!("{base}{prefix}");
+        let mut starts = vec!["", prefix, whole.as_str()];
+        starts.dedup();
         // The SDKs sign a path before their HTTP libraries escape it.
         let decoded = percent_decode_str(path).decode_utf8_lossy();
         let (method, queries) = (&call.method, self.signed_forms());
-        for (base, path) in [("", path), (base, path), ("", &decoded), (base, &decoded)] {
-            let text = |query| format!("{method}\n{base}{path}\n{query}");
-            if queries
-                .iter()
-                .any(|query| app.has_signed(&text(query), signature))
-            {
-                return Ok(());
+        for rest in [path, &*decoded] {
+            for start in &starts {
+                let text = |query| format!("{method}\n{start}{rest}\n{query}");
+                if queries
+                    .iter()
+                    .any(|query| app.has_signed(&text(query), signature))
+                {
+                    return Ok(());
+                }
             }
         }
         Err(unauthenticated(format!(
