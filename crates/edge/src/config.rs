@@ -238,6 +238,8 @@ impl Default for SessionLimits {
 pub struct PresenceConfig {
     /// The total size of their data, beyond which joins are `overloaded`.
     pub bytes: u64,
+    /// The most bytes of data that a dialect's member can have.
+    pub max_info: usize,
     /// True if the node has run before, so that members it does not know about may be reconnecting.
     pub restarted: bool,
 }
@@ -246,6 +248,7 @@ impl Default for PresenceConfig {
     fn default() -> Self {
         Self {
             bytes: fanfare_core::presence::DEFAULT_BYTES,
+            max_info: fanfare_core::presence::MemberData::MAX_LEN,
             restarted: false,
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::gap::Policy;
+use fanfare_core::level::LARGE_INFO;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{
     GRACE_MS, MemberData, MemberList, MemberQuery, Visit, Who, members_of,
@@ -27,6 +28,9 @@ impl Edge {
         data: Option<MemberData>,
     ) -> Result<Membership, Refusal> {
         let shard = self.directory().shard_of(&self.members_topic(topic)?);
+        if let Some(data) = &data {
+            self.check_info(data)?;
+        }
         let visit = Visit {
             shard: shard.ok_or_else(no_shards)?,
             topic: topic.clone(),
@@ -43,6 +47,25 @@ impl Edge {
             grace_ms: GRACE_MS,
             session: None,
         })
+    }
+
+    /// Refuses the data of a member if it is too large for this node or for the cluster's level.
+    pub fn check_info(&self, data: &MemberData) -> Result<(), Refusal> {
+        let (size, max) = (data.as_str().len(), self.config().presence.max_info);
+        let level = self.deps().view.borrow().level;
+        let why = if size > max {
+            format!(
+                "a member's info can have at most {max} bytes (`presence.max_info`), but this has {size}"
+            )
+        } else if size > MemberData::MAX_LEN && level < LARGE_INFO {
+            format!(
+                "a member's info above 1 KiB needs feature level {LARGE_INFO}, and this cluster is at {level}: \
+                 once all nodes run this release, run `fanfare cluster upgrade`"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::new(Code::InvalidArgument, why))
     }
 
     /// Like [`Edge::members`], for a caller that is already authorized.

@@ -10,13 +10,35 @@ use serde_json::Value;
 use crate::field::refused;
 use crate::html::{put_attribute, put_escaped};
 use crate::json::{
-    InvalidMember, Malformed, Members, depth_exceeded, put_minified, put_plain, read_string,
-    replace_lone_surrogates,
+    InvalidMember, Malformed, Members, depth_exceeded, put_minified, put_plain, put_unescaped,
+    read_string, replace_lone_surrogates,
 };
 
-/// Validates and minifies a member's data. It goes into everyone's member lists, so it must be JSON
-/// that every parser accepts.
+/// Validates and minifies a member's data.
 pub fn member_data(json: &str) -> Result<MemberData, Refusal> {
+    MemberData::of_compact(&String::from_utf8_lossy(&compact(json)?))
+        .map_err(|why| refused("data", why))
+}
+
+/// Like [`member_data`], for a dialect's member. The edge applies `presence.max_info` to it.
+pub fn member_info(json: &str) -> Result<MemberData, Refusal> {
+    let mut info = compact(json)?;
+    // PHP writes six bytes for each letter that is not ASCII.
+    if info.len() > MemberData::MAX_LEN {
+        let escaped = std::mem::take(&mut info);
+        put_unescaped(&mut info, &escaped);
+    }
+    MemberData::of_info(&String::from_utf8_lossy(&info)).ok_or_else(|| {
+        let (size, max) = (info.len(), MemberData::MAX_INFO_LEN);
+        refused(
+            "data",
+            format_args!("has {size} bytes, and `presence.max_info` can allow at most {max}"),
+        )
+    })
+}
+
+/// The data goes into everyone's member lists, so it must be JSON that every parser accepts.
+fn compact(json: &str) -> Result<Vec<u8>, Refusal> {
     let mut whole = json.as_bytes().to_vec();
     replace_lone_surrogates(&mut whole);
     serde_json::from_slice::<Value>(&whole).map_err(|why| {
@@ -34,7 +56,7 @@ pub fn member_data(json: &str) -> Result<MemberData, Refusal> {
     }
     let mut compact = Vec::with_capacity(whole.len());
     put_minified(&mut compact, &whole);
-    MemberData::of_compact(&String::from_utf8_lossy(&compact)).map_err(|why| refused("data", why))
+    Ok(compact)
 }
 
 pub(crate) fn member_id(text: &str, field: &str) -> Result<MemberId, Refusal> {
@@ -103,10 +125,13 @@ fn read_members(all: &mut Members<'_>, name: &'static str) -> Result<Vec<Member>
     let member = |raw: &str| {
         let one = Members::read(raw.as_bytes());
         let mut one = one.ok_or_else(|| InvalidMember::new(name, "must be a list of objects"))?;
-        let data = one.raw("data").map(MemberData::of_compact).transpose();
+        let read = |json: &str| {
+            MemberData::of_info(json).ok_or_else(|| InvalidMember::new("data", "is too long"))
+        };
+        let data = one.raw("data").map(read).transpose();
         Ok(Member {
             id: one.need_parsed("id")?,
-            data: data.map_err(|why| InvalidMember::new("data", why.to_string()))?,
+            data: data?,
         })
     };
     let rows = all.array(name)?.unwrap_or_default();

@@ -5,7 +5,7 @@
 use fanfare_protocol::json::client_frame::ClientFrame;
 use fanfare_protocol::limit::Limits;
 use fanfare_protocol::poll::next_url;
-use fanfare_protocol::presence::{ReceivedMembers, member_data, put_html};
+use fanfare_protocol::presence::{ReceivedMembers, member_data, member_info, put_html};
 use fanfare_protocol::query::{MembersQuery, ReadQuery, ReadRoute};
 use fanfare_types::presence::{Counts, Member, MemberList};
 
@@ -17,6 +17,27 @@ fn text(put: impl FnOnce(&mut Vec<u8>)) -> String {
     let mut out = Vec::new();
     put(&mut out);
     String::from_utf8(out).unwrap()
+}
+
+#[test]
+fn the_escapes_of_a_dialects_member_are_removed_only_if_it_is_large() {
+    let info = |json: &str| member_info(json).unwrap().to_string();
+    assert_eq!(info(r#""\u0416\/""#), r#""\u0416\/""#);
+    let escaped = format!(
+        r#"{{"z":1.0,"a":["{}","\"\\u0416\n\ud83d\ude00"]}}"#,
+        r"\u0416".repeat(400)
+    );
+    let plain = format!(r#"{{"z":1.0,"a":["{}","\"\\u0416\n😀"]}}"#, "Ж".repeat(400));
+    assert_eq!(info(&escaped), plain);
+}
+
+#[test]
+fn a_client_reads_the_largest_member_of_a_dialect() {
+    let long = |bytes: usize| format!("\"{}\"", "x".repeat(bytes - 2));
+    assert!(member_info(&long(8_193)).is_err());
+    let list = format!(r#"{{"members":[{{"id":"anna","data":{}}}]}}"#, long(8_192));
+    let members = ReceivedMembers::read(list.as_bytes()).unwrap().list.members;
+    assert_eq!(members[0].data, Some(member_info(&long(8_192)).unwrap()));
 }
 
 #[test]

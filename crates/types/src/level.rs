@@ -15,7 +15,7 @@
 //! | 8 | presence, and API keys that allow it |
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
-//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster, the hold, topics that end, state, the grant `author`, key hashes without trace tags, more keys in each of few shards |
+//! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster, the hold, topics that end, state, the grant `author`, key hashes without trace tags, more keys in each of few shards, member data above 1 KiB |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
@@ -126,6 +126,10 @@ pub const SEAMS: u32 = 11;
 /// From this level, a cluster that was brought back from a snapshot or from cold copies is held
 /// until an operator resumes it (R3).
 pub const HOLD: u32 = 11;
+
+/// From this level, a member's data can exceed 1 KiB. Older binaries would refuse the link, list or
+/// log entry that has such a member.
+pub const LARGE_INFO: u32 = 11;
 
 /// From this level, a topic can end, and a hook can receive only last messages (E1, E2).
 pub const ENDS: u32 = 11;

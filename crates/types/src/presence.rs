@@ -37,13 +37,17 @@ impl FromStr for MemberId {
     }
 }
 
-/// A member's data: one JSON value without whitespace, of at most 1 KiB.
+/// A member's data: one JSON value without whitespace, of at most 1 KiB. That of a Pusher or
+/// Centrifugo client can have up to 8 KiB.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MemberData(Arc<str>);
 
 impl MemberData {
     /// Maximum length in bytes.
     pub const MAX_LEN: usize = 1 << 10;
+    /// The most that `presence.max_info` can allow. A sampled list of 100 such members stays below
+    /// the largest payload.
+    pub const MAX_INFO_LEN: usize = 8 << 10;
 
     /// Wraps JSON that has already been validated and compacted. Only its length is checked here.
     pub fn of_compact(json: &str) -> Result<Self, BadMember> {
@@ -51,6 +55,13 @@ impl MemberData {
             1..=Self::MAX_LEN => Ok(Self(json.into())),
             other => Err(BadMember::Data(other)),
         }
+    }
+
+    /// Like [`of_compact`](Self::of_compact), up to [`MAX_INFO_LEN`](Self::MAX_INFO_LEN). Use this
+    /// for data that a node has accepted, or that it checks against its own limit.
+    pub fn of_info(json: &str) -> Option<Self> {
+        let fits = (1..=Self::MAX_INFO_LEN).contains(&json.len());
+        fits.then(|| Self(json.into()))
     }
 }
 

@@ -24,7 +24,8 @@ use crate::link::Ended;
 use crate::name::TopicName;
 use crate::position::Epoch;
 
-/// The most memory that one claim can add: a room, and a member with the longest ID and data.
+/// The most memory that one claim can add: a room, and a member with the longest ID and 1 KiB of
+/// data. If claims are larger, fewer of them fit when they are requested again.
 const MAX_CLAIM_BYTES: u64 = 3 << 10;
 /// The interval between checks of the memory budgets.
 const CHECK_INTERVAL_MS: u64 = 1_000;

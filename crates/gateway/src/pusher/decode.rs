@@ -4,7 +4,7 @@ use fanfare_core::gap::Since;
 use fanfare_core::position::Position;
 use fanfare_core::presence::{Member, MemberData, MemberId};
 use fanfare_core::receipt::Refusal;
-use fanfare_protocol::presence::member_data;
+use fanfare_protocol::presence::member_info;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -153,7 +153,7 @@ fn user_id(json: &RawValue) -> Result<MemberId, Refusal> {
 }
 
 fn user_info(json: Option<&RawValue>) -> Result<Option<MemberData>, Refusal> {
-    let data = json.map(|json| member_data(json.get())).transpose();
+    let data = json.map(|json| member_info(json.get())).transpose();
     data.map_err(|why| invalid(format!("`user_info` is not valid: {}", why.detail)))
 }
 

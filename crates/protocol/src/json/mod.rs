@@ -22,6 +22,6 @@ pub(crate) use item::{put_item, put_message};
 pub(crate) use members::{InvalidMember, Members, read_string};
 pub(crate) use write::{
     depth_exceeded, put_begin, put_enum_field_if, put_list, put_minified, put_name, put_number,
-    put_plain, put_string, put_string_field, put_string_field_if, put_time,
+    put_plain, put_string, put_string_field, put_string_field_if, put_time, put_unescaped,
     replace_lone_surrogates,
 };

@@ -252,6 +252,21 @@ pub(crate) fn put_minified(out: &mut Vec<u8>, json: &[u8]) {
     out.extend_from_slice(&json[done..]);
 }
 
+/// Appends a valid JSON value whose strings keep only the escapes that JSON requires.
+pub(crate) fn put_unescaped(out: &mut Vec<u8>, json: &[u8]) {
+    let mut done = 0;
+    while let Some(next) = json[done..].iter().position(|byte| *byte == b'"') {
+        let begin = done + next;
+        let end = end_of_string(json, begin);
+        out.extend_from_slice(&json[done..begin]);
+        let text = serde_json::from_slice::<String>(&json[begin..end]);
+        let written = text.and_then(|text| serde_json::to_vec(&text));
+        out.extend_from_slice(written.as_deref().unwrap_or(&json[begin..end]));
+        done = end;
+    }
+    out.extend_from_slice(&json[done..]);
+}
+
 /// Replaces each unpaired surrogate escape in a valid JSON value with U+FFFD.
 ///
 /// Programs that truncate text write such escapes. Browsers accept them, but most other parsers

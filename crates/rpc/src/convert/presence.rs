@@ -31,7 +31,7 @@ impl Wire<String> for MemberId {
 texts! {
     MemberId: |id| id.parse().map_err(bad);
     // Use this only for data from nodes, which have already checked that it is JSON.
-    MemberData: |data| MemberData::of_compact(data).map_err(bad);
+    MemberData: |data| MemberData::of_info(data).ok_or_else(|| Malformed::new("", "is too long"));
 }
 
 impl TryFrom<v1::ListMembersRequest> for MemberQuery {

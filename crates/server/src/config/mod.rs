@@ -328,6 +328,9 @@ pub struct Presence {
     /// of the memory limit.
     #[serde(with = "size")]
     pub bytes: u64,
+    /// Maximum bytes of a Pusher member's `user_info`, or of a Centrifugo member's `info`.
+    #[serde(with = "size")]
+    pub max_info: usize,
 }
 
 /// The record of what happened to each subject.
@@ -463,6 +466,7 @@ impl Default for Presence {
     fn default() -> Self {
         Self {
             bytes: PresenceConfig::default().bytes,
+            max_info: PresenceConfig::default().max_info,
         }
     }
 }

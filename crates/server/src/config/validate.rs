@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fanfare_cluster::StartError;
 use fanfare_core::name::TopicPattern;
+use fanfare_core::presence::MemberData;
 use fanfare_edge::config::SessionLimits;
 use fanfare_edge::limits::Network;
 use fanfare_edge::token::{Keys, is_template};
@@ -226,6 +227,11 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
     );
     problems.require_64_kib("history.copy_rate", config.history.copy_rate);
     problems.require_64_kib("presence.bytes", config.presence.bytes);
+    problems.require(
+        (MemberData::MAX_LEN..=MemberData::MAX_INFO_LEN).contains(&config.presence.max_info),
+        "presence.max_info",
+        "must be from 1 KiB (1024) to 8 KiB (8192)",
+    );
     problems.require_64_kib("log.snapshot_after", config.log.snapshot_after);
     problems.require(
         config.log.budget == 0 || config.log.budget / 4 >= config.log.segment,

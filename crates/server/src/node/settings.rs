@@ -55,6 +55,7 @@ pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
     };
     let presence = PresenceConfig {
         bytes: config.presence.bytes,
+        max_info: config.presence.max_info,
         ..PresenceConfig::default()
     };
     let trace = TraceConfig {

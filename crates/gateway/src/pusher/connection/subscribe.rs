@@ -55,6 +55,10 @@ impl Connection {
         request: &Subscribe,
     ) -> Result<(), Refusal> {
         let member = self.authorize(&channel, request)?;
+        // The join checks this too, but only after an existing subscription has been replaced.
+        if let Some(data) = member.as_ref().and_then(|member| member.data.as_ref()) {
+            link.edge().check_info(data)?;
+        }
         let resume = if self.app.config.resume {
             request.resume()?
         } else {

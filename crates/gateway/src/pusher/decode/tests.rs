@@ -10,7 +10,7 @@ fn a_member_keeps_its_numbers_as_they_were_written() {
 
 #[test]
 fn a_member_needs_an_id_and_small_data() {
-    let large = format!(r#"{{"user_id":1,"user_info":"{}"}}"#, "a".repeat(1_023));
+    let large = format!(r#"{{"user_id":1,"user_info":"{}"}}"#, "a".repeat(8_191));
     for json in [
         "{}",
         "[1,2]",

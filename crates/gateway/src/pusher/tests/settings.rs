@@ -1,11 +1,14 @@
 //! What an app's settings change.
 
+use std::sync::Arc;
+
+use fanfare_core::level::LARGE_INFO;
 use http::Request;
 use serde_json::json;
 
 use super::NEWS;
 use super::client::{Client, configure, sign};
-use crate::testing::Fixture;
+use crate::testing::{Fixture, assert_contains};
 
 #[tokio::test(start_paused = true)]
 async fn without_resume_a_client_gets_only_new_events_and_no_positions() {
@@ -38,5 +41,28 @@ async fn a_path_adds_routes_whose_signatures_may_leave_it_out() {
         let request = Request::get(format!("/ws{path}?{query}&auth_signature={signature}"));
         assert_eq!(fixture.send(request, "").await.status, status, "{signed}");
     }
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_user_info_needs_the_setting_and_the_feature_level() {
+    let fixture = Fixture::with(|config| config.edge.presence.max_info = 2_048).await;
+    let fixture = configure(fixture, json!({}));
+    fixture
+        .view
+        .send_modify(|view| Arc::make_mut(view).level = LARGE_INFO - 1);
+    let mut client = Client::connect(&fixture).await;
+    for (bytes, advice) in [
+        (2_049, "presence.max_info"),
+        (1_025, "fanfare cluster upgrade"),
+    ] {
+        let data = json!({"user_id": 1, "user_info": "x".repeat(bytes - 2)}).to_string();
+        let auth = format!("key:{}", sign(&format!("{}:presence-a:{data}", client.id)));
+        let request = json!({"channel": "presence-a", "auth": auth, "channel_data": data});
+        client.send("pusher:subscribe", request).await;
+        let error = client.expect("pusher:subscription_error").await;
+        assert_contains(error["error"].as_str().unwrap(), advice);
+    }
+    drop(client);
     fixture.close().await;
 }
