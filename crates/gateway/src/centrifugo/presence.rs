@@ -7,7 +7,7 @@ use fanfare_core::code::Code;
 use fanfare_core::presence::Member;
 use fanfare_core::receipt::Refusal;
 use fanfare_protocol::json::is_json;
-use fanfare_protocol::presence::member_data;
+use fanfare_protocol::presence::member_info;
 
 use super::codec::Format;
 use super::errors::malformed;
@@ -42,7 +42,7 @@ pub(super) fn member(mut client: ClientInfo, member_is_user: bool) -> Result<Mem
             .map_err(|why| invalid(malformed("the user", why)))?,
         data: data
             .as_deref()
-            .map(member_data)
+            .map(member_info)
             .transpose()
             .map_err(too_large)?,
     })
