@@ -11,15 +11,16 @@ use fanfare_server::node::Budgets;
 use fanfare_server::tls;
 use serde_json::json;
 
-use crate::args::{self, ConfigCheck, ConfigCommand, ConfigPrint, NodeFlags};
+use crate::args::{self, ConfigCheck, ConfigCommand, ConfigImport, ConfigPrint, NodeFlags};
 use crate::failure::Failure;
 use crate::paint::{Painter, Style};
-use crate::{output, text};
+use crate::{import, output, text};
 
 pub fn run(args: &args::Config) -> Result<(), Failure> {
     match &args.command {
         ConfigCommand::Check(args) => check(args),
         ConfigCommand::Print(args) => print(args),
+        ConfigCommand::Import(ConfigImport::Centrifugo(args)) => import::centrifugo(args),
     }
 }
 

@@ -24,6 +24,7 @@ mod errors;
 mod failure;
 mod health;
 mod hook;
+mod import;
 mod manual;
 mod members;
 mod message;

@@ -26,7 +26,7 @@ pub struct Errors {
     pub json: bool,
 }
 
-/// Check or print a node's configuration without starting the node.
+/// Check, print or import a node's configuration without starting the node.
 #[derive(Debug, Group)]
 pub struct Config {
     #[command(subcommand)]
@@ -37,6 +37,42 @@ pub struct Config {
 pub enum ConfigCommand {
     Check(ConfigCheck),
     Print(ConfigPrint),
+    /// Convert the configuration of another server.
+    #[command(subcommand)]
+    Import(ConfigImport),
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ConfigImport {
+    Centrifugo(ImportCentrifugo),
+}
+
+/// Convert a configuration of Centrifugo 4 to 6, and report what it cannot carry over.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  fanfare config import centrifugo config.json
+  fanfare config import centrifugo config.yaml --out /etc/fanfare
+
+It prints a node's configuration, followed by its rules file as comments. The output contains \
+secrets. The report goes to standard error, and also stands at the top of the configuration. Read \
+its restrictions before you let clients in.
+
+Centrifugo's environment variables and flags are not read.
+
+Exit codes: 0 the file was converted, 2 it could not be read or has invalid values.")]
+pub struct ImportCentrifugo {
+    /// Centrifugo's configuration file: JSON, YAML or TOML.
+    pub file: PathBuf,
+    /// Write fanfare.toml and rules.toml into this directory. No file is overwritten.
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
+    /// Centrifugo's major version: 4, 5 or 6. By default, the names of the options decide.
+    #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u8).range(4..=6))]
+    pub from_version: Option<u8>,
+    /// Print JSON: the configuration, the rules and the notes.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Validate a node's configuration.

@@ -1,0 +1,397 @@
+//! Converts the options of Centrifugo's namespaces to grants, settings and rules. Where a limit on
+//! access cannot be carried over, the grant that it limited is left out too.
+
+use std::time::Duration;
+
+use super::draft::Draft;
+use super::notes::Kind;
+use super::options::Options;
+use super::proxies::{Proxies, allows_tokenless_clients};
+
+/// Centrifugo's default for a client's message, and ours for a payload, in KiB.
+const PAYLOAD_KIB: u32 = 64;
+const MAX_PAYLOAD_KIB: u32 = 1024;
+/// The range of `retain_bytes`, in KiB. A small node would refuse a rule with much more.
+const MIN_RETAINED_KIB: u32 = 1024;
+const MAX_RETAINED_KIB: u32 = 16 * 1024;
+/// Up to this `history_size`, the most bytes hold messages of 4 KiB.
+const LARGE_HISTORY: u32 = MAX_RETAINED_KIB / 4;
+/// `topic apply` warns of a rule whose bytes hold fewer of the largest messages.
+const BURST: u32 = 16;
+const MAX_COUNT: u32 = 1_000_000_000;
+const MAX_AGE_SECONDS: u64 = 3650 * 86_400;
+
+/// What applies to all namespaces.
+struct Common {
+    is_insecure: bool,
+    allows_tokenless: bool,
+    /// False if channel names follow other conventions than ours, so that a pattern would cover
+    /// the wrong channels.
+    has_usual_names: bool,
+    payload_kib: u32,
+}
+
+/// Who may do something, by the options `allow_…_for_client`, `…_subscriber` and `…_anonymous`.
+#[derive(Clone, Copy)]
+struct Allowed {
+    client: bool,
+    subscriber: bool,
+    /// Extends the other two to clients without a user. It allows nothing by itself.
+    anonymous: bool,
+}
+
+/// A namespace, or the channels without one.
+struct Namespace<'a> {
+    options: &'a mut Options,
+    draft: &'a mut Draft,
+    common: &'a Common,
+    /// The start of its options' names.
+    prefix: String,
+    /// The patterns of its topics. The second, if any, is that of the channels with `$`.
+    patterns: Vec<String>,
+    /// Whether grants may be written for it.
+    is_grantable: bool,
+}
+
+pub fn convert(options: &mut Options, draft: &mut Draft, proxies: &mut Proxies) {
+    let common = Common::read(options, draft);
+    let list = options.name("namespaces", "channel.namespaces");
+    let top = options.name("", "channel.without_namespace.").to_owned();
+    let mut all = vec![(top, vec!["*".to_owned()])];
+    for name in options.entries(list) {
+        let segment = name.replace('.', ":");
+        let patterns = vec![format!("{segment}.>"), format!("%24{segment}.>")];
+        all.push((format!("{list}[{name}]."), patterns));
+    }
+    for (prefix, patterns) in all {
+        let namespace = Namespace {
+            options,
+            draft,
+            common: &common,
+            prefix,
+            patterns,
+            is_grantable: common.has_usual_names,
+        };
+        namespace.convert(proxies);
+    }
+    personal_channel(options, draft);
+
+    let why = "A subscription token and the server API can also use a namespace that is not \
+               listed. Its channels keep a history by the default rules.";
+    draft.notes.add(Kind::Restriction, list, why);
+    if !common.allows_tokenless && !proxies.has_connect() {
+        let why = "A client without a token can connect. It may use no channel, unless it has a \
+                   subscription token without `sub`.";
+        let option = "allow_anonymous_connect_without_token";
+        draft.notes.add(Kind::Restriction, option, why);
+    }
+}
+
+impl Common {
+    fn read(options: &mut Options, draft: &mut Draft) -> Self {
+        draft.set("centrifugo.escape_channels", true);
+        draft.set("centrifugo.separator", ":");
+        let mut has_usual_names = true;
+        for (name, usual) in [
+            ("namespace_boundary", ":"),
+            ("private_prefix", "$"),
+            ("user_boundary", "#"),
+            ("user_separator", ","),
+        ] {
+            let key = format!("{}{name}", options.name("channel_", "channel."));
+            let value = options.text(&key);
+            if name == "namespace_boundary" && value == "." {
+                draft.set("centrifugo.separator", ".");
+            } else if !value.is_empty() && value != usual {
+                let why = "fanfare knows only `:` or `.` after a namespace, `$` before a private \
+                           channel, and `#A,B` for users. No grants are written, because they \
+                           could open the wrong channels, and the rules may miss channels.";
+                draft.notes.add(Kind::Missing, &key, why);
+                has_usual_names = false;
+            }
+        }
+
+        let key = options.name(
+            "websocket_message_size_limit",
+            "websocket.message_size_limit",
+        );
+        let kib = options.number(key).div_ceil(1024);
+        if (1..PAYLOAD_KIB).contains(&kib) {
+            let why = "A client may publish 64 KiB.";
+            draft.notes.add(Kind::Restriction, key, why);
+        } else if kib > MAX_PAYLOAD_KIB {
+            let why = "A payload can have at most 1,000 KiB.";
+            draft.notes.add(Kind::Missing, key, why);
+        }
+        Self {
+            is_insecure: options.flag(options.name("client_insecure", "client.insecure")),
+            allows_tokenless: allows_tokenless_clients(options),
+            has_usual_names,
+            payload_kib: kib.clamp(PAYLOAD_KIB, MAX_PAYLOAD_KIB),
+        }
+    }
+}
+
+fn personal_channel(options: &mut Options, draft: &mut Draft) {
+    let is_enabled = options.flag(options.name(
+        "user_subscribe_to_personal",
+        "client.subscribe_to_user_personal_channel.enabled",
+    ));
+    let namespace = options.text(options.name(
+        "user_personal_channel_namespace",
+        "client.subscribe_to_user_personal_channel.personal_channel_namespace",
+    ));
+    if is_enabled {
+        draft.set("centrifugo.personal_channel", true);
+        draft.set_text("centrifugo.personal_channel_namespace", &namespace);
+    }
+}
+
+impl Namespace<'_> {
+    fn convert(mut self, proxies: &mut Proxies) {
+        self.read_obstacles();
+        self.subscribing(proxies);
+        self.publishing(proxies);
+        self.history();
+        self.presence();
+        if proxies
+            .of_channels(self.options, &self.prefix, "sub_refresh")
+            .is_some()
+        {
+            let option = self
+                .options
+                .name("proxy_sub_refresh", "sub_refresh_proxy_enabled");
+            let why = "At its `expire_at`, a subscription asks the subscribe proxy again. One \
+                       with a token needs a new token from the client.";
+            self.note(Kind::Missing, option, why);
+        }
+        let why = "Clients receive full publications.";
+        self.report(Kind::Unneeded, "allowed_delta_types delta_publish", why);
+        let why = "A channel with a history always has positions and recovery.";
+        let names = "force_recovery allow_recovery force_positioning allow_positioning \
+                     history_meta_ttl";
+        self.report(Kind::Unneeded, names, why);
+        let why = "Publications may have any data.";
+        self.report(Kind::Restriction, "publication_data_format", why);
+        let names = "allow_tags_filter auto_cache_recover proxy_cache_empty cache_empty_proxy_name \
+                     map_clients_presence_channel_prefix map_users_presence_channel_prefix";
+        self.report(Kind::Missing, names, "fanfare does not offer this.");
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    fn flag(&mut self, name: &str) -> bool {
+        self.options.flag(&self.key(name))
+    }
+
+    fn note(&mut self, kind: Kind, name: &str, text: &str) {
+        self.draft.notes.add(kind, &self.key(name), text);
+    }
+
+    /// Reports those of some options that are set. Returns true if there is one.
+    fn report(&mut self, kind: Kind, names: &str, text: &str) -> bool {
+        let take = |name| self.options.take(&self.key(name));
+        let set: Vec<String> = names.split(' ').flat_map(take).collect();
+        self.draft.notes.add_all(kind, &set, text);
+        !set.is_empty()
+    }
+
+    /// Adds all patterns of the namespace to a setting.
+    fn enable(&mut self, setting: &str) {
+        self.draft.extend(setting, &self.patterns);
+    }
+
+    /// Reads the options that decide about access in a way that fanfare does not have.
+    fn read_obstacles(&mut self) {
+        let why = "fanfare cannot check this, so no grants are written for these channels. Tokens \
+                   and proxies still open them. If you can do without it, remove it and import \
+                   again.";
+        let streams = self
+            .options
+            .name("proxy_subscribe_stream", "subscribe_stream_proxy_enabled");
+        let names =
+            format!("channel_regex subscribe_cel publish_cel history_cel presence_cel {streams}");
+        if self.report(Kind::Missing, &names, why) {
+            self.is_grantable = false;
+        }
+        let stream_proxy = self.options.text(&self.key("subscribe_stream_proxy_name"));
+        if !self.options.is_nested && !stream_proxy.is_empty() {
+            self.note(Kind::Missing, "subscribe_stream_proxy_name", why);
+            self.is_grantable = false;
+        }
+        let kind = self.options.text(&self.key("subscription_type"));
+        if !matches!(&*kind, "" | "stream") {
+            let why = "fanfare has no map or shared poll subscriptions, so no grants are written \
+                       for these channels.";
+            self.note(Kind::Missing, "subscription_type", why);
+            self.is_grantable = false;
+        }
+        let names = "map.* shared_poll.* proxy_subscribe_stream_bidirectional \
+                     subscribe_stream_proxy_bidirectional";
+        let why = "They belong to a kind of subscription that fanfare does not have.";
+        self.report(Kind::Unneeded, names, why);
+    }
+
+    fn allowed(&mut self, action: &str) -> Allowed {
+        let mut allows = |whom: &str| {
+            let is_set = self.flag(&format!("allow_{action}_for_{whom}"));
+            is_set || self.common.is_insecure
+        };
+        Allowed {
+            client: allows("client"),
+            anonymous: allows("anonymous"),
+            subscriber: action != "subscribe" && allows("subscriber"),
+        }
+    }
+
+    fn grant(&mut self, action: &str, allowed: Allowed) {
+        if !allowed.client || !self.is_grantable {
+            return;
+        }
+        // A grant for the channels with `$` would open them on fanfare's own routes.
+        let pattern = &self.patterns[..1];
+        self.draft.extend(&format!("auth.user.{action}"), pattern);
+        if !allowed.anonymous {
+            return;
+        }
+        if self.common.allows_tokenless {
+            let key = format!("auth.anonymous.{action}");
+            self.draft.extend(&key, pattern);
+            if self.patterns == ["*"] {
+                let why = "Its pattern `*` includes the channels `$NAME`, so anybody can use them \
+                           on fanfare's own routes. Give private channels a namespace.";
+                self.draft.notes.add(Kind::Restriction, &key, why);
+            }
+        } else {
+            let why = "It is left out, because `auth.anonymous` would also admit clients without \
+                       a token. If that is fine, set `allow_anonymous_connect_without_token` and \
+                       import again.";
+            self.note(Kind::Missing, &format!("allow_{action}_for_anonymous"), why);
+        }
+    }
+
+    /// Returns true if a proxy decides, in which case Centrifugo ignores the permissions.
+    fn proxy(&mut self, proxies: &mut Proxies, kind: &'static str) -> bool {
+        let Some(name) = proxies.of_channels(self.options, &self.prefix, kind) else {
+            return false;
+        };
+        if proxies.choose(self.options, self.draft, kind, &name) {
+            self.enable(&format!("centrifugo.proxy.{kind}"));
+        }
+        true
+    }
+
+    fn subscribing(&mut self, proxies: &mut Proxies) {
+        let allowed = self.allowed("subscribe");
+        if !self.proxy(proxies, "subscribe") {
+            self.grant("subscribe", allowed);
+        }
+        // In insecure mode, anybody may subscribe to another user's channel.
+        let has_users = self.flag("allow_user_limited_channels") && !self.common.is_insecure;
+        if !has_users || !self.common.has_usual_names {
+            return;
+        }
+        let pattern = &self.patterns[..1];
+        self.draft
+            .extend("centrifugo.user_channel_patterns", pattern);
+        if self.draft.lists("auth.anonymous.subscribe", &pattern[0]) {
+            let why = "Anybody can read the channels `NAME#USER` on fanfare's own routes, because \
+                       this namespace is in `auth.anonymous`. Move them to another namespace.";
+            self.note(Kind::Restriction, "allow_user_limited_channels", why);
+        }
+    }
+
+    fn publishing(&mut self, proxies: &mut Proxies) {
+        let allowed = self.allowed("publish");
+        if self.proxy(proxies, "publish") {
+            return;
+        }
+        self.grant("publish", allowed);
+        // The grant lacks the channels with `$`, which a client can use only while subscribed.
+        if (allowed.subscriber || allowed.client) && self.is_grantable {
+            self.enable("centrifugo.subscriber_publish");
+            if allowed.anonymous {
+                self.enable("centrifugo.anonymous_subscriber_publish");
+            }
+        }
+    }
+
+    /// Returns true if Centrifugo allowed something to every subscriber, as fanfare does.
+    fn covers_subscribers(&self, allowed: Allowed) -> bool {
+        (allowed.client || allowed.subscriber)
+            && (allowed.anonymous || !self.common.allows_tokenless)
+    }
+
+    fn history(&mut self) {
+        let size = self.options.number(&self.key("history_size"));
+        let ttl = self.options.duration(&self.key("history_ttl"));
+        let allowed = self.allowed("history");
+        let is_cache = self.options.text(&self.key("force_recovery_mode")) == "cache";
+        if size == 0 || ttl == Duration::ZERO {
+            self.enable("centrifugo.no_history");
+            let lines = "class = \"ephemeral\"\nretain_age = \"1s\"\n";
+            return self.rules(lines, 0);
+        }
+        let (count, seconds) = (size.min(MAX_COUNT), ttl.as_secs().clamp(1, MAX_AGE_SECONDS));
+        let lines = format!("retain_count = {count}\nretain_age = \"{seconds}s\"\n");
+        self.rules(&lines, count);
+        if size > LARGE_HISTORY {
+            let why = "Each channel keeps at most 16 MiB. If that is too little for so many \
+                       messages, raise `retain_bytes` in the rules.";
+            self.note(Kind::ToDo, "history_size", why);
+        }
+        if is_cache {
+            self.enable("centrifugo.cache_recovery");
+        }
+        self.grant("history", allowed);
+        if !self.covers_subscribers(allowed) {
+            let why = "Every subscriber, with or without a user, may read and recover the \
+                       history. To prevent that, add the namespace to `centrifugo.no_history`.";
+            self.note(Kind::Restriction, "allow_history_for_subscriber", why);
+        }
+    }
+
+    /// Adds the rules, with room for `count` of the largest messages.
+    fn rules(&mut self, retention: &str, count: u32) {
+        let mut lines = retention.to_owned();
+        let payload = self.common.payload_kib;
+        let kib = count.max(BURST).saturating_mul(payload);
+        let kib = kib.min(MAX_RETAINED_KIB);
+        if kib > MIN_RETAINED_KIB {
+            lines.push_str(&format!("retain_bytes = \"{}MiB\"\n", kib.div_ceil(1024)));
+        }
+        if payload > PAYLOAD_KIB {
+            lines.push_str(&format!("max_payload = \"{payload}KiB\"\n"));
+        }
+        for pattern in &self.patterns {
+            self.draft.rule(pattern, &lines);
+        }
+    }
+
+    fn presence(&mut self) {
+        let (has_presence, has_joins) = (self.flag("presence"), self.flag("join_leave"));
+        let is_pushed = self.flag("force_push_join_leave");
+        let allowed = self.allowed("presence");
+        // Joins and leaves need members, but nobody gets them unless they are pushed or allowed.
+        let reports_joins = has_joins && (is_pushed || allowed.client || allowed.subscriber);
+        if !has_presence && !reports_joins {
+            return;
+        }
+        self.enable("centrifugo.presence");
+        self.draft.set("presence.max_info", "8KiB");
+        if has_joins && is_pushed {
+            self.enable("centrifugo.join_leave");
+        }
+        if has_presence {
+            self.grant("presence", allowed);
+        }
+        if !has_presence || !self.covers_subscribers(allowed) {
+            let why = "Every subscriber, with or without a user, may list the members with their \
+                       `info`, and request joins and leaves. To prevent that, remove the namespace \
+                       from `centrifugo.presence`.";
+            self.note(Kind::Restriction, "allow_presence_for_subscriber", why);
+        }
+    }
+}

@@ -1,0 +1,372 @@
+use std::os::unix::fs::PermissionsExt as _;
+
+use fanfare_host::SeededRng;
+use fanfare_server::config::Layers;
+use fanfare_server::rules_file::RulesFile;
+
+use super::*;
+use crate::failure::usage_error;
+
+fn try_import(root: &Value, version: Option<u8>) -> Result<Outcome, String> {
+    let request = Request {
+        version,
+        writes_files: true,
+        rng: &SeededRng::new(1),
+    };
+    let imported = convert(root, &request)?;
+    let mut layers = Layers::default();
+    layers.file("printed", &imported.as_one_file());
+    layers.resolve().unwrap();
+    RulesFile::parse(&imported.rules).unwrap();
+    Ok(Outcome(imported))
+}
+
+/// Imports a configuration, and checks that a node loads what is printed.
+fn import(root: &Value) -> Outcome {
+    try_import(root, None).unwrap()
+}
+
+struct Outcome(Imported);
+
+impl Outcome {
+    /// Returns a setting, or null.
+    fn get(&self, key: &str) -> Value {
+        let root: Value = toml::from_str(&self.0.config).unwrap();
+        key.split('.').fold(&root, |at, name| &at[name]).clone()
+    }
+
+    fn rule(&self, pattern: &str) -> Value {
+        let root: Value = toml::from_str(&self.0.rules).unwrap();
+        let mut rules = root["rule"].as_array().unwrap().iter();
+        let rule = rules.find(|rule| rule["pattern"] == pattern);
+        rule.unwrap().clone()
+    }
+
+    /// Returns the options that the notes of a kind name.
+    fn noted(&self, kind: &str) -> Vec<String> {
+        let notes = self.0.notes.json();
+        let notes = notes.iter().filter(|note| note["kind"] == kind);
+        let options = notes.flat_map(|note| note["options"].as_array().unwrap());
+        options.map(|one| one.as_str().unwrap().into()).collect()
+    }
+
+    fn notes(&self, kind: &str, option: &str) -> bool {
+        self.noted(kind).iter().any(|one| one == option)
+    }
+}
+
+#[test]
+fn both_layouts_give_the_same_settings() {
+    let chat = json!({
+        "name": "chat", "history_size": 50, "history_ttl": "1.5h", "force_recovery_mode": "cache",
+        "presence": true, "join_leave": true, "force_push_join_leave": true,
+        "allow_subscribe_for_client": true, "allow_publish_for_subscriber": true,
+        "allow_user_limited_channels": true,
+    });
+    let flat = import(&json!({
+        "token_hmac_secret_key": "it's \"ours\"", "token_audience": "chat", "api_key": 1234,
+        "port": "8001", "allowed_origins": "*", "client_user_connection_limit": 3,
+        "uni_sse": true, "user_subscribe_to_personal": true, "namespaces": [chat],
+    }));
+    let nested = import(&json!({
+        "client": {
+            "token": { "hmac_secret_key": "it's \"ours\"", "audience": "chat" },
+            "allowed_origins": ["*"], "user_connection_limit": 3,
+            "subscribe_to_user_personal_channel": { "enabled": true },
+        },
+        "HTTP_API.Key": "1234", "http_server": { "port": 8001 }, "uni_sse": { "enabled": true },
+        "channel": { "namespaces": [chat] },
+    }));
+    let both = json!(["chat.>", "%24chat.>"]);
+    for out in [flat, nested] {
+        let dialect = json!({
+            "enabled": true, "secret": "it's \"ours\"", "audience": "chat", "api_key": "1234",
+            "separator": ":", "escape_channels": true, "uni_sse": true, "personal_channel": true,
+            "no_history": ["*"], "user_channel_patterns": ["chat.>"], "cache_recovery": both,
+            "presence": both, "join_leave": both, "subscriber_publish": both,
+        });
+        assert_eq!(out.get("centrifugo"), dialect);
+        let edge = json!({
+            "listen": "0.0.0.0:8001", "allowed_origins": ["*"], "max_topics": 128,
+            "per_subject": { "sessions": 3 },
+        });
+        assert_eq!(out.get("edge"), edge);
+        assert_eq!(out.get("auth.user"), json!({ "subscribe": ["chat.>"] }));
+        assert_eq!(out.rule("*")["class"], "ephemeral");
+        assert_eq!(out.rule("chat.>")["retain_count"], 50);
+        assert_eq!(out.rule("%24chat.>")["retain_age"], "5400s");
+        assert_eq!(out.noted("missing"), [""; 0]);
+        assert_eq!(out.noted("unknown"), [""; 0]);
+    }
+}
+
+#[test]
+fn a_namespace_inherits_nothing_from_the_top_level() {
+    let out = import(&json!({
+        "allow_subscribe_for_client": true, "history_size": 5, "history_ttl": "1m",
+        "namespaces": [{ "name": "staff.eu", "history_size": 5 }],
+    }));
+    assert_eq!(out.get("auth.user.subscribe"), json!(["*"]));
+    let closed = json!(["staff:eu.>", "%24staff:eu.>"]);
+    assert_eq!(out.get("centrifugo.no_history"), closed);
+}
+
+#[test]
+fn restrictions_that_apply_by_default_are_reported() {
+    let out = import(&json!({ "namespaces": [
+        { "name": "quiet", "presence": true, "history_size": 5, "history_ttl": "1m" },
+        { "name": "open", "presence": true, "history_size": 5, "history_ttl": "1m",
+          "allow_history_for_subscriber": true, "allow_presence_for_client": true },
+    ]}));
+    let expected = [
+        "allowed_origins",
+        "namespaces[quiet].allow_history_for_subscriber",
+        "namespaces[quiet].allow_presence_for_subscriber",
+        "namespaces",
+        "allow_anonymous_connect_without_token",
+        "Centrifugo's default limits",
+    ];
+    assert_eq!(out.noted("restriction"), expected);
+}
+
+#[test]
+fn anonymous_access_needs_all_that_centrifugo_needed() {
+    let config = |tokenless: bool, client: bool| {
+        import(&json!({
+            "allow_anonymous_connect_without_token": tokenless,
+            "namespaces": [{
+                "name": "news", "allow_subscribe_for_client": client,
+                "allow_subscribe_for_anonymous": true, "allow_user_limited_channels": true,
+            }],
+        }))
+    };
+    let open = config(true, true);
+    assert_eq!(open.get("auth.anonymous.subscribe"), json!(["news.>"]));
+    assert!(open.notes(
+        "restriction",
+        "namespaces[news].allow_user_limited_channels"
+    ));
+    assert_eq!(config(true, false).get("auth.anonymous"), Value::Null);
+    let signed = config(false, true);
+    assert_eq!(signed.get("auth.anonymous"), Value::Null);
+    assert!(signed.notes("missing", "namespaces[news].allow_subscribe_for_anonymous"));
+}
+
+#[test]
+fn insecure_mode_opens_channels_but_not_administration() {
+    let out = import(&json!({ "client_insecure": true, "api_insecure": true }));
+    let grants = json!({ "subscribe": ["*"], "publish": ["*"] });
+    assert_eq!(out.get("auth.anonymous"), grants);
+    assert_eq!(out.get("insecure_open"), Value::Null);
+    assert!(out.notes("missing", "api_insecure"));
+}
+
+#[test]
+fn a_grant_is_left_out_with_the_check_that_limited_it() {
+    for (option, value, noted) in [
+        ("channel_regex", json!("^[0-9]+$"), "channel_regex"),
+        ("subscribe_cel", json!("user == 'a'"), "subscribe_cel"),
+        (
+            "channel_private_prefix",
+            json!("p-"),
+            "channel_private_prefix",
+        ),
+        ("proxy_subscribe", json!(true), "proxy_subscribe_endpoint"),
+    ] {
+        let out = import(&json!({
+            "allow_subscribe_for_client": true, "proxy_subscribe_endpoint": "grpc://app:1",
+            option: value,
+        }));
+        assert_eq!(out.get("auth.user"), Value::Null, "{option}");
+        assert!(out.notes("missing", noted), "{option}");
+    }
+    let out = import(&json!({ "token_hmac_secret_key": "k", "token_issuer_regex": "^a" }));
+    assert_eq!(out.get("centrifugo.secret"), Value::Null);
+    assert!(out.notes("missing", "token_issuer_regex"));
+}
+
+#[test]
+fn proxies_are_found_in_every_layout() {
+    let (connect, subscribe) = ("http://app/connect", "http://app/subscribe");
+    let named = |name: &str, url: &str| {
+        json!({
+            "name": name, "endpoint": url, "timeout": "3s", "http_headers": ["Cookie"],
+        })
+    };
+    let configs = [
+        json!({
+            "proxy_connect_endpoint": connect, "proxy_subscribe_endpoint": subscribe,
+            "proxy_connect_timeout": "3s", "proxy_http_headers": ["Cookie"],
+            "namespaces": [
+                { "name": "room", "proxy_subscribe": true, "allow_subscribe_for_client": true },
+            ],
+        }),
+        json!({
+            "granular_proxy_mode": true, "connect_proxy_name": "in",
+            "proxies": [named("in", connect), named("sub", subscribe)],
+            "namespaces": [{ "name": "room", "subscribe_proxy_name": "sub" }],
+        }),
+        json!({
+            "client.proxy.connect": { "enabled": true, "endpoint": connect, "http_headers": ["Cookie"] },
+            "proxies": [named("sub", subscribe)],
+            "channel.namespaces": [
+                { "name": "room", "subscribe_proxy_enabled": true, "subscribe_proxy_name": "sub" },
+            ],
+        }),
+    ];
+    let expected = json!({
+        "connect_url": connect, "subscribe_url": subscribe, "subscribe": ["room.>", "%24room.>"],
+        "headers": ["cookie"], "timeout": "3s",
+    });
+    for config in configs {
+        let out = import(&config);
+        assert_eq!(out.get("centrifugo.proxy"), expected);
+        assert_eq!(out.get("auth.user"), Value::Null);
+        assert_eq!(out.noted("unknown"), [""; 0]);
+    }
+}
+
+#[test]
+fn one_proxy_does_not_decide_for_the_namespace_of_another() {
+    let out = import(&json!({
+        "granular_proxy_mode": true,
+        "proxies": [{ "name": "p1", "endpoint": "http://a/" }, { "name": "p2", "endpoint": "http://b/" }],
+        "namespaces": [
+            { "name": "one", "publish_proxy_name": "p1" },
+            { "name": "two", "publish_proxy_name": "p2", "allow_publish_for_client": true },
+        ],
+    }));
+    let patterns = json!(["one.>", "%24one.>"]);
+    assert_eq!(out.get("centrifugo.proxy.publish"), patterns);
+    assert_eq!(out.get("auth.user"), Value::Null);
+    assert_eq!(out.noted("missing"), ["proxies[p2].endpoint"]);
+}
+
+#[test]
+fn unknown_options_are_named_even_if_false_and_cannot_end_a_comment() {
+    let out = import(&json!({
+        "api_key": "k", "allow_something": false, "x\ninsecure_open = true": 1,
+        "namespaces": [{ "name": "chat", "publish": true }],
+    }));
+    let expected = [
+        "allow_something",
+        "namespaces[chat].publish",
+        "x\ninsecure_open = true",
+    ];
+    assert_eq!(out.noted("unknown"), expected);
+    assert_eq!(out.get("insecure_open"), Value::Null);
+}
+
+#[test]
+fn a_mixed_file_is_read_in_one_layout() {
+    let mixed = json!({ "api_key": "old", "http_api": { "key": "new" } });
+    let out = import(&mixed);
+    assert_eq!(out.get("centrifugo.api_key"), "new");
+    assert_eq!(out.noted("unknown"), ["api_key"]);
+    let out = try_import(&mixed, Some(5)).unwrap();
+    assert_eq!(out.get("centrifugo.api_key"), "old");
+    assert_eq!(out.noted("unknown"), ["http_api.key"]);
+}
+
+#[test]
+fn options_without_a_counterpart_are_named_unless_they_have_their_default() {
+    let out = import(&json!({
+        "sse": true, "sockjs": false, "api_handler_prefix": "/api", "redis_password": "hunter2",
+        "websocket_handler_prefix": "/ws", "internal_port": 9000, "client_connection_rate_limit": 5,
+    }));
+    assert_eq!(out.noted("missing"), ["sse", "websocket_handler_prefix"]);
+    assert_eq!(out.noted("unneeded"), ["redis_password"]);
+    assert!(out.notes("restriction", "internal_port"));
+    assert!(out.notes("restriction", "client_connection_rate_limit"));
+    assert!(!out.0.config.contains("hunter2"));
+}
+
+#[test]
+fn what_a_node_would_refuse_is_left_out_and_named() {
+    let out = import(&json!({
+        "token_hmac_secret_key": "secret", "api_key": "${API_KEY}", "port": 9090,
+        "allowed_origins": ["localhost", "*.app.example"],
+    }));
+    assert_eq!(out.get("centrifugo.secret"), Value::Null);
+    assert_eq!(out.get("centrifugo.api_key"), Value::Null);
+    assert_eq!(out.get("edge.listen"), "0.0.0.0:9090");
+    let origins = json!(["https://*.app.example", "http://*.app.example"]);
+    assert_eq!(out.get("edge.allowed_origins"), origins);
+    let missing = ["edge.allowed_origins", "centrifugo.secret"];
+    assert_eq!(out.noted("missing"), missing);
+    assert!(out.notes("todo", "api_key"));
+}
+
+#[test]
+fn without_its_tls_a_node_listens_only_locally() {
+    for option in ["tls", "tls_autocert"] {
+        let out = import(&json!({ option: true }));
+        assert_eq!(out.get("edge.listen"), "127.0.0.1:8000");
+        assert_eq!(out.noted("missing"), [option]);
+    }
+}
+
+#[test]
+fn invalid_values_stop_the_import() {
+    let error = |root: Value| try_import(&root, None).err().unwrap();
+    let both = error(json!({ "presence": "yes", "history_ttl": 300 }));
+    assert!(both.contains("`presence` must be true or false"), "{both}");
+    assert!(both.contains("`history_ttl` must be a time"), "{both}");
+    assert!(error(json!({ "namespaces": [{ "name": "*" }] })).contains("needs a `name`"));
+    assert!(error(json!({ "api_key": "a", "API_KEY": "b" })).contains("set twice"));
+    assert!(error(json!({ "dependencies": 1 })).contains("no option of Centrifugo"));
+    assert!(error(json!([])).contains("not a configuration"));
+}
+
+#[test]
+fn the_format_follows_from_the_name_or_the_text() {
+    let expected = json!({ "client": { "insecure": true } });
+    for (name, text) in [
+        ("c.JSON", "{\"client\":\r\n{\"insecure\": true}}"),
+        ("c.yml", "# note\r\nclient:\r\n  <<: {insecure: true}\r\n"),
+        ("c.toml", "# note\r[client]\rinsecure = true\r"),
+    ] {
+        for name in [name, "config.txt"] {
+            let parsed = syntax::parse(Path::new(name), text);
+            assert_eq!(parsed.unwrap(), expected, "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_syntax_error_names_its_line_and_cause_but_no_secret() {
+    for (name, text, cause) in [
+        ("c.json", "{\n“api_key”: “hunter2”}", "typographic quotes"),
+        ("c.json", "{\n// hunter2\n}", "has a comment"),
+        ("c.json", "{\n\"api_key\": \"hunter2\",}", "trailing comma"),
+        ("c.json", "{\n\"port\": ${PORT}}", "placeholder"),
+        ("c.toml", "port = 1\napi_key = hunter2", "not valid TOML"),
+        ("c.yaml", "api_key: a\napi_key: hunter2\n", "not valid YAML"),
+    ] {
+        let error = syntax::parse(Path::new(name), text).unwrap_err();
+        assert!(error.contains(cause) && error.contains("line 2"), "{error}");
+        assert!(!error.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn the_files_are_written_once_and_the_secrets_stay_private() {
+    let pem = "-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n";
+    let out = import(&json!({ "token_rsa_public_key": pem, "token_audience": "chat" }));
+    assert_eq!(out.get("auth.public_key_file"), KEY_FILE);
+    assert_eq!(out.get("auth.audience"), "chat");
+
+    let temporary = tempfile::tempdir().unwrap();
+    let dir = temporary.path().join("new");
+    write(&dir, &out.0).unwrap();
+    assert_eq!(text::file(&dir.join(KEY_FILE)).unwrap(), pem);
+    assert_eq!(text::file(&dir.join(RULES_FILE)).unwrap(), out.0.rules);
+    let mode = dir
+        .join(CONFIG_FILE)
+        .metadata()
+        .unwrap()
+        .permissions()
+        .mode();
+    assert_eq!(mode & 0o077, 0);
+    assert!(usage_error(write(&dir, &out.0)).contains("fanfare.toml exists"));
+}
