@@ -32,6 +32,7 @@ export const ROWS = [
     "clients/conformance/README.md",
     "docs/admin-api.md",
     "docs/rules-file.md",
+    "docs/centrifugo-import.md",
     "docs/quotas.md",
     "docs/tenants.md",
     "docs/wildcards.md",
