@@ -28,6 +28,8 @@ struct Common {
     /// False if channel names follow other conventions than ours, so that a pattern would cover
     /// the wrong channels.
     has_usual_names: bool,
+    /// True if a dot follows the namespace of a channel.
+    has_dot_boundary: bool,
     payload_kib: u32,
 }
 
@@ -74,7 +76,7 @@ pub fn convert(options: &mut Options, draft: &mut Draft, proxies: &mut Proxies) 
         };
         namespace.convert(proxies);
     }
-    personal_channel(options, draft);
+    personal_channel(options, draft, &common);
 
     let why = "A subscription token and the server API can also use a namespace that is not \
                listed. Its channels keep a history by the default rules.";
@@ -92,6 +94,7 @@ impl Common {
         draft.set("centrifugo.escape_channels", true);
         draft.set("centrifugo.separator", ":");
         let mut has_usual_names = true;
+        let mut has_dot_boundary = false;
         for (name, usual) in [
             ("namespace_boundary", ":"),
             ("private_prefix", "$"),
@@ -102,6 +105,7 @@ impl Common {
             let value = options.text(&key);
             if name == "namespace_boundary" && value == "." {
                 draft.set("centrifugo.separator", ".");
+                has_dot_boundary = true;
             } else if !value.is_empty() && value != usual {
                 let why = "fanfare knows only `:` or `.` after a namespace, `$` before a private \
                            channel, and `#A,B` for users. No grants are written, because they \
@@ -127,24 +131,34 @@ impl Common {
             is_insecure: options.flag(options.name("client_insecure", "client.insecure")),
             allows_tokenless: allows_tokenless_clients(options),
             has_usual_names,
+            has_dot_boundary,
             payload_kib: kib.clamp(PAYLOAD_KIB, MAX_PAYLOAD_KIB),
         }
     }
 }
 
-fn personal_channel(options: &mut Options, draft: &mut Draft) {
-    let is_enabled = options.flag(options.name(
+fn personal_channel(options: &mut Options, draft: &mut Draft, common: &Common) {
+    let key = options.name(
         "user_subscribe_to_personal",
         "client.subscribe_to_user_personal_channel.enabled",
-    ));
+    );
+    let is_enabled = options.flag(key);
     let namespace = options.text(options.name(
         "user_personal_channel_namespace",
         "client.subscribe_to_user_personal_channel.personal_channel_namespace",
     ));
-    if is_enabled {
-        draft.set("centrifugo.personal_channel", true);
-        draft.set_text("centrifugo.personal_channel_namespace", &namespace);
+    if !is_enabled {
+        return;
     }
+    if common.has_dot_boundary && !namespace.is_empty() {
+        let why = "fanfare's personal channel is always `NAMESPACE:#USER`, and your backend \
+                   publishes to `NAMESPACE.#USER`. Put that channel into the claim `channels` \
+                   of each token instead.";
+        draft.notes.add(Kind::Missing, key, why);
+        return;
+    }
+    draft.set("centrifugo.personal_channel", true);
+    draft.set_text("centrifugo.personal_channel_namespace", &namespace);
 }
 
 impl Namespace<'_> {

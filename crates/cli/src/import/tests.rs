@@ -370,3 +370,18 @@ fn the_files_are_written_once_and_the_secrets_stay_private() {
     assert_eq!(mode & 0o077, 0);
     assert!(usage_error(write(&dir, &out.0)).contains("fanfare.toml exists"));
 }
+
+#[test]
+fn a_personal_channel_that_would_get_another_name_is_reported() {
+    let import_with = |boundary: &str| {
+        import(&json!({
+            "channel_namespace_boundary": boundary, "namespaces": [{ "name": "personal" }],
+            "user_subscribe_to_personal": true, "user_personal_channel_namespace": "personal",
+        }))
+    };
+    let (colon, dot) = (import_with(":"), import_with("."));
+    assert_eq!(colon.get("centrifugo.personal_channel"), json!(true));
+    assert!(!colon.notes("missing", "user_subscribe_to_personal"));
+    assert_eq!(dot.get("centrifugo.personal_channel"), Value::Null);
+    assert!(dot.notes("missing", "user_subscribe_to_personal"));
+}
