@@ -74,12 +74,12 @@ load *ARGS:
     cargo build --release -p fanfare-cli -p fanfare-tools
     target/release/fanfare-load {{ARGS}}
 
-# Run a chaos tier (smoke, standard, standard:MIX, power or soak). Needs root and Docker; see docs/chaos.md.
+# Run a chaos tier (smoke, standard, standard:MIX, power or soak). Needs root and Docker; see docs/contributing/chaos.md.
 chaos TIER="smoke" SEED="1" *ARGS:
     cargo build --release -p fanfare-cli -p fanfare-tools
     FANFARE_BIN=target/release/fanfare target/release/fanfare-chaos {{TIER}} {{SEED}} {{ARGS}}
 
-# Measure one node and three on this machine, and write the figures to docs/figures.md or the named files.
+# Measure one node and three on this machine, and write the figures to docs/contributing/figures.md or the named files.
 figures *ARGS:
     cargo build --profile dist -p fanfare-cli
     .ci/figures {{ARGS}}

@@ -1,4 +1,4 @@
-// The recovery drill: a cluster under load is destroyed, and restored onto new nodes while its clients stay (docs/chaos.md).
+// The recovery drill: a cluster under load is destroyed, and restored onto new nodes while its clients stay (docs/contributing/chaos.md).
 // Usage: FANFARE_BIN=... node drill.js
 //
 // Node.js reads NODE_EXTRA_CA_CERTS only when it starts, so this makes the certificates and runs the drill as a child.

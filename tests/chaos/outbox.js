@@ -1,4 +1,4 @@
-// The outbox under load, while nodes are killed and PostgreSQL fails over to a synchronous standby (docs/chaos.md).
+// The outbox under load, while nodes are killed and PostgreSQL fails over to a synchronous standby (docs/contributing/chaos.md).
 // Usage: FANFARE_BIN=... node outbox.js [SEED=1]
 
 import assert from "node:assert/strict";

@@ -1,4 +1,4 @@
-// What the client does, by the rules of docs/clients.md: over a WebSocket whose every frame the test chooses.
+// What the client does, by the rules of docs/contributing/client-rules.md: over a WebSocket whose every frame the test chooses.
 
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";

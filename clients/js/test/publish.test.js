@@ -1,4 +1,4 @@
-// What becomes of drafts, by the rules of docs/clients.md.
+// What becomes of drafts, by the rules of docs/contributing/client-rules.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

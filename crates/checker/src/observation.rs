@@ -1,5 +1,5 @@
 //! The format of observations, and the recorder that writes them. Each client process writes one
-//! file, with one JSON object per line (docs/testing.md).
+//! file, with one JSON object per line (docs/contributing/testing.md).
 
 use std::fmt;
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! Bugs that are injected on purpose, to verify that tests find them (docs/testing.md, "Planted
+//! Bugs that are injected on purpose, to verify that tests find them (docs/contributing/testing.md, "Planted
 //! bugs"). Without the feature `injected-bugs`, the compiler removes them.
 
 /// Returns true if the process was started with this bug enabled, as in `FANFARE_BUG=B7`.

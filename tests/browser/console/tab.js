@@ -1,4 +1,4 @@
-// A browser tab with the console. docs/testing.md describes the environment variables.
+// A browser tab with the console. docs/contributing/testing.md describes the environment variables.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";

@@ -1,6 +1,6 @@
 """Compares fanfare with other push servers. Each runs alone on one CPU, and tests/peers measures it from another.
 
-  .ci/peers                  measures all scenarios, and updates the tables of docs/figures.md
+  .ci/peers                  measures all scenarios, and updates the tables of docs/contributing/figures.md
   .ci/peers cluster          the same for three nodes, and for the one-node figures in the table of ratios
   .ci/peers poll-64          the same for one scenario
   .ci/peers cluster-backend  the same for one scenario on three nodes, with the ratios that it is part of

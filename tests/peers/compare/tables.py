@@ -1,4 +1,4 @@
-"""Formats the tables, and updates them in docs/figures.md."""
+"""Formats the tables, and updates them in docs/contributing/figures.md."""
 
 import os
 import platform
@@ -12,7 +12,7 @@ from . import cluster, single
 from .figures import RATIOS, cluster_cell, rounded, single_cell
 from .processes import ROOT, Cell, Result, Results, Setup, nats_version
 
-PAGE = ROOT / "docs/figures.md"
+PAGE = ROOT / "docs/contributing/figures.md"
 MAX_OTHER_WORK = 0.1  # of the CPU time
 
 
