@@ -11,7 +11,7 @@ export const ROWS = [
   ["docs/http-recipes.md"],
   ["docs/presence.md"],
   ["docs/ends.md", "docs/state.md"],
-  ["docs/push.md", "docs/mobile-push.md"],
+  ["docs/push.md"],
   ["docs/centrifugo.md", "docs/phones.md", "docs/pusher.md", "docs/mercure.md"],
   [
     "docs/clients.md",
@@ -20,7 +20,9 @@ export const ROWS = [
     "docs/configuration.md",
     "docs/security.md",
     "docs/identity-providers.md",
+    "docs/tls.md",
     "docs/deploy.md",
+    "docs/monitoring.md",
     "docs/edge-nodes.md",
     "docs/disks.md",
     "docs/snapshots.md",
