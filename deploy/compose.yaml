@@ -30,7 +30,7 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
   pids_limit: 512
   mem_limit: ${FANFARE_MEMORY:-2g}
-  # Each session uses a file descriptor. Raise this together with the session limit (docs/deploy.md), up to the Docker
+  # Each session uses a file descriptor. Raise this together with the session limit (docs/sizing.md), up to the Docker
   # daemon's own limit.
   ulimits:
     nofile: ${FANFARE_NOFILE:-16384}

@@ -134,7 +134,7 @@ spec:
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
-        # The history may take half of this, unless FANFARE_HISTORY__DISK is set (docs/deploy.md, "Disk").
+        # The history may take half of this, unless FANFARE_HISTORY__DISK is set (docs/sizing.md, "Disk").
         resources: {requests: {storage: 20Gi}}
 ---
 # Allow maintenance to evict only one node at a time.

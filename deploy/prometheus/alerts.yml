@@ -1,5 +1,5 @@
 # Alerts for a fanfare cluster. They expect a scrape job named `fanfare` whose `instance` is the node. The ops
-# endpoint listens on loopback by default; docs/deploy.md explains how to scrape it. Every metric is listed in
+# endpoint listens on loopback by default; docs/monitoring.md explains how to scrape it. Every metric is listed in
 # docs/metrics.md, which a test verifies. `do` says what to do, and `section` names a procedure in docs/operations.md.
 #
 # The rules work with a scrape interval of 15 s, and with Prometheus' default of one minute: every range spans at

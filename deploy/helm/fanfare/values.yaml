@@ -67,7 +67,7 @@ resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}
 
-# The history is stored on these volumes (docs/deploy.md, "Disk"). It may take half of a new volume, so about 10 GiB of
+# The history is stored on these volumes (docs/sizing.md, "Disk"). It may take half of a new volume, so about 10 GiB of
 # the default size, unless `settings` has `history.disk`. That limit does not grow with the volume: set it then.
 #
 # Kubernetes rejects an upgrade that changes these. To grow the volumes, raise the size in each claim (`data-fanfare-0`
