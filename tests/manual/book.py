@@ -1,0 +1,133 @@
+"""Prepares the manual for mdBook, and checks its pages and the built site. .ci/manual runs it.
+
+book.py stage FOLDER SOURCE_URL   checks the pages, and copies them into FOLDER
+book.py links SITE                checks the links between the built pages
+"""
+
+import os
+import re
+import shutil
+import sys
+from html.parser import HTMLParser
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+ROOT = Path(__file__).resolve().parents[2]
+DOCS = ROOT / "docs"
+SUMMARY = DOCS / "SUMMARY.md"
+MAX_LINES = 400
+LINK = re.compile(r"\]\((?![a-z]+:)([^)\s#]+)(#[^)\s]*)?\)")
+BLOCK = re.compile(r"(^```.*?^```)", re.DOTALL | re.MULTILINE)
+COMMENT = re.compile(r"^<!--.*?-->\n", re.DOTALL | re.MULTILINE)
+HISTORY = re.compile(r"feature\s+level|\blevel\s+\d|(?:older|earlier)\s+release", re.IGNORECASE)
+
+
+def listed_pages(summary: str) -> list[Path]:
+    return [(DOCS / path).resolve() for path, _ in LINK.findall(summary)]
+
+
+def staged_name(page: Path) -> str:
+    """mdBook renames a README to index.html, but does not follow that in links."""
+    if page == DOCS / "README.md":
+        return "index.md"
+    if page == ROOT / "README.md":
+        return "about.md"
+    if page.parent == DOCS:
+        return page.name
+    language = "rust" if page.parent.name == "client" else page.parent.name
+    return f"{language}.md" if page.name == "README.md" else f"{language}-{page.name}"
+
+
+def page_problems() -> list[str]:
+    summary = SUMMARY.read_text(encoding="utf-8")
+    listed, references = listed_pages(summary), listed_pages(summary.split("# Reference")[1])
+    problems = []
+    for page in sorted(set(DOCS.glob("*.md")) - {SUMMARY}):
+        text = page.read_text(encoding="utf-8")
+        if page not in listed:
+            problems.append(f"docs/SUMMARY.md lacks {page.name}")
+        if page not in references and len(text.splitlines()) > MAX_LINES:
+            problems.append(f"docs/{page.name} has more than {MAX_LINES} lines")
+        if page.name != "versions.md" and (found := HISTORY.search(BLOCK.sub("", text))):
+            problems.append(f"docs/{page.name}: {found[0]!r} belongs in versions.md")
+    return problems
+
+
+def for_site(page: Path, names: dict[Path, str], source_url: str) -> str:
+    """Points links at the staged pages, or else at the repository, and leaves out what only tests read."""
+
+    def rewrite(link: re.Match[str]) -> str:
+        target = (page.parent / link[1]).resolve()
+        if not target.exists():
+            sys.exit(f"{page} links to {link[1]}, which does not exist")
+        if target in names:
+            address = names[target]
+        elif target.parent == DOCS / "images":
+            address = f"images/{target.name}"
+        else:
+            address = f"{source_url}/{target.relative_to(ROOT)}"
+        return f"]({address}{link[2] or ''})"
+
+    parts = BLOCK.split(page.read_text(encoding="utf-8"))
+    parts[::2] = [LINK.sub(rewrite, COMMENT.sub("", prose)) for prose in parts[::2]]
+    parts[1::2] = [re.sub(r"\A(```\w*).*", r"\1", block) for block in parts[1::2]]
+    return "".join(parts)
+
+
+def stage(folder: Path, source_url: str) -> list[str]:
+    pages = [SUMMARY, *listed_pages(SUMMARY.read_text(encoding="utf-8"))]
+    names = {page: staged_name(page) for page in pages}
+    shutil.copytree(DOCS / "images", folder / "images")
+    shutil.copy(DOCS / "book.toml", folder)
+    for page, name in names.items():
+        (folder / name).write_text(for_site(page, names, source_url), encoding="utf-8")
+    return page_problems()
+
+
+class BuiltPage(HTMLParser):
+    """The anchors of a page, and the links of its content."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__()
+        self.anchors: set[str] = set()
+        self.links: list[str] = []
+        self.is_in_content = False
+        self.feed(path.read_text(encoding="utf-8"))
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        self.is_in_content |= tag == "main"
+        for name, value in attrs:
+            if value and name == "id":
+                self.anchors.add(value)
+            if value and name in ("href", "src") and self.is_in_content:
+                self.links.append(value)
+
+    def handle_endtag(self, tag: str) -> None:
+        self.is_in_content &= tag != "main"
+
+
+def broken_links(site: Path) -> list[str]:
+    names = [staged_name(page) for page in listed_pages(SUMMARY.read_text(encoding="utf-8"))]
+    pages = {path.name: BuiltPage(path) for path in ((site / name).with_suffix(".html") for name in names)}
+    problems = [] if any(page.links for page in pages.values()) else ["no links were found: has the theme changed?"]
+    for name, page in pages.items():
+        for link in page.links:
+            url = urlsplit(link)
+            if url.scheme:
+                continue
+            target = os.path.normpath(unquote(url.path) or name)
+            lacks_anchor = url.fragment and target in pages and unquote(url.fragment) not in pages[target].anchors
+            if lacks_anchor or not (site / target).exists():
+                problems.append(f"{name}: {link} leads nowhere")
+    return problems
+
+
+def main() -> None:
+    command, folder = sys.argv[1], Path(sys.argv[2])
+    problems = stage(folder, sys.argv[3]) if command == "stage" else broken_links(folder)
+    if problems:
+        sys.exit("\n".join(problems))
+
+
+if __name__ == "__main__":
+    main()
