@@ -45,8 +45,8 @@ pub async fn read_state(
         return Ok(TopicState::empty(rules));
     }
     let mut state = TopicState::held(rules, head, retained, row.info.bytes);
-    if row.end.is_some() {
-        state.record_end();
+    if let Some(end) = row.end {
+        state.record_end(end);
     }
     let values = scan::read_state(client, &row).await?;
     for message in values.into_iter().flat_map(|state| state.values) {

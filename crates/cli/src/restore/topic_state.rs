@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_client::{Position, ReceivedMessage, Rules};
+use fanfare_client::{Message, Position, ReceivedMessage, Rules};
+use fanfare_core::end::EndReason;
 use fanfare_core::name::ValueName;
 
 use super::fingerprint::Fingerprint;
@@ -36,7 +37,7 @@ pub struct TopicState {
     known: BTreeMap<u64, Fingerprint>,
     /// The offset of each value.
     values: BTreeMap<ValueName, u64>,
-    has_ended: bool,
+    end: Option<EndReason>,
     /// True if the topic has the same offsets as the backup, as after an accepted data loss. False
     /// if its offsets have restarted.
     same_offsets: Option<bool>,
@@ -102,12 +103,19 @@ impl TopicState {
         }
     }
 
-    pub fn record_end(&mut self) {
-        self.has_ended = true;
+    pub fn record_end(&mut self, end: EndReason) {
+        self.end = Some(end);
     }
 
     pub fn has_ended(&self) -> bool {
-        self.has_ended
+        self.end.is_some()
+    }
+
+    /// Returns true if an export wrote this message only to carry an end, which the topic has too.
+    /// Such a message is empty and has no time.
+    fn has_end_of_stand_in(&self, message: &Message) -> bool {
+        let is_stand_in = message.wall_ms == 0 && message.content.payload.is_empty();
+        is_stand_in && self.has_ended() && self.end == message.content.meta.end()
     }
 
     /// Returns true if the name has a value from the other messages, after which the backup is added.
@@ -151,6 +159,11 @@ impl TopicState {
     fn compare(&mut self, received: &ReceivedMessage, append: bool) -> Decision {
         self.seen += 1;
         let message = &received.message;
+        if self.has_end_of_stand_in(message) {
+            // The same end is no evidence that the topic has had the messages before it.
+            self.compared |= self.seen == 1;
+            return Decision::Present;
+        }
         let cost = message.content.cost();
         let print = || Fingerprint::of(received);
         let name = message.content.meta.set();
@@ -175,7 +188,7 @@ impl TopicState {
             self.compared = self.is_numbered_from_one == Some(true);
             decision = self.classify(message.position, may_be_shifted, print);
         }
-        if decision == Decision::Missing && self.has_ended {
+        if decision == Decision::Missing && self.has_ended() {
             decision = Decision::Ended;
         }
         if decision == Decision::Missing && !fits && !self.holds_only_the_backup() {

@@ -241,6 +241,27 @@ fn appending_to_a_full_topic_adds_only_the_values_that_it_lacks() {
 #[test]
 fn nothing_is_added_to_a_topic_that_has_ended() {
     let mut state = place(&[message(9, 1, "m1")], 9);
-    state.record_end();
+    state.record_end(EndReason::Stopped);
     assert_eq!(decided(state, &backup(1, 3)).0, [Present, Ended, Ended]);
+}
+
+#[test]
+fn the_stand_in_for_an_end_is_present_if_the_topic_has_the_same_end() {
+    let mut stand_in = message_with(7, 5, "", "end stopped");
+    stand_in.message.wall_ms = 0;
+    let trimmed = |epoch, end| {
+        let mut state = TopicState::held(&rules(9), Position::new(epoch, 5), 0, 0);
+        state.record_end(end);
+        state
+    };
+    let all = [message(7, 4, "m4"), stand_in];
+    // A snapshot restore starts a new epoch.
+    for epoch in [7, 9] {
+        let result = decided(trimmed(epoch, EndReason::Stopped), &all[1..]);
+        assert_eq!(result, (vec![Present], true));
+    }
+    let (_, is_verified) = decided(trimmed(9, EndReason::Abandoned), &all[1..]);
+    assert!(!is_verified);
+    let (_, is_verified) = decided(trimmed(9, EndReason::Stopped), &all);
+    assert!(!is_verified);
 }
