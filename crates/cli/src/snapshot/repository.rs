@@ -55,7 +55,11 @@ fn directory(
 ) -> Result<Directory, String> {
     match fs::metadata(&args.location) {
         Ok(found) if found.is_dir() => {}
-        Ok(_) => return Err("it is not a directory".to_owned()),
+        Ok(_) => {
+            let why = "it is not a directory. To restore a file of `fanfare backup`, use \
+                       `fanfare restore FILE`";
+            return Err(why.to_owned());
+        }
         Err(_) if if_missing == IfMissing::Create => {}
         Err(error) => return Err(error.to_string()),
     }
