@@ -63,6 +63,11 @@ fn directory(
         Err(_) if if_missing == IfMissing::Create => {}
         Err(error) => return Err(error.to_string()),
     }
+    if args.location.join("manifest.json").is_file() {
+        let why =
+            "it is one snapshot. Pass its repository, the directory that contains `snapshots`";
+        return Err(why.to_owned());
+    }
     // A snapshot has messages and secrets, so its files are for their owner only.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let root = std::path::absolute(&args.location).map_err(|error| error.to_string())?;
