@@ -106,6 +106,10 @@ fn print(restored: &Restored, args: &SnapshotRestore) -> Result<(), Failure> {
 /// Returns what the operator must know, and do next.
 fn notes(restored: &Restored, topic: Option<&str>) -> Vec<String> {
     let mut notes = Vec::new();
+    // With `--topic`, the other shards stay missing.
+    if topic.is_none() && restored.loaded.len() < restored.manifest.shards.len() {
+        notes.push("all shards are loaded now: an earlier run had loaded the rest".to_owned());
+    }
     if restored.manifest.started_ms < restored.view_ms {
         notes.push(format!(
             "the metadata and the shards that were loaded before are from the snapshot of {}. Repeat \
