@@ -193,7 +193,7 @@ impl PatternFrame {
         if let (sse::CURSOR, Some(id)) = (name, &event.id) {
             return Ok(Self::Cursor(id.clone()));
         }
-        if !name.starts_with('$') || sse::is_ours(name) {
+        if !event.is_unknown() {
             let mut frame = Self::read(event.data.as_bytes())?;
             if let Self::Items { cursor, .. } | Self::Subscribed(PatternSubscribed { cursor, .. }) =
                 &mut frame

@@ -99,9 +99,10 @@ pub struct Event {
 impl Event {
     /// Decodes the event, using its id as the cursor. This works only for `format=json`.
     pub fn into_frame(self) -> Result<ServerFrame, Malformed> {
+        let is_unknown = self.is_unknown();
         let Self { name, data, id } = self;
         let mut frame = match name {
-            Some(name) if name.starts_with('$') && !is_ours(&name) => ServerFrame::Other(name),
+            Some(name) if is_unknown => ServerFrame::Other(name),
             _ => ServerFrame::read(data.as_bytes())?,
         };
         if let ServerFrame::Items { cursor, .. }
@@ -112,9 +113,17 @@ impl Event {
         }
         Ok(frame)
     }
+
+    /// Returns true for a system event that a reader ignores. A message can have a system event too,
+    /// such as `$deleted`, and must never be skipped.
+    pub(crate) fn is_unknown(&self) -> bool {
+        let name = self.name.as_deref().unwrap_or_default();
+        let read = || ServerFrame::read(self.data.as_bytes());
+        name.starts_with('$') && !is_ours(name) && !matches!(read(), Ok(ServerFrame::Items { .. }))
+    }
 }
 
-pub(crate) fn is_ours(name: &str) -> bool {
+fn is_ours(name: &str) -> bool {
     matches!(
         name,
         SUBSCRIBED | UNSUBSCRIBED | GAP | HEARTBEAT | DISCONNECT

@@ -129,7 +129,8 @@ impl Filed {
                 let name = value.content.meta.set().expect("a value has its name");
                 values.insert(name.clone(), value.position.offset);
             }
-            assert_eq!(reading.totals.count, values.len() as u64);
+            let count = values.len() as u64;
+            assert_eq!(reading.totals.count, count, "S1: the row of {name}");
         }
         (resumed.head, resumed.end, values)
     }

@@ -95,6 +95,24 @@ fn unknown_system_events_are_ignored() {
     }
 }
 
+#[test]
+fn a_message_with_a_system_event_is_delivered() {
+    use crate::pattern::PatternFrame;
+    for name in [EventName::DELETED, "$later"] {
+        let event = Event {
+            name: Some(name.to_owned()),
+            data: format!(
+                r#"{{"type":"message","topic":"a","position":"7-2","time":"2026-01-01T00:00:00.000Z","event":"{name}","content_type":"application/json","data":{{"position":"7-1"}}}}"#
+            ),
+            id: None,
+        };
+        let frame = event.clone().into_frame();
+        assert!(matches!(frame, Ok(ServerFrame::Items { .. })), "{frame:?}");
+        let frame = PatternFrame::from_event(event);
+        assert!(matches!(frame, Ok(PatternFrame::Items { .. })), "{frame:?}");
+    }
+}
+
 proptest! {
     #[test]
     fn events_round_trip_with_any_chunking(
