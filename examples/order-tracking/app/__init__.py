@@ -1,0 +1,1 @@
+"""A shop whose customers follow their orders live."""
