@@ -177,6 +177,8 @@ impl Default for PublishLimits {
 pub struct SessionLimits {
     /// The sessions on this node, beyond which new ones are `overloaded`.
     pub sessions: usize,
+    /// The new sessions per second, beyond which they are `overloaded`. 0 means no limit.
+    pub per_second: u32,
     /// The sessions of one address, beyond which new ones are `rate_limited`. 0 means no limit.
     pub per_address: u32,
     /// Like `per_address`, for one subject and for one API key.
@@ -218,6 +220,7 @@ impl Default for SessionLimits {
     fn default() -> Self {
         Self {
             sessions: 100_000,
+            per_second: 0,
             per_address: 10_000,
             per_subject: 0,
             per_key: 0,

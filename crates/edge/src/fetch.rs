@@ -202,7 +202,7 @@ async fn authorize_and_read(
     Memberships::check(state, principal, request.joins, stay)?;
     let is_long = !request.wait.is_zero();
     // Only a fetch that waits counts as a session.
-    let admit = || sessions.admit(&principal.client, rights.subject.as_ref());
+    let admit = || sessions.admit_poll(&principal.client, rights.subject.as_ref());
     let _admission = is_long.then(admit).transpose()?;
     let join = || Memberships::of_request(state, principal, request.joins, stay);
     let _memberships = (!request.dry_run).then(join).transpose()?;

@@ -121,6 +121,31 @@ fn s46_sessions_are_limited_and_a_freed_slot_is_reused() -> Result<()> {
 }
 
 #[test]
+fn s46_new_sessions_wait_for_the_rate_of_the_node_but_long_polls_do_not() -> Result<()> {
+    let setup = behind_a_proxy(Edge {
+        session_rate: 1,
+        ..Edge::default()
+    });
+    Cluster::run_with(setup, async |cluster| {
+        let edge = &cluster.node(0).edge;
+        let anna = token("anna", Value::Null);
+        published(cluster, "user.anna.out", Some(&anna)).await?;
+
+        let _first = until("a WebSocket", TIMEOUT, || hello(edge, None)).await?;
+        let refused = stream(cluster, "192.0.2.1", None).await?.err();
+        ensure!(refused.as_deref() == Some("overloaded"), "{refused:?}");
+        ensure!(hello(edge, None).await.is_err());
+        for _ in 0..3 {
+            let path = "/v1/poll?topic=user.anna.out&from=earliest&wait=10";
+            let response = send_as(edge, Method::GET, path, Some(&anna), &[], "").await?;
+            expect_status(&response, 200)?;
+        }
+        let _second = until("another WebSocket", TIMEOUT, || hello(edge, None)).await?;
+        Ok(())
+    })
+}
+
+#[test]
 fn s46_the_subject_limit_applies_to_hello_and_refresh() -> Result<()> {
     let mut setup = setup(1);
     setup.edge.per_subject.sessions = 1;

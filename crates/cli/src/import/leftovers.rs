@@ -16,11 +16,6 @@ struct Group {
 const GROUPS: &[Group] = &[
     Group {
         kind: Kind::Restriction,
-        names: "client_connection_rate_limit client.connection_rate_limit",
-        text: "fanfare limits the rate for each address (`edge.per_ip.requests`), not for the node.",
-    },
-    Group {
-        kind: Kind::Restriction,
         names: "user_personal_single_connection \
                 client.subscribe_to_user_personal_channel.single_connection",
         text: "A user's new connection does not end the others. With \

@@ -135,6 +135,7 @@ fn limits(options: &mut Options, draft: &mut Draft) {
     }
     for (name, ours) in [
         ("connection_limit", "edge.max_sessions"),
+        ("connection_rate_limit", "edge.session_rate"),
         ("user_connection_limit", "edge.per_subject.sessions"),
     ] {
         let limit = options.number(&format!("{}{name}", options.name("client_", "client.")));

@@ -67,11 +67,12 @@ fn both_layouts_give_the_same_settings() {
         "token_hmac_secret_key": "it's \"ours\"", "token_audience": "chat", "api_key": 1234,
         "port": "8001", "allowed_origins": "*", "client_user_connection_limit": 3,
         "uni_sse": true, "user_subscribe_to_personal": true, "namespaces": [chat],
+        "client_connection_rate_limit": 10,
     }));
     let nested = import(&json!({
         "client": {
             "token": { "hmac_secret_key": "it's \"ours\"", "audience": "chat" },
-            "allowed_origins": ["*"], "user_connection_limit": 3,
+            "allowed_origins": ["*"], "user_connection_limit": 3, "connection_rate_limit": 10,
             "subscribe_to_user_personal_channel": { "enabled": true },
         },
         "HTTP_API.Key": "1234", "http_server": { "port": 8001 }, "uni_sse": { "enabled": true },
@@ -88,7 +89,7 @@ fn both_layouts_give_the_same_settings() {
         assert_eq!(out.get("centrifugo"), dialect);
         let edge = json!({
             "listen": "0.0.0.0:8001", "allowed_origins": ["*"], "max_topics": 128,
-            "per_subject": { "sessions": 3 },
+            "session_rate": 10, "per_subject": { "sessions": 3 },
         });
         assert_eq!(out.get("edge"), edge);
         assert_eq!(out.get("auth.user"), json!({ "subscribe": ["chat.>"] }));
@@ -272,12 +273,12 @@ fn a_mixed_file_is_read_in_one_layout() {
 fn options_without_a_counterpart_are_named_unless_they_have_their_default() {
     let out = import(&json!({
         "sse": true, "sockjs": false, "api_handler_prefix": "/api", "redis_password": "hunter2",
-        "websocket_handler_prefix": "/ws", "internal_port": 9000, "client_connection_rate_limit": 5,
+        "websocket_handler_prefix": "/ws", "internal_port": 9000, "channel_max_length": 64,
     }));
     assert_eq!(out.noted("missing"), ["sse", "websocket_handler_prefix"]);
     assert_eq!(out.noted("unneeded"), ["redis_password"]);
     assert!(out.notes("restriction", "internal_port"));
-    assert!(out.notes("restriction", "client_connection_rate_limit"));
+    assert!(out.notes("restriction", "channel_max_length"));
     assert!(!out.0.config.contains("hunter2"));
 }
 

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::credential::is_api_key;
 use fanfare_core::network::host;
 use fanfare_core::receipt::Refusal;
+use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Full, Slot, Slots};
+use super::{Full, Rate, Slot, Slots};
 use crate::auth::client::Client;
 use crate::metrics::Metrics;
 
@@ -49,6 +51,34 @@ impl Drop for Admission {
     fn drop(&mut self) {
         self.metrics.sessions.dec();
         self.metrics.ended.inc();
+    }
+}
+
+/// Limits how quickly the node admits new sessions.
+pub(crate) struct SessionRate {
+    rate: Rate,
+    spent: Mutex<Duration>,
+}
+
+impl SessionRate {
+    /// Returns `None` for 0, which means no limit.
+    pub(crate) fn new(per_second: u32) -> Option<Self> {
+        // The limit exists to flatten bursts, so it allows no more at once than in a second.
+        let burst = per_second;
+        (per_second > 0).then(|| Self {
+            rate: Rate { per_second, burst },
+            spent: Mutex::default(),
+        })
+    }
+
+    /// Counts a session, or refuses it with `overloaded`.
+    pub(crate) fn admit(&self, now: Duration) -> Result<(), Refusal> {
+        let taken = self.rate.take(&mut self.spent.lock(), now, 1);
+        // The bucket's own wait would bring all refused clients back for a single place.
+        taken.map_err(|_| {
+            let why = "this node has reached its limit of new sessions (`edge.session_rate`)";
+            Refusal::new(Code::Overloaded, why).retry_after(2_000)
+        })
     }
 }
 

@@ -27,7 +27,7 @@ use super::wire::Wire;
 use crate::auth::client::Client;
 use crate::auth::withdrawals::Withdrawals;
 use crate::fetch::waits::Waits;
-use crate::limits::admission::{Admission, SessionCounts};
+use crate::limits::admission::{Admission, SessionCounts, SessionRate};
 use crate::limits::no_memory;
 use crate::metrics::Metrics;
 use crate::pattern::PatternRelays;
@@ -55,6 +55,7 @@ struct Shared {
     slots: Arc<Slots>,
     next: AtomicU64,
     permits: Arc<Semaphore>,
+    rate: Option<SessionRate>,
     waits: Waits,
 }
 
@@ -99,6 +100,7 @@ impl Sessions {
             slots,
             next: AtomicU64::new(1),
             permits: Arc::new(Semaphore::new(limits.sessions)),
+            rate: SessionRate::new(limits.per_second),
             waits: Waits::default(),
         };
         let sessions = Self {
@@ -154,6 +156,25 @@ impl Sessions {
         client: &Client,
         subject: Option<&Arc<str>>,
     ) -> Result<Admission, Refusal> {
+        self.reserve(client, subject, self.shared.rate.as_ref())
+    }
+
+    /// Like [`Self::admit`], but without the limit on new sessions per second: a client that polls
+    /// needs a session after every message, and would use up the rate of those that connect.
+    pub(crate) fn admit_poll(
+        &self,
+        client: &Client,
+        subject: Option<&Arc<str>>,
+    ) -> Result<Admission, Refusal> {
+        self.reserve(client, subject, None)
+    }
+
+    fn reserve(
+        &self,
+        client: &Client,
+        subject: Option<&Arc<str>>,
+        rate: Option<&SessionRate>,
+    ) -> Result<Admission, Refusal> {
         if self.state.is_draining() {
             return Err(leaving().retry_after(500));
         }
@@ -163,12 +184,18 @@ impl Sessions {
         }
         let Common { counts, .. } = self.common();
         let places = (counts.of_address(client)?, counts.of_subject(subject)?);
-        let admission = self.shared.permits.clone().try_acquire_owned();
-        let taken = |permit| Admission::new(permit, places, self.state.deps.metrics.clone());
-        admission.map(taken).map_err(|_| {
+        let permit = self.shared.permits.clone().try_acquire_owned();
+        let permit = permit.map_err(|_| {
             let detail = "this node has reached its limit of sessions (`edge.max_sessions`)";
             recent.no_room(Refusal::new(Code::Overloaded, detail).retry_after(2_000))
-        })
+        })?;
+        // The rate comes last, so that a client that another limit refuses does not use it up.
+        if let Some(rate) = rate {
+            let now = self.state.deps.clock.now();
+            rate.admit(now).map_err(|why| recent.no_room(why))?;
+        }
+        let metrics = self.state.deps.metrics.clone();
+        Ok(Admission::new(permit, places, metrics))
     }
 
     pub(crate) fn pager(&self) -> Pager {

@@ -217,6 +217,8 @@ pub struct Edge {
     pub allowed_hosts: Vec<String>,
     /// Maximum number of sessions on this node. Further ones get `overloaded`.
     pub max_sessions: usize,
+    /// Maximum number of new WebSockets and streams per second on this node. 0 means no limit.
+    pub session_rate: u32,
     /// Maximum number of topics in a session or poll, from 1 to 1000. It should be the same on all
     /// nodes.
     pub max_topics: usize,
@@ -434,6 +436,7 @@ impl Default for Edge {
             allowed_origins: Vec::new(),
             allowed_hosts: Vec::new(),
             max_sessions: sessions.sessions,
+            session_rate: sessions.per_second,
             max_patterns: SessionLimits::default().patterns,
             max_topics: sessions.topics,
             publish_bytes: bytes(publish.bytes.into()),

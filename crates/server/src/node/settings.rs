@@ -83,6 +83,7 @@ pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
         },
         sessions: SessionLimits {
             sessions: config.max_sessions,
+            per_second: config.session_rate,
             topics: config.max_topics,
             patterns: config.max_patterns,
             per_address: config.per_ip.sessions,

@@ -35,3 +35,17 @@ fn sessions_per_api_key_have_their_own_limit() {
     let refusal = of("$key.billing").map(drop).unwrap_err();
     assert_eq!(refusal.code, Code::RateLimited);
 }
+
+#[test]
+fn new_sessions_are_admitted_at_their_rate_and_refusals_cost_nothing() {
+    assert!(SessionRate::new(0).is_none());
+    let rate = SessionRate::new(10).unwrap();
+    let admitted = |ms: u64| {
+        let now = Duration::from_millis(ms);
+        (0..100).filter(|_| rate.admit(now).is_ok()).count()
+    };
+    assert_eq!([0, 99, 100, 600, 60_000].map(admitted), [10, 0, 1, 5, 10]);
+    let refusal = rate.admit(Duration::from_secs(60)).unwrap_err();
+    assert_eq!(refusal.code, Code::Overloaded);
+    assert!(refusal.detail.contains("`edge.session_rate`"));
+}
