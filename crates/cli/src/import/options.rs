@@ -187,6 +187,14 @@ pub fn is_in_section(key: &str) -> bool {
     SECTIONS.split(' ').any(|section| Some(section) == first)
 }
 
+/// Returns true for `${NAME}`, `{{ name }}` or `$NAME`, which a deployment replaces or overrides.
+pub fn is_placeholder(text: &str) -> bool {
+    let is_of_variable = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
+    let name = text.strip_prefix('$').unwrap_or_default();
+    let is_variable = !name.is_empty() && name.chars().all(is_of_variable);
+    is_variable || text.contains("${") || text.contains("{{")
+}
+
 /// Returns a single value as text. A fraction has none, because parsing has changed its spelling.
 fn plain(value: &Value) -> Option<String> {
     if value.is_boolean() || value.is_u64() || value.is_i64() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::draft::{self, Draft};
 use super::notes::Kind;
-use super::options::Options;
+use super::options::{Options, is_placeholder};
 use super::server::allows_any_origin;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -123,6 +123,8 @@ impl Proxies {
         let other = self.chosen.get(kind);
         let why = if proxy.url.is_empty() {
             "The file has no URL for this proxy".to_owned()
+        } else if is_placeholder(&proxy.url) {
+            "The URL has a placeholder, which you have to fill in before the import".to_owned()
         } else if !proxy.url.starts_with("http://") && !proxy.url.starts_with("https://") {
             "fanfare calls proxies over HTTP, not gRPC".to_owned()
         } else if other.is_some_and(|other| other.url != proxy.url || other.sends != proxy.sends) {

@@ -299,6 +299,18 @@ fn what_a_node_would_refuse_is_left_out_and_named() {
 }
 
 #[test]
+fn a_placeholder_becomes_neither_a_secret_nor_a_url() {
+    for placeholder in ["$API_KEY_2", "${API_KEY}", "{{ .Values.key }}"] {
+        let out = import(&json!({ "api_key": placeholder, "proxy_connect_endpoint": placeholder }));
+        assert_eq!(out.get("centrifugo.api_key"), Value::Null);
+        assert!(out.notes("todo", "api_key"));
+        assert!(out.0.config.contains("The URL has a placeholder"));
+    }
+    let out = import(&json!({ "api_key": "$2b$12$random" }));
+    assert_eq!(out.get("centrifugo.api_key"), "$2b$12$random");
+}
+
+#[test]
 fn without_its_tls_a_node_listens_only_locally() {
     for option in ["tls", "tls_autocert"] {
         let out = import(&json!({ option: true }));

@@ -2,7 +2,7 @@
 
 use super::draft::Draft;
 use super::notes::Kind;
-use super::options::Options;
+use super::options::{Options, is_placeholder};
 use super::{KEY_FILE, Request};
 
 /// The options that decide whether a token is valid.
@@ -130,7 +130,7 @@ fn api_key(options: &mut Options, draft: &mut Draft) {
 
 fn set_secret(draft: &mut Draft, option: &str, name: &str, secret: &str) {
     // The placeholder of a template would be a secret that anybody can guess.
-    if secret.is_empty() || secret.contains("${") || secret.contains("{{") {
+    if secret.is_empty() || is_placeholder(secret) {
         let why = format!(
             "The file has no value for it. If the application uses one, set `centrifugo.{name}`, \
              or the variable FANFARE_CENTRIFUGO__{}.",
