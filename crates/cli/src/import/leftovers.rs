@@ -2,7 +2,7 @@
 
 use super::draft::Draft;
 use super::notes::Kind;
-use super::options::{Options, is_in_section};
+use super::options::Options;
 
 /// Options that are reported if they are set. The first group that names one counts.
 struct Group {
@@ -165,10 +165,17 @@ const GROUPS: &[Group] = &[
 ];
 
 pub fn explain(options: &mut Options, draft: &mut Draft) {
+    let mut unknown = Vec::new();
     for group in GROUPS {
         for entry in group.names.split(' ') {
             let (name, default) = entry.split_once('=').unwrap_or((entry, ""));
-            let set = options.take(name);
+            let mut set = options.take(name);
+            if group.kind == Kind::Unneeded {
+                // Such an option, like `tls`, was not considered, so it may well be needed.
+                let is_other = |option: &String| options.is_of_other_layout(option);
+                unknown.extend(set.iter().filter(|option| is_other(option)).cloned());
+                set.retain(|option| !is_other(option));
+            }
             if default.is_empty() || options.text(name) != default {
                 draft.notes.add_all(group.kind, &set, group.text);
             }
@@ -180,16 +187,17 @@ pub fn explain(options: &mut Options, draft: &mut Draft) {
         .notes
         .add(Kind::Restriction, "Centrifugo's default limits", why);
 
-    for option in options.unread() {
-        let why = if options.is_nested && !is_in_section(&option) {
-            "The file was read as one of Centrifugo 6, which does not have these options here. If \
-             it is for version 4 or 5, import it with --from-version 5."
-        } else if !options.is_nested && is_in_section(&option) {
-            "The file was read as one of Centrifugo 4 or 5, which do not have these options. If it \
-             is for version 6, import it with --from-version 6."
-        } else {
+    unknown.extend(options.unread());
+    for option in unknown {
+        let why = if !options.is_of_other_layout(&option) {
             "They are misspelled, or belong to Centrifugo PRO or a version other than 4 to 6. If \
              one of them restricts something, that restriction is not applied."
+        } else if options.is_nested {
+            "The file was read as one of Centrifugo 6, which does not have these options here. If \
+             it is for version 4 or 5, import it with --from-version 5."
+        } else {
+            "The file was read as one of Centrifugo 4 or 5, which do not have these options. If it \
+             is for version 6, import it with --from-version 6."
         };
         draft.notes.add(Kind::Unknown, &option, why);
     }

@@ -55,6 +55,15 @@ impl Options {
         if self.is_nested { nested } else { flat }
     }
 
+    /// Returns true if an option has the layout of another version than this file.
+    pub fn is_of_other_layout(&self, key: &str) -> bool {
+        if self.is_nested {
+            !key.contains('.') && !matches!(key, "pid_file" | "enable_unreleased_features")
+        } else {
+            is_in_section(key)
+        }
+    }
+
     pub fn reject(&mut self, key: &str, why: &str) {
         self.mistakes.insert(format!("`{key}` {why}"));
     }
@@ -182,7 +191,7 @@ impl Options {
 }
 
 /// Returns true if an option is in one of the sections of Centrifugo 6.
-pub fn is_in_section(key: &str) -> bool {
+fn is_in_section(key: &str) -> bool {
     let first = key.split_once('.').map(|(first, _)| first);
     SECTIONS.split(' ').any(|section| Some(section) == first)
 }

@@ -270,6 +270,19 @@ fn a_mixed_file_is_read_in_one_layout() {
 }
 
 #[test]
+fn only_options_of_the_other_layout_are_blamed_on_the_version() {
+    let mixed = json!({ "tls": true, "proxy_subscribe": true, "pid_file": "pid" });
+    let out = try_import(&mixed, Some(6)).unwrap();
+    assert_eq!(out.noted("unknown"), ["tls", "proxy_subscribe"]);
+    assert_eq!(out.noted("unneeded"), ["pid_file"]);
+    assert!(out.0.config.contains("--from-version"));
+
+    let out = import(&json!({ "http_api.key": "k", "database.enabled": true }));
+    assert_eq!(out.noted("unknown"), ["database.enabled"]);
+    assert!(!out.0.config.contains("--from-version"));
+}
+
+#[test]
 fn options_without_a_counterpart_are_named_unless_they_have_their_default() {
     let out = import(&json!({
         "sse": true, "sockjs": false, "api_handler_prefix": "/api", "redis_password": "hunter2",
