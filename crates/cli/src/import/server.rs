@@ -62,6 +62,11 @@ fn listener(options: &mut Options, draft: &mut Draft) {
         if listen.port() == port {
             listen.set_port(port + 1);
             draft.set(key, listen.to_string());
+            let why = format!(
+                "It is {listen}, because clients use its default port. Give that address to \
+                 whatever connects to it, such as operator commands."
+            );
+            draft.notes.add(Kind::ToDo, key, &why);
         }
     }
 }

@@ -304,6 +304,7 @@ fn what_a_node_would_refuse_is_left_out_and_named() {
     assert_eq!(out.get("centrifugo.secret"), Value::Null);
     assert_eq!(out.get("centrifugo.api_key"), Value::Null);
     assert_eq!(out.get("edge.listen"), "0.0.0.0:9090");
+    assert!(out.notes("todo", "grpc.listen"));
     let origins = json!(["https://*.app.example", "http://*.app.example"]);
     assert_eq!(out.get("edge.allowed_origins"), origins);
     let missing = ["edge.allowed_origins", "centrifugo.secret"];
