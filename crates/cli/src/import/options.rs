@@ -7,10 +7,10 @@ use std::time::Duration;
 use serde_json::Value;
 
 /// The sections of Centrifugo 6. Earlier versions have nearly all options at the top level.
-const SECTIONS: &str = "admin broker channel client debug emulation engine graphite grpc_api health \
-    http_api http_server http_stream init log map_broker node opentelemetry presence_manager \
-    prometheus rpc shared_poll shutdown sse swagger uni_grpc uni_http_stream uni_sse uni_websocket \
-    usage_stats websocket webtransport";
+const SECTIONS: &str = "admin broker channel client controller debug emulation engine graphite \
+    grpc_api health http_api http_server http_stream init log map_broker node opentelemetry \
+    presence_manager prometheus rpc shared_poll shutdown sse swagger uni_grpc uni_http_stream \
+    uni_sse uni_websocket usage_stats websocket webtransport";
 
 #[derive(Default)]
 pub struct Options {
