@@ -296,6 +296,16 @@ fn options_without_a_counterpart_are_named_unless_they_have_their_default() {
 }
 
 #[test]
+fn an_internal_port_that_is_the_port_of_clients_is_no_restriction() {
+    let out = import(&json!({
+        "http_server": { "port": 9998, "internal_port": "9998", "internal_address": "127.0.0.1" },
+    }));
+    assert!(!out.notes("restriction", "http_server.internal_port"));
+    assert!(out.notes("restriction", "http_server.internal_address"));
+    assert!(out.noted("unknown").is_empty());
+}
+
+#[test]
 fn what_a_node_would_refuse_is_left_out_and_named() {
     let out = import(&json!({
         "token_hmac_secret_key": "secret", "api_key": "${API_KEY}", "port": 9090,

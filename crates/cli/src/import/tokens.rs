@@ -112,7 +112,13 @@ fn subscription_keys(options: &mut Options, draft: &mut Draft, connection: &str)
 fn api_key(options: &mut Options, draft: &mut Draft) {
     let option = options.name("api_key", "http_api.key");
     let key = options.text(option);
-    let internal = options.take(options.name("internal_*", "http_server.internal_*"));
+    let mut internal = options.take(options.name("internal_*", "http_server.internal_*"));
+    // The clients' own port keeps nothing from them.
+    let port = options.text(options.name("port", "http_server.port"));
+    let internal_port = options.name("internal_port", "http_server.internal_port");
+    if options.text(internal_port) == port {
+        internal.retain(|name| name.as_str() != internal_port);
+    }
     let is_external = options.flag(options.name("api_external", "http_api.external"));
     let is_disabled = options.flag(options.name("api_disable", "http_api.disabled"));
     if is_disabled || is_external {
