@@ -160,9 +160,10 @@ impl Peer for Service {
             };
             let wait = Duration::from_millis(u64::from(wait_ms));
             let until = shared.deps.now() + wait;
-            let responses = requests
-                .into_iter()
-                .map(|request| resume_one(&leader, request, until));
+            let responses = requests.into_iter().map(|request| {
+                let is_shared = wait_ms > 0 && request.poll && request.min_position.is_none();
+                resume_in_time(&leader, request, until, is_shared)
+            });
             join_all(responses).await
         })
     }
@@ -315,6 +316,22 @@ async fn confirm(leader: &LeaderHandle) -> Result<(), ReadError> {
             Code::NotReady,
             "no majority confirmed the shard's leader",
         )),
+    }
+}
+
+/// Like [`resume_one`], but reroutes a poll that shares its call and is not served by `until`. The
+/// others would otherwise wait for its files or its actor too.
+async fn resume_in_time(
+    leader: &LeaderHandle,
+    request: ResumeRequest,
+    until: Duration,
+    is_shared: bool,
+) -> Result<Resumed, ReadError> {
+    // Most requests are served at once, and never create this timer.
+    let late = async { leader.lead.clock.sleep_until(until).await };
+    tokio::select! { biased;
+        resumed = resume_one(leader, request, until) => resumed,
+        () = late, if is_shared => Err(ReadError::Reroute(leader.lead.redirect())),
     }
 }
 

@@ -67,7 +67,8 @@ pub trait Peer: Send + Sync + 'static {
 
     /// Resolves where subscribers resume in topics of one shard, confirmed by a majority (C21–C23).
     ///
-    /// Waits up to `wait_ms` for a `min_position`. Returns one result per request, in order.
+    /// Waits up to `wait_ms` for a `min_position`. Unless `wait_ms` is 0, a poll without one is
+    /// rerouted if it takes longer than that. Returns one result per request, in order.
     fn resume_from(
         &self,
         shard: ShardId,

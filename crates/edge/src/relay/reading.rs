@@ -10,6 +10,7 @@ mod values;
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fanfare_core::code::Code;
@@ -156,8 +157,12 @@ impl Reading {
             Duration::ZERO
         };
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+        // Only the first attempt shares a call, because this poll may be too slow for one.
+        let may_share = AtomicBool::new(true);
         let call = |shard: ShardId, node: NodeId, peer: Arc<dyn Peer>| {
-            if let Some(at) = shared_position(request) {
+            if let Some(at) = shared_position(request)
+                && may_share.swap(false, Ordering::Relaxed)
+            {
                 let response = self.polls.join(shard, node, topic, at);
                 return Either::Left(async move { response.await.ok() });
             }

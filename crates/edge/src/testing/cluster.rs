@@ -92,6 +92,8 @@ struct Inner {
     mute: Vec<NodeId>,
     /// True if the next resume request panics.
     crashes: bool,
+    /// The topic whose resume requests take a second.
+    slow: Option<TopicName>,
     replicas: replicas::Replicas,
     actions: actions::Actions,
     /// The topics whose attachments get no response.
@@ -258,6 +260,11 @@ impl FakeCluster {
     /// Makes the next resume request panic in its caller's task.
     pub fn crash(&self) {
         self.with(|inner| inner.crashes = true);
+    }
+
+    /// Makes the resume requests of a topic take a second, as with a busy disk.
+    pub fn slow_down(&self, topic: &str) {
+        self.with(|inner| inner.slow = Some(topic.parse().unwrap()));
     }
 
     /// Stops responding to the attachments of a topic.

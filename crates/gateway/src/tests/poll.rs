@@ -385,3 +385,22 @@ async fn polls_ask_again_if_their_shared_call_fails() {
     assert_eq!((first.status, late.status), (200, 200));
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_poll_is_served_alone_and_does_not_hold_up_the_others_of_its_shard() {
+    let fixture = Fixture::start().await;
+    let url = |topic: &str| {
+        let at = fixture.cluster.publish(topic, "1");
+        format!("/v1/poll?topic={topic}&from={at}")
+    };
+    let slow_url = url("news");
+    let other_url = url(&fanfare_edge::testing::neighbour("news"));
+    fixture.cluster.slow_down("news");
+    let clock = &fixture.deps.clock;
+    let began = clock.now();
+    let other = async { (get(&fixture, &other_url).await, clock.now() - began) };
+    let (slow, (other, took)) = tokio::join!(get(&fixture, &slow_url), other);
+    assert_eq!((slow.status, other.status), (200, 200));
+    assert!(took < Duration::from_millis(500), "{took:?}");
+    fixture.close().await;
+}

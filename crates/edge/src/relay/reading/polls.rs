@@ -25,6 +25,9 @@ const MAX_REQUESTS: usize = 1_024;
 /// moment, so that it also serves more.
 const BUSY_POLLS: usize = 16;
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
+/// The leader reroutes a poll that waits longer than this for its files, so that it does not hold up
+/// the others. Its next attempt has a call of its own.
+const MAX_WAIT_MS: u32 = 100;
 
 type Response = Result<Resumed, ReadError>;
 /// The response to one poll. The channel closes without one if the node has not responded.
@@ -116,7 +119,7 @@ impl PollCalls {
         let Some(peer) = self.state.directory.peer(node) else {
             return;
         };
-        let pending = peer.resume_from(shard, call.requests, 0);
+        let pending = peer.resume_from(shard, call.requests, MAX_WAIT_MS);
         let responses = within(&*self.state.deps.clock, self.timeout, pending).await;
         for (response, senders) in responses.into_iter().flatten().zip(call.senders) {
             for sender in senders {

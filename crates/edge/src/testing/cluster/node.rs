@@ -165,7 +165,7 @@ impl Peer for FakeNode {
         &self,
         shard: ShardId,
         requests: Vec<ResumeRequest>,
-        _wait_ms: u32,
+        wait_ms: u32,
     ) -> BoxFuture<'static, Vec<Result<Resumed, ReadError>>> {
         self.cluster.with(|inner| {
             if std::mem::take(&mut inner.crashes) {
@@ -174,10 +174,17 @@ impl Peer for FakeNode {
             }
             inner.resumes += requests.len();
             let resume = |request| inner.resume(self.node, shard, request);
-            respond_unless(
-                inner.mute.contains(&self.node),
-                requests.iter().map(resume).collect(),
-            )
+            let mut responses = Vec::from_iter(requests.iter().map(resume));
+            let is_slow = |one: &ResumeRequest| inner.slow.as_ref() == Some(&one.topic);
+            let Some(slow) = requests.iter().position(is_slow) else {
+                return respond_unless(inner.mute.contains(&self.node), responses);
+            };
+            let mut time = Duration::from_secs(1);
+            if wait_ms > 0 {
+                time = Duration::from_millis(wait_ms.into());
+                responses[slow] = Err(ReadError::Reroute(inner.lead));
+            }
+            tokio::time::sleep(time).map(|()| responses).boxed()
         })
     }
 
