@@ -166,6 +166,10 @@ impl Config {
                 "must be a path such as /ws, of letters, digits or any of `/._~-`",
             );
         }
+        // The router would panic at a second `/v1/ready`.
+        if self.path.trim_matches('/').split('/').next() == Some("v1") {
+            problem("pusher.path", "must not be under /v1, the native API");
+        }
         let (mut ids, mut keys) = (BTreeSet::new(), BTreeSet::new());
         for (section, app) in self.defined_apps() {
             let mut problem = |key: &str, why: &str| problem(&format!("{section}.{key}"), why);

@@ -7,7 +7,8 @@ use http::Request;
 use serde_json::json;
 
 use super::NEWS;
-use super::client::{Client, configure, sign};
+use super::client::{Client, config, configure, sign};
+use crate::dialect::Dialect as _;
 use crate::testing::{Fixture, assert_contains};
 
 #[tokio::test(start_paused = true)]
@@ -42,6 +43,15 @@ async fn a_path_adds_routes_whose_signatures_may_leave_it_out() {
         assert_eq!(fixture.send(request, "").await.status, status, "{signed}");
     }
     fixture.close().await;
+}
+
+#[test]
+fn a_path_under_the_native_api_is_refused() {
+    for (path, is_refused) in [("/v1", true), ("v1/ws", true), ("/v10", false)] {
+        let mut keys = Vec::new();
+        config(json!({"path": path})).check(&mut |key, _| keys.push(key.to_owned()));
+        assert_eq!(keys.iter().any(|key| key == "pusher.path"), is_refused);
+    }
 }
 
 #[tokio::test(start_paused = true)]
