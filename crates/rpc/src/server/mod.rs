@@ -10,6 +10,7 @@ mod peer;
 mod publisher;
 mod raft;
 mod reads;
+mod refusals;
 mod subscriber;
 mod window;
 

@@ -22,6 +22,7 @@ use crate::pb::v1::publisher_server::Publisher as Service;
 use crate::public::{Publisher, StreamDraft, StreamReplies, StreamReply};
 
 use super::call::{CallContext, Rpc, deadline, refused};
+use super::refusals::RateRefusals;
 use super::window::{DraftResult, Window};
 
 /// The timeout for a streamed draft that does not specify one.
@@ -80,6 +81,7 @@ impl Service for PublisherService {
             window: Window::default(),
             held: None,
             last_meta: None,
+            refusals: RateRefusals::default(),
             out,
         };
         self.tasks.spawn(stream.run(incoming, responses));
@@ -104,6 +106,7 @@ struct PublishStream {
     held: Option<StreamDraft>,
     /// The metadata of the previous draft, which most drafts repeat.
     last_meta: Option<Arc<Meta>>,
+    refusals: RateRefusals,
     out: mpsc::Sender<Result<pb::PublishStreamResponse, Status>>,
 }
 
@@ -137,10 +140,11 @@ impl PublishStream {
                     }
                     Some(Err(refusal)) => {
                         let status = refused(&self.id)(refusal);
-                        self.send(Err(status)).await.and(Err(ClientGone))
+                        return self.fail(status).await;
                     }
                     None => return self.end(open).await,
                 },
+                () = self.refusals.due() => self.send_refusals().await,
                 room = reserve(room) => {
                     match room {
                         Some(room) => _ = self.held.take().map(|draft| room.send(draft)),
@@ -211,24 +215,36 @@ impl PublishStream {
     }
 
     async fn send_results(
-        &self,
+        &mut self,
         responses: impl IntoIterator<Item = DraftResult>,
     ) -> Result<(), ClientGone> {
-        for (id, result) in responses {
-            let result = match result {
-                Ok(receipt) => pb::publish_stream_response::Result::Receipt(receipt.into()),
-                Err(refusal) => {
-                    let status = rpc_status(&refusal, &self.id);
-                    pb::publish_stream_response::Result::Error(status)
-                }
-            };
-            let response = pb::PublishStreamResponse {
-                id,
-                result: Some(result),
-            };
-            self.send(Ok(response)).await?;
+        for response in responses {
+            if let Some(response) = self.refusals.delay(response) {
+                self.send_refusals().await?;
+                self.send_result(response).await?;
+            }
         }
         Ok(())
+    }
+
+    async fn send_refusals(&mut self) -> Result<(), ClientGone> {
+        for response in self.refusals.take() {
+            self.send_result(response).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_result(&self, (id, result): DraftResult) -> Result<(), ClientGone> {
+        let result = match result {
+            Ok(receipt) => pb::publish_stream_response::Result::Receipt(receipt.into()),
+            Err(refusal) => {
+                let status = rpc_status(&refusal, &self.id);
+                pb::publish_stream_response::Result::Error(status)
+            }
+        };
+        let result = Some(result);
+        self.send(Ok(pb::PublishStreamResponse { id, result }))
+            .await
     }
 
     async fn send(
@@ -247,13 +263,18 @@ impl PublishStream {
     }
 
     /// Ends the stream after the edge has stopped responding.
-    async fn end(self, open: bool) {
+    async fn end(mut self, open: bool) {
         if open || !self.window.is_empty() {
-            let status =
-                Status::unavailable("the stream ended; the outcome of pending messages is unknown");
-            if self.send(Err(status)).await.is_err() {
-                tracing::trace!("the client disconnected before its stream ended");
-            }
+            let why = "the stream ended; the outcome of pending messages is unknown";
+            self.fail(Status::unavailable(why)).await;
+        } else if self.send_refusals().await.is_err() {
+            tracing::trace!("the client disconnected before its last responses");
+        }
+    }
+
+    async fn fail(mut self, status: Status) {
+        if self.send_refusals().await.is_err() || self.send(Err(status)).await.is_err() {
+            tracing::trace!("the client disconnected before its stream ended");
         }
     }
 }
