@@ -2,7 +2,9 @@
 // from a card, freeze or leave no majority, who is here, the real htmx in place of the stand-in, small screens and accessibility.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import { after, before, test } from "node:test";
 import { start, until } from "./cluster.js";
@@ -80,6 +82,56 @@ test("it begins with sample messages in all four cards, and a button ends them",
   await page.locator("#busy", { hasText: "Stop sending" }).click();
   await page.locator("#busy", { hasText: "Send sample messages" }).waitFor();
   assert.deepEqual(errors, []);
+  await context.close();
+});
+
+test("no sample line repeats one that is still in view", async () => {
+  const { page, errors, context } = await open(browser, cluster.edges[0]);
+  await live(page);
+  const lines = [];
+  page.on("request", (request) => {
+    if (request.method() === "POST" && request.url().endsWith("topic=demo.chat")) lines.push(request);
+  });
+  // With this, lines that are picked at random would all be the same.
+  await page.evaluate(() => { Math.random = () => 0; });
+  await page.locator("#busy").click();
+  const sent = () => [...new Map(lines.map((line) => [line.headers()["idempotency-key"], line.postDataJSON().text])).values()];
+  await until("four lines", () => sent().length >= 4);
+  assert.deepEqual([...new Set(sent())], sent());
+  await page.locator("#publisher", { hasText: "the cluster has confirmed each one" }).waitFor();
+  assert.deepEqual(errors, []);
+  await context.close();
+});
+
+test("no healthy card is red, like the buttons that kill", async () => {
+  for (const colorScheme of ["light", "dark"]) {
+    const { page, context } = await open(browser, cluster.edges[0], { colorScheme });
+    const colours = await page.locator(".story").evaluateAll((cards) => cards.map((card) => getComputedStyle(card).borderTopColor));
+    const isRed = ([red, green, blue]) => red > green + 60 && red > blue + 60;
+    assert.deepEqual(colours.filter((colour) => isRed(colour.match(/\d+/g).map(Number))), []);
+    await context.close();
+  }
+});
+
+test("it links to the console, and its code receives the chat on another page", async (t) => {
+  const { page, errors, context } = await open(browser, cluster.edges[1]);
+  await live(page);
+  const site = createServer((_, response) => response.end("<!doctype html>")).listen(0, "127.0.0.1");
+  t.after(() => site.close());
+  await once(site, "listening");
+  const own = await context.newPage();
+  const logged = [];
+  own.on("console", (message) => logged.push(message.text()));
+  await own.goto(`http://127.0.0.1:${site.address().port}/`);
+  await own.addScriptTag({ type: "module", content: await page.locator("#snippet").textContent() });
+  let sent = 0;
+  await until("a line on the other page", async () => {
+    await publish(cluster.edges[0], "demo.chat", `for the snippet ${sent += 1}`);
+    return logged.some((line) => line.startsWith("for the snippet"));
+  });
+  assert.deepEqual(errors, []);
+  await page.getByRole("link", { name: "Console" }).click();
+  await page.getByText("Authentication is off").waitFor();
   await context.close();
 });
 

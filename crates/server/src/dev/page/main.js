@@ -13,6 +13,9 @@ import { offerPush } from "./push.js";
 import { offerReply } from "./reply.js";
 import { track } from "./track.js";
 
+// `fanfare dev` moves all ports by the same offset.
+const OPS_ABOVE_EDGE = 9100 - 8080;
+
 const nodes = new Nodes(["bell", "score", "chat", "track"].map((name) => `demo.${name}`));
 const stories = [bell, score, chat, track].map((make) => make(nodes));
 new Picture(nodes, stories);
@@ -23,6 +26,14 @@ figures(stories);
 const command = () => {
   const base = (nodes.up()[0] ?? nodes.list[0])?.base ?? location.origin;
   put(at("curl"), `curl '${base}/v1/publish?topic=demo.chat' -d 'hello'`);
+  put(at("snippet"), `import { connect } from "${base}/v1/client/index.js";
+
+const client = connect(${JSON.stringify(nodes.list.map((node) => node.base)).replaceAll(",", ", ")});
+client.subscribe("demo.chat", ({ data }) => console.log(data));`);
+  // The operator port listens only on loopback.
+  const { hostname, port } = new URL(base);
+  at("console").href = `http://${hostname}:${Number(port) + OPS_ABOVE_EDGE}/console`;
+  at("console").hidden = !["127.0.0.1", "localhost"].includes(hostname);
 };
 nodes.addEventListener("change", command);
 command();

@@ -20,7 +20,21 @@ const PATIENCE = 60000;
 const TIMEOUT = 6000;
 
 const names = [...PEOPLE, "Omar", "Ines"];
-const pick = (list) => list[Math.floor(Math.random() * list.length)];
+
+// Takes the items in turn, because a line that comes twice looks like a duplicate delivery. Each tab starts elsewhere.
+function cycle(list) {
+  let index = Math.floor(Math.random() * list.length);
+  return () => list[(index += 1) % list.length];
+}
+
+const nextName = cycle(names);
+const nextNews = cycle(["liked your photo", "replied to you", "follows you", "mentioned you", "shared your post", "invited you"]);
+const nextPlay = cycle(["Corner for United", "Rovers attack", "Shot goes wide", "Great save!", "Throw-in for United", "Free kick for Rovers"]);
+const nextSpeaker = cycle(PEOPLE);
+const nextLine = cycle([
+  "who has the tickets?", "I have all three", "see you at eight", "on my way", "running late, sorry", "my train was in a tunnel",
+  "we are at gate B", "saved you a seat", "did you see that?", "what a save!", "😀", "pizza afterwards?", "count me in",
+]);
 
 const places = ["harbour", "ring road", "old bridge", "market square", "station", "mill lane"];
 
@@ -29,7 +43,7 @@ const places = ["harbour", "ring road", "old bridge", "market square", "station"
 const acts = {
   bell: {
     every: 4000,
-    next: () => `${pick(names)} ${pick(["liked your photo", "replied to you", "follows you", "mentioned you", "shared your post"])}`,
+    next: () => `${nextName()} ${nextNews()}`,
   },
   score: {
     every: 3200,
@@ -39,18 +53,14 @@ const acts = {
       const goal = Math.random();
       if (goal < 0.12) s.home += 1;
       else if (goal < 0.22) s.away += 1;
-      s.text = goal < 0.12 ? "Goal for Rovers!" : goal < 0.22 ? "Goal for United!"
-        : pick(["Corner for United", "Rovers attack", "Shot goes wide", "Great save!", "Throw-in for United", "Free kick for Rovers"]);
+      s.text = goal < 0.12 ? "Goal for Rovers!" : goal < 0.22 ? "Goal for United!" : nextPlay();
       return goal < 0.22 ? s : { minute: s.minute, text: s.text };
     },
     nameOf: (data) => (data.home === undefined ? null : SCORE),
   },
   chat: {
     every: 2600,
-    next: () => ({
-      from: pick(PEOPLE),
-      text: pick(["did you see that?", "on my way", "lunch?", "my train was in a tunnel", "see you at eight", "who has the tickets?", "running late, sorry", "😀"]),
-    }),
+    next: () => ({ from: nextSpeaker(), text: nextLine() }),
   },
   track: {
     every: 2000,
@@ -124,7 +134,7 @@ export class Publisher {
         const said = await answer.json();
         if (answer.ok) {
           this.acked += 1;
-          put(at("publisher"), `This page has sent ${count(this.acked, "message")}. Each was saved by most nodes.`);
+          put(at("publisher"), `This page has sent ${count(this.acked, "message")}, and the cluster has confirmed each one.`);
           return;
         }
         if (said.advice === "give_up") {
