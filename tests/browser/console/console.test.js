@@ -50,6 +50,17 @@ describe("the console", () => {
     await tab.audit("overview");
   });
 
+  test("continues the charts after a reload", async () => {
+    const firstSample = () => tab.page.evaluate(async () => {
+      const script = document.querySelector("script[type=module]");
+      return (await import(new URL("monitor.js", script.src))).monitor.samples[0].time;
+    });
+    const first = await firstSample();
+    await tab.page.reload();
+    await tab.see("4 nodes, 3 shards");
+    assert.equal(await firstSample(), first);
+  });
+
   test("shows messages only to an administrator, who gains nothing on the client port", async () => {
     const user = token("reader", { subscribe: [">"], publish: [">"] });
     const headers = { "Fanfare-Console": "1", Authorization: `Bearer ${OPS_TOKEN}`, "Fanfare-Admin-Authorization": `Bearer ${user}` };
@@ -110,7 +121,8 @@ describe("the console", () => {
     const env = { FANFARE_GRPC: n1.grpc, FANFARE_TOKEN: ADMIN };
     await promisify(execFile)(process.env.FANFARE_BIN, ["quota", "set", "shop.*.>", "--bytes=1GiB", "--rate=off"], { env });
     await n2.publish(...range(9, () => ({ topic: "shop.large.files", data: "x".repeat(60_000) })), { topic: "shop.busy.orders", data: 0 });
-    await tab.click("Tenants", "link");
+    await tab.go("topics");
+    await tab.click("Size and rate by prefix", "link");
     await tab.click("shop", "link");
     const names = (title) => tab.texts(`[aria-label=${title}] tbody code`);
     await until("the busiest tenant", async () => {
@@ -164,6 +176,25 @@ describe("the console", () => {
     await tab.page.getByLabel("Payload").fill('{"id": 12345678901234567891}');
     await tab.click("Publish");
     await tab.see('{"id":12345678901234567891}');
+  });
+
+  test("shows the newest message on a phone's first screen, without a bold position or a red button", async (t) => {
+    const { page } = tab;
+    const desktop = page.viewportSize();
+    t.after(() => page.setViewportSize(desktop));
+    await page.setViewportSize({ width: 390, height: 664 });
+    await tab.go("topics", { topic: "chat.7", tab: "messages" });
+    const newest = page.locator(".messages li").first();
+    const { y, height } = await newest.boundingBox();
+    assert.ok(y + height <= 664, `the message ends at ${y + height} px`);
+    assert.match(await newest.locator("strong").textContent(), /\d\d:\d\d:\d\d$/);
+    const colour = (selector) => newest.locator(selector).first().evaluate((element) => getComputedStyle(element).color);
+    await page.mouse.move(0, 0);
+    assert.equal(await colour("button"), await colour(".hint"));
+    await tab.click("Publish a test message", "heading");
+    await page.getByLabel("Payload").fill("from a phone");
+    await tab.click("Publish");
+    await tab.see("Published at");
   });
 
   test("shows which pattern gives a topic its rules", async () => {
@@ -281,9 +312,10 @@ describe("the console", () => {
     await edge.see("No permission");
     await edge.click("orders.1042", "link");
     await edge.see('{"step":4}');
+    await edge.page.reload();
     await edge.click("Sign out");
     await edge.see("Sign in to this node");
-    assert.equal(await edge.page.evaluate(() => sessionStorage.length), 0);
+    assert.equal(await edge.page.evaluate(() => sessionStorage.length + localStorage.length), 0);
     edge.assertNoErrors();
     await edge.page.close();
   });

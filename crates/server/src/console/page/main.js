@@ -78,8 +78,10 @@ monitor.addEventListener("change", () => {
 });
 signOut.addEventListener("click", () => {
   KINDS.forEach(credentials.remove);
+  monitor.forget();
   location.reload();
 });
+addEventListener("pagehide", () => monitor.save());
 addEventListener("hashchange", () => {
   render();
   scrollTo(0, 0);

@@ -59,10 +59,10 @@ function confirmDeletion(topic, message, onDeleted) {
 export function messageItem(topic, message, onDeleted) {
   const { position, event, end, set, unset, by, tags = {}, content_type, data_base64 } = message;
   const remove = button("Delete", () => confirmDeletion(topic, message, onDeleted),
-    { class: "small danger", "aria-label": `Delete message ${position}` });
+    { class: "small quiet", "aria-label": `Delete message ${position}` });
   const details = row(
-    h("strong", {}, code(position)),
-    time(message.time),
+    h("strong", {}, time(message.time)),
+    h("span", { class: "hint" }, code(position)),
     event && badge("plain", event),
     end && endBadge(end),
     set && h("span", {}, "sets ", code(set)),

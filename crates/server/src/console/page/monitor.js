@@ -6,6 +6,17 @@ import { pause, restartable } from "./tasks.js";
 
 const INTERVAL_MS = 2000;
 const WINDOW_SECONDS = 15 * 60;
+const STORAGE_KEY = "fanfare.samples";
+
+/**
+ * Returns the samples of the last visit, followed by an empty one, so that no line bridges the time in between.
+ * @param {string} cluster a forwarded port may lead to another cluster than it did then
+ * @returns {import("./samples.js").Sample[]}
+ */
+function savedSamples(cluster) {
+  const saved = JSON.parse(localStorage.getItem(STORAGE_KEY) ?? "null");
+  return saved?.cluster === cluster ? [...saved.samples, { time: saved.samples.at(-1).time + 0.001 }] : [];
+}
 
 /** Dispatches `change` after each request. */
 class Monitor extends EventTarget {
@@ -22,7 +33,9 @@ class Monitor extends EventTarget {
     while (!signal.aborted) {
       const previous = this.overview?.nodes ?? [];
       try {
-        this.overview = await request("overview", {}, { signal });
+        const overview = await request("overview", {}, { signal });
+        if (!this.overview) this.samples = savedSamples(overview.cluster);
+        this.overview = overview;
         this.error = undefined;
         this.#record(toSample(Date.now() / 1000, previous, this.overview.nodes));
       } catch (error) {
@@ -37,6 +50,18 @@ class Monitor extends EventTarget {
 
   stop() {
     this.#restart();
+  }
+
+  /** Keeps the samples for the next visit, because the nodes keep no history of their metrics. */
+  save() {
+    if (!this.overview || this.samples.length === 0) return;
+    localStorage.setItem(STORAGE_KEY, JSON.stringify({ cluster: this.overview.cluster, samples: this.samples }));
+  }
+
+  forget() {
+    this.stop();
+    this.samples = [];
+    localStorage.removeItem(STORAGE_KEY);
   }
 
   /** @param {import("./samples.js").Sample} sample */

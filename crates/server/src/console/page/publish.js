@@ -1,7 +1,7 @@
 // The form that publishes a test message.
 
 import { request } from "./api.js";
-import { card, errorNotice, field, form, h, hint, input, notice, submit, update } from "./dom.js";
+import { errorNotice, field, form, h, hint, input, notice, submit, update } from "./dom.js";
 
 /** @param {string} topic @param {() => void} onPublished */
 export function publishCard(topic, onPublished) {
@@ -31,7 +31,7 @@ export function publishCard(topic, onPublished) {
     pending = false;
   }
 
-  return card("Publish a test message",
+  const content = h("div", { class: "stack" },
     hint(topic === "mercure.updates" ? "Mercure clients receive only updates that were published to the hub."
       : "Every subscriber receives it, like any other message."),
     form("stack", publish,
@@ -39,4 +39,8 @@ export function publishCard(topic, onPublished) {
       h("div", { class: "fields" }, field("Format", format), field("Event (optional)", event)),
       submit("Publish")),
     result);
+  const card = h("details", { class: "card publish" }, h("summary", {}, h("h2", {}, "Publish a test message")), content);
+  // On a narrow screen the form stands above the messages, and would push them out of view.
+  card.open = !matchMedia("(max-width: 900px)").matches;
+  return card;
 }

@@ -46,7 +46,8 @@ export function topicsPage(query, signal) {
     timer = setTimeout(find, TYPING_PAUSE_MS);
   });
   return [
-    heading("Topics", "Open a topic to read its history, watch it live, or publish a test message."),
+    heading("Topics", "Open a topic to read its history, watch it live, or publish a test message.",
+      h("a", { href: href("tenants") }, "Size and rate by prefix")),
     h("section", { class: "card" }, form("fields", find, field("Name begins with", search), submit("Search")), list.element),
   ];
 }
