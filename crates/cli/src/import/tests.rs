@@ -270,6 +270,19 @@ fn a_mixed_file_is_read_in_one_layout() {
 }
 
 #[test]
+fn only_options_of_the_other_layout_are_blamed_on_the_version() {
+    let mixed = json!({ "tls": true, "proxy_subscribe": true, "pid_file": "pid" });
+    let out = try_import(&mixed, Some(6)).unwrap();
+    assert_eq!(out.noted("unknown"), ["tls", "proxy_subscribe"]);
+    assert_eq!(out.noted("unneeded"), ["pid_file"]);
+    assert!(out.0.config.contains("--from-version"));
+
+    let out = import(&json!({ "http_api.key": "k", "database.enabled": true }));
+    assert_eq!(out.noted("unknown"), ["database.enabled"]);
+    assert!(!out.0.config.contains("--from-version"));
+}
+
+#[test]
 fn options_without_a_counterpart_are_named_unless_they_have_their_default() {
     let out = import(&json!({
         "sse": true, "sockjs": false, "api_handler_prefix": "/api", "redis_password": "hunter2",
@@ -291,11 +304,24 @@ fn what_a_node_would_refuse_is_left_out_and_named() {
     assert_eq!(out.get("centrifugo.secret"), Value::Null);
     assert_eq!(out.get("centrifugo.api_key"), Value::Null);
     assert_eq!(out.get("edge.listen"), "0.0.0.0:9090");
+    assert!(out.notes("todo", "grpc.listen"));
     let origins = json!(["https://*.app.example", "http://*.app.example"]);
     assert_eq!(out.get("edge.allowed_origins"), origins);
     let missing = ["edge.allowed_origins", "centrifugo.secret"];
     assert_eq!(out.noted("missing"), missing);
     assert!(out.notes("todo", "api_key"));
+}
+
+#[test]
+fn a_placeholder_becomes_neither_a_secret_nor_a_url() {
+    for placeholder in ["$API_KEY_2", "${API_KEY}", "{{ .Values.key }}"] {
+        let out = import(&json!({ "api_key": placeholder, "proxy_connect_endpoint": placeholder }));
+        assert_eq!(out.get("centrifugo.api_key"), Value::Null);
+        assert!(out.notes("todo", "api_key"));
+        assert!(out.0.config.contains("The URL has a placeholder"));
+    }
+    let out = import(&json!({ "api_key": "$2b$12$random" }));
+    assert_eq!(out.get("centrifugo.api_key"), "$2b$12$random");
 }
 
 #[test]
