@@ -1,8 +1,9 @@
 """Compares fanfare with other push servers. Each runs alone on one CPU, and tests/peers measures it from another.
 
-  .ci/peers                  measures all scenarios, and updates the tables of docs/contributing/figures.md
-  .ci/peers cluster          the same for three nodes, and for the one-node figures in the table of ratios
-  .ci/peers poll-64          the same for one scenario
+  .ci/peers                  measures all scenarios, and updates docs/performance.md and docs/contributing/figures.md
+  .ci/peers cluster          the same for three nodes, and for the one-node figures of the charts and the ratios
+  .ci/peers --redraw         draws docs/performance.md again from tests/peers/results.json, which those two save
+  .ci/peers poll-64          measures one scenario, and updates only docs/contributing/figures.md
   .ci/peers cluster-backend  the same for one scenario on three nodes, with the ratios that it is part of
   .ci/peers cluster-throughput --print --repetitions 1 --column fanfare --column JetStream
                              a quick look, which changes no file
@@ -25,7 +26,7 @@ import signal
 import subprocess
 import sys
 
-from . import cluster, guard, single, tables
+from . import cluster, guard, performance, single, tables
 from .figures import RATIOS
 from .processes import FAILURES, NATS_HELP, ROOT, TOOL, Cell, Result, Results, Setup, build, find_program, nats_version
 
@@ -45,7 +46,10 @@ def parse_arguments() -> argparse.Namespace:
                         choices=list(dict.fromkeys([*single.COLUMNS, *cluster.COLUMNS])),
                         help="measure only this column of the tables; can be repeated, and implies --print")
     parser.add_argument("--guard", action="store_true", help="check the limits, and write nothing")
+    parser.add_argument("--redraw", action="store_true", help="draw the saved results, and measure nothing")
     args = parser.parse_args()
+    if args.redraw and (args.names or args.column or args.repetitions or args.print or args.guard):
+        parser.error("--redraw takes no other arguments")
     if args.repetitions is not None and args.repetitions < 1:
         parser.error("--repetitions must be at least 1")
     if args.guard and (args.names or args.column):
@@ -68,6 +72,8 @@ def choose(names: list[str], columns: list[str] | None) -> list[Cell]:
         cells += [cell for name in found for cell in cells_of(name)]
     ratios = [ratio for ratio in RATIOS if "cluster" in names or ratio.cell in cells]
     cells += [cell for ratio in ratios for cell in ratio.cells()]
+    if "cluster" in names:
+        cells += performance.CELLS
     if (cluster.OVERLOAD, cluster.FANFARE) in cells:
         cells.append((cluster.THROUGHPUT, cluster.FANFARE))
     cells = [cell for cell in dict.fromkeys(cells) if not columns or cell[1] in columns]
@@ -123,6 +129,9 @@ def measure_all(setup: Setup, cells: list[Cell], repetitions: int) -> Results:
 
 def main() -> None:
     args = parse_arguments()
+    if args.redraw:
+        performance.draw()
+        return
     chosen = guard.CELLS if args.guard else choose(args.names, args.column)
     cpus = sorted(os.sched_getaffinity(0))
     if len(cpus) < 2:
@@ -150,6 +159,10 @@ def main() -> None:
         sys.exit(0 if guard.within_limits(cells, results) else 1)
     tables.show(results)
     if not (args.print or args.column):
+        # All figures of that page come from the same run.
+        if set(performance.CELLS) <= set(chosen):
+            performance.save(tables.caption(tables.measured_versions(setup, cells), repetitions), results)
+            performance.draw()
         # A row of which a ratio needed only some cells must not replace the complete one.
         complete = {name for name in TITLES if set(cells_of(name)) <= set(chosen)}
         tables.write(setup, results, complete, repetitions)

@@ -8,12 +8,14 @@ import sys
 from collections.abc import Callable
 from typing import NamedTuple
 
-from . import cluster, single
+from . import cluster, performance, single
 from .figures import RATIOS, cluster_cell, rounded, single_cell
+from .pages import read_part, write_part
 from .processes import ROOT, Cell, Result, Results, Setup, nats_version
 
 PAGE = ROOT / "docs/contributing/figures.md"
 MAX_OTHER_WORK = 0.1  # of the CPU time
+CLUSTER_CELLS = [(name, column) for name, each in cluster.SCENARIOS.items() for column in each.columns]
 
 
 class Table(NamedTuple):
@@ -49,23 +51,26 @@ def scenario_table(marker: str, titles: dict[str, str], columns: list[str], resu
                  [cell for cell in results if cell[0] in titles])
 
 
-def tables(results: Results, scenarios: set[str]) -> list[Table]:
-    """Returns the rows of these scenarios, and every ratio for which there are results."""
+def tables(results: Results, scenarios: set[str], cluster_cells: list[Cell]) -> list[Table]:
+    """Returns the rows of these scenarios, and every ratio for which there are results.
+
+    The table of the clusters has only the given cells."""
     chosen = {cell: runs for cell, runs in results.items() if cell[0] in scenarios}
+    columns = [column for column in cluster.COLUMNS if any(column == cell[1] for cell in cluster_cells)]
     ratios = {ratio.title: [f"{value:.2f}" if value < 10 else rounded(value), ratio.target(value)]
               for ratio in RATIOS if (value := ratio.of(results)) is not None}
     return [
         scenario_table("peers", {name: each[0] for name, each in single.SCENARIOS.items()}, single.COLUMNS, chosen,
                        single_cell),
-        scenario_table("cluster", {name: each.title for name, each in cluster.SCENARIOS.items()},
-                       list(cluster.COLUMNS), chosen, cluster_cell),
+        scenario_table("cluster", {name: cluster.SCENARIOS[name].title for name, _ in cluster_cells}, columns,
+                       {cell: runs for cell, runs in chosen.items() if cell in cluster_cells}, cluster_cell),
         Table("ratios", ["measured", "target"], [ratio.title for ratio in RATIOS], ratios,
               [cell for ratio in RATIOS if ratio.title in ratios for cell in ratio.cells()]),
     ]
 
 
 def show(results: Results) -> None:
-    for table in tables(results, {scenario for scenario, _ in results}):
+    for table in tables(results, {scenario for scenario, _ in results}, CLUSTER_CELLS):
         if table.rows:
             print("\n".join(["", *table.lines([])]), flush=True)
     busy = {scenario for (scenario, _), runs in results.items()
@@ -94,21 +99,19 @@ def measured_versions(setup: Setup, cells: list[Cell]) -> dict[str, str]:
     return versions
 
 
+def caption(versions: dict[str, str], repetitions: int) -> str:
+    servers = ", ".join(f"{name} {version}" for name, version in sorted(versions.items()))
+    runs = f"medians of {repetitions} runs" if repetitions > 1 else "one run"
+    return "; ".join(filter(None, [f"{os.cpu_count()} CPUs ({platform.machine()})", servers, runs])) + "."
+
+
 def write(setup: Setup, results: Results, scenarios: set[str], repetitions: int) -> None:
     """Replaces the rows of these scenarios and the measured ratios in the page, and keeps the other rows."""
-    runs = f"medians of {repetitions} runs" if repetitions > 1 else "one run"
-    page = PAGE.read_text()
-    for table in tables(results, scenarios):
+    for table in tables(results, scenarios, [cell for cell in CLUSTER_CELLS if cell not in performance.CELLS]):
         if table.rows:
-            before, begin, rest = page.partition(f"<!-- {table.marker}:begin -->")
-            old, end, after = rest.partition(f"<!-- {table.marker}:end -->")
-            if not end:
-                raise SystemExit(f"peers: {PAGE} lacks the comments {table.marker}:begin and {table.marker}:end")
+            old = read_part(PAGE, table.marker)
             # The rows that are kept may be of servers that did not run this time.
             versions = dict(re.findall(r"(Nchan|NATS|Redis) (\d[\d.]*)[,;]", old))
             versions |= measured_versions(setup, table.sources)
-            servers = ", ".join(f"{name} {version}" for name, version in sorted(versions.items()))
-            about = "; ".join(filter(None, [f"{os.cpu_count()} CPUs ({platform.machine()})", servers, runs])) + "."
-            page = "\n".join([before + begin, about, "", *table.lines(old.splitlines()), end + after])
-    PAGE.write_text(page)
+            write_part(PAGE, table.marker, [caption(versions, repetitions), "", *table.lines(old.splitlines())])
     print(f"peers: written to {PAGE}", file=sys.stderr)
