@@ -2,6 +2,9 @@
 
 book.py stage FOLDER SOURCE_URL   checks the pages, and copies them into FOLDER
 book.py links SITE                checks the links between the built pages
+
+A code block that directly follows the comment `<!-- from examples/PATH -->` quotes that file. Its lines must be in the
+file, in the same order, but may be indented differently. A line of only `…`, or a comment of that, marks an omission.
 """
 
 import os
@@ -19,6 +22,8 @@ MAX_LINES = 400
 LINK = re.compile(r"\]\((?![a-z]+:)([^)\s#]+)(#[^)\s]*)?\)")
 BLOCK = re.compile(r"(^```.*?^```)", re.DOTALL | re.MULTILINE)
 COMMENT = re.compile(r"^<!--.*?-->\n", re.DOTALL | re.MULTILINE)
+QUOTE = re.compile(r"^<!-- from (examples/\S+) -->\n(?:```[^\n]*\n(.*?)^```)?", re.DOTALL | re.MULTILINE)
+OMISSION = re.compile(r"(?://|#|--)? ?…")
 HISTORY = re.compile(r"feature\s+level|\blevel\s+\d|(?:older|earlier)\s+release", re.IGNORECASE)
 
 
@@ -53,6 +58,23 @@ def page_problems() -> list[str]:
     return problems
 
 
+def quote_problems(page: Path) -> list[str]:
+    problems = []
+    for path, block in QUOTE.findall(page.read_text(encoding="utf-8")):
+        where = f"{page.relative_to(ROOT)}: the quote from {path}"
+        if not (ROOT / path).is_file():
+            problems.append(f"{where} names no file")
+            continue
+        quoted = [line for line in map(str.strip, block.splitlines()) if line and not OMISSION.fullmatch(line)]
+        # Each search consumes the iterator up to its match, which checks the order.
+        source = map(str.strip, (ROOT / path).read_text(encoding="utf-8").splitlines())
+        if not quoted:
+            problems.append(f"{where} has no code directly below its comment")
+        elif missing := next((line for line in quoted if line not in source), None):
+            problems.append(f"{where} has a line that the file lacks, or has earlier: {missing}")
+    return problems
+
+
 def for_site(page: Path, names: dict[Path, str], source_url: str) -> str:
     """Points links at the staged pages, or else at the repository, and leaves out what only tests read."""
 
@@ -81,7 +103,7 @@ def stage(folder: Path, source_url: str) -> list[str]:
     shutil.copy(DOCS / "book.toml", folder)
     for page, name in names.items():
         (folder / name).write_text(for_site(page, names, source_url), encoding="utf-8")
-    return page_problems()
+    return page_problems() + [problem for page in pages for problem in quote_problems(page)]
 
 
 class BuiltPage(HTMLParser):
