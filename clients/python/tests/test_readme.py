@@ -70,8 +70,7 @@ from fastapi.testclient import TestClient
 from app import app
 
 with TestClient(app) as visitor:
-    print(visitor.post("/chat/7", json={"text": "hello"}).json())
-    print(visitor.get("/push-token").text)
+    print(visitor.post("/news", params={"text": "hello"}).json())
 """
 
 
@@ -113,21 +112,6 @@ def test_the_program_that_joins_prints_what_is_written_below_it(dev: Cluster, tm
     done = run(tmp_path, "here.py")
     assert f"```text\n{done.stdout}```" in PAGES, done
     assert done.stderr == ""
-
-
-def test_the_program_that_asks_reads_every_page(dev: Cluster, tmp_path: Path) -> None:
-    text = program("everybody.py", dev.url).replace("limit=1000", "limit=1")
-    (tmp_path / "everybody.py").write_text(text)
-
-    async def story() -> None:
-        async with connect(dev.url) as one, connect(dev.url) as other, one.members("hall") as hall:
-            one.join("hall", member="anna")
-            other.join("hall", member="ben")
-            await until(hall, lambda: hall.count == 2)
-            done = await asyncio.to_thread(run, tmp_path, "everybody.py")
-            assert done.stdout == "['anna', 'ben']\n", done
-
-    asyncio.run(asyncio.wait_for(story(), 60))
 
 
 def test_the_program_with_a_writer_and_many_messages(dev: Cluster, tmp_path: Path) -> None:
@@ -202,14 +186,12 @@ def test_django_goes_on_if_nobody_can_publish(tmp_path: Path) -> None:
     assert "unreachable" in done.stderr
 
 
-def test_fastapi_publishes_and_gives_tokens(dev: Cluster, tmp_path: Path) -> None:
+def test_fastapi_publishes(dev: Cluster, tmp_path: Path) -> None:
     (tmp_path / "app.py").write_text(program("app.py", dev.url))
     (tmp_path / "visit.py").write_text(VISIT)
-    done = run(tmp_path, "visit.py", FANFARE_AUTH__SECRET="s" * 32)
-    position, token = done.stdout.splitlines()
-    last = Publisher(dev.url, timeout=60).page("chat.7", last=1, at_least=position).items[0]
-    assert (last.position, last.data) == (position, {"who": "17", "text": "hello"})
-    assert token.count(".") == 2
+    position = run(tmp_path, "visit.py").stdout.strip()
+    last = Publisher(dev.url, timeout=60).page("news", last=1, at_least=position).items[0]
+    assert (last.position, last.data) == (position, {"text": "hello"})
 
 
 def test_a_worker_that_is_killed_repeats_and_misses_nothing(dev: Cluster, tmp_path: Path) -> None:

@@ -7,7 +7,6 @@ import { after, before, test } from "node:test";
 import { admin } from "../../src/admin.js";
 import { connect } from "../../src/index.js";
 import { grant } from "../../src/token.js";
-import { aborted } from "../suite/support.js";
 import { eventually } from "../users.js";
 import { SECRET } from "./closed.js";
 import { blocksOf, linesOf, startNode } from "./node.js";
@@ -75,28 +74,6 @@ async function ask({ page }, firstWords) {
 
 test("the application has at most 15 lines besides its imports", () => {
   assert.ok(linesOf(blocks["js route.js"] + blocks["jsx chat.jsx"]) <= 15);
-});
-
-test("the writer and the reader report how a response has ended", async (t) => {
-  t.mock.method(console, "error", () => {});
-  const { respond, read } = await import(`data:text/javascript,${encodeURIComponent(blocks["js write.js"] + blocks["js read.js"])}`);
-  const endings = {
-    done() {},
-    failed: () => Promise.reject(new Error("tired")),
-    stopped: (signal) => operator.stop("run.stopped").then(() => aborted(signal)).then(() => signal.throwIfAborted()),
-  };
-  for (const [reason, ending] of Object.entries(endings)) {
-    let text = "";
-    async function* model({ signal }) {
-      yield "To be";
-      await eventually(() => text, "To be");
-      await ending(signal);
-    }
-    const outcomes = await Promise.all([respond(operator, `run.${reason}`, model), read(operator, `run.${reason}`, (word) => (text += word))]);
-    assert.deepEqual([outcomes, text], [[reason, reason], "To be"]);
-  }
-  await operator.stop("run.early");
-  assert.equal(await respond(operator, "run.early", assert.fail), "stopped");
 });
 
 test("a reply survives a reload, and appears on a second device", async (t) => {

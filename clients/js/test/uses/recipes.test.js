@@ -1,4 +1,4 @@
-// The components of recipes.md, and `useTopic` with a backend, in Chromium.
+// The components of recipes.md that are not quoted from an example, and `useTopic` with a backend, in Chromium.
 /* global client, sent */
 
 import assert from "node:assert/strict";
@@ -14,11 +14,11 @@ const codeIn = (language) => blocksOf("clients/js/recipes.md").filter(({ label }
 
 const app = `${codeIn("jsx").join("")}
 import { connect } from "fanfare-client";
-import { FanfareProvider } from "fanfare-client/react";
+import { FanfareProvider, useTopic } from "fanfare-client/react";
 import { StrictMode } from "react";
 import { createRoot } from "react-dom/client";
 
-const { me, room, token } = Object.fromEntries(new URLSearchParams(location.search));
+const { room, token } = Object.fromEntries(new URLSearchParams(location.search));
 Object.assign(window, { client: connect("/", { token }), sent: [] });
 
 function Composer({ name }) {
@@ -27,10 +27,10 @@ function Composer({ name }) {
 }
 
 function Room() {
-  const line = (row) => (row.state === "sent" ? <><Text room={room} message={row} /> <Like room={room} me={me} message={row} /></> : row.state);
+  const line = (row) => (row.state === "sent" ? <Text room={room} message={row} /> : row.state);
   return <>
     <ul>{useTopic("chat." + room).rows.map((row) => <li key={row.id}>{line(row)}</li>)}</ul>
-    <Receipts room={room} me={me} /><Composer name="first" /><Composer name="second" />
+    <Composer name="first" /><Composer name="second" />
   </>;
 }
 createRoot(document.getElementById("root")).render(<StrictMode><FanfareProvider client={client}>{room ? <Room /> : <Dashboard />}</FanfareProvider></StrictMode>);`;
@@ -51,15 +51,15 @@ after(async () => {
 });
 
 async function visit(t, me, room = "") {
-  const token = await grant(SECRET, me, { subscribe: [">"], publish: ["read.*", "marks.>"] });
-  const { page, said, context } = await open(browser, `${site.url}/app?${new URLSearchParams({ me, room, token })}`);
+  const token = await grant(SECRET, me, { subscribe: [">"], publish: ["marks.>"] });
+  const { page, said, context } = await open(browser, `${site.url}/app?${new URLSearchParams({ room, token })}`);
   t.after(() => context.close());
   return { page, said, shows: (selector, expected) => eventually(() => page.locator(selector).allTextContents(), expected) };
 }
 
 test("each recipe has at most 10 lines, with its imports", () => {
   const [imports, ...components] = codeIn("jsx");
-  assert.deepEqual(components.map((code) => linesOf(code) + imports.trim().split("\n").length <= 10), [true, true, true, true]);
+  assert.deepEqual(components.map((code) => linesOf(code) + imports.trim().split("\n").length <= 10), [true, true]);
 });
 
 test("a dashboard shows 500 values whose messages are gone, and their changes", async (t) => {
@@ -73,25 +73,12 @@ test("a dashboard shows 500 values whose messages are gone, and their changes", 
   assert.deepEqual(said, []);
 });
 
-test("read receipts name those who have the last message", async (t) => {
-  await backend.publish("chat.1", "one");
-  const [anna, ben] = [await visit(t, "anna", "1"), await visit(t, "ben.b", "1")];
-  await anna.shows("p", ["Read by anna, ben.b"]);
-  await ben.page.close();
-  await backend.publish("chat.1", "two");
-  await anna.shows("p", ["Read by anna"]);
-  assert.deepEqual(anna.said, []);
-});
-
-test("reactions count each user once, and only the author's edit counts", async (t) => {
+test("only the author's edit counts", async (t) => {
   for (const data of ["one", "two"]) await backend.publish("chat.2", data, { author: "anna" });
   const [anna, ben] = [await visit(t, "anna", "2"), await visit(t, "ben", "2")];
-  for (const { page } of [anna, ben]) await page.locator("button").first().click();
-  for (const one of [anna, ben]) await one.shows("li", ["one ♥ 2", "two ♥ 0"]);
   await ben.page.evaluate(() => client.publish("marks.2.0", "forged", { set: "ben.edit.1" }));
   await anna.page.evaluate(() => client.publish("marks.2.0", "edited", { set: "anna.edit.2" }));
-  await ben.page.locator("button").first().click();
-  await anna.shows("li", ["one ♥ 1", "edited ♥ 0"]);
+  await anna.shows("li", ["one", "edited"]);
   assert.deepEqual([...anna.said, ...ben.said], []);
 });
 
@@ -102,5 +89,5 @@ test("components share their rows, and each sends through its own function", asy
   const [{ name, data, draft }] = await page.evaluate(() => sent);
   assert.equal(name, "second");
   await backend.publish("chat.3", data, { key: draft.key, tags: { echo: draft.tags.echo }, author: "anna" });
-  await shows("li", ["hi ♥ 0"]);
+  await shows("li", ["hi"]);
 });
