@@ -52,7 +52,7 @@ impl Issuer {
             "exp": (now + self.lifetime).as_secs(),
             "fanfare": {"subscribe": all, "publish": all, "presence": all, "admin": admin},
         });
-        let key = EncodingKey::from_secret(SECRET.as_bytes());
+        let key = EncodingKey::from_secret(SECRET.as_bytes()).expect("the secret is valid");
         jsonwebtoken::encode(&Header::default(), &claims, &key).expect("the claims are JSON")
     }
 }

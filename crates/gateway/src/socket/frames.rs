@@ -67,11 +67,6 @@ impl Frames {
         }
     }
 
-    /// Queues a text message whose content `put` appends.
-    pub(crate) fn text(&mut self, put: impl FnOnce(&mut Vec<u8>)) {
-        self.put(|out| put_text_with(out, put));
-    }
-
     pub(crate) fn ping(&mut self) {
         self.put(put_ping);
     }

@@ -51,8 +51,10 @@ impl Protocol for Echo {
     }
 
     fn done(&mut self, link: &mut Link<'_, Self>, word: Bytes) {
-        link.handle()
-            .write(|wire| wire.0.text(|out| out.extend(word)));
+        link.handle().write(|wire| {
+            wire.0
+                .put(|out| crate::socket::put_text(out, |out| out.extend(word)))
+        });
     }
 
     fn closed(&mut self, how: Closed) {
