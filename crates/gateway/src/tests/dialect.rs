@@ -51,10 +51,9 @@ impl Protocol for Echo {
     }
 
     fn done(&mut self, link: &mut Link<'_, Self>, word: Bytes) {
-        link.handle().write(|wire| {
-            wire.0
-                .put(|out| crate::socket::put_text(out, |out| out.extend(word)))
-        });
+        let mut frame = Vec::new();
+        crate::socket::put_text(&mut frame, |out| out.extend(word));
+        link.handle().write(|wire| wire.0.push(frame.into()));
     }
 
     fn closed(&mut self, how: Closed) {
