@@ -4,6 +4,7 @@
 
 mod api;
 mod channel;
+mod channel_regex;
 mod client_id;
 mod codec;
 mod command;

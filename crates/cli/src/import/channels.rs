@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::draft::Draft;
+use super::draft::{Draft, refusal};
 use super::notes::Kind;
 use super::options::Options;
 use super::proxies::{Proxies, allows_tokenless_clients};
@@ -47,32 +47,38 @@ struct Namespace<'a> {
     options: &'a mut Options,
     draft: &'a mut Draft,
     common: &'a Common,
+    /// Empty for the channels without a namespace.
+    name: String,
     /// The start of its options' names.
     prefix: String,
     /// The patterns of its topics. The second, if any, is that of the channels with `$`.
     patterns: Vec<String>,
     /// Whether grants may be written for it.
     is_grantable: bool,
+    has_regex: bool,
 }
 
 pub fn convert(options: &mut Options, draft: &mut Draft, proxies: &mut Proxies) {
     let common = Common::read(options, draft);
     let list = options.name("namespaces", "channel.namespaces");
     let top = options.name("", "channel.without_namespace.").to_owned();
-    let mut all = vec![(top, vec!["*".to_owned()])];
+    let mut all = vec![(String::new(), top, vec!["*".to_owned()])];
     for name in options.entries(list) {
         let segment = name.replace('.', ":");
         let patterns = vec![format!("{segment}.>"), format!("%24{segment}.>")];
-        all.push((format!("{list}[{name}]."), patterns));
+        let prefix = format!("{list}[{name}].");
+        all.push((name, prefix, patterns));
     }
-    for (prefix, patterns) in all {
+    for (name, prefix, patterns) in all {
         let namespace = Namespace {
             options,
             draft,
             common: &common,
+            name,
             prefix,
             patterns,
             is_grantable: common.has_usual_names,
+            has_regex: false,
         };
         namespace.convert(proxies);
     }
@@ -164,6 +170,7 @@ fn personal_channel(options: &mut Options, draft: &mut Draft, common: &Common) {
 impl Namespace<'_> {
     fn convert(mut self, proxies: &mut Proxies) {
         self.read_obstacles();
+        self.channel_regex();
         self.subscribing(proxies);
         self.publishing(proxies);
         self.history();
@@ -225,8 +232,7 @@ impl Namespace<'_> {
         let streams = self
             .options
             .name("proxy_subscribe_stream", "subscribe_stream_proxy_enabled");
-        let names =
-            format!("channel_regex subscribe_cel publish_cel history_cel presence_cel {streams}");
+        let names = format!("subscribe_cel publish_cel history_cel presence_cel {streams}");
         if self.report(Kind::Missing, &names, why) {
             self.is_grantable = false;
         }
@@ -246,6 +252,40 @@ impl Namespace<'_> {
                      subscribe_stream_proxy_bidirectional";
         let why = "They belong to a kind of subscription that fanfare does not have.";
         self.report(Kind::Unneeded, names, why);
+    }
+
+    fn channel_regex(&mut self) {
+        const SETTING: &str = "centrifugo.channel_regex";
+        let regex = self.options.text(&self.key("channel_regex"));
+        if regex.is_empty() {
+            return;
+        }
+        let separator = if self.common.has_dot_boundary {
+            '.'
+        } else {
+            ':'
+        };
+        let obstacle = if !self.common.has_usual_names || self.name.contains(separator) {
+            Some("fanfare cannot tell which channels are in this namespace".to_owned())
+        } else {
+            // The setting is checked alone, and therefore with the default separator.
+            refusal(SETTING, vec![format!(".{regex}")])
+        };
+        if let Some(why) = obstacle {
+            let why = format!(
+                "It is left out, so no grants are written for these channels: {why}. Tokens and \
+                 proxies still open them."
+            );
+            self.note(Kind::Missing, "channel_regex", &why);
+            self.is_grantable = false;
+            return;
+        }
+        let entry = format!("{}{separator}{regex}", self.name);
+        self.draft.extend(SETTING, &[entry]);
+        self.has_regex = true;
+        let why = "fanfare's own routes do not check it. There, a native token, such as one with an \
+                   RSA or ECDSA signature, opens every channel that its grants cover.";
+        self.note(Kind::Restriction, "channel_regex", why);
     }
 
     fn allowed(&mut self, action: &str) -> Allowed {
@@ -270,7 +310,11 @@ impl Namespace<'_> {
         if !allowed.anonymous {
             return;
         }
-        if self.common.allows_tokenless {
+        if self.has_regex {
+            let why = "It is left out, because `auth.anonymous` would also apply to fanfare's own \
+                       routes, which do not check `channel_regex`.";
+            self.note(Kind::Missing, &format!("allow_{action}_for_anonymous"), why);
+        } else if self.common.allows_tokenless {
             let key = format!("auth.anonymous.{action}");
             self.draft.extend(&key, pattern);
             if self.patterns == ["*"] {

@@ -165,7 +165,7 @@ fn insecure_mode_opens_channels_but_not_administration() {
 #[test]
 fn a_grant_is_left_out_with_the_check_that_limited_it() {
     for (option, value, noted) in [
-        ("channel_regex", json!("^[0-9]+$"), "channel_regex"),
+        ("channel_regex", json!(r"^\p{Greek}+$"), "channel_regex"),
         ("subscribe_cel", json!("user == 'a'"), "subscribe_cel"),
         (
             "channel_private_prefix",
@@ -421,4 +421,21 @@ fn a_personal_channel_that_would_get_another_name_is_reported() {
     assert!(!colon.notes("missing", "user_subscribe_to_personal"));
     assert_eq!(dot.get("centrifugo.personal_channel"), Value::Null);
     assert!(dot.notes("missing", "user_subscribe_to_personal"));
+}
+
+#[test]
+fn channel_regex_is_carried_over_with_the_grants_of_users() {
+    let out = import(&json!({
+        "channel_regex": "^news$", "allow_anonymous_connect_without_token": true,
+        "namespaces": [{
+            "name": "chat", "channel_regex": r"^\d{1,9}$", "allow_subscribe_for_client": true,
+            "allow_subscribe_for_anonymous": true,
+        }],
+    }));
+    let entries = json!([":^news$", r"chat:^\d{1,9}$"]);
+    assert_eq!(out.get("centrifugo.channel_regex"), entries);
+    assert_eq!(out.get("auth.user.subscribe"), json!(["chat.>"]));
+    assert_eq!(out.get("auth.anonymous"), Value::Null);
+    assert!(out.notes("missing", "namespaces[chat].allow_subscribe_for_anonymous"));
+    assert!(out.notes("restriction", "namespaces[chat].channel_regex"));
 }

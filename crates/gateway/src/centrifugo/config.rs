@@ -4,10 +4,13 @@ mod proxy;
 
 use std::path::PathBuf;
 
+use fanfare_core::code::Code;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::receipt::Refusal;
 use serde::{Deserialize, Serialize};
 
 use super::channel::Naming;
+use super::channel_regex::{ChannelRegex, is_namespace};
 use crate::Gateway;
 use crate::config::Hidden;
 use crate::dialect::{Secret, SecretSource};
@@ -32,6 +35,8 @@ pub struct Config {
     pub separator: String,
     /// Percent-encodes what a topic name cannot contain, instead of refusing the channel.
     pub escape_channels: bool,
+    /// Entries such as `chat:^[0-9]+$`, which limit the channels that clients name in a namespace.
+    pub channel_regex: Vec<String>,
     /// Reserves the channel `NAME#A,B` for the users A and B.
     pub user_channels: bool,
     /// Does so in the topics of these patterns and in no others, whatever `user_channels` is.
@@ -70,6 +75,7 @@ impl Default for Config {
             api_key_file: PathBuf::new(),
             separator: ".".to_owned(),
             escape_channels: false,
+            channel_regex: Vec::new(),
             user_channels: false,
             user_channel_patterns: Vec::new(),
             presence: Vec::new(),
@@ -129,12 +135,20 @@ impl Config {
         ] {
             check_patterns(key, patterns, problem);
         }
-        let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
-        if !self.personal_channel_namespace.chars().all(is_allowed) {
+        for why in self.channel_regexes().filter_map(Result::err) {
+            problem("centrifugo.channel_regex", &why);
+        }
+        if !is_namespace(&self.personal_channel_namespace) {
             let why = "must be the name of a namespace, of letters, digits, `-`, `_` and `.`";
             problem("centrifugo.personal_channel_namespace", why);
         }
         self.proxy.validate(problem);
+    }
+
+    fn channel_regexes(&self) -> impl Iterator<Item = Result<ChannelRegex, String>> {
+        let separator = if self.separator == ":" { ':' } else { '.' };
+        let entries = self.channel_regex.iter();
+        entries.map(move |entry| ChannelRegex::new(entry, separator))
     }
 
     fn naming(&self) -> Naming {
@@ -181,6 +195,7 @@ pub(super) struct Settings {
     pub(super) audience: String,
     pub(super) api_key: Option<Secret>,
     pub(super) naming: Naming,
+    channel_regexes: Vec<ChannelRegex>,
     pub(super) user_channels: Patterns,
     pub(super) presence: Patterns,
     pub(super) join_leave: Patterns,
@@ -202,6 +217,10 @@ impl Settings {
             audience: config.audience.clone(),
             api_key: api_key.is_set().then(|| gateway.secret(&api_key.key)),
             naming: config.naming(),
+            channel_regexes: config
+                .channel_regexes()
+                .collect::<Result<_, _>>()
+                .expect("the configuration has been validated"),
             user_channels: match &config.user_channel_patterns[..] {
                 [] if config.user_channels => Patterns::new(&[">".to_owned()]),
                 listed => Patterns::new(listed),
@@ -215,6 +234,19 @@ impl Settings {
             anonymous_subscriber_publish: Patterns::new(&config.anonymous_subscriber_publish),
             personal_prefix: config.personal_channel.then(|| config.personal_prefix()),
         }
+    }
+
+    /// Returns the topic if `channel_regex` lets a client name its channel.
+    pub(super) fn check_regex(&self, topic: TopicName) -> Result<TopicName, Refusal> {
+        if self.channel_regexes.is_empty() {
+            return Ok(topic);
+        }
+        let channel = self.naming.channel(&topic);
+        if self.channel_regexes.iter().all(|one| one.allows(&channel)) {
+            return Ok(topic);
+        }
+        let why = "`channel` does not match `centrifugo.channel_regex`";
+        Err(Refusal::new(Code::InvalidTopic, why).topic(topic))
     }
 
     pub(super) fn recovery(&self, topic: &TopicName) -> Recovery {

@@ -200,7 +200,8 @@ impl Connection {
         }
         link.pace()?;
         if let Some(request) = command.subscribe {
-            self.subscribe(link, id, topic?, request)?;
+            let topic = self.settings.check_regex(topic?)?;
+            self.subscribe(link, id, topic, request)?;
         } else if command.unsubscribe.is_some() {
             // Clients reconnect after an error here, so even an invalid channel has none.
             if let Ok(topic) = topic {
@@ -208,9 +209,11 @@ impl Connection {
             }
             respond(link, id, Ok(Body::Unsubscribe(Empty {})));
         } else if command.presence.is_some() || command.presence_stats.is_some() {
-            self.presence(link, id, topic?, command.presence.is_some())?;
+            let topic = self.settings.check_regex(topic?)?;
+            self.presence(link, id, topic, command.presence.is_some())?;
         } else if let Some(request) = command.history {
-            self.history(link, id, topic?, request)?;
+            let topic = self.settings.check_regex(topic?)?;
+            self.history(link, id, topic, request)?;
         } else if let Some(request) = command.sub_refresh {
             self.refresh_subscription(link, id, topic?, request)?;
         } else if let Some(request) = command.refresh {

@@ -143,6 +143,9 @@ impl Connection {
         since: Option<StreamPosition>,
     ) -> Result<Option<Plan>, Refusal> {
         let topic = self.settings.naming.topic(channel)?;
+        let Ok(topic) = self.settings.check_regex(topic) else {
+            return Ok(None);
+        };
         let is_proxied = self
             .caller
             .as_ref()

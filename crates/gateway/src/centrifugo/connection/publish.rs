@@ -30,7 +30,7 @@ impl Connection {
         if request.kind != 0 {
             return Err(Failure::not_offered("map channels"));
         }
-        let (topic, data) = (topic?, request.data);
+        let (topic, data) = (self.settings.check_regex(topic?)?, request.data);
         if let Some(caller) = &self.caller
             && let Some(asking) = caller.publish(&topic, &request.channel, &data)
         {

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::client::{Client, api, configure, start};
+use super::client::{Client, api, configure, sign, start};
+use crate::centrifugo::Config;
 use crate::testing::{Fixture, post};
 
 async fn closed(settings: Value) -> Fixture {
@@ -158,4 +159,56 @@ async fn the_api_key_may_be_a_parameter() {
         );
     }
     fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn channel_regex_limits_what_clients_name_but_not_what_the_backend_chooses() {
+    let settings = json!({"separator": ":", "channel_regex": [r"chat:^\d+$", ":^news"]});
+    let fixture = configure(Fixture::start().await, settings);
+    let mut client = Client::connect(&fixture, json!({"channels": ["chat:own"]})).await;
+    for channel in ["chat:12", "newsroom", "other:x"] {
+        let reply = client.call("subscribe", json!({"channel": channel})).await;
+        assert_eq!(reply["positioned"], true, "{channel}");
+    }
+    for channel in ["chat:x", "chat:1:2", "$chat:x", "sport", "$news"] {
+        let token = sign(&json!({"channel": channel}));
+        let request = json!({"channel": channel, "token": token, "data": 1});
+        for method in [
+            "subscribe",
+            "publish",
+            "history",
+            "presence",
+            "presence_stats",
+        ] {
+            let reply = client.call(method, request.clone()).await;
+            assert_eq!(reply["error"]["code"], 107, "{method} {channel}");
+        }
+    }
+    let own = json!({"channel": "chat:own", "data": 1});
+    api(&fixture, "publish", own.clone()).await;
+    assert_eq!(client.next().await["push"]["channel"], "chat:own");
+    assert_eq!(client.call("unsubscribe", own).await, json!({}));
+    drop(client);
+    fixture.close().await;
+}
+
+#[test]
+fn a_bad_channel_regex_is_reported_with_its_cause() {
+    let long = format!("chat:{}", "a".repeat(5_000));
+    for (entry, cause) in [
+        ("^[0-9]+$", "must begin with a namespace"),
+        ("chat:(", "unclosed group"),
+        ("chat:(a{1000}){1000}", "limit"),
+        (long.as_str(), "more than 4096 bytes"),
+    ] {
+        let config = json!({"separator": ":", "channel_regex": [entry]});
+        let mut found = String::new();
+        serde_json::from_value::<Config>(config)
+            .unwrap()
+            .validate(&mut |key, why| found = format!("{key}: {why}"));
+        assert!(
+            found.starts_with("centrifugo.channel_regex") && found.contains(cause),
+            "{found}"
+        );
+    }
 }

@@ -100,3 +100,15 @@ async fn there_are_no_streams_by_default() {
     assert_eq!(fixture.send(Request::get(PATH), "").await.status, 404);
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_does_not_get_a_channel_that_fails_channel_regex() {
+    let settings = json!({"uni_sse": true, "channel_regex": [".^news$"]});
+    let fixture = configure(Fixture::start().await, settings);
+    let mut events = Events::open(&fixture, &json!({"subs": {"news": {}, "sport": {}}})).await;
+    let connect = events.next().await["connect"].take();
+    let channels = connect["subs"].as_object().unwrap().keys();
+    assert_eq!(Vec::from_iter(channels), ["news"]);
+    drop(events);
+    fixture.close().await;
+}
