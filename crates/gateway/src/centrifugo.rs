@@ -75,6 +75,9 @@ impl Dialect for Config {
         if self.uni_sse {
             uni_sse::add_routes(routes, settings.clone(), proxies.clone());
         }
+        if self.uni_websocket {
+            handshake::add_unidirectional_route(routes, settings.clone(), proxies.clone());
+        }
         handshake::add_routes(routes, settings, proxies);
     }
 }

@@ -35,6 +35,7 @@ const cluster = await startCluster({
   env: {
     ...ENV,
     FANFARE_CENTRIFUGO__UNI_SSE: "true",
+    FANFARE_CENTRIFUGO__UNI_WEBSOCKET: "true",
     FANFARE_CENTRIFUGO__PERSONAL_CHANNEL: "true",
     FANFARE_CENTRIFUGO__PROXY__CONNECT_URL: `${url}/connect`,
     FANFARE_CENTRIFUGO__PROXY__SUBSCRIBE_URL: `${url}/subscribe`,
@@ -120,6 +121,20 @@ test("an event stream logs in by cookie, and gets its personal channel", async (
     { disconnect: { code: 3503, reason: "force disconnect" } },
   ]);
   assertHas(await calls.next(({ client }) => client === pushes[0].connect.client), { transport: "uni_sse" });
+});
+
+test("a unidirectional WebSocket logs in by cookie, and gets its personal channel", async (t) => {
+  const { user, cookie } = signUp();
+  const socket = new WebSocket(`ws://${edge.host}/connection/uni_websocket`, { headers: { Cookie: cookie } });
+  t.after(() => socket.terminate());
+  const pushes = new Inbox();
+  socket.on("message", (data) => pushes.push(JSON.parse(data)));
+  await once(socket, "open");
+  socket.send("{}");
+  const { connect: reply } = await pushes.next((push) => push.connect);
+  assertHas(await calls.next(({ client }) => client === reply.client), { transport: "uni_websocket" });
+  await publish(edge, `#${user}`, "hi");
+  assert.deepEqual(await pushes.next((push) => push.pub), { channel: `#${user}`, pub: { data: "hi", offset: 1 } });
 });
 
 test("centrifuge-js logs in by cookie through a connect proxy and recovers across kill -9", async (t) => {

@@ -50,6 +50,11 @@ const GROUPS: &[Group] = &[
     },
     Group {
         kind: Kind::Restriction,
+        names: "uni_websocket_message_size_limit uni_websocket.message_size_limit",
+        text: "A client may send a WebSocket message of 256 KiB.",
+    },
+    Group {
+        kind: Kind::Restriction,
         names: "websocket_disable websocket.disabled",
         text: "WebSocket is always served.",
     },
@@ -79,10 +84,10 @@ const GROUPS: &[Group] = &[
     Group {
         kind: Kind::Missing,
         names: "sse sse.enabled http_stream http_stream.enabled sockjs webtransport \
-                webtransport.enabled uni_websocket uni_websocket.enabled uni_http_stream \
+                webtransport.enabled uni_http_stream \
                 uni_http_stream.enabled uni_grpc uni_grpc.enabled http3 http_server.http3.enabled",
-        text: "The transports are WebSocket and `uni_sse`. Clients that have these as a fallback \
-               need WebSocket.",
+        text: "The transports are WebSocket, `uni_websocket` and `uni_sse`. Clients that have \
+               these as a fallback need WebSocket.",
     },
     Group {
         kind: Kind::Missing,
@@ -105,7 +110,9 @@ const GROUPS: &[Group] = &[
         names: "websocket_handler_prefix=/connection/websocket api_handler_prefix=/api \
                 websocket.handler_prefix=/connection/websocket http_api.handler_prefix=/api \
                 uni_sse_handler_prefix=/connection/uni_sse health_handler_prefix=/health \
-                uni_sse.handler_prefix=/connection/uni_sse health.handler_prefix=/health",
+                uni_sse.handler_prefix=/connection/uni_sse health.handler_prefix=/health \
+                uni_websocket_handler_prefix=/connection/uni_websocket \
+                uni_websocket.handler_prefix=/connection/uni_websocket",
         text: "fanfare serves only the default paths. Rewrite this one in your proxy.",
     },
     Group {
@@ -148,13 +155,14 @@ const GROUPS: &[Group] = &[
                 websocket.compression* websocket_read_* websocket.read_* websocket_write_* \
                 websocket.write_* websocket_use_* websocket.use_* websocket_ping_interval \
                 websocket.decompressed_* uni_sse_max_* uni_sse.max_* http_server.h2c_external \
-                enable_unreleased_features disable_client_protocol_v1",
+                uni_websocket_* uni_websocket.* enable_unreleased_features \
+                disable_client_protocol_v1",
         text: "They tune Centrifugo's process and connections.",
     },
     Group {
         kind: Kind::Unneeded,
         names: "sse_* sse.* http_stream_* http_stream.* sockjs_* webtransport_* webtransport.* \
-                uni_websocket_* uni_websocket.* uni_http_stream_* uni_http_stream.* uni_grpc_* \
+                uni_http_stream_* uni_http_stream.* uni_grpc_* \
                 uni_grpc.* emulation_* emulation.* grpc_api_* grpc_api.* init.* shared_poll.* \
                 tls tls_* http_server.tls* proxy_* proxies[* client.proxy.* channel.proxy.* \
                 rpc.proxy.* rpc.ping.* rpc_ping_method rpc_namespace_boundary \

@@ -25,6 +25,9 @@ pub fn convert(options: &mut Options, draft: &mut Draft) {
     if options.flag(options.name("uni_sse", "uni_sse.enabled")) {
         draft.set("centrifugo.uni_sse", true);
     }
+    if options.flag(options.name("uni_websocket", "uni_websocket.enabled")) {
+        draft.set("centrifugo.uni_websocket", true);
+    }
 }
 
 fn listener(options: &mut Options, draft: &mut Draft) {

@@ -439,3 +439,13 @@ fn channel_regex_is_carried_over_with_the_grants_of_users() {
     assert!(out.notes("missing", "namespaces[chat].allow_subscribe_for_anonymous"));
     assert!(out.notes("restriction", "namespaces[chat].channel_regex"));
 }
+
+#[test]
+fn uni_websocket_is_carried_over_but_not_its_path() {
+    let flat = import(&json!({ "uni_websocket": true }));
+    assert_eq!(flat.get("centrifugo.uni_websocket"), true);
+    assert_eq!(flat.noted("missing"), [""; 0]);
+    let nested = import(&json!({ "uni_websocket": { "enabled": true, "handler_prefix": "/ws" } }));
+    assert_eq!(nested.get("centrifugo.uni_websocket"), true);
+    assert_eq!(nested.noted("missing"), ["uni_websocket.handler_prefix"]);
+}

@@ -1,4 +1,4 @@
-//! The two formats of WebSocket messages, and that of an event stream.
+//! The formats of WebSocket messages, and that of an event stream.
 
 use bytes::{Buf as _, Bytes};
 use fanfare_core::receipt::Refusal;
@@ -21,30 +21,42 @@ pub(super) enum Format {
     Json,
     /// Messages that each follow their length.
     Protobuf,
+    /// The messages of a unidirectional WebSocket, which each have one push, as JSON.
+    Pushes,
     /// Server-sent events that each have one push, as JSON.
     Events { chunked: bool },
 }
 
 impl Format {
-    /// Returns a name that no other format has. For a WebSocket, it is the subprotocol.
+    /// Returns a name that no other format has. The first two are subprotocols.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Json => "centrifuge-json",
             Self::Protobuf => "centrifuge-protobuf",
+            Self::Pushes => "centrifuge-pushes",
             Self::Events { chunked: false } => "centrifuge-events",
             Self::Events { chunked: true } => "centrifuge-chunked-events",
         }
     }
 
-    pub(super) fn is_stream(self) -> bool {
-        matches!(self, Self::Events { .. })
+    pub(super) fn is_unidirectional(self) -> bool {
+        matches!(self, Self::Pushes | Self::Events { .. })
+    }
+
+    /// Returns the name by which proxies know the transport.
+    pub(super) fn transport(self) -> &'static str {
+        match self {
+            Self::Json | Self::Protobuf => "websocket",
+            Self::Pushes => "uni_websocket",
+            Self::Events { .. } => "uni_sse",
+        }
     }
 
     /// Removes the first command from a message.
     pub(super) fn take_command(self, message: &mut Bytes) -> Result<Command, Refusal> {
         match self {
             _ if message.is_empty() => Ok(Command::default()),
-            Self::Json | Self::Events { .. } => take_json(message),
+            Self::Json | Self::Pushes | Self::Events { .. } => take_json(message),
             Self::Protobuf => Command::decode_length_delimited(message)
                 .map_err(|error| protocol_error(malformed("a command", error))),
         }
@@ -55,6 +67,7 @@ impl Format {
         match self {
             Self::Json => put_text(out, |out| put_json(out, reply)),
             Self::Protobuf => put_binary(out, |out| put_protobuf(out, reply)),
+            Self::Pushes => put_text(out, |out| put_push(out, reply)),
             Self::Events { chunked } => put_piece(out, chunked, |out| put_event(out, reply)),
         }
     }
@@ -64,7 +77,7 @@ impl Format {
         const DELIMITER: usize = 4;
         DELIMITER
             + match self {
-                Self::Json | Self::Events { .. } => to_json(value).len(),
+                Self::Json | Self::Pushes | Self::Events { .. } => to_json(value).len(),
                 Self::Protobuf => value.encoded_len(),
             }
     }
@@ -84,15 +97,20 @@ fn take_json(message: &mut Bytes) -> Result<Command, Refusal> {
     Ok(command)
 }
 
-/// A stream has only pushes, so they lack the envelope. The reply to `connect` has their form.
 fn put_event(out: &mut Vec<u8>, reply: &Reply) {
     out.extend_from_slice(b"data: ");
+    put_push(out, reply);
+    out.extend_from_slice(b"\n\n");
+}
+
+/// A unidirectional transport has only pushes, so they lack the envelope. The reply to `connect` has
+/// their form.
+fn put_push(out: &mut Vec<u8>, reply: &Reply) {
     if let Some(Body::Push(push)) = &reply.body {
         put_json(out, push);
     } else {
         put_json(out, reply);
     }
-    out.extend_from_slice(b"\n\n");
 }
 
 fn put_protobuf(out: &mut Vec<u8>, reply: &Reply) {

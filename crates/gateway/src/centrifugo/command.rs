@@ -197,6 +197,13 @@ impl Command {
     }
 }
 
+impl Connect {
+    /// Parses the only request of a unidirectional client, which has no envelope.
+    pub(super) fn from_json(json: &[u8]) -> serde_json::Result<Self> {
+        serde_json::from_slice::<Option<Self>>(json).map(Option::unwrap_or_default)
+    }
+}
+
 impl Subscribe {
     /// Returns the position to recover from.
     pub(super) fn since(&self) -> Option<StreamPosition> {

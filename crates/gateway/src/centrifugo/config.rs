@@ -60,6 +60,8 @@ pub struct Config {
     pub personal_channel_namespace: String,
     /// Serves `/connection/uni_sse`.
     pub uni_sse: bool,
+    /// Serves `/connection/uni_websocket`.
+    pub uni_websocket: bool,
     pub proxy: ProxyConfig,
 }
 
@@ -88,6 +90,7 @@ impl Default for Config {
             personal_channel: false,
             personal_channel_namespace: String::new(),
             uni_sse: false,
+            uni_websocket: false,
             proxy: ProxyConfig::default(),
         }
     }

@@ -24,9 +24,9 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 
 use super::client_id::ClientId;
 use super::codec::Format;
-use super::command::Command;
+use super::command::{Command, Connect};
 use super::config::Settings;
-use super::errors::{Failure, UNKNOWN_METHOD, protocol_error};
+use super::errors::{Failure, UNKNOWN_METHOD, malformed, protocol_error};
 use super::proxy::Caller;
 use super::reply::{Body, ClientInfo, Empty, Reply};
 use super::token::Verifier;
@@ -92,6 +92,12 @@ impl Protocol for Connection {
 
     fn receive(&mut self, link: &mut socket::Link<'_, Self>, message: Incoming) {
         let command = match message {
+            Incoming::Data(data) if self.format.is_unidirectional() => {
+                if let Err(why) = self.admit_unidirectional(link, &data) {
+                    link.control().disconnect(why);
+                }
+                return;
+            }
             Incoming::Data(mut data) => self
                 .format
                 .take_command(&mut data)
@@ -163,6 +169,17 @@ impl Connection {
                 Ok(())
             }
         }
+    }
+
+    /// Takes the first message as the request of `connect`, and ignores all others.
+    fn admit_unidirectional(&mut self, link: &mut Link<'_>, message: &[u8]) -> Result<(), Refusal> {
+        if self.phase != Phase::New {
+            link.pace().ok();
+            return Ok(());
+        }
+        let request = Connect::from_json(message)
+            .map_err(|error| protocol_error(malformed("the first message", error)))?;
+        self.connect(link, 0, request)
     }
 
     fn run_in_turn(&mut self, link: &mut Link<'_>, command: Command) {

@@ -1,4 +1,5 @@
-//! `GET /connection/websocket`: chooses the format, and starts a connection.
+//! `GET /connection/websocket` and `/connection/uni_websocket`: chooses the format, and starts a
+//! connection.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use super::connection::Connection;
 use super::errors::close_code;
 use super::proxy::{Caller, Proxies};
 use super::publication::Encoding;
+use super::reply::Reply;
 use super::sink::Sink;
 use super::wire::CentrifugoWire;
 use crate::call::Call;
@@ -28,27 +30,73 @@ static ENDPOINT: Endpoint = Endpoint {
     put_refusal: |out, why| put_close(out, close_code(why.code), &why.detail),
 };
 
+static UNIDIRECTIONAL: Endpoint = Endpoint {
+    transport: TRANSPORT,
+    subprotocols: &[],
+    max_message: limit::FRAME,
+    binary: true,
+    put_refusal: |out, why| {
+        let code = close_code(why.code);
+        Format::Pushes.put_frame(out, &Reply::disconnect(code, &why.detail));
+        put_close(out, code, &why.detail);
+    },
+};
+
 pub(super) fn add_routes(
     routes: &mut Routes,
     settings: Arc<Settings>,
     proxies: Option<Arc<Proxies>>,
 ) {
     routes.add("/connection/websocket", ENDPOINT.route(), move |call, _| {
-        ready(Ok(accept(settings.clone(), proxies.clone(), &call)))
+        let (settings, proxies) = (settings.clone(), proxies.clone());
+        ready(Ok(accept(
+            &ENDPOINT,
+            requested_format(&call),
+            settings,
+            proxies,
+            &call,
+        )))
     });
 }
 
-fn accept(settings: Arc<Settings>, proxies: Option<Arc<Proxies>>, call: &Call) -> Response {
+pub(super) fn add_unidirectional_route(
+    routes: &mut Routes,
+    settings: Arc<Settings>,
+    proxies: Option<Arc<Proxies>>,
+) {
+    let route = UNIDIRECTIONAL.route();
+    routes.add("/connection/uni_websocket", route, move |call, _| {
+        let (settings, proxies) = (settings.clone(), proxies.clone());
+        ready(Ok(accept(
+            &UNIDIRECTIONAL,
+            Format::Pushes,
+            settings,
+            proxies,
+            &call,
+        )))
+    });
+}
+
+fn requested_format(call: &Call) -> Format {
     let is_protobuf = ENDPOINT.subprotocol(&call.headers) == Some(Format::Protobuf.name())
         || call
             .query()
             .split('&')
             .any(|pair| matches!(pair, "format=protobuf" | "cf_protocol=protobuf"));
-    let format = if is_protobuf {
+    if is_protobuf {
         Format::Protobuf
     } else {
         Format::Json
-    };
+    }
+}
+
+fn accept(
+    endpoint: &'static Endpoint,
+    format: Format,
+    settings: Arc<Settings>,
+    proxies: Option<Arc<Proxies>>,
+    call: &Call,
+) -> Response {
     let encoding = Encoding {
         format,
         naming: settings.naming,
@@ -56,7 +104,7 @@ fn accept(settings: Arc<Settings>, proxies: Option<Arc<Proxies>>, call: &Call) -
     let id = ClientId::random(&*call.edge().deps().rng);
     let caller = proxies.map(|proxies| Caller::new(proxies, call, id, format));
     let connection = Connection::new(settings, caller, format, id);
-    ENDPOINT.accept(call, connection, move |frames| {
+    endpoint.accept(call, connection, move |frames| {
         CentrifugoWire::new(Sink::Socket(frames), encoding, id)
     })
 }

@@ -41,10 +41,12 @@ impl Sink {
     }
 
     pub(super) fn close(&mut self, format: Format, code: u16, reason: &str) {
+        if format.is_unidirectional() {
+            self.reply(format, &Reply::disconnect(code, reason));
+        }
         if let Self::Socket(frames) = self {
             return frames.close(code, reason);
         }
-        self.reply(format, &Reply::disconnect(code, reason));
         if let Self::Stream {
             output, is_closed, ..
         } = self

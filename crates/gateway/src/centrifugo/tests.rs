@@ -6,6 +6,7 @@ mod client;
 mod proxies;
 mod restrictions;
 mod uni_sse;
+mod uni_websocket;
 
 use fanfare_core::code::Code;
 use fanfare_core::end::EndReason;

@@ -94,9 +94,7 @@ fn connect_command(query: &str) -> Result<Connect, Refusal> {
     else {
         return Ok(Connect::default());
     };
-    serde_json::from_str::<Option<Connect>>(&json)
-        .map(Option::unwrap_or_default)
-        .map_err(|error| invalid(malformed("`cf_connect`", error)))
+    Connect::from_json(json.as_bytes()).map_err(|error| invalid(malformed("`cf_connect`", error)))
 }
 
 /// An `EventSource` never reconnects after a status other than 200. A temporary error is therefore

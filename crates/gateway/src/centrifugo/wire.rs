@@ -15,6 +15,7 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 
 use super::client_id::ClientId;
+use super::codec::Format;
 use super::command::StreamPosition;
 use super::errors::{Failure, close_code};
 use super::publication::{Encoding, notice, skips_history};
@@ -172,6 +173,10 @@ impl Wire for CentrifugoWire {
         match event {
             Event::Heartbeat if self.is_connected => {
                 self.reply(&Reply::default());
+                if self.encoding.format == Format::Pushes {
+                    // The client sends nothing, so only a Pong shows that it is alive.
+                    self.frames().ping();
+                }
                 self.sink.wake_stream();
             }
             Event::Published { id, .. } => {

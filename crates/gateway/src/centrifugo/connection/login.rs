@@ -53,7 +53,7 @@ impl Connection {
                 .and_then(|login| this.log_in(link, id, login, &request).map_err(refuse_login));
             match begun {
                 Ok(()) => {}
-                Err(failure) if this.format.is_stream() => {
+                Err(failure) if this.format.is_unidirectional() => {
                     respond(link, id, Err(failure.into_close()))
                 }
                 Err(failure) => respond(link, id, Err(failure)),
@@ -95,9 +95,9 @@ impl Connection {
         }
         self.info = login.info;
 
-        // A stream names its channels here. If the connect proxy was asked, it has chosen them.
+        // A unidirectional client names its channels here, unless the connect proxy has chosen them.
         let mut requested: Vec<&String> = Vec::new();
-        if self.format.is_stream() && login.source != Source::Proxy {
+        if self.format.is_unidirectional() && login.source != Source::Proxy {
             requested.extend(request.subs.keys());
             requested.retain(|one| {
                 !login.subscriptions.contains_key(*one) && Some(*one) != personal.as_ref()
@@ -186,7 +186,7 @@ impl Connection {
                     .map(|one| (naming.channel(&one.plan.topic), one.reply())),
             ),
             ping: PING_SECONDS,
-            pong: !self.format.is_stream(),
+            pong: !self.format.is_unidirectional(),
         };
         self.phase = Phase::Connected;
         link.handle().write(|wire| {

@@ -233,11 +233,7 @@ impl Caller {
         let is_binary = self.proxies.base64 || (json.is_none() && !data.is_empty());
         let request = Request {
             client: self.id.to_string(),
-            transport: if self.format.is_stream() {
-                "uni_sse"
-            } else {
-                "websocket"
-            },
+            transport: self.format.transport(),
             protocol: if self.format == Format::Protobuf {
                 "protobuf"
             } else {
