@@ -22,6 +22,7 @@ mod presence;
 mod proxy;
 mod publication;
 mod reply;
+mod single_connection;
 mod sink;
 #[cfg(test)]
 mod tests;
@@ -70,6 +71,9 @@ impl Dialect for Config {
     fn add_routes(&self, routes: &mut Routes, gateway: &Gateway) {
         let settings = Arc::new(config::Settings::new(self, gateway));
         gateway.cluster().register(orders::Orders);
+        if let Some(seats) = &settings.seats {
+            gateway.cluster().register(seats.clone());
+        }
         api::add_routes(routes, &settings);
         let proxies = proxy::Proxies::new(&self.proxy, gateway);
         if self.uni_sse {

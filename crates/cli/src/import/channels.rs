@@ -153,6 +153,11 @@ fn personal_channel(options: &mut Options, draft: &mut Draft, common: &Common) {
         "user_personal_channel_namespace",
         "client.subscribe_to_user_personal_channel.personal_channel_namespace",
     ));
+    let single_key = options.name(
+        "user_personal_single_connection",
+        "client.subscribe_to_user_personal_channel.single_connection",
+    );
+    let is_single = options.flag(single_key);
     if !is_enabled {
         return;
     }
@@ -161,9 +166,16 @@ fn personal_channel(options: &mut Options, draft: &mut Draft, common: &Common) {
                    publishes to `NAMESPACE.#USER`. Put that channel into the claim `channels` \
                    of each token instead.";
         draft.notes.add(Kind::Missing, key, why);
+        if is_single {
+            let why = "Without the personal channel, a user's new connection ends no other.";
+            draft.notes.add(Kind::Restriction, single_key, why);
+        }
         return;
     }
     draft.set("centrifugo.personal_channel", true);
+    if is_single {
+        draft.set("centrifugo.single_connection", true);
+    }
     draft.set_text("centrifugo.personal_channel_namespace", &namespace);
 }
 

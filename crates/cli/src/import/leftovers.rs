@@ -16,13 +16,6 @@ struct Group {
 const GROUPS: &[Group] = &[
     Group {
         kind: Kind::Restriction,
-        names: "user_personal_single_connection \
-                client.subscribe_to_user_personal_channel.single_connection",
-        text: "A user's new connection does not end the others. With \
-               `edge.per_subject.sessions = 1`, a node refuses the new one instead.",
-    },
-    Group {
-        kind: Kind::Restriction,
         names: "disallow_anonymous_connection_tokens client.disallow_anonymous_connection_tokens",
         text: "A token without `sub` connects. It has `auth.anonymous` and the channels that it lists.",
     },

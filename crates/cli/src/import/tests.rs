@@ -449,3 +449,18 @@ fn uni_websocket_is_carried_over_but_not_its_path() {
     assert_eq!(nested.get("centrifugo.uni_websocket"), true);
     assert_eq!(nested.noted("missing"), ["uni_websocket.handler_prefix"]);
 }
+
+#[test]
+fn single_connection_is_carried_over_with_the_personal_channel() {
+    for (enabled, expected) in [(true, json!(true)), (false, Value::Null)] {
+        let flat = json!({
+            "user_subscribe_to_personal": enabled, "user_personal_single_connection": true,
+        });
+        let personal = json!({ "enabled": enabled, "single_connection": true });
+        let nested = json!({ "client": { "subscribe_to_user_personal_channel": personal } });
+        for out in [import(&flat), import(&nested)] {
+            assert_eq!(out.get("centrifugo.single_connection"), expected);
+            assert_eq!(out.noted("unknown"), [""; 0]);
+        }
+    }
+}

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::channel::Naming;
 use super::channel_regex::{ChannelRegex, is_namespace};
+use super::single_connection::Seats;
 use crate::Gateway;
 use crate::config::Hidden;
 use crate::dialect::{Secret, SecretSource};
@@ -58,6 +59,8 @@ pub struct Config {
     /// Subscribes each user to `#USER`, or with a namespace to `NAMESPACE:#USER`.
     pub personal_channel: bool,
     pub personal_channel_namespace: String,
+    /// Makes a user's new connection close the older ones, on all nodes.
+    pub single_connection: bool,
     /// Serves `/connection/uni_sse`.
     pub uni_sse: bool,
     /// Serves `/connection/uni_websocket`.
@@ -89,6 +92,7 @@ impl Default for Config {
             anonymous_subscriber_publish: Vec::new(),
             personal_channel: false,
             personal_channel_namespace: String::new(),
+            single_connection: false,
             uni_sse: false,
             uni_websocket: false,
             proxy: ProxyConfig::default(),
@@ -144,6 +148,12 @@ impl Config {
         if !is_namespace(&self.personal_channel_namespace) {
             let why = "must be the name of a namespace, of letters, digits, `-`, `_` and `.`";
             problem("centrifugo.personal_channel_namespace", why);
+        }
+        if self.single_connection && !self.personal_channel {
+            problem(
+                "centrifugo.single_connection",
+                "needs `centrifugo.personal_channel`",
+            );
         }
         self.proxy.validate(problem);
     }
@@ -209,6 +219,8 @@ pub(super) struct Settings {
     pub(super) anonymous_subscriber_publish: Patterns,
     /// What precedes the user in a personal channel, if there are any.
     personal_prefix: Option<String>,
+    /// `None` if a user may have several connections.
+    pub(super) seats: Option<Seats>,
 }
 
 impl Settings {
@@ -236,6 +248,7 @@ impl Settings {
             subscriber_publish: Patterns::new(&config.subscriber_publish),
             anonymous_subscriber_publish: Patterns::new(&config.anonymous_subscriber_publish),
             personal_prefix: config.personal_channel.then(|| config.personal_prefix()),
+            seats: config.single_connection.then(Seats::default),
         }
     }
 

@@ -29,6 +29,7 @@ use super::config::Settings;
 use super::errors::{Failure, UNKNOWN_METHOD, malformed, protocol_error};
 use super::proxy::Caller;
 use super::reply::{Body, ClientInfo, Empty, Reply};
+use super::single_connection::Seat;
 use super::token::Verifier;
 use super::wire::CentrifugoWire;
 use crate::Gateway;
@@ -76,6 +77,8 @@ pub(super) struct Connection {
     reads: u8,
     /// Orders the publications that no grant allows.
     publishes: Option<Box<PublishStream>>,
+    /// Lets the user's next connection close this one.
+    seat: Option<Box<Seat>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -123,6 +126,7 @@ impl Protocol for Connection {
 
     fn closed(&mut self, _: Closed) {
         self.subscriptions.clear();
+        self.seat = None;
     }
 }
 
@@ -146,6 +150,7 @@ impl Connection {
             pending: Vec::new(),
             reads: 0,
             publishes: None,
+            seat: None,
         }
     }
 

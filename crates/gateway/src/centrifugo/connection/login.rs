@@ -195,7 +195,15 @@ impl Connection {
         });
         ready
             .into_iter()
-            .try_for_each(|one| self.begin(link, one, None))
+            .try_for_each(|one| self.begin(link, one, None))?;
+        // This comes last, so that a connection that fails closes no other.
+        if let Some(seats) = &self.settings.seats
+            && !self.user.is_empty()
+        {
+            let seat = seats.take(link.gateway(), &self.user, link.control());
+            self.seat = Some(Box::new(seat));
+        }
+        Ok(())
     }
 
     pub(super) fn refresh(
