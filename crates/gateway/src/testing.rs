@@ -1,6 +1,7 @@
 //! A gateway on top of an in-memory cluster, for tests.
 
 mod http;
+mod only_node;
 mod wait_budget;
 
 use std::ops::Deref;
@@ -30,6 +31,7 @@ pub(crate) use self::http::{HttpResponse, NEWS, batch, call, post, remote_post};
 use crate::config::{GatewayConfig, GatewayDeps, Hosts};
 use crate::dialect::{Dialect, Secret, Secrets};
 use crate::{Gateway, GrpcApi, HttpRouter};
+pub(crate) use only_node::start_as_only_node;
 pub(crate) use wait_budget::WaitBudget;
 
 /// Returns a gateway that has not started yet.
@@ -76,6 +78,11 @@ fn network(machine: &Machine) -> Arc<Network> {
 
 /// Returns a router with a dialect and its inline secrets, on the edge of `base` if that has one.
 pub(crate) fn dialect_router(base: &Gateway, dialect: &dyn Dialect) -> HttpRouter {
+    dialect_gateway(base, dialect).1
+}
+
+/// Like [`dialect_router`], but also returns the router's own gateway.
+pub(crate) fn dialect_gateway(base: &Gateway, dialect: &dyn Dialect) -> (Gateway, HttpRouter) {
     let mut deps = deps(base.deps().tasks.clone(), || Ok(()));
     deps.network = Arc::clone(&base.deps().network);
     for source in dialect.secrets().into_iter().filter(|one| one.is_set()) {
@@ -87,7 +94,7 @@ pub(crate) fn dialect_router(base: &Gateway, dialect: &dyn Dialect) -> HttpRoute
     if let Some(edge) = base.started() {
         gateway.start(edge.clone());
     }
-    router
+    (gateway, router)
 }
 
 /// The settings of a [`Fixture`].

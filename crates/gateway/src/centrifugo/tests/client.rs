@@ -6,20 +6,28 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
+use crate::Gateway;
 use crate::centrifugo::Config;
 pub(super) use crate::testing::sign_jwt as sign;
-use crate::testing::{Fixture, dialect_router, post};
+use crate::testing::{Fixture, dialect_gateway, post, start_as_only_node};
 
 pub(super) async fn start() -> Fixture {
     configure(Fixture::start().await, json!({}))
 }
 
 /// Gives a fixture the adapter, with these settings and its two secrets.
-pub(super) fn configure(mut fixture: Fixture, mut settings: Value) -> Fixture {
+pub(super) fn configure(fixture: Fixture, settings: Value) -> Fixture {
+    configure_gateway(fixture, settings).0
+}
+
+/// Like [`configure`], but also returns the gateway that has the adapter.
+pub(super) fn configure_gateway(mut fixture: Fixture, mut settings: Value) -> (Fixture, Gateway) {
     (settings["secret"], settings["api_key"]) = ("secret".into(), "key".into());
     let config: Config = serde_json::from_value(settings).unwrap();
-    fixture.router = dialect_router(&fixture.gateway, &config);
-    fixture
+    let (gateway, router) = dialect_gateway(&fixture.gateway, &config);
+    start_as_only_node(&gateway);
+    fixture.router = router;
+    (fixture, gateway)
 }
 
 pub(super) async fn api(fixture: &Fixture, method: &str, body: Value) -> Value {

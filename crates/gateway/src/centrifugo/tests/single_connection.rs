@@ -2,13 +2,14 @@
 
 use serde_json::json;
 
-use super::client::{Client, configure, sign};
+use super::client::{Client, configure_gateway, sign};
+use crate::Gateway;
 use crate::centrifugo::single_connection::{Claim, Seats};
 use crate::testing::Fixture;
 
-async fn start() -> Fixture {
+async fn start() -> (Fixture, Gateway) {
     let settings = json!({"personal_channel": true, "single_connection": true});
-    configure(Fixture::start().await, settings)
+    configure_gateway(Fixture::start().await, settings)
 }
 
 async fn assert_open(client: &mut Client) {
@@ -16,17 +17,17 @@ async fn assert_open(client: &mut Client) {
 }
 
 /// Delivers the claim of a connection that Anna has made on another node.
-async fn claim(fixture: &Fixture, time: u64) {
+async fn claim(gateway: &Gateway, time: u64) {
     let claim = Claim {
         user: "anna".to_owned(),
         rank: (time, 0),
     };
-    fixture.gateway.cluster().ask::<Seats>(claim).await.unwrap();
+    gateway.cluster().ask::<Seats>(claim).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_connection_closes_only_the_older_one_of_its_user() {
-    let fixture = start().await;
+    let (fixture, _) = start().await;
     let mut others = Vec::new();
     for claims in [json!({"sub": "ben"}), json!({}), json!({})] {
         others.push(Client::connect(&fixture, claims).await);
@@ -51,16 +52,16 @@ async fn a_new_connection_closes_only_the_older_one_of_its_user() {
 #[tokio::test(start_paused = true)]
 async fn only_a_later_claim_closes_a_connection_even_if_clocks_differ() {
     const FAR_AHEAD: u64 = u64::MAX / 2;
-    let fixture = start().await;
+    let (fixture, gateway) = start().await;
     let mut first = Client::connect(&fixture, json!({"sub": "anna"})).await;
-    claim(&fixture, 0).await;
+    claim(&gateway, 0).await;
     assert_open(&mut first).await;
-    claim(&fixture, FAR_AHEAD).await;
+    claim(&gateway, FAR_AHEAD).await;
     assert_eq!(first.next().await, 3504);
 
     let mut second = Client::connect(&fixture, json!({"sub": "anna"})).await;
-    claim(&fixture, FAR_AHEAD).await;
+    claim(&gateway, FAR_AHEAD).await;
     assert_open(&mut second).await;
-    drop((first, second));
+    drop((first, second, gateway));
     fixture.close().await;
 }
