@@ -180,12 +180,13 @@ pub(super) struct SubRefresh {
 pub(super) struct Ignored {}
 
 impl Command {
-    /// Returns the channel that the request is about.
+    /// Returns the channel that the request is about. Of several requests in one command, it must
+    /// choose the one that the connection runs, or a proxy would be asked about another channel.
     pub(super) fn channel(&self) -> Option<&str> {
         let channels = [
+            self.publish.as_ref().map(|request| &*request.channel),
             self.subscribe.as_ref().map(|request| &*request.channel),
             self.unsubscribe.as_ref().map(|request| &*request.channel),
-            self.publish.as_ref().map(|request| &*request.channel),
             self.presence.as_ref().map(|request| &*request.channel),
             self.presence_stats
                 .as_ref()

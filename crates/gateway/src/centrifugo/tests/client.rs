@@ -68,10 +68,11 @@ impl Client {
         let lines = (1..)
             .zip(commands)
             .map(|(id, (method, request))| json!({"id": id, *method: request}).to_string());
-        self.0
-            .send(Message::text(Vec::from_iter(lines).join("\n")))
-            .await
-            .unwrap();
+        self.send_text(Vec::from_iter(lines).join("\n")).await;
+    }
+
+    pub(super) async fn send_text(&mut self, text: String) {
+        self.0.send(Message::text(text)).await.unwrap();
     }
 
     /// Returns the result of a command, or else the whole reply.

@@ -265,6 +265,28 @@ async fn the_publish_proxy_can_change_a_publication() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_command_with_two_requests_publishes_only_where_the_proxy_allowed_it() {
+    let (fixture, _) = start(json!({})).await;
+    let mut client = Client::connect(&fixture, json!({"sub": "anna"})).await;
+    let other = json!({"channel": "chat.b"});
+    let both = json!({"id": 1, "subscribe": other, "publish": granting(&json!({}))});
+    client.send_text(both.to_string()).await;
+    assert_eq!(client.next().await["publish"], json!({}));
+    for (channel, count) in [("chat.a", 1), ("chat.b", 0)] {
+        let history = api(
+            &fixture,
+            "history",
+            json!({"channel": channel, "limit": -1}),
+        )
+        .await;
+        let stored = history["result"]["publications"].as_array();
+        assert_eq!(stored.map_or(0, Vec::len), count, "{channel}");
+    }
+    drop(client);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_a_proxy_allowed_ends_at_its_expiry_with_a_code_that_asks_again() {
     let (fixture, _) = start(json!({})).await;
     let now = fixture.deps.clock.wall_ms() / 1_000;
