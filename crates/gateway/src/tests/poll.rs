@@ -396,6 +396,7 @@ async fn a_slow_poll_is_served_alone_and_does_not_hold_up_the_others_of_its_shar
     let slow_url = url("news");
     let other_url = url(&fanfare_edge::testing::neighbour("news"));
     fixture.cluster.slow_down("news");
+    fixture.allow_waiting(1);
     let clock = &fixture.deps.clock;
     let began = clock.now();
     let other = async { (get(&fixture, &other_url).await, clock.now() - began) };
