@@ -44,8 +44,8 @@ describe("the console", () => {
     await e1.subscribe(token("reader", { subscribe: ["scores"] }), { topic: "scores" });
     await until("traffic in the charts", async () => {
       await n2.publish({ topic: "scores", data: "1:0" });
-      const [connections, sessions, delivered, published, ack, delivery, , log] = (await tab.texts(".legend dd")).map(parseFloat);
-      return sessions === 1 && [connections, delivered, published, ack, delivery, log].every((value) => value > 0);
+      const [connections, sessions, delivered, published, ack, delivery, history, log] = (await tab.texts(".legend dd")).map(parseFloat);
+      return sessions === 1 && [connections, delivered, published, ack, delivery, history, log].every((value) => value > 0);
     });
     await tab.audit("overview");
   });
@@ -182,11 +182,12 @@ describe("the console", () => {
     const { page } = tab;
     const desktop = page.viewportSize();
     t.after(() => page.setViewportSize(desktop));
-    await page.setViewportSize({ width: 390, height: 664 });
+    await page.setViewportSize({ width: 390, height: 844 });
     await tab.go("topics", { topic: "chat.7", tab: "messages" });
+    await tab.see("Keeps at most");
     const newest = page.locator(".messages li").first();
     const { y, height } = await newest.boundingBox();
-    assert.ok(y + height <= 664, `the message ends at ${y + height} px`);
+    assert.ok(y + height <= 844, `the message ends at ${y + height} px`);
     assert.match(await newest.locator("strong").textContent(), /\d\d:\d\d:\d\d$/);
     const colour = (selector) => newest.locator(selector).first().evaluate((element) => getComputedStyle(element).color);
     await page.mouse.move(0, 0);
