@@ -18,7 +18,7 @@ import { FanfareProvider, useTopic } from "fanfare-client/react";
 import { StrictMode } from "react";
 import { createRoot } from "react-dom/client";
 
-const { room, token } = Object.fromEntries(new URLSearchParams(location.search));
+const { me, room, token } = Object.fromEntries(new URLSearchParams(location.search));
 Object.assign(window, { client: connect("/", { token }), sent: [] });
 
 function Composer({ name }) {
@@ -26,11 +26,16 @@ function Composer({ name }) {
   return <input type="button" id={name} onClick={() => send("hi")} />;
 }
 
+function Like() {
+  const { values, set, unset } = useTopicState("marks." + room + ".likes");
+  return <button onClick={() => (values.has(me) ? unset(me) : set(me, true))}>{[...values.keys()].join()}</button>;
+}
+
 function Room() {
   const line = (row) => (row.state === "sent" ? <Text room={room} message={row} /> : row.state);
   return <>
     <ul>{useTopic("chat." + room).rows.map((row) => <li key={row.id}>{line(row)}</li>)}</ul>
-    <Composer name="first" /><Composer name="second" />
+    <Like /><Composer name="first" /><Composer name="second" />
   </>;
 }
 createRoot(document.getElementById("root")).render(<StrictMode><FanfareProvider client={client}>{room ? <Room /> : <Dashboard />}</FanfareProvider></StrictMode>);`;
@@ -52,7 +57,7 @@ after(async () => {
 
 async function visit(t, me, room = "") {
   const token = await grant(SECRET, me, { subscribe: [">"], publish: ["marks.>"] });
-  const { page, said, context } = await open(browser, `${site.url}/app?${new URLSearchParams({ room, token })}`);
+  const { page, said, context } = await open(browser, `${site.url}/app?${new URLSearchParams({ me, room, token })}`);
   t.after(() => context.close());
   return { page, said, shows: (selector, expected) => eventually(() => page.locator(selector).allTextContents(), expected) };
 }
@@ -79,6 +84,15 @@ test("only the author's edit counts", async (t) => {
   await ben.page.evaluate(() => client.publish("marks.2.0", "forged", { set: "ben.edit.1" }));
   await anna.page.evaluate(() => client.publish("marks.2.0", "edited", { set: "anna.edit.2" }));
   await anna.shows("li", ["one", "edited"]);
+  assert.deepEqual([...anna.said, ...ben.said], []);
+});
+
+test("two users set and unset their own values through the hook", async (t) => {
+  const [anna, ben] = [await visit(t, "anna", "4"), await visit(t, "ben", "4")];
+  for (const { page } of [anna, ben]) await page.click("button");
+  for (const { shows } of [anna, ben]) await shows("button", ["anna,ben"]);
+  await ben.page.click("button");
+  for (const { shows } of [anna, ben]) await shows("button", ["anna"]);
   assert.deepEqual([...anna.said, ...ben.said], []);
 });
 
