@@ -4,6 +4,7 @@
 
 mod api;
 mod channel;
+mod channel_regex;
 mod client_id;
 mod codec;
 mod command;
@@ -21,6 +22,7 @@ mod presence;
 mod proxy;
 mod publication;
 mod reply;
+mod single_connection;
 mod sink;
 #[cfg(test)]
 mod tests;
@@ -69,10 +71,16 @@ impl Dialect for Config {
     fn add_routes(&self, routes: &mut Routes, gateway: &Gateway) {
         let settings = Arc::new(config::Settings::new(self, gateway));
         gateway.cluster().register(orders::Orders);
+        if let Some(seats) = &settings.seats {
+            gateway.cluster().register(seats.clone());
+        }
         api::add_routes(routes, &settings);
         let proxies = proxy::Proxies::new(&self.proxy, gateway);
         if self.uni_sse {
             uni_sse::add_routes(routes, settings.clone(), proxies.clone());
+        }
+        if self.uni_websocket {
+            handshake::add_unidirectional_route(routes, settings.clone(), proxies.clone());
         }
         handshake::add_routes(routes, settings, proxies);
     }

@@ -165,7 +165,7 @@ fn insecure_mode_opens_channels_but_not_administration() {
 #[test]
 fn a_grant_is_left_out_with_the_check_that_limited_it() {
     for (option, value, noted) in [
-        ("channel_regex", json!("^[0-9]+$"), "channel_regex"),
+        ("channel_regex", json!(r"^\p{Greek}+$"), "channel_regex"),
         ("subscribe_cel", json!("user == 'a'"), "subscribe_cel"),
         (
             "channel_private_prefix",
@@ -296,6 +296,16 @@ fn options_without_a_counterpart_are_named_unless_they_have_their_default() {
 }
 
 #[test]
+fn an_internal_port_that_is_the_port_of_clients_is_no_restriction() {
+    let out = import(&json!({
+        "http_server": { "port": 9998, "internal_port": "9998", "internal_address": "127.0.0.1" },
+    }));
+    assert!(!out.notes("restriction", "http_server.internal_port"));
+    assert!(out.notes("restriction", "http_server.internal_address"));
+    assert!(out.noted("unknown").is_empty());
+}
+
+#[test]
 fn what_a_node_would_refuse_is_left_out_and_named() {
     let out = import(&json!({
         "token_hmac_secret_key": "secret", "api_key": "${API_KEY}", "port": 9090,
@@ -411,4 +421,46 @@ fn a_personal_channel_that_would_get_another_name_is_reported() {
     assert!(!colon.notes("missing", "user_subscribe_to_personal"));
     assert_eq!(dot.get("centrifugo.personal_channel"), Value::Null);
     assert!(dot.notes("missing", "user_subscribe_to_personal"));
+}
+
+#[test]
+fn channel_regex_is_carried_over_with_the_grants_of_users() {
+    let out = import(&json!({
+        "channel_regex": "^news$", "allow_anonymous_connect_without_token": true,
+        "namespaces": [{
+            "name": "chat", "channel_regex": r"^\d{1,9}$", "allow_subscribe_for_client": true,
+            "allow_subscribe_for_anonymous": true,
+        }],
+    }));
+    let entries = json!([":^news$", r"chat:^\d{1,9}$"]);
+    assert_eq!(out.get("centrifugo.channel_regex"), entries);
+    assert_eq!(out.get("auth.user.subscribe"), json!(["chat.>"]));
+    assert_eq!(out.get("auth.anonymous"), Value::Null);
+    assert!(out.notes("missing", "namespaces[chat].allow_subscribe_for_anonymous"));
+    assert!(out.notes("restriction", "namespaces[chat].channel_regex"));
+}
+
+#[test]
+fn uni_websocket_is_carried_over_but_not_its_path() {
+    let flat = import(&json!({ "uni_websocket": true }));
+    assert_eq!(flat.get("centrifugo.uni_websocket"), true);
+    assert_eq!(flat.noted("missing"), [""; 0]);
+    let nested = import(&json!({ "uni_websocket": { "enabled": true, "handler_prefix": "/ws" } }));
+    assert_eq!(nested.get("centrifugo.uni_websocket"), true);
+    assert_eq!(nested.noted("missing"), ["uni_websocket.handler_prefix"]);
+}
+
+#[test]
+fn single_connection_is_carried_over_with_the_personal_channel() {
+    for (enabled, expected) in [(true, json!(true)), (false, Value::Null)] {
+        let flat = json!({
+            "user_subscribe_to_personal": enabled, "user_personal_single_connection": true,
+        });
+        let personal = json!({ "enabled": enabled, "single_connection": true });
+        let nested = json!({ "client": { "subscribe_to_user_personal_channel": personal } });
+        for out in [import(&flat), import(&nested)] {
+            assert_eq!(out.get("centrifugo.single_connection"), expected);
+            assert_eq!(out.noted("unknown"), [""; 0]);
+        }
+    }
 }

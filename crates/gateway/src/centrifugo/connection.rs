@@ -24,11 +24,12 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 
 use super::client_id::ClientId;
 use super::codec::Format;
-use super::command::Command;
+use super::command::{Command, Connect};
 use super::config::Settings;
-use super::errors::{Failure, UNKNOWN_METHOD, protocol_error};
+use super::errors::{Failure, UNKNOWN_METHOD, malformed, protocol_error};
 use super::proxy::Caller;
 use super::reply::{Body, ClientInfo, Empty, Reply};
+use super::single_connection::Seat;
 use super::token::Verifier;
 use super::wire::CentrifugoWire;
 use crate::Gateway;
@@ -76,6 +77,8 @@ pub(super) struct Connection {
     reads: u8,
     /// Orders the publications that no grant allows.
     publishes: Option<Box<PublishStream>>,
+    /// Lets the user's next connection close this one.
+    seat: Option<Box<Seat>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,6 +95,12 @@ impl Protocol for Connection {
 
     fn receive(&mut self, link: &mut socket::Link<'_, Self>, message: Incoming) {
         let command = match message {
+            Incoming::Data(data) if self.format.is_unidirectional() => {
+                if let Err(why) = self.admit_unidirectional(link, &data) {
+                    link.control().disconnect(why);
+                }
+                return;
+            }
             Incoming::Data(mut data) => self
                 .format
                 .take_command(&mut data)
@@ -117,6 +126,7 @@ impl Protocol for Connection {
 
     fn closed(&mut self, _: Closed) {
         self.subscriptions.clear();
+        self.seat = None;
     }
 }
 
@@ -140,6 +150,7 @@ impl Connection {
             pending: Vec::new(),
             reads: 0,
             publishes: None,
+            seat: None,
         }
     }
 
@@ -163,6 +174,17 @@ impl Connection {
                 Ok(())
             }
         }
+    }
+
+    /// Takes the first message as the request of `connect`, and ignores all others.
+    fn admit_unidirectional(&mut self, link: &mut Link<'_>, message: &[u8]) -> Result<(), Refusal> {
+        if self.phase != Phase::New {
+            link.pace().ok();
+            return Ok(());
+        }
+        let request = Connect::from_json(message)
+            .map_err(|error| protocol_error(malformed("the first message", error)))?;
+        self.connect(link, 0, request)
     }
 
     fn run_in_turn(&mut self, link: &mut Link<'_>, command: Command) {
@@ -200,7 +222,8 @@ impl Connection {
         }
         link.pace()?;
         if let Some(request) = command.subscribe {
-            self.subscribe(link, id, topic?, request)?;
+            let topic = self.settings.check_regex(topic?)?;
+            self.subscribe(link, id, topic, request)?;
         } else if command.unsubscribe.is_some() {
             // Clients reconnect after an error here, so even an invalid channel has none.
             if let Ok(topic) = topic {
@@ -208,9 +231,11 @@ impl Connection {
             }
             respond(link, id, Ok(Body::Unsubscribe(Empty {})));
         } else if command.presence.is_some() || command.presence_stats.is_some() {
-            self.presence(link, id, topic?, command.presence.is_some())?;
+            let topic = self.settings.check_regex(topic?)?;
+            self.presence(link, id, topic, command.presence.is_some())?;
         } else if let Some(request) = command.history {
-            self.history(link, id, topic?, request)?;
+            let topic = self.settings.check_regex(topic?)?;
+            self.history(link, id, topic, request)?;
         } else if let Some(request) = command.sub_refresh {
             self.refresh_subscription(link, id, topic?, request)?;
         } else if let Some(request) = command.refresh {

@@ -5,7 +5,9 @@ mod channels;
 mod client;
 mod proxies;
 mod restrictions;
+mod single_connection;
 mod uni_sse;
+mod uni_websocket;
 
 use fanfare_core::code::Code;
 use fanfare_core::end::EndReason;
