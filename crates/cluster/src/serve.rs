@@ -44,7 +44,14 @@ impl Members for Cluster {
 
     fn adopt(&self, adopt: Adopt) -> BoxFuture<'static, Result<(), AdoptError>> {
         let shared = Arc::clone(&self.shared);
-        async move { shared.adopt(adopt).await }.boxed()
+        async move {
+            // Disk work outlives a cancelled request, so the rest of the adoption must too.
+            // Otherwise the node would have a marker and still wait to be adopted.
+            let tasks = shared.deps.groups.tasks.clone();
+            let adopted = tasks.spawn(async move { shared.adopt(adopt).await }).await;
+            adopted.unwrap_or(Err(AdoptError::Call(CallError::NoAnswer)))
+        }
+        .boxed()
     }
 
     fn join(&self, info: NodeInfo) -> BoxFuture<'static, Result<NodeId, JoinError>> {
@@ -166,8 +173,8 @@ impl Shared {
     }
 
     /// Makes this node a member. It writes the hint first, because writing the marker commits the
-    /// adoption.
-    pub(crate) async fn adopt(&self, adopt: Adopt) -> Result<(), AdoptError> {
+    /// adoption. This is not cancel safe.
+    async fn adopt(&self, adopt: Adopt) -> Result<(), AdoptError> {
         let _one = self.adoption.lock().await;
         let stage = *self.stage.borrow();
         match stage.ok_or_else(starting_error).map_err(AdoptError::Call)? {

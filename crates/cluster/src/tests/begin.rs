@@ -1,7 +1,7 @@
 //! Tests cluster creation.
 
 use super::net::Loss;
-use super::world::{World, apply, ready, until, until_started};
+use super::world::{World, apply, ready, until, until_started, wait_until};
 use super::{THREE, leader_report, policy};
 use crate::{InitError, StartError};
 use fanfare_core::id::{Generation, ShardId};
@@ -107,6 +107,27 @@ async fn an_interrupted_init_can_be_resumed() {
             "{cut:?}"
         );
         world.net.stop_losing();
+        nodes[0].init(4).await.unwrap()
+    };
+    let (handles, cluster) = tokio::join!(starting, making);
+    for handle in handles {
+        let view = ready(&handle.unwrap()).await.unwrap();
+        assert_eq!((view.cluster, view.nodes.len()), (cluster, 3));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_adoption_that_is_cancelled_while_it_writes_the_marker_completes() {
+    let world = World::of(&THREE, 15);
+    let nodes = THREE.map(|name| world.boot(name));
+    let starting = futures_util::future::join_all(nodes.iter().map(|node| node.start()));
+    let making = async {
+        // A node begins to write its marker as soon as it has its hint.
+        tokio::select! {
+            biased;
+            () = wait_until(|| nodes[1].cluster.shared.hint().is_some()) => {}
+            ended = nodes[0].init(4) => panic!("init was not cancelled: {ended:?}"),
+        }
         nodes[0].init(4).await.unwrap()
     };
     let (handles, cluster) = tokio::join!(starting, making);
