@@ -10,7 +10,6 @@ mod peer;
 mod publisher;
 mod raft;
 mod reads;
-mod refusals;
 mod subscriber;
 mod window;
 

@@ -22,7 +22,6 @@ use crate::pb::v1::publisher_server::Publisher as Service;
 use crate::public::{Publisher, StreamDraft, StreamReplies, StreamReply};
 
 use super::call::{CallContext, Rpc, deadline, refused};
-use super::refusals::RateRefusals;
 use super::window::{DraftResult, Window};
 
 /// The timeout for a streamed draft that does not specify one.
@@ -81,7 +80,6 @@ impl Service for PublisherService {
             window: Window::default(),
             held: None,
             last_meta: None,
-            refusals: RateRefusals::default(),
             out,
         };
         self.tasks.spawn(stream.run(incoming, responses));
@@ -106,7 +104,6 @@ struct PublishStream {
     held: Option<StreamDraft>,
     /// The metadata of the previous draft, which most drafts repeat.
     last_meta: Option<Arc<Meta>>,
-    refusals: RateRefusals,
     out: mpsc::Sender<Result<pb::PublishStreamResponse, Status>>,
 }
 
@@ -140,11 +137,10 @@ impl PublishStream {
                     }
                     Some(Err(refusal)) => {
                         let status = refused(&self.id)(refusal);
-                        return self.fail(status).await;
+                        self.send(Err(status)).await.and(Err(ClientGone))
                     }
                     None => return self.end(open).await,
                 },
-                () = self.refusals.due() => self.send_refusals().await,
                 room = reserve(room) => {
                     match room {
                         Some(room) => _ = self.held.take().map(|draft| room.send(draft)),
@@ -215,36 +211,24 @@ impl PublishStream {
     }
 
     async fn send_results(
-        &mut self,
+        &self,
         responses: impl IntoIterator<Item = DraftResult>,
     ) -> Result<(), ClientGone> {
-        for response in responses {
-            if let Some(response) = self.refusals.delay(response) {
-                self.send_refusals().await?;
-                self.send_result(response).await?;
-            }
+        for (id, result) in responses {
+            let result = match result {
+                Ok(receipt) => pb::publish_stream_response::Result::Receipt(receipt.into()),
+                Err(refusal) => {
+                    let status = rpc_status(&refusal, &self.id);
+                    pb::publish_stream_response::Result::Error(status)
+                }
+            };
+            let response = pb::PublishStreamResponse {
+                id,
+                result: Some(result),
+            };
+            self.send(Ok(response)).await?;
         }
         Ok(())
-    }
-
-    async fn send_refusals(&mut self) -> Result<(), ClientGone> {
-        for response in self.refusals.take() {
-            self.send_result(response).await?;
-        }
-        Ok(())
-    }
-
-    async fn send_result(&self, (id, result): DraftResult) -> Result<(), ClientGone> {
-        let result = match result {
-            Ok(receipt) => pb::publish_stream_response::Result::Receipt(receipt.into()),
-            Err(refusal) => {
-                let status = rpc_status(&refusal, &self.id);
-                pb::publish_stream_response::Result::Error(status)
-            }
-        };
-        let result = Some(result);
-        self.send(Ok(pb::PublishStreamResponse { id, result }))
-            .await
     }
 
     async fn send(
@@ -263,18 +247,13 @@ impl PublishStream {
     }
 
     /// Ends the stream after the edge has stopped responding.
-    async fn end(mut self, open: bool) {
+    async fn end(self, open: bool) {
         if open || !self.window.is_empty() {
-            let why = "the stream ended; the outcome of pending messages is unknown";
-            self.fail(Status::unavailable(why)).await;
-        } else if self.send_refusals().await.is_err() {
-            tracing::trace!("the client disconnected before its last responses");
-        }
-    }
-
-    async fn fail(mut self, status: Status) {
-        if self.send_refusals().await.is_err() || self.send(Err(status)).await.is_err() {
-            tracing::trace!("the client disconnected before its stream ended");
+            let status =
+                Status::unavailable("the stream ended; the outcome of pending messages is unknown");
+            if self.send(Err(status)).await.is_err() {
+                tracing::trace!("the client disconnected before its stream ended");
+            }
         }
     }
 }

@@ -59,8 +59,8 @@ mod tenants;
 
 const LIMIT: u64 = 1_000;
 
-/// Scripted services. A publish to `full` or `greedy` is refused, one to `slow` waits for `go`, and
-/// one to `hoard` waits until the window is full. All others succeed immediately.
+/// Scripted services. A publish to `full` is refused, one to `slow` waits for `go`, and one to
+/// `hoard` waits until the window is full. All others succeed immediately.
 #[derive(Default)]
 pub(super) struct Script {
     callers: Mutex<Vec<Caller>>,
@@ -81,9 +81,6 @@ fn place(draft: &Draft) -> Result<Receipt, Refusal> {
     if draft.topic.as_str() == "full" {
         let refusal = Refusal::for_publish(Code::StorageFull, "the disk is full");
         return Err(refusal.topic(draft.topic.clone()).retry_after(1_500));
-    }
-    if draft.topic.as_str() == "greedy" {
-        return Err(Refusal::for_publish(Code::RateLimited, "too fast"));
     }
     Ok(Receipt {
         dedup_remaining_ms: draft.key.as_ref().map(|_| 120_000),

@@ -6,20 +6,19 @@ use crate::server::tests::Script;
 #[tokio::test(start_paused = true)]
 async fn a_client_that_reads_no_response_for_a_minute_is_dropped() {
     let (out, mut body) = mpsc::channel(1);
-    let mut stream = PublishStream {
+    let stream = PublishStream {
         service: Arc::new(Arc::<Script>::default()),
         id: "r-1".to_owned(),
         drafts: None,
         window: Window::default(),
         held: None,
         last_meta: None,
-        refusals: RateRefusals::default(),
         out,
     };
-    let mut send_results = async |seconds| {
+    let send_results = |seconds| {
         let refusal = Refusal::for_publish(Code::Overloaded, "no room");
         let sent = stream.send_results([(1, Err(refusal))]);
-        tokio::time::timeout(Duration::from_secs(seconds), sent).await
+        tokio::time::timeout(Duration::from_secs(seconds), sent)
     };
     assert!(matches!(send_results(1).await, Ok(Ok(()))));
     assert!(send_results(59).await.is_err(), "it is waited for");

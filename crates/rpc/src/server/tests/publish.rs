@@ -176,31 +176,6 @@ async fn reading_stops_while_too_much_is_pending() {
     assert_all_are_placed("hoard", 2 * MAX_STREAM_DRAFTS as u64).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn repeated_refusals_for_the_rate_wait_for_the_next_write() {
-    let (_public, drafts, mut responses) = open().await;
-    let send = async |id, name| drafts.send(sent(id, draft(name))).await.unwrap();
-    let mut next_within = async |ms| {
-        let next = tokio::time::timeout(Duration::from_millis(ms), responses.message());
-        Some(next.await.ok()?.unwrap().unwrap().id)
-    };
-    send(1, "greedy").await;
-    assert_eq!(next_within(5).await, Some(1), "the first is not delayed");
-
-    send(2, "greedy").await;
-    assert_eq!(next_within(5).await, None);
-    send(3, "news").await;
-    assert_eq!(next_within(5).await, Some(2), "an ack takes it along");
-    assert_eq!(next_within(5).await, Some(3));
-
-    send(4, "greedy").await;
-    assert_eq!(next_within(21).await, Some(4), "the interval has ended");
-
-    send(5, "greedy").await;
-    drop(drafts);
-    assert_eq!(next_within(5).await, Some(5), "the stream ends");
-}
-
 /// Sends `count` drafts on one stream and half-closes it, and expects their receipts in order.
 async fn assert_all_are_placed(name: &str, count: u64) {
     let (_public, drafts, mut responses) = open().await;
