@@ -9,19 +9,15 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
-use fanfare_core::code::Code;
-use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
-use fanfare_edge::session::Control;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::wire::CentrifugoWire;
 use crate::Gateway;
 use crate::cluster::Service;
 
-/// The close code, after which clients do not reconnect.
-const CONNECTION_LIMIT: u16 = 3504;
+/// Closes one connection.
+type Close = Box<dyn FnOnce() + Send>;
 
 /// A time in microseconds, and a random number that decides between equal times.
 type Rank = (u64, u64);
@@ -41,7 +37,7 @@ struct State {
     /// The latest time of any claim. New connections rank above it, even if this node's clock is
     /// behind, because that claim will not come again to close them.
     latest: u64,
-    by_user: BTreeMap<String, (Rank, Control<CentrifugoWire>)>,
+    by_user: BTreeMap<String, (Rank, Close)>,
 }
 
 /// A connection's entry in [`Seats`], which is removed when this is dropped.
@@ -52,22 +48,17 @@ pub(super) struct Seat {
 
 impl Seats {
     /// Makes a connection the only one of its user.
-    pub(super) fn take(
-        &self,
-        gateway: &Gateway,
-        user: &str,
-        control: Control<CentrifugoWire>,
-    ) -> Seat {
+    pub(super) fn take(&self, gateway: &Gateway, user: &str, close: Close) -> Seat {
         let deps = gateway.edge().deps();
         let now = deps.clock.wall_ms().saturating_mul(1_000);
         let (rank, older) = {
             let mut state = self.0.lock();
             state.latest = now.max(state.latest.saturating_add(1));
             let rank = (state.latest, deps.rng.next_u64());
-            (rank, state.by_user.insert(user.to_owned(), (rank, control)))
+            (rank, state.by_user.insert(user.to_owned(), (rank, close)))
         };
-        if let Some((_, older)) = older {
-            close(&older);
+        if let Some((_, close_older)) = older {
+            close_older();
         }
         let claim = Claim {
             user: user.to_owned(),
@@ -81,16 +72,12 @@ impl Seats {
     }
 
     /// Removes a user's connection if its rank meets a condition. The caller gets it without the lock.
-    fn remove_if(
-        &self,
-        user: &str,
-        condition: impl FnOnce(Rank) -> bool,
-    ) -> Option<Control<CentrifugoWire>> {
+    fn remove_if(&self, user: &str, condition: impl FnOnce(Rank) -> bool) -> Option<Close> {
         let mut state = self.0.lock();
         if !condition(state.by_user.get(user)?.0) {
             return None;
         }
-        state.by_user.remove(user).map(|(_, control)| control)
+        state.by_user.remove(user).map(|(_, close)| close)
     }
 }
 
@@ -104,8 +91,8 @@ impl Service for Seats {
             let mut state = self.0.lock();
             state.latest = state.latest.max(claim.rank.0);
         }
-        if let Some(older) = self.remove_if(&claim.user, |rank| rank < claim.rank) {
-            close(&older);
+        if let Some(close_older) = self.remove_if(&claim.user, |rank| rank < claim.rank) {
+            close_older();
         }
         ready(())
     }
@@ -116,11 +103,4 @@ impl Drop for Seat {
         let Claim { user, rank: own } = &self.claim;
         self.seats.remove_if(user, |rank| rank == *own);
     }
-}
-
-fn close(control: &Control<CentrifugoWire>) {
-    control
-        .handle()
-        .with_wire(|wire| wire.close_as = Some((Code::Disconnected, CONNECTION_LIMIT)));
-    control.disconnect(Refusal::new(Code::Disconnected, "connection limit"));
 }

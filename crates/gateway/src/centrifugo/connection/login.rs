@@ -20,6 +20,8 @@ use crate::centrifugo::token::{ChannelOptions, Login, Source};
 use crate::problem::unauthenticated;
 
 const PING_SECONDS: u32 = 15;
+/// The close code of a connection that a newer one replaces. Clients do not reconnect after it.
+const CONNECTION_LIMIT: u16 = 3504;
 
 impl Connection {
     pub(super) fn connect(
@@ -200,7 +202,13 @@ impl Connection {
         if let Some(seats) = &self.settings.seats
             && !self.user.is_empty()
         {
-            let seat = seats.take(link.gateway(), &self.user, link.control());
+            let control = link.control();
+            let close = move || {
+                let code = Some((Code::Disconnected, CONNECTION_LIMIT));
+                control.handle().with_wire(|wire| wire.close_as = code);
+                control.disconnect(Refusal::new(Code::Disconnected, "connection limit"));
+            };
+            let seat = seats.take(link.gateway(), &self.user, Box::new(close));
             self.seat = Some(Box::new(seat));
         }
         Ok(())
