@@ -26,7 +26,7 @@ pub(super) const NAMES: [&str; 3] = [RETENTION, TOKENS, SCRUBS];
 const WILDCARD: &str = "messages of the lasting wildcard";
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-const PATIENCE: Duration = CYCLE.saturating_mul(3);
+const CYCLE_TIMEOUT: Duration = CYCLE.saturating_mul(3);
 /// Tokens and the age of a scrub have whole seconds.
 const ROUNDING: Duration = Duration::from_secs(2);
 
@@ -78,7 +78,13 @@ impl Soak {
             ensure!(items.iter().all(|item| item["type"] != "message"), "{page}");
             anyhow::Ok(())
         };
-        wait::until_every("a message to expire", PATIENCE, CHECK_INTERVAL, is_gone).await?;
+        wait::until_every(
+            "a message to expire",
+            CYCLE_TIMEOUT,
+            CHECK_INTERVAL,
+            is_gone,
+        )
+        .await?;
         ensure_lasted("a message", began)
     }
 
@@ -93,7 +99,7 @@ impl Soak {
             ws.request(&hello, "welcome").await?;
             ws.frame().await
         };
-        let end = wait::within("the expiry of a token", PATIENCE, Box::pin(session)).await??;
+        let end = wait::within("the expiry of a token", CYCLE_TIMEOUT, Box::pin(session)).await??;
         ensure!(end["code"] == "token_expired", "a session got {end}");
         ensure_lasted("a token", began)
     }
@@ -113,7 +119,7 @@ impl Soak {
             }
             anyhow::Ok(())
         };
-        wait::until_every("scrubs", PATIENCE, CHECK_INTERVAL, are_scrubbed).await
+        wait::until_every("scrubs", CYCLE_TIMEOUT, CHECK_INTERVAL, are_scrubbed).await
     }
 
     async fn take_snapshot(&self) -> Result<()> {
