@@ -38,6 +38,23 @@ pub struct SubscribeRequest {
     pub name: Option<String>,
 }
 
+impl SubscribeRequest {
+    /// Creates a request without topics, patterns, a cursor or a name.
+    pub fn new(transport: &'static str, mode: Mode, heartbeat: Duration) -> Self {
+        Self {
+            transport,
+            mode,
+            topics: Vec::new(),
+            patterns: Vec::new(),
+            cursor: None,
+            precedence: Precedence::From,
+            cursors: false,
+            heartbeat,
+            name: None,
+        }
+    }
+}
+
 /// Whether the client can send commands after the session has opened.
 pub enum Mode {
     /// The client only receives, and is a member of the topics in `joins` while it is connected.

@@ -6,7 +6,7 @@ use axum::response::Response;
 use fanfare_core::limit::DEFAULT_HEARTBEAT;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::auth::Validity;
-use fanfare_edge::session::{Mode, Precedence, SubscribeRequest};
+use fanfare_edge::session::{Mode, SubscribeRequest};
 use fanfare_protocol::sse;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -50,18 +50,9 @@ async fn accept(
 ) -> Result<Response, Rejection> {
     let connect = connect_command(call.query())?;
     let (edge, client) = (call.edge(), call.client.clone());
-    let request = SubscribeRequest {
-        transport: TRANSPORT,
-        // The connection's task opens the session and subscribes, as on a WebSocket.
-        mode: Mode::Interactive(edge.admit(&client, None)?),
-        topics: Vec::new(),
-        patterns: Vec::new(),
-        cursor: None,
-        precedence: Precedence::From,
-        cursors: false,
-        heartbeat: DEFAULT_HEARTBEAT,
-        name: None,
-    };
+    // The connection's task opens the session and subscribes, as on a WebSocket.
+    let mode = Mode::Interactive(edge.admit(&client, None)?);
+    let request = SubscribeRequest::new(TRANSPORT, mode, DEFAULT_HEARTBEAT);
     let access = edge.access();
     let principal = access.principal(None, Arc::default(), Validity::default(), client)?;
 

@@ -8,7 +8,7 @@ use fanfare_core::gap::Since;
 use fanfare_core::limit::DEFAULT_HEARTBEAT;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
-use fanfare_edge::session::{Mode, Precedence, SubscribeRequest};
+use fanfare_edge::session::{Mode, SubscribeRequest};
 use fanfare_protocol::sse;
 use http::HeaderValue;
 use http::header::CACHE_CONTROL;
@@ -53,18 +53,10 @@ pub(super) async fn subscribe(hub: &Arc<Hub>, call: &Call) -> Result<Response, F
     let (since, last_id) = find_start(hub, edge, id.as_deref())
         .await
         .inspect_err(trace)?;
+    let joins = Ok(Vec::new());
     let request = SubscribeRequest {
-        transport: TRANSPORT,
-        mode: Mode::Stream {
-            joins: Ok(Vec::new()),
-        },
         topics: hub.log.start(since),
-        patterns: Vec::new(),
-        cursor: None,
-        precedence: Precedence::From,
-        cursors: false,
-        heartbeat: DEFAULT_HEARTBEAT,
-        name: None,
+        ..SubscribeRequest::new(TRANSPORT, Mode::Stream { joins }, DEFAULT_HEARTBEAT)
     };
     let wire = MercureWire::new(hub, call, interest, last_id);
     let session = edge.subscribe(principal, request, wire).await?;

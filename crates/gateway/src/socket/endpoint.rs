@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::response::Response;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::auth::Validity;
-use fanfare_edge::session::{Mode, Precedence, SubscribeRequest};
+use fanfare_edge::session::{Mode, SubscribeRequest};
 use fanfare_host::Stream;
 use fanfare_http::Handover;
 use http::{Extensions, HeaderMap};
@@ -87,17 +87,8 @@ impl Endpoint {
     ) -> Result<Response, Refusal> {
         let accept = accept_key(&call.headers)?;
         let (edge, client) = (call.edge(), call.client.clone());
-        let request = SubscribeRequest {
-            transport: self.transport,
-            mode: Mode::Interactive(edge.admit(&client, None)?),
-            topics: Vec::new(),
-            patterns: Vec::new(),
-            cursor: None,
-            precedence: Precedence::From,
-            cursors: false,
-            heartbeat: HEARTBEAT,
-            name: None,
-        };
+        let mode = Mode::Interactive(edge.admit(&client, None)?);
+        let request = SubscribeRequest::new(self.transport, mode, HEARTBEAT);
         let access = edge.access();
         let principal = access.principal(None, Arc::default(), Validity::default(), client)?;
         let limits = MessageLimits {
