@@ -22,8 +22,9 @@ const kindOf = (value) => Object.prototype.toString.call(value).slice(8, -1);
 /** Returns whether the data is published as bytes. @param {unknown} data */
 export const isBinary = (data) => ArrayBuffer.isView(data) || /^((Shared)?ArrayBuffer|Blob|File)$/.test(kindOf(data));
 
-/** Returns a random idempotency key. React Native has no `crypto`, so there is a fallback. */
+/** Returns a random idempotency key. `randomUUID` is the fastest, but pages without HTTPS lack it, and React Native has no `crypto`. */
 export function newKey() {
+  if (globalThis.crypto?.randomUUID) return crypto.randomUUID().replace(/-/g, "");
   const words = globalThis.crypto?.getRandomValues?.(new Uint32Array(4)) ?? [1, 2, 3, 4].map(() => Math.floor(Math.random() * 2 ** 32));
   return Array.from(words, (word) => word.toString(16).padStart(8, "0")).join("");
 }
