@@ -11,14 +11,16 @@ use super::{Reader, Writer, malformed};
 use crate::raft_types::{Entry, LogId, Types, Vote};
 use crate::{Codec, Malformed, StateMachine};
 
+/// The largest encoded size of an append's vote, two log ids and number of entries.
+const APPEND_HEAD: usize = (8 + 8 + 1) + 2 * (1 + 8 + 8) + 4;
 /// The encoded size of an entry, excluding its payload.
 const ENTRY_HEAD: usize = 8 + 8 + 1 + 4;
 
 pub(crate) fn append_request<M: StateMachine>(request: &AppendEntriesRequest<Types<M>>) -> Bytes {
     let payloads: Vec<(u8, Bytes)> = request.entries.iter().map(super::payload::<M>).collect();
     let mut out = Writer::versioned();
-    let sizes = payloads.iter();
-    out.reserve(sizes.map(|(_, bytes)| ENTRY_HEAD + bytes.len()).sum());
+    let sizes = payloads.iter().map(|(_, bytes)| ENTRY_HEAD + bytes.len());
+    out.reserve(APPEND_HEAD + sizes.sum::<usize>());
     out.vote(&request.vote);
     out.log_id(request.prev_log_id.as_ref());
     out.log_id(request.leader_commit.as_ref());
