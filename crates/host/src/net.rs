@@ -76,6 +76,10 @@ impl From<tokio::net::TcpStream> for Stream {
     }
 }
 
+/// The maximum size of one read. The space is zeroed before each read, however few bytes arrive, so
+/// a buffer that has once grown large would otherwise make all later reads expensive.
+const MAX_READ: usize = 64 << 10;
+
 impl AsyncRead for Stream {
     fn poll_read(
         self: Pin<&mut Self>,
@@ -84,7 +88,8 @@ impl AsyncRead for Stream {
     ) -> Poll<io::Result<()>> {
         loop {
             std::task::ready!(self.socket.poll_read_ready(cx))?;
-            match self.socket.try_read(buf.initialize_unfilled()) {
+            let length = buf.remaining().min(MAX_READ);
+            match self.socket.try_read(buf.initialize_unfilled_to(length)) {
                 Ok(n) => {
                     buf.advance(n);
                     return Poll::Ready(Ok(()));

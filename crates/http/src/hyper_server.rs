@@ -102,6 +102,7 @@ fn builder(limits: &Limits, executor: StreamExecutor) -> auto::Builder<StreamExe
         .max_pending_accept_reset_streams(limits.http2_resets)
         .initial_stream_window_size(limits.http2_window)
         .initial_connection_window_size(limits.http2_connection_window)
+        .max_frame_size(limits.http2_frame)
         .keep_alive_interval(Some(limits.http2_ping_after))
         .keep_alive_timeout(limits.http2_ping_timeout)
         .max_header_list_size(u32::try_from(limits.head_bytes).unwrap_or(u32::MAX));

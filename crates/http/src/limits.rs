@@ -28,6 +28,9 @@ pub struct Limits {
     /// overhead of small unread frames reaches half of it, so it must leave room for a publish
     /// stream that has filled its own window with small drafts.
     pub(crate) http2_connection_window: u32,
+    /// Maximum size of a received HTTP/2 frame, in bytes. Each frame of data costs the sender a
+    /// system call, and the receiver reserves room for all of it as soon as it begins.
+    pub(crate) http2_frame: u32,
     /// How long an HTTP/2 connection may receive nothing before it is sent a ping.
     pub(crate) http2_ping_after: Duration,
     /// How long to wait for the reply to that ping before closing the connection.
@@ -70,6 +73,7 @@ impl Limits {
             http2_resets: 1_000,
             http2_window: 256 << 10,
             http2_connection_window: 16 << 20,
+            http2_frame: 16 << 10,
             http2_ping_after: Duration::from_secs(20),
             http2_ping_timeout: Duration::from_secs(20),
             write_timeout: Some(client.write_timeout),
@@ -90,6 +94,7 @@ impl Limits {
             http2_resets: 4_096,
             http2_window: 4 << 20,
             http2_connection_window: 64 << 20,
+            http2_frame: 64 << 10,
             http2_ping_after: ping_after,
             http2_ping_timeout: ping_timeout,
             write_timeout: None,

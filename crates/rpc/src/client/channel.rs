@@ -50,6 +50,8 @@ const AGENT: &str = concat!("fanfare/", env!("CARGO_PKG_VERSION"));
 
 const STREAM_WINDOW: u32 = 2 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
+/// The maximum size of a received frame. Each frame of data costs the sender a system call.
+const MAX_FRAME: u32 = 64 << 10;
 
 /// The node's dependencies for opening connections.
 #[derive(Clone)]
@@ -110,6 +112,7 @@ impl Dialer {
             .executor(Tracked(self.tasks.clone()))
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
+            .max_frame_size(MAX_FRAME)
             .http2_keep_alive_interval(self.settings.keep_alive)
             .keep_alive_timeout(self.settings.keep_alive_timeout)
             .keep_alive_while_idle(true);
