@@ -224,6 +224,11 @@ pub trait File: Send + Sync {
     fn modified_ms(&self) -> Option<u64> {
         None
     }
+    /// Advises the operating system to drop the file's synced pages from its cache. The contents do
+    /// not change.
+    fn uncache(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Frees the space of a removed file in small steps. Closing a large file frees all of it at
     /// once, which can delay the syncs of other files by hundreds of milliseconds. A file that
     /// still has a name, such as a hard link in a backup, is left unchanged. This returns early

@@ -71,6 +71,8 @@ pub struct Wal {
     current: Segment,
     /// The offset of the next write in the current segment.
     at: u64,
+    /// The number of entries written to the current segment since the log was opened.
+    entries: u64,
     /// The segment and offset up to which the log is durable.
     durable: (u64, u64),
     buffer: Vec<u8>,
@@ -116,6 +118,7 @@ impl Wal {
             preallocator,
             current,
             at,
+            entries: 0,
             durable,
             buffer: Vec::new(),
             roster,
@@ -329,6 +332,7 @@ impl Wal {
             let place = Place::new(spot.0, spot.1, record.size());
             record.encode(replica, self.current.salt, &mut self.buffer);
             self.roster.note(replica, spot, record.size());
+            self.entries += u64::from(record.kind == RecordKind::Entry);
             written.push((replica, record, place));
         }
         self.flush()?;
@@ -413,7 +417,11 @@ impl Wal {
         let next = next.map_err(named)?;
         debug_assert_eq!(next.number, number);
         self.index.lock().begin(next.clone());
-        self.current = next;
+        let full = std::mem::replace(&mut self.current, next);
+        let entries = std::mem::take(&mut self.entries);
+        if let Some(preallocator) = &self.preallocator {
+            preallocator.retire(full, entries);
+        }
         self.at = BODY;
         self.request_next_segment();
         Ok(())

@@ -9,9 +9,12 @@ use super::segment::{Segment, SegmentFactory};
 
 /// The maximum number of queued tasks. At this limit, the writer waits.
 const MAX_TASKS: usize = 32;
+/// A full segment leaves the page cache if it has at least this many bytes for each entry.
+const LARGE_ENTRY: u64 = 8 << 10;
 
 enum Task {
     Make(u64),
+    Uncache(Segment),
     Free(Segment),
 }
 
@@ -38,6 +41,7 @@ impl Preallocator {
                     Task::Make(number) => {
                         drop(make.send(factory.make_gradually(number, &has_time)))
                     }
+                    Task::Uncache(segment) => uncache(&segment),
                     Task::Free(segment) => free(segment, &has_time),
                 }
             }
@@ -62,6 +66,15 @@ impl Preallocator {
         made.map_err(|_| io::Error::other("the thread that creates segments ended"))?
     }
 
+    /// Drops a full segment from the page cache if its `entries` are large, so that the next one
+    /// reuses its memory. Small entries stay cached, because the writer would wait for a disk read
+    /// for each one that it rewrites.
+    pub(super) fn retire(&self, segment: Segment, entries: u64) {
+        if entries <= segment.bytes / LARGE_ENTRY {
+            self.queue(Task::Uncache(segment));
+        }
+    }
+
     /// Frees the space of a segment whose file has been removed.
     pub(super) fn free(&self, segment: Segment) {
         self.queue(Task::Free(segment));
@@ -81,6 +94,12 @@ impl Preallocator {
         let result = block();
         self.is_awaited.store(false, Ordering::Relaxed);
         result
+    }
+}
+
+fn uncache(segment: &Segment) {
+    if let Err(error) = segment.file.uncache() {
+        tracing::debug!(%error, segment = segment.number, "a full segment stays in the page cache");
     }
 }
 

@@ -150,6 +150,11 @@ impl File for RealFile {
         u64::try_from(since.as_millis()).ok()
     }
 
+    #[cfg(target_os = "linux")]
+    fn uncache(&self) -> io::Result<()> {
+        rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed).map_err(io::Error::from)
+    }
+
     fn free_gradually(&mut self, has_time: &dyn Fn() -> bool) -> io::Result<()> {
         let metadata = self.0.metadata()?;
         let mut length = metadata.len();

@@ -53,3 +53,54 @@ fn a_deleted_segment_stays_whole_for_a_read_in_progress_and_for_a_hard_link() {
     let link = |_: &Segment, path: &Path| std::fs::hard_link(path, path.with_extension("copy"));
     assert_eq!(length_when_closed(true, link), BYTES);
 }
+
+/// An empty file that records whether it was dropped from the page cache.
+#[derive(Default)]
+struct WatchedFile {
+    is_uncached: AtomicBool,
+}
+
+impl fanfare_host::File for WatchedFile {
+    fn read_exact_at(&self, _buf: &mut [u8], _at: u64) -> io::Result<()> {
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+
+    fn write_all_at(&self, _buf: &[u8], _at: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(0)
+    }
+
+    fn uncache(&self) -> io::Result<()> {
+        self.is_uncached.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+#[test]
+fn a_full_segment_leaves_the_page_cache_only_if_its_entries_are_large() {
+    let is_uncached = |entry_bytes: u64| {
+        let (dir, file) = (
+            tempfile::tempdir().unwrap(),
+            Arc::new(WatchedFile::default()),
+        );
+        let preallocator = Preallocator::spawn(factory(RealDisk, dir.path())).unwrap();
+        let segment = Segment {
+            number: 1,
+            salt: 0,
+            bytes: BYTES,
+            file: Arc::<WatchedFile>::clone(&file),
+        };
+        preallocator.retire(segment, BYTES / entry_bytes);
+        drop(preallocator);
+        file.is_uncached.load(Ordering::Relaxed)
+    };
+    assert!(is_uncached(16 << 10));
+    assert!(!is_uncached(1 << 10));
+}

@@ -41,3 +41,17 @@ fn a_directory_has_one_lock_holder_at_a_time() {
     drop(held);
     assert!(disk.lock(dir.path(), true).is_err(), "the process is there");
 }
+
+#[test]
+fn uncaching_a_file_keeps_its_synced_and_unsynced_bytes() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("file");
+    let file = RealDisk.open(&path, Open::Create).unwrap();
+    file.write_all_at(&[1; 8_192], 0).unwrap();
+    file.sync().unwrap();
+    file.write_all_at(&[2; 8_192], 8_192).unwrap();
+    file.uncache().unwrap();
+    let mut read = vec![0_u8; 16_384];
+    file.read_exact_at(&mut read, 0).unwrap();
+    assert_eq!(read, [[1_u8; 8_192], [2; 8_192]].concat());
+}
