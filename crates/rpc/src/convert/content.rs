@@ -12,7 +12,7 @@ use fanfare_core::message::{
 use fanfare_core::position::Position;
 use fanfare_core::rule::{Class, Html, RuleLayer, RuleTable, Slow, StateRule};
 
-use super::message::action;
+use super::message::{action, is_same_text};
 use super::rules::{rule, rule_to_pb};
 use super::wire::{Nanos, Wire, wire};
 use super::{Malformed, topic};
@@ -52,7 +52,7 @@ impl MetaCache {
     pub(crate) fn read(&mut self, raw: Option<pb::Meta>) -> Result<Arc<Meta>, Malformed> {
         let raw = raw.unwrap_or_default();
         if let Some((known, meta)) = &self.last
-            && *known == raw
+            && is_same_meta(known, &raw)
         {
             return Ok(meta.clone());
         }
@@ -60,6 +60,25 @@ impl MetaCache {
         self.last = Some((raw, meta.clone()));
         Ok(meta)
     }
+}
+
+fn is_same_meta(known: &pb::Meta, raw: &pb::Meta) -> bool {
+    let pb::Meta {
+        content_type,
+        event,
+        tags,
+        by,
+        end,
+        set,
+        unset,
+    } = raw;
+    is_same_text(&known.content_type, content_type)
+        && is_same_text(&known.event, event)
+        && known.tags == *tags
+        && is_same_text(&known.by, by)
+        && known.end == *end
+        && is_same_text(&known.set, set)
+        && is_same_text(&known.unset, unset)
 }
 
 fn meta(

@@ -138,6 +138,12 @@ pub(crate) fn action(
     Ok(end.map(Action::End).or(set).or(unset))
 }
 
+/// Compares texts that are usually empty. `==` would pass an empty string's dangling pointer to
+/// `memcmp`, whose masked vector load is very slow at an unmapped address.
+pub(crate) fn is_same_text(one: &str, other: &str) -> bool {
+    one.len() == other.len() && (one.is_empty() || one == other)
+}
+
 /// Returns true if the fields would decode to `known`.
 fn is_equal(
     known: &Meta,
@@ -151,7 +157,7 @@ fn is_equal(
     };
     let tags = tags.iter().map(|(key, value)| (&**key, &**value));
     known.content_type.as_str() == content_type
-        && known.event.as_ref().map_or("", EventName::as_str) == event
+        && is_same_text(known.event.as_ref().map_or("", EventName::as_str), event)
         && known.tags.iter().eq(tags)
 }
 
