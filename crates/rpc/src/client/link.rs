@@ -80,7 +80,7 @@ async fn forward_drafts(
             }
             taken.extend(waiting.drain(..));
         }
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let (mut batch, mut bytes) = (Vec::with_capacity(taken.len()), 0);
         while bytes < MAX_BYTES
             && let Some(request) = taken.pop_front()
         {

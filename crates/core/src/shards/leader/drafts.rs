@@ -244,8 +244,9 @@ impl<T: Ticket> Drafts<T> {
         }
         let is_alone = self.none_in_flight();
         self.lost_majority &= !is_alone;
-        let (mut works, mut drafts, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let mut within = Duration::ZERO;
+        let most = self.queue.len().min(Self::MAX_DRAFTS);
+        let (mut works, mut drafts) = (Vec::with_capacity(most), Vec::with_capacity(most));
+        let (mut bytes, mut within) = (0, Duration::ZERO);
         while let Some(work) = self.queue.front() {
             let cost = work.draft.cost();
             let full = drafts.len() >= Self::MAX_DRAFTS || bytes + cost > self.max_batch_bytes;
