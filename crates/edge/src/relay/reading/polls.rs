@@ -21,10 +21,12 @@ use crate::state::EdgeState;
 
 /// More different requests than this are sent in several calls at once.
 const MAX_REQUESTS: usize = 1_024;
-/// A call costs as much as dozens of polls. After one that has served this many, the next waits a
-/// moment, so that it also serves more.
+/// A call costs as much as dozens of polls. After one that has served this many, the next waits
+/// until as many new polls have arrived. Otherwise clients that poll again at once would split into
+/// groups that take turns, and each group would pay for a call.
 const BUSY_POLLS: usize = 16;
-const BUSY_PAUSE: Duration = Duration::from_millis(1);
+/// The maximum time that a call waits for those polls.
+const MAX_PAUSE: Duration = Duration::from_millis(3);
 /// The leader reroutes a poll that waits longer than this for its files, so that it does not hold up
 /// the others. Its next attempt has a call of its own.
 const MAX_WAIT_MS: u32 = 100;
@@ -46,12 +48,22 @@ pub(crate) fn shared_position(request: &ResumeRequest) -> Option<Position> {
     (request.poll && is_plain).then_some(at)
 }
 
+/// The next call to a target.
+#[derive(Default)]
+struct NextCall {
+    polls: Waiting,
+    /// The number of polls that the previous call has served, less those that have arrived since.
+    missing: usize,
+    /// Ends the pause before the call, once no poll is missing.
+    start: Option<oneshot::Sender<()>>,
+}
+
 /// The calls of an edge for its polls.
 pub(super) struct PollCalls {
     state: Arc<EdgeState>,
     timeout: Duration,
     /// The polls that wait for the next call. A target is present while its task runs.
-    waiting: Mutex<BTreeMap<Target, Waiting>>,
+    waiting: Mutex<BTreeMap<Target, NextCall>>,
 }
 
 impl PollCalls {
@@ -76,8 +88,16 @@ impl PollCalls {
         let is_idle = {
             let mut waiting = self.waiting.lock();
             let is_idle = !waiting.contains_key(&target);
-            let polls = waiting.entry(target).or_default();
-            polls.entry((topic.clone(), at)).or_default().push(sender);
+            let next = waiting.entry(target).or_default();
+            let senders = next.polls.entry((topic.clone(), at)).or_default();
+            senders.push(sender);
+            next.missing = next.missing.saturating_sub(1);
+            if next.missing == 0
+                && let Some(start) = next.start.take()
+            {
+                // Sending only fails if the pause is already over.
+                start.send(()).ok();
+            }
             is_idle
         };
         if is_idle {
@@ -97,17 +117,30 @@ impl PollCalls {
         while let Some(waiting) = self.take(target) {
             let polls: usize = waiting.values().map(Vec::len).sum();
             join_all(split(waiting).into_iter().map(|one| self.call(target, one))).await;
-            if polls >= BUSY_POLLS {
-                self.state.deps.clock.sleep(BUSY_PAUSE).await;
+            if polls >= BUSY_POLLS
+                && let Some(arrived) = self.missing_polls(target)
+            {
+                within(&*self.state.deps.clock, MAX_PAUSE, arrived).await;
             }
         }
+    }
+
+    /// Returns a receiver that completes when no poll is missing, or `None` if none is missing now.
+    fn missing_polls(&self, target: Target) -> Option<oneshot::Receiver<()>> {
+        let mut waiting = self.waiting.lock();
+        let next = waiting.get_mut(&target).filter(|next| next.missing > 0)?;
+        let (start, arrived) = oneshot::channel();
+        next.start = Some(start);
+        Some(arrived)
     }
 
     /// Takes the polls that wait. If there are none, removes the target.
     fn take(&self, target: Target) -> Option<Waiting> {
         let mut waiting = self.waiting.lock();
         let next = waiting.get_mut(&target).map(std::mem::take);
-        let next = next.filter(|next| !next.is_empty());
+        let next = next
+            .map(|next| next.polls)
+            .filter(|polls| !polls.is_empty());
         if next.is_none() {
             waiting.remove(&target);
         }
@@ -121,6 +154,10 @@ impl PollCalls {
         };
         let pending = peer.resume_from(shard, call.requests, MAX_WAIT_MS);
         let responses = within(&*self.state.deps.clock, self.timeout, pending).await;
+        // This precedes the responses, because a client may poll again before the last is sent.
+        if let Some(next) = self.waiting.lock().get_mut(&target) {
+            next.missing += call.senders.iter().map(Vec::len).sum::<usize>();
+        }
         for (response, senders) in responses.into_iter().flatten().zip(call.senders) {
             for sender in senders {
                 // Sending only fails if the poll has stopped waiting.
@@ -152,3 +189,6 @@ fn split(waiting: Waiting) -> Vec<Call> {
     }
     calls
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,72 @@
+//! Checks when shared calls start, and which polls they serve.
+
+use super::*;
+use crate::relay::reading::RESPONSE_TIMEOUT;
+use crate::testing::Fixture;
+
+/// Clients that poll one topic at its head.
+struct Clients {
+    calls: Arc<PollCalls>,
+    target: Target,
+    topic: TopicName,
+    at: Position,
+}
+
+impl Clients {
+    fn new(fixture: &Fixture) -> Self {
+        let at = fixture.cluster.publish("news", "1");
+        let topic: TopicName = "news".parse().unwrap();
+        let state = &fixture.edge.sessions.common().state;
+        let shard = state.directory.shard_of(&topic).unwrap();
+        Self {
+            calls: PollCalls::new(Arc::clone(state), RESPONSE_TIMEOUT),
+            target: (shard, state.directory.leader(shard).unwrap()),
+            topic,
+            at,
+        }
+    }
+
+    fn join(&self) -> PendingResume {
+        let (shard, node) = self.target;
+        self.calls.join(shard, node, &self.topic, self.at)
+    }
+
+    /// Sends `count` polls at once, and returns the time until all have a response.
+    async fn poll(&self, count: usize) -> Duration {
+        let clock = &self.calls.state.deps.clock;
+        let began = clock.now();
+        for response in join_all((0..count).map(|_| self.join())).await {
+            response.unwrap().unwrap();
+        }
+        clock.now() - began
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_call_is_followed_by_the_next_as_soon_as_its_clients_are_back() {
+    let fixture = Fixture::start().await;
+    let clients = Clients::new(&fixture);
+    assert_eq!(clients.poll(BUSY_POLLS).await, Duration::ZERO);
+    assert_eq!(clients.poll(BUSY_POLLS).await, Duration::ZERO);
+
+    let (before, _) = fixture.cluster.reads();
+    let late = async {
+        let clock = &clients.calls.state.deps.clock;
+        clock.sleep(Duration::from_millis(2)).await;
+        clients.poll(1).await
+    };
+    let (_, late) = tokio::join!(clients.poll(BUSY_POLLS - 1), late);
+    assert_eq!(late, Duration::ZERO);
+    assert_eq!(fixture.cluster.reads().0 - before, 1);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_call_after_a_busy_one_waits_for_clients_that_do_not_return() {
+    let fixture = Fixture::start().await;
+    let clients = Clients::new(&fixture);
+    clients.poll(BUSY_POLLS).await;
+    assert_eq!(clients.poll(1).await, MAX_PAUSE);
+    assert_eq!(clients.poll(1).await, Duration::ZERO);
+    fixture.close().await;
+}
