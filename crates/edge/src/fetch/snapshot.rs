@@ -1,14 +1,12 @@
 //! Checks cheaply whether a short poll that found nothing new would still find nothing new.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use fanfare_core::gap::{Answer, Resumed, Since};
 use fanfare_core::grant::Act;
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ResumeRequest;
 use fanfare_core::seek::StartAt;
-use fanfare_host::within;
 use fanfare_rpc::peer::Peer;
 
 use super::{FetchRequest, FetchResult};
@@ -17,9 +15,6 @@ use crate::relay::reading::{Reading, shared_position};
 use crate::session::common::Common;
 use crate::state::EdgeState;
 use crate::trace::Tracer;
-
-/// If the leaders take longer than this, the poll is served as a new one, which can retry.
-const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The state of a fetch's topics. While it is current, the same request has the same result.
 pub struct PollSnapshot {
@@ -96,18 +91,13 @@ impl PollSnapshot {
                 },
             }
         }
-        if pending.is_empty() {
-            return true;
-        }
-        let are_unchanged = async {
-            for (response, known) in pending {
-                if !matches!(response.await, Ok(Ok(resumed)) if resumed == *known) {
-                    return false;
-                }
+        for (response, known) in pending {
+            // Without a response, the poll is served as a new one, which can retry.
+            if !matches!(response.await, Ok(Ok(resumed)) if resumed == *known) {
+                return false;
             }
-            true
-        };
-        within(&*self.state.deps.clock, CHECK_TIMEOUT, are_unchanged).await == Some(true)
+        }
+        true
     }
 
     /// Updates the trace and the metrics as if the fetch had run again.

@@ -30,7 +30,7 @@ use tokio::sync::oneshot;
 use super::fetched_state::FetchedState;
 use crate::state::EdgeState;
 pub(crate) use pages::{PageRead, is_unreadable};
-use polls::PollCalls;
+use polls::{OnDelay, PollCalls};
 pub(crate) use polls::{PendingResume, shared_position};
 
 /// How long a read waits while no leader is known (protocol section 2).
@@ -124,7 +124,7 @@ impl Reading {
     }
 
     /// Asks the presumed leader once where a poll resumes. Returns `None` if the request cannot share
-    /// a call, or if no leader is known.
+    /// a call, or if no leader is known. The channel closes within a second if the leader is slow.
     pub(crate) fn resume_once(
         &self,
         shard: ShardId,
@@ -132,7 +132,10 @@ impl Reading {
     ) -> Option<PendingResume> {
         let at = shared_position(request)?;
         let leader = self.state.directory.leader(shard)?;
-        Some(self.polls.join(shard, leader, &request.topic, at))
+        Some(
+            self.polls
+                .join(shard, leader, &request.topic, at, OnDelay::GiveUp),
+        )
     }
 
     /// Resolves `first` with requests that leaders of every release understand.
@@ -163,7 +166,7 @@ impl Reading {
             if let Some(at) = shared_position(request)
                 && may_share.swap(false, Ordering::Relaxed)
             {
-                let response = self.polls.join(shard, node, topic, at);
+                let response = self.polls.join(shard, node, topic, at, OnDelay::Wait);
                 return Either::Left(async move { response.await.ok() });
             }
             let responses = peer.resume_from(shard, vec![request.clone()], wait_ms);

@@ -4,6 +4,7 @@
 //! that arrives meanwhile waits for the next call, so no response is older than its request (C21).
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,13 +31,23 @@ const MAX_PAUSE: Duration = Duration::from_millis(3);
 /// The leader reroutes a poll that waits longer than this for its files, so that it does not hold up
 /// the others. Its next attempt has a call of its own.
 const MAX_WAIT_MS: u32 = 100;
+/// Each time that a call has taken this much longer, the polls with [`OnDelay::GiveUp`] stop waiting.
+const MAX_DELAY: Duration = Duration::from_millis(500);
 
 type Response = Result<Resumed, ReadError>;
 /// The response to one poll. The channel closes without one if the node has not responded.
 pub(crate) type PendingResume = oneshot::Receiver<Response>;
-type Senders = Vec<oneshot::Sender<Response>>;
+type Senders = Vec<(oneshot::Sender<Response>, OnDelay)>;
 type Waiting = BTreeMap<(TopicName, Position), Senders>;
 type Target = (ShardId, NodeId);
+
+/// What a poll does if its call, or the one before it, is slow.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnDelay {
+    Wait,
+    /// Its channel closes, so that the poll needs no timer of its own.
+    GiveUp,
+}
 
 /// Returns the position from which a request continues, if it can share a call. The leader does not
 /// hold such a request, which would delay the others.
@@ -82,6 +93,7 @@ impl PollCalls {
         node: NodeId,
         topic: &TopicName,
         at: Position,
+        on_delay: OnDelay,
     ) -> PendingResume {
         let (sender, receiver) = oneshot::channel();
         let target = (shard, node);
@@ -90,7 +102,7 @@ impl PollCalls {
             let is_idle = !waiting.contains_key(&target);
             let next = waiting.entry(target).or_default();
             let senders = next.polls.entry((topic.clone(), at)).or_default();
-            senders.push(sender);
+            senders.push((sender, on_delay));
             next.missing = next.missing.saturating_sub(1);
             if next.missing == 0
                 && let Some(start) = next.start.take()
@@ -148,20 +160,45 @@ impl PollCalls {
     }
 
     async fn call(&self, target: Target, call: Call) {
+        let Call {
+            requests,
+            mut senders,
+        } = call;
         let (shard, node) = target;
         let Some(peer) = self.state.directory.peer(node) else {
             return;
         };
-        let pending = peer.resume_from(shard, call.requests, MAX_WAIT_MS);
-        let responses = within(&*self.state.deps.clock, self.timeout, pending).await;
+        let pending = peer.resume_from(shard, requests, MAX_WAIT_MS);
+        let responses = tokio::select! {
+            biased;
+            responses = within(&*self.state.deps.clock, self.timeout, pending) => responses,
+            never = self.release_delayed(target, &mut senders) => match never {},
+        };
         // This precedes the responses, because a client may poll again before the last is sent.
         if let Some(next) = self.waiting.lock().get_mut(&target) {
-            next.missing += call.senders.iter().map(Vec::len).sum::<usize>();
+            next.missing += senders.iter().map(Vec::len).sum::<usize>();
         }
-        for (response, senders) in responses.into_iter().flatten().zip(call.senders) {
-            for sender in senders {
+        for (response, senders) in responses.into_iter().flatten().zip(senders) {
+            for (sender, _) in senders {
                 // Sending only fails if the poll has stopped waiting.
                 sender.send(response.clone()).ok();
+            }
+        }
+    }
+
+    /// Releases the polls that give up on a slow call: its own, and those that wait for the next.
+    async fn release_delayed(&self, target: Target, own: &mut [Senders]) -> Infallible {
+        fn release(senders: &mut Senders) {
+            senders.retain(|(_, on_delay)| *on_delay == OnDelay::Wait);
+        }
+        loop {
+            self.state.deps.clock.sleep(MAX_DELAY).await;
+            own.iter_mut().for_each(release);
+            if let Some(next) = self.waiting.lock().get_mut(&target) {
+                next.polls.retain(|_, senders| {
+                    release(senders);
+                    !senders.is_empty()
+                });
             }
         }
     }

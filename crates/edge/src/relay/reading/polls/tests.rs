@@ -26,16 +26,16 @@ impl Clients {
         }
     }
 
-    fn join(&self) -> PendingResume {
+    fn join(&self, on_delay: OnDelay) -> PendingResume {
         let (shard, node) = self.target;
-        self.calls.join(shard, node, &self.topic, self.at)
+        self.calls.join(shard, node, &self.topic, self.at, on_delay)
     }
 
     /// Sends `count` polls at once, and returns the time until all have a response.
     async fn poll(&self, count: usize) -> Duration {
         let clock = &self.calls.state.deps.clock;
         let began = clock.now();
-        for response in join_all((0..count).map(|_| self.join())).await {
+        for response in join_all((0..count).map(|_| self.join(OnDelay::GiveUp))).await {
             response.unwrap().unwrap();
         }
         clock.now() - began
@@ -68,5 +68,23 @@ async fn only_the_call_after_a_busy_one_waits_for_clients_that_do_not_return() {
     clients.poll(BUSY_POLLS).await;
     assert_eq!(clients.poll(1).await, MAX_PAUSE);
     assert_eq!(clients.poll(1).await, Duration::ZERO);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_call_releases_only_the_polls_that_give_up() {
+    let fixture = Fixture::start().await;
+    let clients = Clients::new(&fixture);
+    fixture.cluster.mute(clients.target.1);
+    let clock = &clients.calls.state.deps.clock;
+    let began = clock.now();
+    let (patient, first) = (clients.join(OnDelay::Wait), clients.join(OnDelay::GiveUp));
+    assert!(first.await.is_err());
+    assert_eq!(clock.now() - began, MAX_DELAY);
+    // This poll waits for the next call, which has not started.
+    assert!(clients.join(OnDelay::GiveUp).await.is_err());
+    assert_eq!(clock.now() - began, 2 * MAX_DELAY);
+    assert!(patient.await.is_err());
+    assert_eq!(clock.now() - began, RESPONSE_TIMEOUT);
     fixture.close().await;
 }
