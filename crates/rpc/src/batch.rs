@@ -33,7 +33,7 @@ pub(crate) fn batches<T: Send + 'static>(
             }
             state.taken = taken.into();
         }
-        let mut batch = Vec::new();
+        let mut batch = Vec::with_capacity(state.taken.len());
         let mut bytes = 0;
         while bytes < MAX_BYTES
             && let Some(value) = state.taken.pop_front()
