@@ -71,8 +71,8 @@ pub struct Wal {
     current: Segment,
     /// The offset of the next write in the current segment.
     at: u64,
-    /// The number of entries written to the current segment since the log was opened.
-    entries: u64,
+    /// The bytes of large records written to the current segment since the log was opened.
+    large_bytes: u64,
     /// The segment and offset up to which the log is durable.
     durable: (u64, u64),
     buffer: Vec<u8>,
@@ -118,7 +118,7 @@ impl Wal {
             preallocator,
             current,
             at,
-            entries: 0,
+            large_bytes: 0,
             durable,
             buffer: Vec::new(),
             roster,
@@ -332,7 +332,9 @@ impl Wal {
             let place = Place::new(spot.0, spot.1, record.size());
             record.encode(replica, self.current.salt, &mut self.buffer);
             self.roster.note(replica, spot, record.size());
-            self.entries += u64::from(record.kind == RecordKind::Entry);
+            if record.size() >= Preallocator::LARGE_RECORD {
+                self.large_bytes += record.size() as u64;
+            }
             written.push((replica, record, place));
         }
         self.flush()?;
@@ -418,9 +420,9 @@ impl Wal {
         debug_assert_eq!(next.number, number);
         self.index.lock().begin(next.clone());
         let full = std::mem::replace(&mut self.current, next);
-        let entries = std::mem::take(&mut self.entries);
+        let large_bytes = std::mem::take(&mut self.large_bytes);
         if let Some(preallocator) = &self.preallocator {
-            preallocator.retire(full, entries);
+            preallocator.retire(full, large_bytes);
         }
         self.at = BODY;
         self.request_next_segment();

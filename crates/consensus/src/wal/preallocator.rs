@@ -9,8 +9,6 @@ use super::segment::{Segment, SegmentFactory};
 
 /// The maximum number of queued tasks. At this limit, the writer waits.
 const MAX_TASKS: usize = 32;
-/// A full segment leaves the page cache if it has at least this many bytes for each entry.
-const LARGE_ENTRY: u64 = 8 << 10;
 
 enum Task {
     Make(u64),
@@ -28,6 +26,9 @@ pub(super) struct Preallocator {
 }
 
 impl Preallocator {
+    /// The size from which a record counts as large for [`Self::retire`].
+    pub(super) const LARGE_RECORD: usize = 8 << 10;
+
     pub(super) fn spawn(factory: SegmentFactory) -> io::Result<Self> {
         let (tasks, queued) = mpsc::sync_channel(MAX_TASKS);
         let (make, made) = mpsc::sync_channel(1);
@@ -66,11 +67,11 @@ impl Preallocator {
         made.map_err(|_| io::Error::other("the thread that creates segments ended"))?
     }
 
-    /// Drops a full segment from the page cache if its `entries` are large, so that the next one
-    /// reuses its memory. Small entries stay cached, because the writer would wait for a disk read
-    /// for each one that it rewrites.
-    pub(super) fn retire(&self, segment: Segment, entries: u64) {
-        if entries <= segment.bytes / LARGE_ENTRY {
+    /// Drops a finished segment from the page cache if large records fill nearly all of it, so that
+    /// the next one reuses its memory. Small records stay cached, because the writer would wait for a
+    /// disk read for each one that it rewrites.
+    pub(super) fn retire(&self, segment: Segment, large_bytes: u64) {
+        if large_bytes >= segment.bytes - segment.bytes / 32 {
             self.queue(Task::Uncache(segment));
         }
     }

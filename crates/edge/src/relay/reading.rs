@@ -124,7 +124,7 @@ impl Reading {
     }
 
     /// Asks the presumed leader once where a poll resumes. Returns `None` if the request cannot share
-    /// a call, or if no leader is known. The channel closes within a second if the leader is slow.
+    /// a call, or if no leader is known. The channel closes after about a second if the leader is slow.
     pub(crate) fn resume_once(
         &self,
         shard: ShardId,

@@ -84,8 +84,8 @@ impl fanfare_host::File for WatchedFile {
 }
 
 #[test]
-fn a_full_segment_leaves_the_page_cache_only_if_its_entries_are_large() {
-    let is_uncached = |entry_bytes: u64| {
+fn a_full_segment_leaves_the_page_cache_only_if_large_records_fill_it() {
+    let is_uncached = |large_bytes: u64| {
         let (dir, file) = (
             tempfile::tempdir().unwrap(),
             Arc::new(WatchedFile::default()),
@@ -97,10 +97,10 @@ fn a_full_segment_leaves_the_page_cache_only_if_its_entries_are_large() {
             bytes: BYTES,
             file: Arc::<WatchedFile>::clone(&file),
         };
-        preallocator.retire(segment, BYTES / entry_bytes);
+        preallocator.retire(segment, large_bytes);
         drop(preallocator);
         file.is_uncached.load(Ordering::Relaxed)
     };
-    assert!(is_uncached(16 << 10));
-    assert!(!is_uncached(1 << 10));
+    assert!(is_uncached(BYTES - BYTES / 100));
+    assert!(!is_uncached(BYTES / 2));
 }
