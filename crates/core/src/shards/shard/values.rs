@@ -89,8 +89,7 @@ impl Shard {
     /// know a value yet. The topic must be loaded.
     pub fn missing_value(&self, topic: &TopicName, name: &ValueName) -> Option<ValueKey> {
         self.residence.written?;
-        let key = self.value_key(topic, name);
-        key.filter(|key| !self.residence.values.knows(key))
+        self.residence.values.missing(self.value_key(topic, name)?)
     }
 
     /// Takes what the files of [`Self::written`] have for a key.
@@ -120,7 +119,7 @@ impl Shard {
 
     /// Returns a value that is loaded, if there is one.
     pub(super) fn value(&self, topic: &TopicName, name: &ValueName) -> Option<ValueSummary> {
-        self.residence.values.get(&self.value_key(topic, name)?)
+        self.residence.values.get(self.value_key(topic, name)?)
     }
 
     /// Returns the bytes by which a draft would grow the values of its topic.
@@ -145,6 +144,9 @@ impl Shard {
         }
         let topic = self.topics.get(&draft.topic);
         let used = topic.map_or(0, |topic| topic.values().bytes);
+        if used + value_cost(name, &draft.content) <= MAX_TOPIC_BYTES {
+            return None;
+        }
         let growth = self.value_growth(draft);
         (growth > 0 && used + growth > MAX_TOPIC_BYTES).then_some(Cause::TopicValues)
     }
