@@ -57,6 +57,8 @@ pub(super) struct Cluster {
     pub(super) edges: Vec<EdgeContainer>,
     /// Whether some nodes run an older binary, which does not report which peers it can reach.
     pub(super) old: bool,
+    /// Each shard's share of the disk on three nodes, if a flood fills one.
+    pub(super) flooded_share: Option<u64>,
 }
 
 impl Cluster {
@@ -131,6 +133,7 @@ impl Cluster {
         let cluster = Self {
             nodes,
             spare,
+            flooded_share: None,
             edges,
             old,
         };

@@ -119,7 +119,8 @@ async fn execute(
         .has_edges()
         .then(EdgeContainer::all)
         .unwrap_or_default();
-    let cluster = Cluster::start(scratch, clocks, old, plan.has_zones(), edges).await?;
+    let mut cluster = Cluster::start(scratch, clocks, old, plan.has_zones(), edges).await?;
+    cluster.flooded_share = plan.flooded_share();
     screen.print_line("the nodes are up");
     let nodes: Vec<_> = cluster.targets().map(|(.., node)| node.clone()).collect();
     let accepted_invalid = Arc::default();

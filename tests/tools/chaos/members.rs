@@ -2,12 +2,14 @@
 //! disk, and a rolling restart, with a new binary if there is one.
 
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_checker::Trouble;
 use fanfare_tests::wait;
 use fanfare_workload::EventLog;
+use fanfare_workload::tenants::{self, FLOOD_PREFIX};
 
 use super::cluster::{Cluster, Container};
 use super::docker::{self, COMMAND_LIMIT};
@@ -16,6 +18,7 @@ use super::life;
 /// An upper bound on the number of feature levels in any binary.
 const LEVELS: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(60);
+const STATUS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// An error caused by incorrect cluster behaviour, as opposed to a problem in the harness.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +40,7 @@ pub(super) async fn join(cluster: &mut Cluster) -> Result<()> {
 pub(super) async fn leave(cluster: &mut Cluster) -> Result<()> {
     let name = cluster.nodes.last().context("no node")?.name.clone();
     cluster.until_healthy(COMMAND_LIMIT).await?;
-    operator(cluster, &["cluster", "remove", &name, "--timeout", "2m"]).await?;
+    remove(cluster, &name).await?;
     let mut spare = cluster.nodes.pop().context("no node")?;
     let code = spare.ended().await?;
     let why = || ClusterError(format!("{name} exited with {code} when it was removed"));
@@ -46,6 +49,39 @@ pub(super) async fn leave(cluster: &mut Cluster) -> Result<()> {
     spare.disk.empty().await?;
     cluster.spare = Some(spare);
     Ok(())
+}
+
+/// Runs `cluster remove`. Four nodes have larger shares, and the flood may have grown into one. Its
+/// shard then does not fit on three, so the flood retains less until the node is gone.
+async fn remove(cluster: &Cluster, name: &str) -> Result<()> {
+    let args = ["cluster", "remove", name, "--timeout", "2m"];
+    let mut removal = pin!(operator(cluster, &args));
+    let Some(share) = cluster.flooded_share else {
+        return removal.await.map(drop);
+    };
+    let blocked = wait::until_every("a blocked move", COMMAND_LIMIT, STATUS_INTERVAL, || async {
+        // The command fails if the cluster is unhealthy, and the error then has its output.
+        let status = operator(cluster, &["cluster", "status"]).await;
+        let status = status.unwrap_or_else(|why| format!("{why:#}"));
+        ensure!(status.contains("cannot move"), "none");
+        Ok::<_, anyhow::Error>(())
+    });
+    tokio::select! {
+        removed = &mut removal => return removed.map(drop),
+        blocked = blocked => blocked?,
+    }
+    retain_of_flood(cluster, share / 2).await?;
+    removal.await?;
+    // Only the budget trims it again.
+    retain_of_flood(cluster, 4 * share).await
+}
+
+/// Makes the topics of the flood retain about this many bytes together.
+async fn retain_of_flood(cluster: &Cluster, bytes: u64) -> Result<()> {
+    let pattern = format!("{FLOOD_PREFIX}>");
+    let count = tenants::flood_count(bytes).to_string();
+    let args = ["topic", "set", &pattern, "--retain-count", &count, "--yes"];
+    operator(cluster, &args).await.map(drop)
 }
 
 /// Erases a node's data. The node must refuse to start on the empty disk.

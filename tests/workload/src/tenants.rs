@@ -62,6 +62,11 @@ pub async fn put_flood_rule(admin: &Admin, share: u64) -> Result<(), AdminError>
     admin.put_rule(&pattern, &rules).await
 }
 
+/// Returns the `retain_count` with which the topics of the flood have about `bytes` together.
+pub fn flood_count(bytes: u64) -> u64 {
+    (bytes / FLOOD_PAYLOAD / FLOOD_TOPICS as u64).max(1)
+}
+
 fn options(interval: Duration, payload_bytes: usize) -> PublisherOptions {
     PublisherOptions {
         interval,
