@@ -24,7 +24,7 @@ export const isBinary = (data) => ArrayBuffer.isView(data) || /^((Shared)?ArrayB
 
 /** Returns a random idempotency key. `randomUUID` is the fastest, but pages without HTTPS lack it, and React Native has no `crypto`. */
 export function newKey() {
-  if (globalThis.crypto?.randomUUID) return crypto.randomUUID().replace(/-/g, "");
+  if (typeof globalThis.crypto?.randomUUID === "function") return crypto.randomUUID().replace(/-/g, "");
   const words = globalThis.crypto?.getRandomValues?.(new Uint32Array(4)) ?? [1, 2, 3, 4].map(() => Math.floor(Math.random() * 2 ** 32));
   return Array.from(words, (word) => word.toString(16).padStart(8, "0")).join("");
 }
