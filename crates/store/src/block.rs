@@ -5,11 +5,13 @@
 
 use std::ops::Range;
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::{BufMut as _, Bytes};
 
 /// A block is closed before it exceeds this size. A larger record has a block of its own.
 const TARGET_LEN: usize = 8 << 10;
 pub(crate) const HEADER_LEN: usize = 8;
+/// A shorter part of a key is copied as if it had this length, which needs no call of `memcpy`.
+const SHORT_COPY: usize = 32;
 
 /// Returns true if a block of `len` bytes is closed before a record with this many bytes is added.
 pub(crate) fn is_full(len: usize, bytes: usize) -> bool {
@@ -70,11 +72,20 @@ impl Builder {
 #[derive(Debug)]
 pub(crate) struct Malformed;
 
+/// The parts of a record. Its own part of the key is directly before its value.
+struct Layout {
+    shared: usize,
+    own: Range<usize>,
+    end: usize,
+}
+
 /// A position in a block, which starts before the first record.
 #[derive(Default)]
 pub(crate) struct Cursor {
     block: Bytes,
-    key: Vec<u8>,
+    /// The key is in the first `key_len` bytes.
+    buffer: Vec<u8>,
+    key_len: usize,
     value: Range<usize>,
 }
 
@@ -88,49 +99,64 @@ impl Cursor {
 
     /// Moves to the next record. Returns false at the end, where the last key remains available.
     pub(crate) fn advance(&mut self) -> Result<bool, Malformed> {
-        let mut rest = &self.block[self.value.end..];
+        Ok(self.peek()?.map(|next| self.enter(next)).is_some())
+    }
+
+    /// Moves forward for as long as the next record's key is below `target`.
+    pub(crate) fn skip_below(&mut self, target: &[u8]) -> Result<(), Malformed> {
+        if self.key() >= target {
+            return Ok(());
+        }
+        let mut matched = shared_len(self.key(), target);
+        while let Some(next) = self.peek()? {
+            // A key that shares more also has the byte that puts the current one below the target.
+            if next.shared <= matched {
+                let (own, rest) = (&self.block[next.own.clone()], &target[next.shared..]);
+                let equal = shared_len(own, rest);
+                if own.get(equal) >= rest.get(equal) {
+                    break;
+                }
+                matched = next.shared + equal;
+            }
+            self.enter(next);
+        }
+        Ok(())
+    }
+
+    #[inline(always)]
+    fn peek(&self) -> Result<Option<Layout>, Malformed> {
+        let rest = &self.block[self.value.end..];
         if rest.is_empty() {
-            return Ok(false);
+            return Ok(None);
         }
-        if rest.len() < HEADER_LEN {
+        let header = u64::from_le_bytes(*rest.first_chunk().ok_or(Malformed)?);
+        let shared = usize::from(header as u16);
+        let start = self.value.end + HEADER_LEN;
+        let own = start..start + usize::from((header >> 16) as u16);
+        let end = own.end.saturating_add((header >> 32) as usize);
+        if shared > self.key_len || end > self.block.len() {
             return Err(Malformed);
         }
-        let (shared, own) = (rest.get_u16_le().into(), rest.get_u16_le().into());
-        let value_len = rest.get_u32_le() as usize;
-        let (own_key, rest) = rest.split_at_checked(own).ok_or(Malformed)?;
-        if shared > self.key.len() || value_len > rest.len() {
-            return Err(Malformed);
-        }
-        self.key.truncate(shared);
-        self.key.extend_from_slice(own_key);
-        let start = self.block.len() - rest.len();
-        self.value = start..start + value_len;
-        Ok(true)
+        Ok(Some(Layout { shared, own, end }))
     }
 
-    /// Moves forward to the next record whose key is at least `key`. Returns false if there is none.
-    ///
-    /// If there is a record before that one, `previous` is set to its key.
-    pub(crate) fn seek(
-        &mut self,
-        key: &[u8],
-        previous: &mut Option<Vec<u8>>,
-    ) -> Result<bool, Malformed> {
-        loop {
-            if self.value.end > 0 {
-                previous.get_or_insert_default().clone_from(&self.key);
-            }
-            if !self.advance()? {
-                return Ok(false);
-            }
-            if self.key.as_slice() >= key {
-                return Ok(true);
-            }
+    #[inline(always)]
+    fn enter(&mut self, Layout { shared, own, end }: Layout) {
+        self.key_len = shared + own.len();
+        self.value = own.end..end;
+        if self.buffer.len() < self.key_len + SHORT_COPY {
+            self.buffer.resize(self.key_len + 2 * SHORT_COPY, 0);
+        }
+        let (from, to) = (&self.block[own.start..], &mut self.buffer[shared..]);
+        match (from.first_chunk::<SHORT_COPY>(), to.first_chunk_mut()) {
+            (Some(from), Some(to)) if own.len() <= SHORT_COPY => *to = *from,
+            _ => to[..own.len()].copy_from_slice(&from[..own.len()]),
         }
     }
 
+    /// Returns the key, which is empty before the first record.
     pub(crate) fn key(&self) -> &[u8] {
-        &self.key
+        &self.buffer[..self.key_len]
     }
 
     /// Returns the position in the block at which the record ends.

@@ -46,8 +46,12 @@ impl Level {
     /// Returns the next child of an index block that may have keys from `from` on.
     fn next_child(&mut self, table: &Table, from: &[u8]) -> Result<Option<Child>, Error> {
         let malformed = |_| table.corrupt("an index is malformed", &self.keys);
-        let mut after = self.keys.after.clone();
-        if !self.cursor.seek(from, &mut after).map_err(malformed)? {
+        self.cursor.skip_below(from).map_err(malformed)?;
+        let after = match self.cursor.key() {
+            [] => self.keys.after.clone(),
+            previous => Some(previous.to_vec()),
+        };
+        if !self.cursor.advance().map_err(malformed)? {
             return self.check_end(table).map(|()| None);
         }
         let value = self.cursor.value();
@@ -64,13 +68,12 @@ impl Level {
     /// Returns the next record of a data block whose key is at least `from`.
     fn next_record(&mut self, table: &Table, from: &[u8]) -> Result<Option<Record>, Error> {
         let malformed = |_| table.corrupt("a block is malformed", &self.keys);
-        while self.cursor.advance().map_err(malformed)? {
-            if self.cursor.key() >= from {
-                let (key, value) = (self.cursor.key().to_vec(), self.cursor.value());
-                return Ok(Some(Record { key, value }));
-            }
+        self.cursor.skip_below(from).map_err(malformed)?;
+        if !self.cursor.advance().map_err(malformed)? {
+            return self.check_end(table).map(|()| None);
         }
-        self.check_end(table).map(|()| None)
+        let (key, value) = (self.cursor.key().to_vec(), self.cursor.value());
+        Ok(Some(Record { key, value }))
     }
 
     /// Checks that an exhausted block has ended with the key that its index promised.

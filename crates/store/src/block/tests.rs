@@ -1,7 +1,12 @@
-use proptest::collection::vec;
+use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 
 use super::*;
+
+/// Short keys are often equal, or prefixes of each other.
+fn key() -> impl Strategy<Value = Vec<u8>> {
+    prop_oneof![3 => vec(0..3_u8, 1..5), 1 => vec(0..3_u8, 1..3 * SHORT_COPY)]
+}
 
 proptest! {
     #[test]
@@ -12,5 +17,22 @@ proptest! {
             read += HEADER_LEN + cursor.value().len();
         }
         prop_assert!(read <= bytes.len());
+        Cursor::new(bytes.into()).skip_below(&[0, 0, 3]).ok();
+    }
+
+    #[test]
+    fn skipping_stops_at_the_last_key_below_the_target(
+        keys in btree_set(key(), 0..60),
+        targets in btree_set(key(), 1..8),
+    ) {
+        let mut block = Builder::default();
+        keys.iter().for_each(|key| block.add(key, key));
+        let mut cursor = Cursor::new(block.take().into());
+        for target in targets {
+            cursor.skip_below(&target).unwrap();
+            let below = keys.range(..target).next_back().cloned().unwrap_or_default();
+            prop_assert_eq!(cursor.key(), &below[..]);
+            prop_assert_eq!(cursor.value(), below);
+        }
     }
 }
