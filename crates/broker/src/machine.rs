@@ -160,10 +160,11 @@ impl StateMachine for ShardMachine {
         }
         let missing = self.replica.missing(entry.command.topics());
         let is_overloaded = self.replica.archive.storage.is_overloaded();
-        let values: Vec<NamedValue> = entry.command.values().map(named).collect();
-        if missing.is_none() && !is_overloaded && self.replica.missing_values(&values).is_none() {
+        let values = || entry.command.values();
+        if missing.is_none() && !is_overloaded && self.replica.missing_values(values()).is_none() {
             return None;
         }
+        let values: Vec<NamedValue> = values().map(named).collect();
         let names: Vec<TopicName> = missing.map(|(names, _)| names).unwrap_or_default();
         let replica = Arc::clone(&self.replica);
         Some(Box::pin(async move {

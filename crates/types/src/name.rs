@@ -227,17 +227,19 @@ impl TopicPattern {
 
     /// Implements both `matches` and `covers`, since a name is a pattern that matches only itself.
     fn matches_text(&self, other: &str) -> bool {
-        let mut theirs = other.split('.');
-        for (i, mine) in self.0.split('.').enumerate() {
+        // Segments are short, so a plain loop finds the dots sooner than the search of `str::split`.
+        let is_dot = |byte: &u8| *byte == b'.';
+        let mut theirs = other.as_bytes().split(is_dot);
+        for (i, mine) in self.0.as_bytes().split(is_dot).enumerate() {
             let Some(their) = theirs.next() else {
                 return false;
             };
-            let hidden = i == 0 && their.starts_with('$');
+            let hidden = i == 0 && their.starts_with(b"$");
             match (mine, their) {
-                (">", _) => return !hidden,
-                ("*", ">") => return false,
-                ("*", _) if hidden => return false,
-                ("*", _) => {}
+                (b">", _) => return !hidden,
+                (b"*", b">") => return false,
+                (b"*", _) if hidden => return false,
+                (b"*", _) => {}
                 (literal, _) if literal != their => return false,
                 _ => {}
             }

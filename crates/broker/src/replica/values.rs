@@ -23,6 +23,10 @@ pub(crate) fn named((topic, name): (&TopicName, &ValueName)) -> NamedValue {
     (topic.clone(), name.clone())
 }
 
+fn borrowed((topic, name): &NamedValue) -> (&TopicName, &ValueName) {
+    (topic, name)
+}
+
 /// A read that has begun under the shard's lock.
 pub(crate) struct ValueRead {
     reading: Option<ValueReading>,
@@ -37,16 +41,14 @@ fn summary(reader: &Reader<'_>, key: &ValueKey) -> Result<Option<ValueSummary>, 
 impl Replica {
     /// Returns the keys of those values that are not loaded and the tables that have them, if any.
     /// It skips the values of topics that are not loaded.
-    pub(crate) fn missing_values(
+    pub(crate) fn missing_values<'a>(
         &self,
-        values: &[NamedValue],
+        values: impl Iterator<Item = (&'a TopicName, &'a ValueName)>,
     ) -> Option<(Vec<ValueKey>, Arc<Tables>)> {
-        if values.is_empty() {
-            return None;
-        }
+        let mut values = values.peekable();
+        values.peek()?;
         let shard = self.read();
-        let keys = values.iter();
-        let keys = keys.filter_map(|(topic, name)| shard.missing_value(topic, name));
+        let keys = values.filter_map(|(topic, name)| shard.missing_value(topic, name));
         let mut keys: Vec<ValueKey> = keys.collect();
         keys.sort_unstable();
         keys.dedup();
@@ -58,7 +60,7 @@ impl Replica {
     pub(crate) async fn load_values(&self, values: &[NamedValue]) -> Result<(), Fault> {
         let storage = &self.archive.storage;
         loop {
-            let Some((mut keys, tables)) = self.missing_values(values) else {
+            let Some((mut keys, tables)) = self.missing_values(values.iter().map(borrowed)) else {
                 return Ok(());
             };
             let (through, mut found) = (tables.through, Vec::new());
@@ -85,7 +87,7 @@ impl Replica {
 
     /// Like [`Self::load_values`], for a replica that does nothing else. This blocks.
     pub(crate) fn load_values_blocking(&self, values: &[NamedValue]) -> Result<(), Fault> {
-        let Some((keys, tables)) = self.missing_values(values) else {
+        let Some((keys, tables)) = self.missing_values(values.iter().map(borrowed)) else {
             return Ok(());
         };
         keys.into_iter().try_for_each(|key| {

@@ -313,7 +313,8 @@ impl History {
         wall_ms: u64,
         time_ms: u64,
     ) -> Arc<Message> {
-        let retained = self.retained.as_ref();
+        // The name of a value is part of the metadata, so a search for it would seldom succeed.
+        let retained = (self.retained.as_ref()).filter(|_| content.meta.action().is_none());
         let same = retained.and_then(|retained| retained.same_meta(&content.meta));
         let meta = Arc::clone(same.unwrap_or(&content.meta));
         let message = Arc::new(Message {

@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{Content, EventName};
+use super::{Action, Content, EventName};
 use crate::level::{KNOWN, UNTRACED_KEYS};
 
 /// The tags of a W3C trace context. A retry in a new span has other values in them.
@@ -59,7 +59,11 @@ impl Content {
         }
         // No tag's key begins with `$`.
         if let Some(action) = self.meta.action() {
-            part(format!("${}", action.member()).as_bytes());
+            part(match action {
+                Action::End(_) => b"$end",
+                Action::Set(_) => b"$set",
+                Action::Unset(_) => b"$unset",
+            });
             part(action.text().as_bytes());
         }
         // Tags add parts in pairs, so this single part cannot be mistaken for a tag.

@@ -1,10 +1,10 @@
 //! The values that a replica has in memory: the changed ones, and the size of those that entries are
 //! about to change. Like the rows in memory, none of this is replicated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use foldhash::fast::RandomState;
 
 use crate::injected::bug;
 use crate::message::Message;
@@ -24,15 +24,13 @@ pub struct ValueKey {
     pub name: ValueName,
 }
 
-/// A key that is ordered by its hash first. A search then reads no names but those of its result, and
-/// unlike in a hash table, names that were chosen to collide cannot make it linear.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Hashed(u64, ValueKey);
-
-impl From<ValueKey> for Hashed {
-    fn from(key: ValueKey) -> Self {
-        let name = key.name.as_str().as_bytes();
-        Self(xxh3_64_with_seed(name, key.topic.hash64()), key)
+impl ValueKey {
+    pub(super) fn new((topic, stream): Stream<'_>, name: &ValueName) -> Self {
+        Self {
+            topic: topic.clone(),
+            stream,
+            name: name.clone(),
+        }
     }
 }
 
@@ -63,103 +61,131 @@ struct Change {
     value: NewValue,
 }
 
-impl Change {
-    fn bytes(&self) -> u64 {
-        CHANGE_BYTES + (self.value.as_ref()).map_or(0, |message| message.content.cost())
-    }
-}
-
 /// A value that needs no file.
 #[derive(Debug, Default)]
 struct Known {
     /// `None` is no value.
     summary: Option<ValueSummary>,
-    /// The entry of its change, while the files lack that.
-    changed_at: Option<u64>,
+    change: Option<Change>,
 }
+
+/// The number and the memory of the changes.
+#[derive(Debug, Default)]
+struct Changed {
+    count: u64,
+    bytes: u64,
+}
+
+impl Changed {
+    fn add(&mut self, known: &Known) {
+        self.count += 1;
+        self.bytes += Self::bytes_of(known);
+    }
+
+    /// Takes the change out of a value, if it has one.
+    fn remove(&mut self, known: &mut Known) {
+        if known.change.take().is_some() {
+            self.count -= 1;
+            self.bytes -= Self::bytes_of(known);
+        }
+    }
+
+    fn bytes_of(known: &Known) -> u64 {
+        CHANGE_BYTES + known.summary.map_or(0, |summary| summary.cost)
+    }
+}
+
+/// Users choose the names, so the hasher has a random seed. No result depends on its order.
+type Map<K, V> = HashMap<K, V, RandomState>;
+
+/// A topic and its stream.
+pub(super) type Stream<'a> = (&'a TopicName, Epoch);
 
 #[derive(Debug, Default)]
 pub(super) struct ValueStore {
     /// They are not part of the row, because a forgotten topic's removals must still be written. Its
     /// stream may continue, and the older values in the files would then return.
-    changes: BTreeMap<(TopicName, Epoch), BTreeMap<ValueName, Change>>,
-    /// The number and the memory of the changes.
-    count: u64,
-    bytes: u64,
-    /// All changed values, and those that were loaded from the files.
-    known: BTreeMap<Hashed, Known>,
+    streams: Map<(TopicName, Epoch), Map<ValueName, Known>>,
+    /// The number of values in all streams.
+    len: u64,
+    changed: Changed,
 }
 
 impl ValueStore {
     pub(super) fn changed_bytes(&self) -> u64 {
-        self.bytes
+        self.changed.bytes
     }
 
-    /// Returns the key, unless [`Self::get`] needs no file for it.
-    pub(super) fn missing(&self, key: ValueKey) -> Option<ValueKey> {
-        let key = Hashed::from(key);
-        (!self.known.contains_key(&key)).then_some(key.1)
+    fn find(&self, (topic, stream): Stream<'_>, name: &ValueName) -> Option<&Known> {
+        self.streams.get(&(topic.clone(), stream))?.get(name)
     }
 
-    pub(super) fn get(&self, key: ValueKey) -> Option<ValueSummary> {
-        self.known.get(&key.into())?.summary
+    /// Returns true if [`Self::get`] needs no file.
+    pub(super) fn knows(&self, stream: Stream<'_>, name: &ValueName) -> bool {
+        self.find(stream, name).is_some()
+    }
+
+    pub(super) fn get(&self, stream: Stream<'_>, name: &ValueName) -> Option<ValueSummary> {
+        self.find(stream, name)?.summary
+    }
+
+    fn find_or_add(&mut self, key: ValueKey) -> (&mut Known, &mut Changed) {
+        let values = self.streams.entry((key.topic, key.stream)).or_default();
+        let known = values.entry(key.name).or_insert_with(|| {
+            self.len += 1;
+            Known::default()
+        });
+        (known, &mut self.changed)
     }
 
     /// Takes what the files have. A change overrides it.
     pub(super) fn load(&mut self, key: ValueKey, value: Option<ValueSummary>) {
-        let known = self.known.entry(key.into()).or_default();
-        if known.changed_at.is_none() {
+        let (known, _) = self.find_or_add(key);
+        if known.change.is_none() {
             known.summary = value;
         }
     }
 
     /// Replaces what was loaded of a stream by what the files have now, which is sorted by name.
     pub(super) fn reload(&mut self, topic: &TopicName, stream: Epoch, filed: &[Arc<Message>]) {
-        for (Hashed(_, key), known) in &mut self.known {
-            if known.changed_at.is_none() && key.topic == *topic && key.stream == stream {
-                let at = filed.binary_search_by(|one| one.content.meta.set().cmp(&Some(&key.name)));
-                known.summary = at.ok().map(|at| ValueSummary::of(&key.name, &filed[at]));
+        let values = self.streams.get_mut(&(topic.clone(), stream));
+        for (name, known) in values.into_iter().flatten() {
+            if known.change.is_none() {
+                let at = filed.binary_search_by(|one| one.content.meta.set().cmp(&Some(name)));
+                known.summary = at.ok().map(|at| ValueSummary::of(name, &filed[at]));
             }
         }
     }
 
     /// Drops what was loaded, if that is more than `limit` values.
     pub(super) fn evict(&mut self, limit: u64) {
-        if self.known.len() as u64 - self.count > limit {
-            // Building a map from sorted items is faster than removing most of them.
-            let known = std::mem::take(&mut self.known).into_iter();
-            let changed = known.filter(|(_, known)| known.changed_at.is_some());
-            self.known = changed.collect();
+        if self.len - self.changed.count > limit {
+            self.streams.retain(|_, values| {
+                values.retain(|_, known| known.change.is_some());
+                values.shrink_to_fit();
+                !values.is_empty()
+            });
+            self.streams
+                .shrink_to(2 * (self.streams.len() + limit as usize));
+            self.len = self.changed.count;
         }
     }
 
     pub(super) fn change(&mut self, key: ValueKey, value: NewValue, entry: u64) {
-        let known = Known {
-            summary: (value.as_deref()).map(|message| ValueSummary::of(&key.name, message)),
-            changed_at: Some(entry),
-        };
-        self.known.insert(key.clone().into(), known);
-        let change = Change { entry, value };
-        self.bytes += change.bytes();
-        let changes = self.changes.entry((key.topic, key.stream)).or_default();
-        let old = changes.insert(key.name, change);
-        self.count += u64::from(old.is_none());
-        self.bytes -= old.as_ref().map_or(0, Change::bytes);
+        let summary = (value.as_deref()).map(|message| ValueSummary::of(&key.name, message));
+        let (known, changed) = self.find_or_add(key);
+        changed.remove(known);
+        let change = Some(Change { entry, value });
+        *known = Known { summary, change };
+        changed.add(known);
     }
 
-    /// Drops the changes of a stream that can never continue.
+    /// Drops the values of a stream that can never continue.
     pub(super) fn remove_stream(&mut self, topic: &TopicName, stream: Epoch) {
-        let changes = self.changes.remove(&(topic.clone(), stream));
-        for (name, change) in changes.into_iter().flatten() {
-            self.count -= 1;
-            self.bytes -= change.bytes();
-            let topic = topic.clone();
-            let key = ValueKey {
-                topic,
-                stream,
-                name,
-            };
-            self.known.remove(&key.into());
+        let values = self.streams.remove(&(topic.clone(), stream));
+        for (_, mut known) in values.into_iter().flatten() {
+            self.len -= 1;
+            self.changed.remove(&mut known);
         }
     }
 
@@ -169,31 +195,24 @@ impl ValueStore {
         request: &StateRequest,
         stream: Epoch,
     ) -> BTreeMap<ValueName, NewValue> {
-        let changes = self.changes.get(&(request.topic.clone(), stream));
-        let changes = changes.into_iter().flatten();
-        let selected = changes.filter(|(name, _)| request.selects(name));
-        (selected.map(|(name, change)| (name.clone(), change.value.clone()))).collect()
+        let values = self.streams.get(&(request.topic.clone(), stream));
+        let all = values.into_iter().flat_map(changes);
+        let selected = all.filter(|(name, _)| request.selects(name));
+        (selected.map(|(name, value)| (name.clone(), value.clone()))).collect()
     }
 
     /// Returns all changes, in the order of their keys.
     pub(super) fn unwritten(&self) -> Vec<(ValueKey, NewValue)> {
-        let mut all = Vec::new();
-        for ((topic, stream), changes) in &self.changes {
-            for (name, change) in changes {
-                // Injected bug: a removal is not written, so the value in an older file returns.
-                if change.value.is_none() && bug("B48") {
-                    continue;
-                }
-                let (topic, stream, name) = (topic.clone(), *stream, name.clone());
-                all.push((
-                    ValueKey {
-                        topic,
-                        stream,
-                        name,
-                    },
-                    change.value.clone(),
-                ));
+        let mut streams = Vec::from_iter(&self.streams);
+        streams.sort_unstable_by_key(|(key, _)| *key);
+        let mut all = Vec::with_capacity(self.changed.count as usize);
+        for ((topic, stream), values) in streams {
+            let first = all.len();
+            // Injected bug: a removal is not written, so the value in an older file returns.
+            for (name, value) in changes(values).filter(|(_, new)| new.is_some() || !bug("B48")) {
+                all.push((ValueKey::new((topic, *stream), name), value.clone()));
             }
+            all[first..].sort_unstable_by(|(one, _), (other, _)| one.name.cmp(&other.name));
         }
         all
     }
@@ -201,15 +220,15 @@ impl ValueStore {
     /// Records that the files have the changes of the entries up to `through`. Those values stay
     /// loaded, because the next entry may already have been prepared.
     pub(super) fn written(&mut self, through: u64) {
-        self.changes.retain(|_, changes| {
-            for (_, change) in changes.extract_if(.., |_, change| change.entry <= through) {
-                self.count -= 1;
-                self.bytes -= change.bytes();
+        for known in self.streams.values_mut().flat_map(Map::values_mut) {
+            if (known.change.as_ref()).is_some_and(|change| change.entry <= through) {
+                self.changed.remove(known);
             }
-            !changes.is_empty()
-        });
-        for known in self.known.values_mut() {
-            known.changed_at.take_if(|at| *at <= through);
         }
     }
+}
+
+fn changes(values: &Map<ValueName, Known>) -> impl Iterator<Item = (&ValueName, &NewValue)> {
+    let values = values.iter();
+    values.filter_map(|(name, known)| Some((name, &known.change.as_ref()?.value)))
 }

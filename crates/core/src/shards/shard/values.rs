@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::Shard;
 use super::apply::Step;
 use super::command::{Cause, ValueAt};
-use super::value_store::{NewValue, ValueKey, ValueSummary};
+use super::value_store::{NewValue, Stream, ValueKey, ValueSummary};
 use crate::extent::ValueTotals;
 use crate::injected::bug;
 use crate::message::{Draft, Message};
@@ -75,21 +75,18 @@ impl Shard {
         })
     }
 
-    /// Returns the key of a value, unless its topic has no values at all or is not loaded.
-    fn value_key(&self, topic: &TopicName, name: &ValueName) -> Option<ValueKey> {
+    /// Returns the stream of a topic, unless it has no values at all or is not loaded.
+    fn value_stream<'a>(&self, topic: &'a TopicName) -> Option<Stream<'a>> {
         let extent = self.topics.get(topic)?.extent()?;
-        (extent.values.count > 0).then(|| ValueKey {
-            topic: topic.clone(),
-            stream: extent.stream,
-            name: name.clone(),
-        })
+        (extent.values.count > 0).then_some((topic, extent.stream))
     }
 
     /// Returns the key under which to look in the files of [`Self::written`], if the shard does not
     /// know a value yet. The topic must be loaded.
     pub fn missing_value(&self, topic: &TopicName, name: &ValueName) -> Option<ValueKey> {
         self.residence.written?;
-        self.residence.values.missing(self.value_key(topic, name)?)
+        let stream = self.value_stream(topic)?;
+        (!self.residence.values.knows(stream, name)).then(|| ValueKey::new(stream, name))
     }
 
     /// Takes what the files of [`Self::written`] have for a key.
@@ -106,8 +103,8 @@ impl Shard {
             return;
         }
         for (topic, name) in values {
-            if let Some(key) = self.value_key(topic, name) {
-                self.load_value(key, None);
+            if let Some(stream) = self.value_stream(topic) {
+                self.load_value(ValueKey::new(stream, name), None);
             }
         }
     }
@@ -119,7 +116,7 @@ impl Shard {
 
     /// Returns a value that is loaded, if there is one.
     pub(super) fn value(&self, topic: &TopicName, name: &ValueName) -> Option<ValueSummary> {
-        self.residence.values.get(self.value_key(topic, name)?)
+        self.residence.values.get(self.value_stream(topic)?, name)
     }
 
     /// Returns the bytes by which a draft would grow the values of its topic.
@@ -159,7 +156,9 @@ impl Shard {
         value: NewValue,
         step: &mut Step,
     ) {
-        let old = self.value(topic, name);
+        let extent = self.topics.get(topic).and_then(|topic| topic.extent());
+        let filled = extent.filter(|extent| extent.values.count > 0);
+        let old = filled.and_then(|extent| self.residence.values.get((topic, extent.stream), name));
         let new = (value.as_deref()).map(|message| ValueSummary::of(name, message));
         // A replica whose files differ in this value then has another chain.
         step.digest.text(name.as_str());
@@ -168,7 +167,6 @@ impl Shard {
                 .number(summary.map_or(0, |value| value.offset.0));
             step.digest.number(summary.map_or(0, |value| value.cost));
         }
-        let extent = self.topics.get(topic).and_then(|topic| topic.extent());
         let Some(extent) = extent.filter(|_| old.or(new).is_some()) else {
             return;
         };
@@ -181,12 +179,7 @@ impl Shard {
         step.digest.number(totals.count);
         step.digest.number(totals.bytes);
         self.set_totals(topic, totals, step.index);
-        let (topic, name) = (topic.clone(), name.clone());
-        let key = ValueKey {
-            topic,
-            stream,
-            name,
-        };
+        let key = ValueKey::new((topic, stream), name);
         self.residence.values.change(key, value, step.index);
     }
 
@@ -248,12 +241,7 @@ impl Shard {
                 totals.bytes += value_cost(name, &message.content);
             } else {
                 // Its message is lost, and another one will get that offset.
-                let (topic, name) = (topic.clone(), name.clone());
-                let key = ValueKey {
-                    topic,
-                    stream,
-                    name,
-                };
+                let key = ValueKey::new((topic, stream), name);
                 self.residence.values.change(key, None, entry);
             }
         }
