@@ -280,12 +280,13 @@ fn leaving(view: &Overview, node: NodeId, name: &str) -> Progress {
     let left = count_replicas(view, node);
     let moving = view.shards.iter().filter(|row| !row.leaving.is_empty());
     let done = left == 0 && current_nodes(view).all(|row| row.id != node);
-    let text = match done {
-        true => format!("{name} is removed for good"),
-        false => format!(
-            "{name} has replicas of {left} shards; {} are moving",
-            moving.count()
+    let text = match moving.count() {
+        _ if done => format!("{name} is removed for good"),
+        0 if left > 0 => format!(
+            "{name} has replicas of {left} shards; 0 are moving. If that lasts, \
+             `fanfare cluster status` says why"
         ),
+        moving => format!("{name} has replicas of {left} shards; {moving} are moving"),
     };
     Progress { left, done, text }
 }
