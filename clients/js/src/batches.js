@@ -46,7 +46,7 @@ export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signa
       for (const text of (await response.text()).trim().split("\n")) {
         const { index, ack, error } = JSON.parse(text), line = lines[index];
         unanswered.delete(line);
-        if (ack) onFrame({ ...ack, type: "ack", id: line.id });
+        if (ack) onFrame(Object.assign(ack, { type: "ack", id: line.id }));
         else refuse(line, { ...error });
       }
       for (const line of unanswered) refuse(line, {});

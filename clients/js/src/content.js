@@ -13,8 +13,8 @@ export const KEEPALIVE = "fanfare.keepalive";
 /** Returns whether an item is for the application, which does not get keepalives. @param {any} item */
 export const isContent = (item) => item.event !== KEEPALIVE || Boolean(item.end || item.set || item.unset);
 
-/** @param {string} text */
-export const byteLength = (text) => new TextEncoder().encode(text).length;
+/** Printable ASCII is not encoded, because that allocates a buffer. @param {string} text */
+export const byteLength = (text) => (/[^ -~]/.test(text) ? new TextEncoder().encode(text) : text).length;
 
 /** Unlike `instanceof`, this works for values of another realm, such as an iframe or Jest. @param {unknown} value */
 const kindOf = (value) => Object.prototype.toString.call(value).slice(8, -1);

@@ -66,6 +66,8 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
   /** @type {Map<string, Hole>} */
   const holes = new Map();
   let login = 0, lastAck = 0, closed = false;
+  /** True while nothing can be sent before the next response. That starts a turn, so a new message needs none. */
+  let windowFull = false;
 
   /** Returns why a message timed out. @param {End} [last] The last error of the message itself. @returns {End} */
   function timeoutReason(last) {
@@ -95,7 +97,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
       const row = outbox.rows.get(number);
       if (row) fail(outbox.end(row), { code: "invalid_payload", detail: "the Blob could not be read", cause });
     }).then(soon);
-    soon();
+    if (!windowFull) soon();
     return /** @type {Row} */ (outbox.rows.get(number));
   }
 
@@ -123,7 +125,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
   /** @param {string} topic @param {unknown} data @param {Draft | undefined} options @param {Done} done @param {Group} [group] @returns {Message} */
   function prepare(topic, data, options, done, group) {
     if (closed || (group && group.login !== login)) throw failure({ code: closed ? "closed" : "signed_out", topic }, "not_placed");
-    const message = { ...toFrame(topic, data, options), access: tokens.access(topic), since: clock(), done, group, conditional: options?.key ?? options?.expect ?? options?.set ?? options?.unset };
+    const message = Object.assign(toFrame(topic, data, options), { access: tokens.access(topic), since: clock(), done, group, conditional: options?.key ?? options?.expect ?? options?.set ?? options?.unset });
     // The message may be refused before `push` attaches a handler.
     message.loading?.catch(() => {});
     return message;
@@ -148,6 +150,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
   /** @param {Line} line @param {number} before Later messages wait. @param {number} bytes The limit for what is in flight. */
   function send(line, before, bytes) {
     const sent = outbox.sent(), ws = line.via === "ws";
+    windowFull = sent.length >= (ws ? WINDOW_WS : 1);
     // A message that the old token does not allow must not be overtaken by one that the new token allows.
     if (line.offer || line.token.expires <= clock() || (sent.length && (!ws || sent[0].message.token !== line.token))) return;
     let room = sent.reduce((left, { message }) => left - message.size, bytes);
@@ -212,7 +215,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
         if (waiting.size >= MAX_WAITING) throw failure({ code: "too_many", topic, detail: "too many messages are waiting: await write()" }, "not_placed");
         waiting.add(Object.assign(prepare(topic, data, options, done, group), { queued }));
         admit();
-        soon();
+        if (!windowFull) soon();
       } catch (error) {
         done(/** @type {Failure} */ (error), waiting.size >= MAX_WAITING ? "other" : undefined);
         queued();
@@ -221,6 +224,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
 
     /** Fails the messages that have timed out, and admits waiting ones. */
     expire() {
+      windowFull = false;
       for (const row of outbox.expire(clock())) fail(row);
       admit();
       // Checking ten times a second is cheaper than computing the next deadline.

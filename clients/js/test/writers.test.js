@@ -267,3 +267,16 @@ test("a proxy may have forwarded the start of a batch that is too large for it",
   // A message that is too large by itself cannot have been forwarded whole.
   assert.deepEqual((await results).map(({ reason }) => reason.outcome), ["unknown", "not_placed"]);
 });
+
+test("a message that finds the window full is sent with the next ack, and a later one at once", async () => {
+  const { client, socket } = await connected();
+  const write = async (data) => {
+    client.publish("run", data);
+    await settle();
+  };
+  for (let n = 0; n < 66; n++) await write(n);
+  assert.equal((await socket.ack()).length, 64);
+  assert.deepEqual((await socket.ack()).map(({ data }) => data), [64, 65]);
+  await write("later");
+  assert.deepEqual((await socket.ack()).map(({ data }) => data), ["later"]);
+});
