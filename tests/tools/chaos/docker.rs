@@ -14,7 +14,7 @@ use fanfare_tests::wait;
 pub(super) const CGROUP: &str = "fanfare-chaos";
 const LIMIT: Duration = Duration::from_secs(90);
 /// The timeout of an operator command. It is long because shards move under load.
-pub(super) const COMMAND_LIMIT: Duration = Duration::from_secs(150);
+pub(super) const COMMAND_LIMIT: Duration = Duration::from_secs(330);
 
 /// The workspace's directory.
 pub(super) fn workspace() -> Result<PathBuf> {

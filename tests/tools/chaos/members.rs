@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_checker::Trouble;
+use fanfare_tests::load::print_progress;
 use fanfare_tests::wait;
 use fanfare_workload::EventLog;
 use fanfare_workload::tenants::{self, FLOOD_PREFIX};
@@ -54,7 +55,7 @@ pub(super) async fn leave(cluster: &mut Cluster) -> Result<()> {
 /// Runs `cluster remove`. Four nodes have larger shares, and the flood may have grown into one. Its
 /// shard then does not fit on three, so the flood retains less until the node is gone.
 async fn remove(cluster: &Cluster, name: &str) -> Result<()> {
-    let args = ["cluster", "remove", name, "--timeout", "2m"];
+    let args = ["cluster", "remove", name, "--timeout", "5m"];
     let mut removal = pin!(operator(cluster, &args));
     let Some(share) = cluster.flooded_share else {
         return removal.await.map(drop);
@@ -70,6 +71,7 @@ async fn remove(cluster: &Cluster, name: &str) -> Result<()> {
         removed = &mut removal => return removed.map(drop),
         blocked = blocked => blocked?,
     }
+    print_progress(format!("the flood retains less until {name} is removed"));
     retain_of_flood(cluster, share / 2).await?;
     removal.await?;
     // Only the budget trims it again.
@@ -111,7 +113,7 @@ pub(super) async fn replace(cluster: &mut Cluster, at: usize) -> Result<()> {
     join(cluster).await?;
     let old = cluster.nodes[at].name.clone();
     let successor = cluster.nodes.last().context("no node")?.name.clone();
-    let replace = ["cluster", "replace", &old, &successor, "--timeout", "2m"];
+    let replace = ["cluster", "replace", &old, &successor, "--timeout", "5m"];
     operator(cluster, &replace).await?;
     cluster.nodes[at].start().await?;
     until_seen(cluster, &old).await?;

@@ -220,28 +220,37 @@ impl Plan {
         format!("{}-{}", self.tier, self.seed).replace(':', "-")
     }
 
+    /// Returns the arguments that select this run's faults and load, without those that have their default.
+    pub(super) fn args(&self) -> Vec<String> {
+        let flags = |plan: &Self| {
+            let faults = Vec::from_iter(plan.faults.iter().map(|fault| fault.as_str()));
+            let budget = plan.history_budget.unwrap_or_default();
+            [
+                ("--minutes", plan.minutes.to_string()),
+                ("--rate", plan.rate.to_string()),
+                ("--subscribers", plan.subscribers.to_string()),
+                ("--people", plan.people.to_string()),
+                ("--end-writers", plan.end_writers.to_string()),
+                ("--state-writers", plan.state_writers.to_string()),
+                ("--state-readers", plan.state_readers.to_string()),
+                ("--history-budget", budget.to_string()),
+                ("--faults", faults.join(",")),
+            ]
+        };
+        let defaults = flags(&clap::Parser::parse_from(["fanfare-chaos"]));
+        let mut args = vec![self.tier.to_string(), self.seed.to_string()];
+        for (flag, value) in flags(self)
+            .into_iter()
+            .filter(|one| !defaults.contains(one))
+        {
+            args.extend([flag.to_owned(), value]);
+        }
+        args
+    }
+
     /// Returns the command that reproduces this run.
     pub fn command(&self) -> String {
-        let mut command = format!("just chaos {} {}", self.tier, self.seed);
-        if matches!(self.tier, Tier::Standard(_)) && self.minutes != 12 {
-            command.push_str(&format!(" --minutes {}", self.minutes));
-        }
-        if self.people != DEFAULT_USERS {
-            command.push_str(&format!(" --people {}", self.people));
-        }
-        if self.old_binary.is_none() && self.actions() != ActionLoad::LIGHT {
-            command.push_str(&format!(
-                " --end-writers {} --state-writers {} --state-readers {}",
-                self.end_writers, self.state_writers, self.state_readers
-            ));
-        }
-        if let Some(bytes) = self.history_budget {
-            command.push_str(&format!(" --history-budget {bytes}"));
-        }
-        if !self.faults.is_empty() {
-            let names: Vec<&str> = self.faults.iter().map(|fault| fault.as_str()).collect();
-            command.push_str(&format!(" --faults {}", names.join(",")));
-        }
+        let mut command = format!("just chaos {}", self.args().join(" "));
         if let Some(old) = &self.old_binary {
             command.push_str(&format!(" --old-binary {}", old.display()));
         }
@@ -262,6 +271,15 @@ mod tests {
         }
         let wrong = "standard:rain".parse::<Tier>().unwrap_err();
         assert!(wrong.starts_with("no such mix: rain; there are nothing, kill"));
+    }
+
+    #[test]
+    fn a_run_gets_every_flag_of_its_load() {
+        let args = "standard:kill 3 --minutes 1 --rate 2 --subscribers 3 --people 4 --end-writers 5 \
+                    --state-writers 6 --state-readers 7 --history-budget 70000 --faults pause,kill";
+        let plan = Plan::parse_from(format!("chaos {args}").split(' '));
+        assert_eq!(plan.args().join(" "), args);
+        assert_eq!(Plan::parse_from(["chaos"]).command(), "just chaos smoke 1");
     }
 
     #[test]

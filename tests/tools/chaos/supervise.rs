@@ -149,11 +149,7 @@ fn start(plan: &Plan, scratch: &Path, binary: &Path) -> Result<Child> {
         .args(["--fork", "--kill-child=KILL"])
         .args(["--propagation", "private", "--mount-proc"])
         .arg(std::env::current_exe()?)
-        .args([&plan.tier.to_string(), &plan.seed.to_string()])
-        .args(["--minutes", &plan.minutes.to_string()])
-        .args(["--rate", &plan.rate.to_string()])
-        .args(["--subscribers", &plan.subscribers.to_string()])
-        .args(["--people", &plan.people.to_string()])
+        .args(plan.args())
         .arg("--scratch")
         .arg(scratch)
         .env("FANFARE_BIN", binary)
@@ -165,13 +161,6 @@ fn start(plan: &Plan, scratch: &Path, binary: &Path) -> Result<Child> {
         // Errors are printed with their chain of causes, so a backtrace is not needed.
         .env("RUST_LIB_BACKTRACE", "0")
         .stdin(Stdio::piped());
-    if !plan.faults.is_empty() {
-        let names: Vec<&str> = plan.faults.iter().map(|fault| fault.as_str()).collect();
-        command.args(["--faults", &names.join(",")]);
-    }
-    if let Some(bytes) = plan.history_budget {
-        command.args(["--history-budget", &bytes.to_string()]);
-    }
     if let Some(bytes) = plan.memory_budget() {
         command.env("CHAOS_HISTORY_BUDGET", bytes.to_string());
     }
