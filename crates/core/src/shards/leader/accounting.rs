@@ -140,6 +140,10 @@ pub fn charge_draft<C>(
         Ok(charged) => return Ok(Some(charged)),
         // The retry of a stored publish stays a duplicate.
         Err(_) if shard.has_key(draft) => return Ok(None),
+        // One of the drafts ahead may remove the value, which exempts only one `unset`.
+        Err(_) if is_behind && draft.content.meta.unset().is_some() && shard.is_exempt(draft) => {
+            refusals::undecided(tenant.name)
+        }
         Err(_) if shard.is_exempt(draft) => return Ok(None),
         // One of the drafts ahead may be about to store the key.
         Err(_) if is_behind && draft.key.is_some() => refusals::undecided(tenant.name),

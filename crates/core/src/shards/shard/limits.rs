@@ -13,6 +13,8 @@ use crate::rule::{Class, CreatePolicy};
 
 /// About the bytes that a row takes in a file, without its name.
 const FILED_ROW_BYTES: u64 = 96;
+/// The largest end or `unset` that passes a limit of bytes. An empty one with the longest author fits.
+const MAX_EXEMPT_COST: u64 = 512;
 
 /// Returns the factor by which a shard's limits of keys and of topics in use are raised, so that a
 /// cluster of few shards has the capacity of one with 16.
@@ -108,8 +110,8 @@ impl Shard {
         })
     }
 
-    /// Returns true if limits of bytes do not refuse a draft, because it finishes something that is
-    /// stored, or because applying refuses it for a reason that its publisher must learn.
+    /// Returns true if limits of bytes do not refuse a draft, because it is small and finishes something
+    /// that is stored, or because applying refuses it for a reason that its publisher must learn.
     pub(crate) fn is_exempt(&self, draft: &Draft) -> bool {
         let name = &draft.topic;
         let finishes = match draft.content.meta.action() {
@@ -117,7 +119,9 @@ impl Shard {
             Some(Action::Unset(value)) => self.value(name, value).is_some(),
             Some(Action::Set(_)) | None => false,
         };
-        finishes || self.end_of(name).is_some() || self.missing_rule(draft).is_some()
+        (finishes && draft.content.cost() <= MAX_EXEMPT_COST)
+            || self.end_of(name).is_some()
+            || self.missing_rule(draft).is_some()
     }
 
     /// Returns true if a publish would create a topic that has not existed before.

@@ -282,3 +282,27 @@ fn a_value_is_charged_beside_its_message_and_a_full_tenant_can_finish_what_it_ha
         "its writer learns of the end"
     );
 }
+
+#[test]
+fn a_full_tenant_cannot_store_payloads_in_ends_and_unsets() {
+    let (mut world, tenant) = (World::new(), tenant("t.a", LIMIT));
+    world.rules("t.a.board", shared_state());
+    world.rules("t.a.run", end_after(30));
+    world.store(setting("t.a.board", "a", "1"));
+    world.store(draft("t.a.run", "word"));
+    let code = |draft: &Draft, bytes: usize, is_behind| {
+        let mut draft = draft.clone();
+        draft.content.payload = vec![b'x'; bytes].into();
+        let full = |_| Err::<(), _>(refusals::full("t.a", Resource::Bytes, LIMIT));
+        let charged = charge_draft(&draft, tenant, is_behind, &world.shard, full);
+        charged.err().map(|refusal| refusal.code)
+    };
+    let end = ending(EndReason::Failed, draft("t.a.run", ""));
+    let unset = unsetting("t.a.board", "a");
+    for draft in [&end, &unset] {
+        assert_eq!(code(draft, 100, false), None);
+        assert_eq!(code(draft, 1_000, false), Some(Code::LimitExceeded));
+    }
+    assert_eq!(code(&end, 0, true), None);
+    assert_eq!(code(&unset, 0, true), Some(Code::Overloaded));
+}
