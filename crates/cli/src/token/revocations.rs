@@ -69,8 +69,12 @@ pub async fn warn_of_empty_tenant(admin: &Admin, tenant: &TenantName) {
             Ok(_) | Err(_) => return,
         }
     }
+    let siblings = match tenant.to_string().rsplit_once('.') {
+        Some((parent, _)) => format!(" '{parent}.*.>'"),
+        None => String::new(),
+    };
     output::note(&format!(
-        "warning: {tenant} has no topics. Check its spelling and case with `fanfare usage`"
+        "warning: {tenant} has no topics. Check its spelling and case with `fanfare usage{siblings}`"
     ));
 }
 
