@@ -287,8 +287,8 @@ fn a_value_is_charged_beside_its_message_and_a_full_tenant_can_finish_what_it_ha
 fn a_full_tenant_cannot_store_payloads_in_ends_and_unsets() {
     let (mut world, tenant) = (World::new(), tenant("t.a", LIMIT));
     world.rules("t.a.board", shared_state());
-    world.rules("t.a.run", end_after(30));
     world.store(setting("t.a.board", "a", "1"));
+    world.rules("t.a.run", end_after(30));
     world.store(draft("t.a.run", "word"));
     let code = |draft: &Draft, bytes: usize, is_behind| {
         let mut draft = draft.clone();
