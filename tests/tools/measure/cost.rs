@@ -15,22 +15,13 @@ use crate::stream::Stream;
 const WINDOW: usize = 1_024;
 const BURST: usize = 128;
 
-/// The throughput of a cluster.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Cost {
-    /// Acks a second.
-    pub(super) rate: f64,
-    /// The nodes' CPU time for each ack, in µs.
-    pub(super) cpu_us: f64,
-}
-
-/// Measures [`publish_all`], and prints the result as progress.
+/// Returns the nodes' CPU time for each ack of [`publish_all`] in µs, and prints it as progress.
 pub(super) async fn measure_cost(
     name: &str,
     cluster: &Processes,
     count: u64,
     draft: impl Fn(u64) -> pb::Draft,
-) -> Result<Cost> {
+) -> Result<f64> {
     let (cpu, began) = (cluster.cpu()?, Instant::now());
     let resent = publish_all(cluster, count, draft).await?;
     let rate = count as f64 / began.elapsed().as_secs_f64();
@@ -38,7 +29,7 @@ pub(super) async fn measure_cost(
     print_progress(format!(
         "{name}: {rate:.0} acks a second, {cpu_us:.1} µs of CPU each, {resent} sent again"
     ));
-    Ok(Cost { rate, cpu_us })
+    Ok(cpu_us)
 }
 
 /// Publishes `count` messages through all nodes as fast as they are acked, each made from its

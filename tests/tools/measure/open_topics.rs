@@ -55,5 +55,5 @@ async fn measure_round(plan: &OpenTopicsPlan) -> Result<f64> {
         Box::pin(measure_cost("without", &without, plan.messages, draft)),
         Box::pin(measure_cost("with", &with, plan.messages, draft)),
     )?;
-    Ok(without.cpu_us / with.cpu_us)
+    Ok(without / with)
 }

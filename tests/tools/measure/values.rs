@@ -1,18 +1,19 @@
 //! What state costs: the throughput of `set` compared with a plain publish, the memory of many values,
 //! and the time to read cold ones.
 
-use std::time::Instant;
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_bench::{Latency, histogram, record_latency};
 use fanfare_client::PatternRules;
 use fanfare_core::rule::StateRule;
-use fanfare_tests::load::status;
+use fanfare_tests::load::{print_progress, status};
 use fanfare_tests::process::Processes;
 use fanfare_tests::wire::grpc::pb::history_client::HistoryClient;
 use fanfare_tests::wire::grpc::{self, pb};
 
-use crate::cost::{Cost, measure_cost, publish_all};
+use crate::cost::publish_all;
 use crate::inboxes::usage::{drop_page_cache, peak_resident, until_idle};
 use crate::stream::small_draft;
 use crate::testbed::{SHARDS, TIMEOUT, mib, ms, put_rules};
@@ -25,6 +26,8 @@ const FEW_TOPICS: u64 = 100;
 const COLD_VALUES: u64 = 1_000;
 /// A prime above any number of topics. Its multiples visit them all, and not in the order of names.
 const STRIDE: u64 = 2_147_483_647;
+/// The speed of a virtual machine drifts, so the two clusters take this many turns in each phase.
+const TURNS: u64 = 10;
 
 /// Throughput of `set` compared with a plain publish, memory of many values, and cold reads of a state.
 #[derive(Clone, Debug, clap::Args)]
@@ -38,40 +41,58 @@ pub struct ValuesPlan {
     /// Further topics with 1,000 values, each of which is read once after a restart.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..))]
     pub reads: u64,
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     pub nodes: u8,
 }
 
-/// The costs of one cluster.
-struct Costs {
-    few: Cost,
-    /// The first message of each name in the large data set, and later ones.
-    filling: Cost,
-    many: Cost,
+/// Topics with the same number of values.
+#[derive(Clone, Copy)]
+struct DataSet {
+    group: &'static str,
+    topics: u64,
+    names: u64,
+}
+
+impl DataSet {
+    /// Each round gives every topic one message, and uses the next name.
+    fn draft(self, number: u64, sets: bool) -> pb::Draft {
+        let topic = number * STRIDE % self.topics;
+        let mut draft = small_draft(format!("board.{}.{topic}", self.group));
+        if sets {
+            draft.set = format!("card-{}", number / self.topics % self.names);
+        }
+        draft
+    }
 }
 
 /// Runs the measurement and returns its report. Fails if a state that it reads is incomplete.
 pub async fn values(plan: &ValuesPlan) -> Result<String> {
-    let plain = {
-        let dir = tempfile::tempdir()?;
-        let cluster = Processes::start(plan.nodes.into(), dir.path(), SHARDS).await?;
-        Box::pin(publish(plan, &cluster, false)).await?
+    let dirs = [tempfile::tempdir()?, tempfile::tempdir()?];
+    let plain = Box::pin(start(plan, dirs[0].path(), None)).await?;
+    let mut cluster = Box::pin(start(plan, dirs[1].path(), Some(StateRule::Shared))).await?;
+    let data_set = |group, topics, names| DataSet {
+        group,
+        topics,
+        names,
     };
-    let dir = tempfile::tempdir()?;
-    let mut cluster = Processes::start(plan.nodes.into(), dir.path(), SHARDS).await?;
-    let set = Box::pin(publish(plan, &cluster, true)).await?;
+    let both = [&plain, &cluster];
+    let few = compare(both, data_set("few", FEW_TOPICS, NAMES), plan.messages).await?;
+    // These come early, so that they are in old files when they are read.
+    let cold = data_set("cold", plan.reads, COLD_VALUES);
+    compare(both, cold, plan.reads * COLD_VALUES).await?;
+    let many = data_set("many", plan.topics, NAMES);
+    let filling = compare(both, many, plan.topics * NAMES).await?;
+    let replacing = compare(both, many, plan.messages).await?;
+    drop(plain);
     let pids = cluster.nodes.iter().filter_map(|node| node.pid());
     let peak = pids.filter_map(peak_resident).max().context("no node")?;
     let cold = Box::pin(read_cold(plan, &mut cluster)).await?;
     Ok(format!(
-        "`set` on {FEW_TOPICS} topics (goal: 0.8): {}\n\
-         on {} topics with {NAMES} values each (goal: 0.5), new names: {}; existing names: {}\n\
+        "`set` on {FEW_TOPICS} topics (goal: 0.8): {few}\n\
+         on {} topics with {NAMES} values each (goal: 0.5), new names: {filling}; existing names: {replacing}\n\
          peak RSS of a node (goal: 1024 MiB): {:.0} MiB\n\
          reading {COLD_VALUES} cold values (goal: p99 50 ms): p50 {:.1} ms, p99 {:.1} ms, max {:.1} ms",
-        compare(set.few, plain.few),
         plan.topics,
-        compare(set.filling, plain.filling),
-        compare(set.many, plain.many),
         mib(peak),
         ms(cold.p50),
         ms(cold.p99),
@@ -79,43 +100,45 @@ pub async fn values(plan: &ValuesPlan) -> Result<String> {
     ))
 }
 
-fn compare(set: Cost, plain: Cost) -> String {
-    format!(
-        "{:.0} acks a second, {:.2} times those of a plain publish, and {:.2} times for a CPU second",
-        set.rate,
-        set.rate / plain.rate,
-        plain.cpu_us / set.cpu_us
-    )
+async fn start(plan: &ValuesPlan, dir: &Path, state: Option<StateRule>) -> Result<Processes> {
+    let cluster = Processes::start(plan.nodes.into(), dir, SHARDS).await?;
+    status::until_stable(&cluster, TIMEOUT).await?;
+    let mut rules = PatternRules::default();
+    rules.state = state;
+    rules.rules.retain_count = Some(NAMES);
+    put_rules(&cluster, "board.>", &rules).await?;
+    Ok(cluster)
 }
 
-/// Publishes both data sets. Without `sets`, the same messages go to the same topics, but name no value.
-async fn publish(plan: &ValuesPlan, cluster: &Processes, sets: bool) -> Result<Costs> {
-    status::until_stable(cluster, TIMEOUT).await?;
-    let mut rules = PatternRules::default();
-    rules.state = sets.then_some(StateRule::Shared);
-    rules.rules.retain_count = Some(NAMES);
-    put_rules(cluster, "board.>", &rules).await?;
-    // Each round gives every topic one message, and uses the next name.
-    let drafts = |group: &'static str, topics: u64, names: u64| {
-        move |number: u64| {
-            let mut draft = small_draft(format!("board.{group}.{}", number * STRIDE % topics));
-            if sets {
-                draft.set = format!("card-{}", number / topics % names);
-            }
-            draft
+/// Publishes the same messages to both clusters. Only those of the second name a value.
+///
+/// A merge may continue during the other cluster's turn, so the CPU time is that of the whole phase.
+async fn compare(clusters: [&Processes; 2], data: DataSet, count: u64) -> Result<String> {
+    let before = [clusters[0].cpu()?, clusters[1].cpu()?];
+    let mut times = [Duration::ZERO; 2];
+    for turn in 0..TURNS {
+        let (first, end) = (count * turn / TURNS, count * (turn + 1) / TURNS);
+        for (at, cluster) in clusters.into_iter().enumerate() {
+            let began = Instant::now();
+            publish_all(cluster, end - first, |n| data.draft(first + n, at == 1)).await?;
+            times[at] += began.elapsed();
         }
-    };
-    let kind = if sets { "set" } else { "plain" };
-    let names = ["few topics", "filling", "many topics"].map(|phase| format!("{kind}, {phase}"));
-    let few = drafts("few", FEW_TOPICS, NAMES);
-    let few = measure_cost(&names[0], cluster, plan.messages, few).await?;
-    // These come early, so that they are in old files when they are read.
-    let cold = drafts("cold", plan.reads, COLD_VALUES);
-    publish_all(cluster, plan.reads * COLD_VALUES, cold).await?;
-    let many = drafts("many", plan.topics, NAMES);
-    let filling = measure_cost(&names[1], cluster, plan.topics * NAMES, many).await?;
-    let many = measure_cost(&names[2], cluster, plan.messages, many).await?;
-    Ok(Costs { few, filling, many })
+    }
+    for node in clusters.iter().flat_map(|cluster| &cluster.nodes) {
+        until_idle(node).await?;
+    }
+    let cpu = |at: usize| anyhow::Ok(clusters[at].cpu()?.saturating_sub(before[at]));
+    let result = format!(
+        "{:.0} acks a second, {:.2} times those of a plain publish, and {:.2} times for a CPU second",
+        count as f64 / times[1].as_secs_f64(),
+        times[0].div_duration_f64(times[1]),
+        cpu(0)?.div_duration_f64(cpu(1)?)
+    );
+    print_progress(format!(
+        "{count} messages to {} topics: {result}",
+        data.topics
+    ));
+    Ok(result)
 }
 
 /// Restarts the nodes, and reads each large state once, without the page cache.

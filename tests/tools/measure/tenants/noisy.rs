@@ -115,15 +115,16 @@ async fn measure(plan: &NoisyTenantPlan, cluster: &Processes, factor: u32) -> Re
     Ok(phase)
 }
 
-/// Runs the noisy tenant's client on this thread. A real one has its own machine, so the thread gets
-/// the lowest priority, and only the work that it causes in the nodes delays the others.
+/// Runs the noisy tenant's client on this thread. A real one has its own machine, so the thread runs
+/// only on an idle CPU, and only the work that it causes in the nodes delays the others.
 fn offer_to_all(addresses: &[String], rate: u32, stopped: oneshot::Receiver<()>) -> Result<Counts> {
     let thread = std::fs::read_link("/proc/thread-self")?;
     let id = thread.file_name().context("the ID of this thread")?;
-    let renice = Command::new("renice").args(["19", "-p"]).arg(id).output();
+    let mut chrt = Command::new("chrt");
+    let output = chrt.args(["--idle", "--pid", "0"]).arg(id).output();
     ensure!(
-        renice.context("running renice")?.status.success(),
-        "renice failed"
+        output.context("running chrt")?.status.success(),
+        "chrt failed"
     );
     let counts = Counts::default();
     let offers = addresses.iter().map(|node| offer(node, rate, &counts));

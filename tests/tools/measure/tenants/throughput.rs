@@ -97,6 +97,6 @@ async fn measure_round(tenants: u64, variants: &mut [Variant<'_>]) -> Result<()>
 async fn measure(tenants: u64, cluster: &Processes, variant: &mut Variant<'_>) -> Result<()> {
     let draft = |number: u64| small_draft(format!("t.{}.chat", number * STRIDE % tenants));
     let cost = measure_cost(variant.name, cluster, 2 * tenants, draft).await?;
-    variant.costs.push(cost.cpu_us);
+    variant.costs.push(cost);
     Ok(())
 }
