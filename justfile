@@ -43,7 +43,7 @@ golden:
 
 # Run the model test of core for SEEDS seeds, starting at FIRST.
 model SEEDS="2000" FIRST="1":
-    FANFARE_MODEL_SEEDS={{SEEDS}} FANFARE_MODEL_FIRST={{FIRST}} cargo test --release -p fanfare-core --test model -- --nocapture
+    FANFARE_MODEL_SEEDS={{SEEDS}} FANFARE_MODEL_FIRST={{FIRST}} cargo test --release -p fanfare-core -F testing --test model -- --nocapture
 
 # Simulate whole nodes for one seed; `--log FILE --filter debug` writes the nodes' logs.
 sim SEED="1" *ARGS:

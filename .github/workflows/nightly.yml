@@ -30,7 +30,7 @@ jobs:
           - name: simulation
             run: FIRST=$SEED SEEDS=200 .ci/sim
           - name: model
-            run: FANFARE_MODEL_FIRST=${SEED}00 FANFARE_MODEL_SEEDS=20000 cargo test --release -p fanfare-core --test model
+            run: FANFARE_MODEL_FIRST=${SEED}00 FANFARE_MODEL_SEEDS=20000 cargo test --release -p fanfare-core -F testing --test model
           - name: power-cuts
             run: FANFARE_CRASH_SEEDS=50 cargo test --release -p fanfare-consensus power
           - name: moves

@@ -65,7 +65,7 @@ pub(crate) fn report(plan: &Plan, sabotage: Option<Sabotage>, broken: &Violation
     } = plan;
     format!(
         "seed {seed} breaks {}: {proof}\n{history:?}, {size:?}, {:?}\n{} of {} steps are enough:\n{log}\n\
-         repeat: FANFARE_MODEL_FIRST={seed} FANFARE_MODEL_SEEDS=1 cargo test -p fanfare-core --test model",
+         repeat: FANFARE_MODEL_FIRST={seed} FANFARE_MODEL_SEEDS=1 cargo test -p fanfare-core -F testing --test model",
         broken.verdict,
         World::new(plan, sabotage).storage,
         short.steps.len(),
