@@ -110,6 +110,10 @@ impl<M: StateMachine> Group<M> {
     /// Nothing is purged before the snapshot is durable. A node writes one snapshot at a time, so
     /// this may wait for another group.
     pub async fn snapshot(&self, why: Due) -> Result<u64, SnapshotError> {
+        if self.is_log_above(HARD_LIMIT_HALVES) {
+            // The purge will not wait for a spare follower, which would then need the snapshot.
+            self.0.spares.suspend(self.0.clock.now());
+        }
         let speed = WriteSpeed::Throttled;
         let index = self.write_snapshot(speed, why == Due::Flush).await?;
         let tail_bytes = match why {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::deferral::Deferral;
 use fanfare_core::id::{ReplicaId, Term};
 use fanfare_core::injected::bug;
 use fanfare_host::{Clock, within as with_timeout};
@@ -36,11 +35,11 @@ impl<M: StateMachine> Proposal<M> {
         within: Duration,
     ) -> Result<(LogPosition, M::Outcome), ProposeError> {
         let (clock, mut response) = (self.clock, self.response);
-        let soon = within.min(Deferral::SLOW_COMMIT);
+        let (began, soon) = (clock.now(), within.min(self.spares.slow_commit()));
         let response = match with_timeout(clock.as_ref(), soon, &mut response).await {
             Some(response) => Some(response),
             None => {
-                self.spares.suspend(clock.now());
+                self.spares.on_slow_commit(clock.now());
                 with_timeout(clock.as_ref(), within - soon, response).await
             }
         };
@@ -49,6 +48,8 @@ impl<M: StateMachine> Proposal<M> {
         };
         match response {
             Ok(applied) => {
+                let took = clock.now().saturating_sub(began);
+                self.spares.record_commit_time(took);
                 let at = position(&applied.log_id);
                 let outcome = applied.data.into_outcome().ok_or(ProposeError::Unknown)?;
                 Ok((at, outcome))

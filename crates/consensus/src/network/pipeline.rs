@@ -3,7 +3,7 @@
 //! An append is sent in one of two ways. A small one is a call that the transport batches with those of
 //! other groups, and the next append waits for its response. The others use a stream of their own,
 //! on which several can be in flight. The two ways are never in use at the same time, so appends
-//! arrive in order. A small append to a follower that the majority does not need may be delayed.
+//! arrive in order. An append to a follower that the majority does not need may be delayed.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -27,8 +27,8 @@ use crate::{GroupId, StateMachine, TransportError, format};
 pub(super) const WINDOW: usize = 8;
 /// The maximum size of a batched append. A larger one would delay those of other groups.
 pub(super) const MAX_BATCHED_BYTES: usize = 32 << 10;
-/// The maximum size of an entry whose append is delayed.
-const MAX_DELAYED_BYTES: usize = MAX_BATCHED_BYTES / 2;
+/// The maximum size of the entries that start a delay.
+pub(super) const MAX_DELAYED_BYTES: usize = 64 << 10;
 /// How long a commit notification waits for an append to carry it. With default timeouts, a
 /// heartbeat carries it sooner. Until a follower has applied an entry, reads of it go to the leader.
 const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(500);
@@ -248,16 +248,15 @@ where
         if !self.is_spare || !self.in_flight.is_empty() || route.group == GroupId::Meta {
             return None;
         }
-        let [entry] = &request.entries[..] else {
+        let first = request.entries.first()?.log_id.index;
+        let sizes = request.entries.iter().map(|entry| match &entry.payload {
+            EntryPayload::Normal(command) => Some(command.bytes.len()),
+            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        });
+        if sizes.sum::<Option<usize>>()? > MAX_DELAYED_BYTES {
             return None;
-        };
-        let is_small = matches!(&entry.payload,
-            EntryPayload::Normal(command) if command.bytes.len() <= MAX_DELAYED_BYTES);
-        is_small.then(|| {
-            network
-                .spares
-                .delay(network.clock.now(), entry.log_id.index)
-        })?
+        }
+        network.spares.delay(network.clock.now(), first)
     }
 
     /// Sends the delayed append, extended by the entries and the commit index that followed it.

@@ -21,6 +21,21 @@ impl Spares {
         self.released.notify_waiters();
     }
 
+    /// Returns the time after which a proposal calls [`Self::on_slow_commit`].
+    pub(crate) fn slow_commit(&self) -> Duration {
+        self.deferral.lock().slow_commit()
+    }
+
+    /// Sends the delayed appends, because a commit may be waiting for them.
+    pub(crate) fn on_slow_commit(&self, now: Duration) {
+        self.deferral.lock().on_slow_commit(now);
+        self.released.notify_waiters();
+    }
+
+    pub(crate) fn record_commit_time(&self, took: Duration) {
+        self.deferral.lock().record_commit_time(took);
+    }
+
     pub(super) fn on_commit(&self, index: u64) {
         if self.deferral.lock().on_commit(index) {
             self.released.notify_waiters();

@@ -7,7 +7,7 @@ use openraft::EntryPayload;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::pipeline::{MAX_BATCHED_BYTES, WINDOW};
+use super::pipeline::{MAX_BATCHED_BYTES, MAX_DELAYED_BYTES, WINDOW};
 use super::*;
 use crate::raft_types::{CommittedLeaderId, Encoded};
 use crate::snapshot::Transfers;
@@ -235,4 +235,26 @@ async fn a_spare_follower_that_becomes_needed_is_no_longer_delayed() {
     clock.advance(Duration::from_secs(5));
     leader.send(request(43, Some((44, 1))));
     assert_eq!(wire.waiting(), (1, 0), "its ack came before the commit");
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_that_a_busy_group_commits_during_an_append_are_delayed_unless_large() {
+    for (bytes, is_delayed) in [(1, true), (MAX_DELAYED_BYTES, false)] {
+        let (mut peer, wire, clock) = scripted_peer();
+        let spares = Arc::clone(&peer.network.spares);
+        let mut leader = Leader::start(&mut peer, &wire).await;
+        leader.send(request(41, Some((42, 1))));
+        spares.on_commit(44);
+        wire.respond_to_call();
+        assert_eq!(leader.acknowledged(), Some(42));
+
+        let mut both = request(42, Some((43, 1)));
+        both.entries.extend(request(43, Some((44, bytes))).entries);
+        leader.send(both);
+        assert_eq!(wire.waiting() == (0, 0), is_delayed);
+
+        spares.on_slow_commit(clock.now());
+        assert_eq!(leader.acknowledged(), None);
+        assert_ne!(wire.waiting(), (0, 0));
+    }
 }

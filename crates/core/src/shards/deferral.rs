@@ -9,16 +9,24 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub struct Deferral {
     committed: u64,
+    /// A moving average of the time that a commit takes.
+    commit_time: Duration,
     suspended_until: Duration,
+    /// After a slow commit, nothing is delayed until this time or this commit index.
+    race_until: (Duration, u64),
 }
 
 impl Deferral {
-    /// A commit that takes longer than this may be waiting for a spare follower.
-    pub const SLOW_COMMIT: Duration = Duration::from_millis(10);
+    /// The bounds of [`Self::slow_commit`].
+    const MIN_SLOW_COMMIT: Duration = Duration::from_millis(10);
+    const MAX_SLOW_COMMIT: Duration = Duration::from_millis(50);
     /// Delayed appends are sent at the multiples of this, which all groups of a node share.
     const PERIOD_MS: u64 = 200;
     /// They are also sent once in this many commits, so that the follower can always take over.
     const MAX_COMMITS: u64 = 16;
+    /// A busy group commits further entries while a delayed append is in flight. A follower that
+    /// lacks more than this many is catching up.
+    const MAX_LAG: u64 = 8;
     const SUSPENSION: Duration = Duration::from_secs(2);
 
     /// Records the leader's commit index. Returns true if the delayed appends must be sent now.
@@ -26,6 +34,22 @@ impl Deferral {
         let before = self.committed;
         self.committed = before.max(index);
         before / Self::MAX_COMMITS != self.committed / Self::MAX_COMMITS
+    }
+
+    /// Returns the time after which a commit may be waiting for a spare follower.
+    pub fn slow_commit(&self) -> Duration {
+        (self.commit_time * 4).clamp(Self::MIN_SLOW_COMMIT, Self::MAX_SLOW_COMMIT)
+    }
+
+    /// Records how long a commit has taken. A single stall hardly changes what counts as slow.
+    pub fn record_commit_time(&mut self, took: Duration) {
+        self.commit_time = (self.commit_time * 7 + took.min(self.slow_commit())) / 8;
+    }
+
+    /// Lets the followers race for the next commits, which shows which of them is spare now. The
+    /// caller sends the delayed appends.
+    pub fn on_slow_commit(&mut self, now: Duration) {
+        self.race_until = (now + Self::SUSPENSION, self.committed + Self::MAX_COMMITS);
     }
 
     /// Returns true if an ack of the entries up to `last` that arrives now was not needed.
@@ -39,10 +63,13 @@ impl Deferral {
     }
 
     /// Returns when to send a spare follower the entries from `first` on, or `None` for at once. A
-    /// follower that lacks committed entries is catching up, and is not delayed further.
+    /// follower that is catching up is not delayed further.
     pub fn send_at(&self, now: Duration, first: u64) -> Option<Duration> {
         let next = (crate::millis(now) / Self::PERIOD_MS + 1) * Self::PERIOD_MS;
-        (now >= self.suspended_until && first > self.committed).then(|| Duration::from_millis(next))
+        let is_racing = now < self.race_until.0 && self.committed < self.race_until.1;
+        let is_catching_up = first + Self::MAX_LAG <= self.committed;
+        (now >= self.suspended_until && !is_racing && !is_catching_up)
+            .then(|| Duration::from_millis(next))
     }
 }
 

@@ -10,13 +10,14 @@ fn new_entries_wait_for_the_end_of_the_period() {
     for now in [1_200, 1_230, 1_399] {
         assert_eq!(deferral.send_at(MS(now), 42), Some(MS(1_400)));
     }
-    assert_eq!(deferral.send_at(MS(1_200), 41), None, "it is catching up");
+    assert_eq!(deferral.send_at(MS(1_200), 34), Some(MS(1_400)));
+    assert_eq!(deferral.send_at(MS(1_200), 33), None, "it is catching up");
 }
 
 #[test]
 fn nothing_waits_for_a_while_after_a_slow_commit() {
     let mut deferral = Deferral::default();
-    deferral.suspend(MS(1_000));
+    deferral.on_slow_commit(MS(1_000));
     assert_eq!(deferral.send_at(MS(2_999), 1), None);
     assert_eq!(deferral.send_at(MS(3_000), 1), Some(MS(3_200)));
 }
@@ -27,4 +28,36 @@ fn a_busy_group_sends_its_delayed_appends_every_few_commits() {
     let sent: Vec<u64> = (1..50).filter(|index| deferral.on_commit(*index)).collect();
     assert_eq!(sent, [16, 32, 48]);
     assert!(!deferral.on_commit(3), "an older index changes nothing");
+}
+
+#[test]
+fn commits_end_a_race_early_but_not_a_suspension() {
+    let mut deferral = Deferral::default();
+    deferral.on_slow_commit(MS(1_000));
+    deferral.on_commit(15);
+    assert_eq!(deferral.send_at(MS(1_100), 16), None);
+    deferral.on_commit(16);
+    assert_eq!(deferral.send_at(MS(1_100), 17), Some(MS(1_200)));
+
+    deferral.suspend(MS(1_200));
+    deferral.on_slow_commit(MS(1_200));
+    deferral.on_commit(100);
+    assert_eq!(deferral.send_at(MS(3_199), 101), None);
+    assert_eq!(deferral.send_at(MS(3_200), 101), Some(MS(3_400)));
+}
+
+#[test]
+fn what_counts_as_slow_follows_the_usual_commit_time() {
+    let mut deferral = Deferral::default();
+    let mut after = |commits, ms| {
+        for _ in 0..commits {
+            deferral.record_commit_time(MS(ms));
+        }
+        deferral.slow_commit()
+    };
+    assert_eq!(after(100, 1), MS(10));
+    assert_eq!(after(1, 5_000), MS(10), "one stall is not the usual time");
+    assert!((MS(31)..=MS(32)).contains(&after(100, 8)));
+    assert_eq!(after(100, 500), MS(50));
+    assert_eq!(after(100, 1), MS(10));
 }
