@@ -84,6 +84,6 @@ figures *ARGS:
     cargo build --profile dist -p fanfare-cli
     .ci/figures {{ARGS}}
 
-# Build all release artifacts into target/release-VERSION. Takes an hour on two cores.
+# Build all release artifacts into target/release-VERSION. Takes two hours on two cores.
 release *ARGS:
     deploy/release {{ARGS}}

@@ -22,7 +22,7 @@ jobs:
   linux:
     needs: version
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup

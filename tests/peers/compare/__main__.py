@@ -13,7 +13,8 @@ Needs two CPUs, a quiet machine, and Debian's packages of the other servers, whi
 Three nodes of NATS need version 2.10 or later.
 
 environment:
-  FANFARE_BIN  the binary to measure (default: one is built with the profile `dist`)
+  FANFARE_BIN  the binary to measure (default: one is built with the profile `dist`; published figures need that
+               of deploy/optimize)
   MEASURE_BIN  the binary of fanfare-measure, for cluster-wildcard (default: likewise)
   NATS_SERVER  the binary of NATS (default: nats-server on PATH)
   TMPDIR       where the servers keep their data; it should be on a disk"""

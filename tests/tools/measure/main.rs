@@ -16,6 +16,7 @@ mod idle;
 mod idle_cluster;
 mod idle_patterns;
 mod inboxes;
+mod loads;
 mod members;
 mod open_topics;
 mod patterns;
@@ -48,6 +49,7 @@ use inboxes::{
     CapacityPlan, CatchUpPlan, InboxesPlan, MovePlan, OneShardPlan, PatternCatchUpPlan,
     SnapshotsPlan, capacity, catch_up, inboxes, move_shard, one_shard, pattern_catch_up, snapshots,
 };
+use loads::{LoadsPlan, loads};
 use members::{MembersPlan, members};
 use open_topics::{OpenTopicsPlan, open_topics};
 use patterns::{PatternsPlan, patterns};
@@ -81,6 +83,7 @@ enum Command {
     Returns(ReturnsPlan),
     Acks(AckPlan),
     Backend(BackendPlan),
+    Loads(LoadsPlan),
     Patterns(PatternsPlan),
     IdlePatterns(IdlePatternsPlan),
     Tenants(TenantsPlan),
@@ -115,6 +118,7 @@ fn main() -> anyhow::Result<()> {
         Command::Returns(plan) => runtime.block_on(returns(&plan))?,
         Command::Acks(plan) => runtime.block_on(acks(&plan))?,
         Command::Backend(plan) => runtime.block_on(backend(&plan))?,
+        Command::Loads(plan) => runtime.block_on(loads(&plan))?,
         Command::Patterns(plan) => runtime.block_on(patterns(&plan))?,
         Command::IdlePatterns(plan) => runtime.block_on(idle_patterns(&plan))?,
         Command::Tenants(plan) => runtime.block_on(tenants(&plan))?,
@@ -140,3 +144,6 @@ fn main() -> anyhow::Result<()> {
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;
