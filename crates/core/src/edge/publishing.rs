@@ -94,6 +94,7 @@ impl Publishing {
         deadline: Duration,
         in_order: bool,
     ) -> Ticket {
+        self.bursts.load += bursts::weight(&draft);
         self.next_ticket += 1;
         let ticket = Ticket(self.next_ticket);
         let row = self.shards.entry(shard).or_default();
@@ -410,6 +411,7 @@ impl Publishing {
             return;
         };
         row.backlog.remove();
+        self.bursts.load -= bursts::weight(&pending.draft);
         self.deadlines
             .remove(&(pending.deadline, ticket, shard, stream));
         if let Some(seq) = pending.seq {

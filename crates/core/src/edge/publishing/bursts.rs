@@ -9,9 +9,14 @@ use std::time::Duration;
 
 use super::{Publishing, Ticket};
 use crate::id::ShardId;
+use crate::message::Draft;
 
-/// With up to this many drafts in flight, an edge sends each one immediately.
+/// With up to this many small drafts in flight, an edge sends each one immediately.
 pub(super) const BUSY: usize = 128;
+/// Storing this many bytes of payload costs a cluster more than storing a small draft does.
+const BYTES_PER_WEIGHT: usize = 4 << 10;
+/// A few drafts never make an edge busy, however large, because they would seldom share an entry.
+const MAX_WEIGHT: usize = 4;
 /// The longest that a burst delays the next, for example while its shards have no majority.
 pub(super) const MAX_DELAY: Duration = Duration::from_millis(50);
 /// A burst covers this many shards for each leader.
@@ -21,11 +26,18 @@ const SHARDS_OF_ONLY_LEADER: usize = 16;
 /// A burst covers at least this fraction of the waiting shards, which bounds their wait.
 const MAX_TURNS: usize = 4;
 
+/// Returns the number of small drafts that a draft counts as.
+pub(super) fn weight(draft: &Draft) -> usize {
+    (1 + draft.content.payload.len() / BYTES_PER_WEIGHT).min(MAX_WEIGHT)
+}
+
 /// The current burst, and the shards that wait for a later one.
 #[derive(Debug)]
 pub(super) struct Bursts {
     /// This is [`BUSY`], except in tests.
     pub(super) busy: usize,
+    /// The total [`weight`] of the drafts without a result.
+    pub(super) load: usize,
     waiting: VecDeque<ShardId>,
     /// The last sequence number before the current burst.
     after_seq: u64,
@@ -38,6 +50,7 @@ impl Default for Bursts {
     fn default() -> Self {
         Self {
             busy: BUSY,
+            load: 0,
             waiting: VecDeque::new(),
             after_seq: 0,
             finished: 0,
@@ -78,7 +91,7 @@ impl Publishing {
 
     /// If this edge is busy, holds the shard's drafts from `ticket` on for a later burst.
     pub(super) fn hold_if_busy(&mut self, shard: ShardId, ticket: Ticket) {
-        let is_busy = self.len() > self.bursts.busy;
+        let is_busy = self.bursts.load > self.bursts.busy;
         let row = self.shards.entry(shard).or_default();
         if is_busy && row.held_from.is_none() {
             row.held_from = Some(ticket);
@@ -89,7 +102,7 @@ impl Publishing {
     /// Starts the next burst once three quarters of the current one have their results, or after
     /// twice the time that the first third took. The rest may belong to a slow leader.
     pub(super) fn start_burst_if_due(&mut self, now: Duration) {
-        let (is_busy, bursts) = (self.len() > self.bursts.busy, &mut self.bursts);
+        let (is_busy, bursts) = (self.bursts.load > self.bursts.busy, &mut self.bursts);
         let sent = self.next_seq - bursts.after_seq;
         if bursts.finished > 0 && 3 * bursts.finished >= sent {
             let as_long_again = now + now.saturating_sub(bursts.started);

@@ -9,7 +9,12 @@ const LEADER: NodeId = NodeId(1);
 const NOW: Duration = Duration::from_secs(1);
 
 fn submit(publishing: &mut Publishing, shard: u32) {
-    let (shard, draft) = (ShardId(shard), draft(0, "news", false));
+    submit_sized(publishing, shard, 100);
+}
+
+fn submit_sized(publishing: &mut Publishing, shard: u32, bytes: usize) {
+    let (shard, mut draft) = (ShardId(shard), draft(0, "news", false));
+    draft.content.payload = vec![0; bytes].into();
     publishing.submit(NOW, 1, shard, draft, NOW + ms(5_000), false);
     publishing.leader(NOW, shard, Some(redirect(Some(LEADER), 1)));
 }
@@ -41,6 +46,20 @@ fn an_edge_that_is_not_busy_holds_nothing_back() {
     for _ in 0..BUSY {
         submit(&mut publishing, 0);
         assert_eq!(send(&mut publishing, NOW).len(), 1);
+    }
+}
+
+#[test]
+fn large_drafts_make_an_edge_busy_sooner() {
+    let mut publishing = Publishing::default();
+    for (bytes, immediate) in [(1 << 20, 32), (16 << 10, 32), (4 << 10, 64), (1 << 10, 128)] {
+        (0..immediate).for_each(|_| submit_sized(&mut publishing, 0, bytes));
+        assert!(!publishing.awaits_burst(ShardId(0)), "{bytes} bytes");
+        submit_sized(&mut publishing, 0, bytes);
+        assert!(publishing.awaits_burst(ShardId(0)), "{bytes} bytes");
+        let burst = send(&mut publishing, NOW);
+        acknowledge(&mut publishing, &burst);
+        assert!(publishing.is_empty());
     }
 }
 
