@@ -13,7 +13,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::batch::{MAX_BYTES, batches};
 use crate::convert::Malformed;
-use crate::convert::link::request_to_pb;
+use crate::convert::content::MetaCache;
+use crate::convert::link::{leader_message, request_to_pb};
 use crate::pb::peer as pb;
 
 use super::failure::Failure;
@@ -40,7 +41,13 @@ pub(super) async fn publish(
         Err(failure) => tracing::debug!(node = %remote.node, %failure, "publish link refused"),
         Ok(verdicts) => {
             let sending = forward_drafts(&mut drafts, &mut taken, uplink);
-            let receiving = forward("publish", verdicts, |batch| batch.verdicts, &responses);
+            let receiving = forward(
+                "publish",
+                verdicts,
+                |batch| batch.verdicts,
+                PublishReply::try_from,
+                &responses,
+            );
             exchange(sending, receiving).await;
         }
     }
@@ -92,10 +99,11 @@ async fn forward_drafts(
 }
 
 /// Decodes the values of each incoming batch and passes them on, until either side closes the link.
-pub(super) async fn forward<Batch, Raw, T: TryFrom<Raw, Error = Malformed>>(
+pub(super) async fn forward<Batch, Raw, T>(
     link: &'static str,
     mut incoming: tonic::Streaming<Batch>,
     values: fn(Batch) -> Vec<Raw>,
+    mut decode: impl FnMut(Raw) -> Result<T, Malformed>,
     into: &mpsc::Sender<T>,
 ) {
     loop {
@@ -113,7 +121,7 @@ pub(super) async fn forward<Batch, Raw, T: TryFrom<Raw, Error = Malformed>>(
             }
         };
         for raw in values(batch) {
-            let value = match T::try_from(raw) {
+            let value = match decode(raw) {
                 Ok(value) => value,
                 Err(bad) => return malformed(link, &bad),
             };
@@ -141,8 +149,10 @@ pub(super) async fn deliver(
         Ok(call) => remote.open(remote.links().deliver(call)).await,
         Err(failure) => Err(failure),
     };
+    let mut metas = MetaCache::default();
+    let decode = |raw| leader_message(raw, &mut metas);
     match opened {
-        Ok(incoming) => forward("delivery", incoming, |batch| batch.words, &to_edge).await,
+        Ok(incoming) => forward("delivery", incoming, |batch| batch.words, decode, &to_edge).await,
         Err(failure) => tracing::debug!(node = %remote.node, %failure, "delivery link refused"),
     }
 }

@@ -49,7 +49,13 @@ async fn follow_patterns(
             && uplink.send(update.into()).await.is_ok()
         {}
     };
-    let receiving = forward("pattern", events, |batch| batch.events, to_edge);
+    let receiving = forward(
+        "pattern",
+        events,
+        |batch| batch.events,
+        TryFrom::try_from,
+        to_edge,
+    );
     exchange(sending, receiving).await;
     Ok(())
 }
@@ -89,7 +95,14 @@ async fn follow_single(
     };
     let (decoded, mut received) = mpsc::channel::<SingleEvent>(1);
     let receiving = async move {
-        forward("pattern", events, |batch| batch.events, &decoded).await;
+        forward(
+            "pattern",
+            events,
+            |batch| batch.events,
+            TryFrom::try_from,
+            &decoded,
+        )
+        .await;
     };
     let translating = async move {
         loop {

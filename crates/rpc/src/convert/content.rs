@@ -150,26 +150,28 @@ impl Wire<Vec<pb::Message>> for Vec<Arc<Message>> {
     }
 
     fn from_wire(raw: Vec<pb::Message>) -> Result<Self, Malformed> {
-        messages(raw)
+        messages(raw, &mut MetaCache::default())
     }
 
     /// Error paths start at the message, without the name of this field.
     fn from_field(raw: Vec<pb::Message>, _: &str) -> Result<Self, Malformed> {
-        messages(raw)
+        Self::from_wire(raw)
     }
 }
 
 /// Decodes a list of messages. They are retained for a long time, so each payload is copied instead
 /// of keeping the whole input buffer alive.
-pub(crate) fn messages(raw: Vec<pb::Message>) -> Result<Vec<Arc<Message>>, Malformed> {
-    let mut metas = MetaCache::default();
-    let own = |raw: pb::Message| pb::Message {
-        payload: Bytes::copy_from_slice(&raw.payload),
-        ..raw
-    };
-    raw.into_iter()
-        .map(|raw| message(own(raw), &mut metas).map(Arc::new))
-        .collect()
+pub(crate) fn messages(
+    raw: Vec<pb::Message>,
+    metas: &mut MetaCache,
+) -> Result<Vec<Arc<Message>>, Malformed> {
+    // `collect` would reuse the allocation of `raw`, which is up to a hundred times too large.
+    let mut all = Vec::with_capacity(raw.len());
+    for mut raw in raw {
+        raw.payload = Bytes::copy_from_slice(&raw.payload);
+        all.push(Arc::new(message(raw, metas)?));
+    }
+    Ok(all)
 }
 
 pub(crate) fn draft_to_pb(draft: &Draft) -> pb::Draft {

@@ -132,25 +132,35 @@ impl From<LeaderMessage> for pb::LeaderWord {
 impl TryFrom<pb::LeaderWord> for LeaderMessage {
     type Error = Malformed;
 
-    fn try_from(pb::LeaderWord { word }: pb::LeaderWord) -> Result<Self, Malformed> {
-        use pb::leader_word::{AttachRun, Word};
-        match required(word, "word")? {
-            Word::Attached(attached) => attached.try_into().map(Self::Attached),
-            Word::Run(AttachRun { id, run, since_us }) => {
-                let run = required(run, "run")?.try_into()?;
-                Ok(Self::Run(
-                    AttachId(id),
-                    run,
-                    Duration::from_micros(since_us),
-                ))
-            }
-            Word::Ended(raw) => ended(raw),
-            Word::Digest(pb::Digest { shard, count, sum }) => Ok(Self::Digest {
-                shard: ShardId(shard),
-                count,
-                sum,
-            }),
+    fn try_from(raw: pb::LeaderWord) -> Result<Self, Malformed> {
+        leader_message(raw, &mut MetaCache::default())
+    }
+}
+
+/// Decodes a message of a delivery link. Most runs have one message, so all runs of a link share
+/// `metas`.
+pub(crate) fn leader_message(
+    pb::LeaderWord { word }: pb::LeaderWord,
+    metas: &mut MetaCache,
+) -> Result<LeaderMessage, Malformed> {
+    use pb::leader_word::{AttachRun, Word};
+    match required(word, "word")? {
+        Word::Attached(attached) => attached.try_into().map(LeaderMessage::Attached),
+        Word::Run(AttachRun { id, run, since_us }) => {
+            let pb::Run { after, messages } = required(run, "run")?;
+            let run = Run {
+                after: Wire::from_field(after, "after")?,
+                messages: content::messages(messages, metas)?,
+            };
+            let since = Duration::from_micros(since_us);
+            Ok(LeaderMessage::Run(AttachId(id), run, since))
         }
+        Word::Ended(raw) => ended(raw),
+        Word::Digest(pb::Digest { shard, count, sum }) => Ok(LeaderMessage::Digest {
+            shard: ShardId(shard),
+            count,
+            sum,
+        }),
     }
 }
 

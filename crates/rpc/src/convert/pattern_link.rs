@@ -75,8 +75,10 @@ impl Wire<Vec<pb::Matched>> for Vec<Matched> {
 
     fn from_wire(raw: Vec<pb::Matched>) -> Result<Self, Malformed> {
         let mut metas = MetaCache::default();
-        let decode = |raw: pb::Matched| {
-            Ok(Matched {
+        // `collect` would reuse the much larger allocation of `raw`.
+        let mut all = Self::with_capacity(raw.len());
+        for raw in raw {
+            all.push(Matched {
                 entry: raw.entry,
                 topic: topic(&raw.topic, "topic")?,
                 item: match required(raw.item, "item")? {
@@ -87,8 +89,8 @@ impl Wire<Vec<pb::Matched>> for Vec<Matched> {
                     }
                     matched::Item::Gap(gap) => MatchedItem::Gap(gap.try_into()?),
                 },
-            })
-        };
-        raw.into_iter().map(decode).collect()
+            });
+        }
+        Ok(all)
     }
 }

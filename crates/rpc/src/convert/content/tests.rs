@@ -8,7 +8,7 @@ fn a_retained_message_releases_its_receive_buffer() {
         meta: Some((&Meta::default()).into()),
         ..pb::Message::default()
     };
-    let kept = messages(vec![raw]).unwrap();
+    let kept = messages(vec![raw], &mut MetaCache::default()).unwrap();
     assert_eq!(kept[0].content.payload.len(), 10);
     assert!(buffer.is_unique());
 }

@@ -2,6 +2,7 @@
 
 use fanfare_core::id::Term;
 use fanfare_core::link::{ReadError, ResumeRequest};
+use fanfare_core::message::{Content, Message};
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::rule::Rules;
 use fanfare_core::shard::RuleChange;
@@ -13,6 +14,7 @@ use super::*;
 use crate::convert::shard_topics;
 use crate::convert::testing::{self as any_of, id, made, number, over_the_wire, round_trip};
 use crate::topics::{Deletion, Preview, TopicCommand, TopicInfo, TopicRow};
+use std::sync::Arc;
 use std::time::Duration;
 
 fn attached() -> impl Strategy<Value = Attached> {
@@ -202,8 +204,8 @@ proptest! {
 fn messages_with_equal_descriptions_share_them() {
     let message = |offset| fanfare_core::testing::message(Position::new(7, offset), "x");
     let raw = [1, 2].map(|offset| content::message_to_pb(&message(offset)));
-    let read = content::messages(raw.to_vec()).unwrap();
-    let shared = std::sync::Arc::ptr_eq(&read[0].content.meta, &read[1].content.meta);
+    let read = content::messages(raw.to_vec(), &mut MetaCache::default()).unwrap();
+    let shared = Arc::ptr_eq(&read[0].content.meta, &read[1].content.meta);
     assert!(shared);
 }
 
@@ -244,4 +246,31 @@ fn errors_keep_their_field_paths() {
     };
     assert_eq!(create("", 1), "create.name");
     assert_eq!(create("news", 9), "class");
+}
+
+#[test]
+fn runs_of_one_link_share_metadata_and_have_no_spare_capacity() {
+    let mut metas = MetaCache::default();
+    let [first, second, other] = ["ann", "ann", "bob"].map(|author| {
+        let mut content = Content::system("score", "1".to_owned());
+        content.sign(Some(author.into()));
+        let message = Message {
+            position: Position::new(1, 2),
+            wall_ms: 0,
+            content,
+        };
+        let run = Run {
+            after: Position::new(1, 1),
+            messages: vec![Arc::new(message)],
+        };
+        let sent = LeaderMessage::Run(AttachId(1), run, Duration::ZERO);
+        let Ok(LeaderMessage::Run(_, run, _)) = super::leader_message(sent.into(), &mut metas)
+        else {
+            panic!("the run was not decoded");
+        };
+        assert_eq!(run.messages.capacity(), 1);
+        Arc::clone(&run.messages[0].content.meta)
+    });
+    assert!(Arc::ptr_eq(&first, &second));
+    assert_eq!(other.by(), Some("bob"));
 }
