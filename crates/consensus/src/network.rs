@@ -24,6 +24,7 @@ use openraft::raft::{
 use crate::acked::Acked;
 use crate::raft_types::{LogId, Types, Vote};
 use crate::snapshot::{Sender, SnapshotFile};
+use crate::wal::{ReadProgress, Readers};
 use crate::{
     Call, GroupId, Kind, Malformed, Route, StateMachine, Transport, TransportError, format,
 };
@@ -62,6 +63,7 @@ pub(crate) struct Network {
     pub(crate) append_timeout: Duration,
     pub(crate) sender: Sender,
     pub(crate) acked: Acked,
+    pub(crate) readers: Readers,
     pub(crate) kept: RetentionFloor,
     pub(crate) spares: Arc<Spares>,
 }
@@ -70,7 +72,10 @@ impl<M: StateMachine> RaftNetworkFactory<Types<M>> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Peer {
-        self.peer(target, false)
+        let peer = self.peer(target, false);
+        // A client for a vote or a snapshot also counts as a reader, but only for that one call.
+        self.readers.add(&peer.progress);
+        peer
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, _node: &EmptyNode) -> Peer {
@@ -88,6 +93,7 @@ impl Network {
             },
             network: self.clone(),
             one_by_one,
+            progress: ReadProgress::default(),
         }
     }
 }
@@ -99,6 +105,7 @@ pub(crate) struct Peer {
     /// Whether each append is a separate call. Opening a pipeline for a single heartbeat would cost
     /// more.
     one_by_one: bool,
+    progress: ReadProgress,
 }
 
 fn unreachable<M: StateMachine>(error: impl ToString) -> RPCError<Types<M>> {
@@ -131,7 +138,10 @@ impl Peer {
         let result = format::read_append_response::<M>(body, sent.previous, sent.last);
         let result = result.map_err(unreachable::<M>)?;
         match &result {
-            Ok(Some(stored)) => acked.stored(to, sent.term, stored.index),
+            Ok(Some(stored)) => {
+                acked.stored(to, sent.term, stored.index);
+                self.progress.pass(stored.index);
+            }
             Err(AppendError::Conflict { log_id, .. })
                 if acked.lacks(to, sent.term, log_id.index) =>
             {

@@ -15,7 +15,7 @@ pub struct StoreOptions {
     pub rng: Arc<dyn Rng>,
     /// The size of a log segment. An entry must fit in one segment.
     pub segment_bytes: u64,
-    /// The size of the in-memory cache of recent entries.
+    /// The maximum size of the in-memory cache of recent entries.
     pub cache_bytes: usize,
     /// The maximum size of the records waiting to be written, across all groups. Appends wait
     /// beyond it.

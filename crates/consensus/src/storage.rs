@@ -5,7 +5,6 @@ use std::fmt::Debug;
 use std::io;
 use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds, RangeInclusive};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
 use crate::disk::is_bad_data;
 use crate::raft_types::{CommittedLeaderId, Entry, LogId, Types, Vote, log_id, position};
-use crate::wal::{Job, Log, Read, ReadPurpose, Record, RecordKind};
+use crate::wal::{Job, Log, Read, ReadProgress, ReadPurpose, Readers, Record, RecordKind};
 use crate::{StateMachine, format};
 
 /// The number of entry bytes read at a time.
@@ -47,7 +46,7 @@ struct DamageState {
     /// The first corruption error that the replica cannot recover from.
     why: OnceLock<String>,
     /// The index after the last applied entry.
-    applied: AtomicU64,
+    applied: ReadProgress,
 }
 
 impl Damage {
@@ -58,17 +57,17 @@ impl Damage {
 
     /// Records that all entries up to `index` are applied.
     pub(crate) fn applied(&self, index: u64) {
-        self.0.applied.store(index + 1, Ordering::Relaxed);
+        self.0.applied.pass(index);
     }
 
     /// Returns the number of entries that are applied before the one at `index`.
     fn waiting_before(&self, index: u64) -> u64 {
-        index.saturating_sub(self.0.applied.load(Ordering::Relaxed))
+        index.saturating_sub(self.0.applied.next())
     }
 
     /// Returns true if the entry at `index` is applied.
     pub(crate) fn has_applied(&self, index: u64) -> bool {
-        index < self.0.applied.load(Ordering::Relaxed)
+        index < self.0.applied.next()
     }
 }
 
@@ -194,6 +193,14 @@ impl<M: StateMachine> LogStore<M> {
     /// Returns the handle on which readers of this replica record corruption.
     pub(crate) fn damage(&self) -> Damage {
         self.damage.clone()
+    }
+
+    /// Tells the log's cache who reads this replica's entries. At first, that is the state machine.
+    pub(crate) fn track_readers(&self) -> Readers {
+        let readers = Readers::default();
+        readers.add(&self.damage.0.applied);
+        self.log.set_readers(self.replica, readers.clone());
+        readers
     }
 
     async fn note(&self, record: Record) -> io::Result<()> {

@@ -239,6 +239,7 @@ impl<M: StateMachine> Group<M> {
         let (transfers, acked) = (Transfers::default(), Acked::default());
         let kept = RetentionFloor::default();
         let spares = Arc::new(Spares::default());
+        let entries = LogStore::<M>::new(log.clone(), replica.0);
         let network = Network {
             wire: Arc::clone(&deps.wire),
             clock: Arc::clone(&deps.clock),
@@ -252,6 +253,7 @@ impl<M: StateMachine> Group<M> {
                 response_timeout: config.piece_timeout,
             },
             acked: acked.clone(),
+            readers: entries.track_readers(),
             spares: Arc::clone(&spares),
             kept: kept.clone(),
         };
@@ -265,7 +267,6 @@ impl<M: StateMachine> Group<M> {
             tasks: deps.tasks.clone(),
             own: (group, replica),
         };
-        let entries = LogStore::<M>::new(log.clone(), replica.0);
         if let Some(reached) = reached {
             let agreed = entries.truncate_conflicts(reached).await;
             agreed.map_err(|error| StartError::Stored(error.to_string()))?;

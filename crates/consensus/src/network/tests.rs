@@ -134,6 +134,7 @@ fn scripted_peer() -> (Peer, Arc<ScriptedPeer>, Arc<ManualClock>) {
             response_timeout: Duration::MAX,
         },
         acked: Acked::default(),
+        readers: Readers::default(),
         kept: RetentionFloor::default(),
         spares: Arc::default(),
     };

@@ -210,6 +210,28 @@ async fn a_leader_whose_disk_reads_hang_keeps_serving_while_a_follower_lags() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_cache_only_grows_for_a_follower_that_lags() {
+    const LIMIT: u64 = 256 << 10;
+    let (mut cluster, leader, _) =
+        Cluster::sized(3, |options| options.cache_bytes = 256 << 10).await;
+    let cached = |cluster: &Cluster, id| cluster[id].store.options().metrics.log_cache_bytes.get();
+    let away = ReplicaId(leader.0 % 3 + 1);
+    let other = ReplicaId(away.0 % 3 + 1);
+    cluster.stop(away).await;
+    cluster[leader].propose_each(1..=1_200).await;
+    assert!(cached(&cluster, leader) > LIMIT / 2);
+    assert!(cached(&cluster, other) < LIMIT / 4);
+
+    let of_log = cluster.power(leader).of_log;
+    let reads = of_log.count(Operation::Read);
+    cluster.start(away).await;
+    cluster[away].holds(&Vec::from_iter(1..=1_200)).await;
+    assert_eq!(of_log.count(Operation::Read), reads);
+    cluster[leader].propose_each(1_201..=1_220).await;
+    assert!(cached(&cluster, leader) < LIMIT / 4);
+}
+
+#[tokio::test(start_paused = true)]
 async fn other_tasks_run_while_many_entries_are_applied() {
     let (_, _, mut machine) = Builder.build().await.unwrap();
     let entries = (0..10_000).map(|index| {

@@ -1,18 +1,23 @@
 //! An in-memory cache of the newest entries of all replicas, which serves the state machines and
 //! up-to-date followers. It is bounded by its actual memory use, and evicts the oldest entries
-//! first.
+//! first. It only grows to its limit while a follower or a state machine lags.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use super::by_index::ByIndex;
+use super::readers::Readers;
 use super::record::Parsed;
 
 /// The overhead of a payload in the allocator and in the shared state of `Bytes`.
 const SHARED: usize = 64;
 /// The overhead of a parsed command, in addition to its own copy of the payload.
 const PARSED: usize = 512;
+/// The cache always keeps this fraction of its limit, because a new leader must send the latest entries.
+const KEPT_DIVISOR: usize = 8;
+/// The maximum number of entries that one call evicts below the limit, because it blocks all replicas.
+const MAX_EARLY_EVICTIONS: usize = 64;
 
 /// A cached entry.
 pub(super) struct Cached {
@@ -46,6 +51,8 @@ pub(super) struct Cache {
     replicas: BTreeMap<u64, ReplicaCache>,
     /// The replicas, keyed by the serial of their oldest cached entry.
     oldest: BTreeMap<u64, u64>,
+    /// A replica that has not started is missing here, and needs all its entries.
+    readers: BTreeMap<u64, Readers>,
     bytes: usize,
     limit: usize,
 }
@@ -55,6 +62,7 @@ impl Cache {
         Self {
             replicas: BTreeMap::new(),
             oldest: BTreeMap::new(),
+            readers: BTreeMap::new(),
             bytes: 0,
             limit,
         }
@@ -131,20 +139,37 @@ impl Cache {
         });
     }
 
-    /// Evicts the oldest entries until the cache is within its limit. Stops at the first entry that
-    /// `is_written` reports is not on disk yet.
+    pub(super) fn set_readers(&mut self, replica: u64, readers: Readers) {
+        self.readers.retain(|_, others| !others.is_empty());
+        self.readers.insert(replica, readers);
+    }
+
+    /// Evicts the oldest entries until the cache is within its limit, and then while no reader needs
+    /// them. Stops at the first entry that `is_written` reports is not on disk yet.
     pub(super) fn evict(&mut self, is_written: impl Fn(u64, u64) -> bool) {
-        while self.bytes > self.limit {
-            let Some((_, &replica)) = self.oldest.first_key_value() else {
+        let mut evicted = 0;
+        while self.bytes > self.limit / KEPT_DIVISOR
+            && let Some((replica, index)) = self.oldest_entry()
+            && is_written(replica, index)
+        {
+            let may_stay = self.bytes <= self.limit;
+            if may_stay && (evicted >= MAX_EARLY_EVICTIONS || self.is_needed(replica, index)) {
                 return;
-            };
-            let recent = self.replicas.get(&replica);
-            let first = recent.and_then(|recent| recent.entries.first());
-            match first {
-                Some((index, _)) if is_written(replica, index) => self.purge(replica, index),
-                Some(_) | None => return,
             }
+            self.purge(replica, index);
+            evicted += 1;
         }
+    }
+
+    /// Returns the replica and the index of the oldest entry.
+    fn oldest_entry(&self) -> Option<(u64, u64)> {
+        let (_, &replica) = self.oldest.first_key_value()?;
+        Some((replica, self.replicas.get(&replica)?.entries.first()?.0))
+    }
+
+    fn is_needed(&self, replica: u64, index: u64) -> bool {
+        let readers = self.readers.get(&replica);
+        readers.is_none_or(|readers| readers.need(index))
     }
 
     /// Returns the memory used by the cached entries.

@@ -31,7 +31,7 @@ pub struct WalOptions {
     pub rng: Arc<dyn Rng>,
     /// The size of a segment. A record must fit in one segment.
     pub segment_bytes: u64,
-    /// The size of the in-memory cache of recent entries.
+    /// The maximum size of the in-memory cache of recent entries.
     pub cache_bytes: usize,
     /// If the oldest segment has at most this many live bytes, they are rewritten so that it can be
     /// deleted.

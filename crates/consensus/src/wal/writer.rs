@@ -20,6 +20,7 @@ use super::index::{Extent, Index};
 use super::log::Wal;
 use super::queue::{Job, Queue, Work};
 use super::read::{self, Found, Read, ReadPurpose};
+use super::readers::Readers;
 use super::room::SpaceMonitor;
 use super::segment;
 use super::sync_time::SyncTime;
@@ -200,6 +201,11 @@ impl Log {
             limit,
             ReadPurpose::Inspect,
         )
+    }
+
+    /// Lets the cache evict a replica's entries once `readers` have passed them.
+    pub(crate) fn set_readers(&self, replica: u64, readers: Readers) {
+        self.0.index.lock().cache.set_readers(replica, readers);
     }
 
     /// Records that an applied entry is corrupt on disk, so a snapshot must replace it.

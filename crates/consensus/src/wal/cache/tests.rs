@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::wal::ReadProgress;
 
 fn fill(cache: &mut Cache, replica: u64, indexes: std::ops::Range<u64>, serial: u64) {
     for (index, serial) in indexes.zip(serial..) {
@@ -58,4 +59,29 @@ fn removed_entries_are_not_counted() {
         (cache.memory(), cache.oldest.len(), cache.replicas.len()),
         (0, 0, 0)
     );
+}
+
+#[test]
+fn entries_that_all_readers_have_passed_are_evicted_except_for_the_newest() {
+    let mut cache = Cache::new(1 << 20);
+    let [idle, busy] = [1, 2].map(|replica| {
+        let (readers, reader) = (Readers::default(), ReadProgress::default());
+        readers.add(&reader);
+        cache.set_readers(replica, readers);
+        fill(&mut cache, replica, 0..500, replica * 500);
+        reader
+    });
+    let has = |cache: &Cache, replica, index| cache.get(replica, index).is_some();
+    idle.pass(9);
+    busy.pass(499);
+    cache.evict(|_, _| true);
+    assert!(!has(&cache, 1, 9) && has(&cache, 1, 10) && has(&cache, 2, 0));
+
+    drop(idle);
+    cache.evict(|_, index| index < 20);
+    assert!(!has(&cache, 1, 19) && has(&cache, 1, 20));
+    cache.evict(|_, _| true);
+    assert!(has(&cache, 1, 20 + MAX_EARLY_EVICTIONS as u64));
+    (0..100).for_each(|_| cache.evict(|_, _| true));
+    assert!(!has(&cache, 2, 300) && has(&cache, 2, 400));
 }
