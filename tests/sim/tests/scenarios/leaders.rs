@@ -19,6 +19,15 @@ use parking_lot::Mutex;
 
 use crate::{leader, secs, terms, three};
 
+/// Runs one publisher per node, so that one gets its responses from an isolated leader itself.
+fn publishing_to_each_node(seed: u64) -> Plan {
+    Plan {
+        publishers: 3,
+        pace: Duration::from_millis(20),
+        ..three(seed)
+    }
+}
+
 /// Breaks the links from the leader to the others with `fault` until it is replaced, three times.
 fn isolate_leaders(world: &mut World, fault: fn(&mut World, usize, usize)) -> Result<()> {
     for _ in 0..3 {
@@ -42,12 +51,8 @@ fn a_leader_whose_traffic_is_delayed_is_replaced() {
 /// The same, but the traffic is dropped instead of delayed.
 #[test]
 fn a_leader_whose_traffic_is_dropped_is_replaced() {
-    story(three(2), |world| {
-        let (old, others) = leader(world)?;
-        others.iter().for_each(|at| world.cut(old, *at));
-        world.pass(secs(10))?;
-        ensure!(world.leader(0, others[0])? != old, "no leader change");
-        Ok(())
+    story(publishing_to_each_node(2), |world| {
+        isolate_leaders(world, World::cut)
     });
 }
 
@@ -301,13 +306,7 @@ fn one_way_links_do_no_lasting_harm() {
 /// others received as `not_placed`.
 #[test]
 fn a_leader_that_cannot_receive_stops_serving() {
-    // Run one publisher per node, so that one gets its responses from the leader itself.
-    let plan = Plan {
-        publishers: 3,
-        pace: Duration::from_millis(20),
-        ..three(13)
-    };
-    story(plan, |world| {
+    story(publishing_to_each_node(13), |world| {
         isolate_leaders(world, |world, old, other| world.cut_one_way(other, old))
     });
 }
