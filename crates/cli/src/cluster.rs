@@ -15,6 +15,7 @@ mod zones;
 use std::time::Duration;
 
 use fanfare_client::{Admin, AdminError, Begun, Made, Survey, begin_cluster};
+use fanfare_core::pattern::MAX_SHARDS;
 use serde_json::json;
 
 use crate::args::{Cluster, ClusterCommand, Init, Status};
@@ -91,13 +92,19 @@ fn init(args: &Init) -> Result<(), Failure> {
         }
         output::note(match made {
             true => "the node is ready",
-            false => "the node is ready; the cluster already existed",
+            false => "the node is ready; the cluster already existed, so `--shards` had no effect",
         });
         Ok(())
     })
 }
 
 fn print_created(made: &Made, json: bool) -> Result<(), Failure> {
+    if made.shards > MAX_SHARDS as u64 {
+        output::note(&format!(
+            "warning: wildcards do not work with more than {MAX_SHARDS} shards. If you need them, \
+             create a new cluster before this one has data"
+        ));
+    }
     let text = format!("cluster {} with {} shards", made.cluster, made.shards);
     output::result(json, &made.answer, text)
 }

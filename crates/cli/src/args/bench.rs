@@ -121,7 +121,10 @@ fn sizes(raw: &str) -> Result<(usize, usize), String> {
         };
         let number: Option<usize> = digits.parse().ok();
         let bytes = number.and_then(|number| number.checked_mul(unit));
-        bytes.ok_or_else(|| format!("`{text}` is not a number of bytes, such as 128 or 4k"))
+        // The parser of units saturates instead of failing, so its result is limited to 32 bits.
+        let with_unit = || u32::try_from(fanfare_server::config::bytes(text).ok()?).ok();
+        let bytes = bytes.or_else(|| with_unit()?.try_into().ok());
+        bytes.ok_or_else(|| format!("`{text}` is not a number of bytes, such as 128, 4k or 1MiB"))
     };
     let (min, max) = match raw.split_once('-') {
         Some((min, max)) => (one(min)?, one(max)?),
@@ -149,6 +152,7 @@ mod tests {
     fn a_size_is_a_number_or_a_range() {
         assert_eq!(sizes("128"), Ok((128, 128)));
         assert_eq!(sizes("100-4k"), Ok((100, 4_096)));
+        assert_eq!(sizes("16KiB-1MiB"), Ok((16 << 10, 1 << 20)));
         for bad in ["", "x", "4k-100", "-", "100-", "8", "99999999999999999999k"] {
             assert!(sizes(bad).is_err(), "{bad}");
         }

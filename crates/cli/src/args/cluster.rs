@@ -35,13 +35,13 @@ pub enum ClusterCommand {
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  fanfare cluster init --ops http://127.0.0.1:9100 --shards 64
+  fanfare cluster init --ops http://127.0.0.1:9100 --shards 3
   fanfare cluster init --wait 2m    # idempotent, for scripts
 
 The number of shards cannot be changed later. Each has one leader and three replicas, and the \
 fewer there are, the less CPU time a busy cluster needs for each message:
    1  for at most three nodes. The cheapest, but one node leads all topics
-   3  for three nodes that share the leading. At most nine can store
+   3  for three nodes that each lead a shard. Nodes beyond nine store nothing
   16  for up to 16 nodes. Costs more, above all if publishers wait for acks
   64  for more than 16 nodes. Costs the most, also while idle
 
@@ -52,11 +52,11 @@ pub struct Init {
     pub ops: String,
     #[command(flatten)]
     pub trust: Trust,
-    /// Number of shards, 1 to 1024.
+    /// Number of shards, 1 to 1024. Wildcards work only with at most 128.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub shards: u32,
     /// Retry for up to this long, such as 90s or 5m, until the node is ready. Also succeeds if the
-    /// cluster already exists.
+    /// cluster already exists, with any number of shards.
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub wait: Option<Duration>,
     /// Print JSON.

@@ -105,7 +105,7 @@ fn few_shards_remark(overview: &Overview) -> Option<String> {
     (shards > 0 && nodes > shards).then(|| {
         format!(
             "there are more storage nodes ({nodes}) than shards ({shards}), so some lead none; \
-             only a new cluster can have more shards"
+             that is safe, but only a new cluster can have more shards"
         )
     })
 }
