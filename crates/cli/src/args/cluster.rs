@@ -35,7 +35,7 @@ pub enum ClusterCommand {
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  fanfare cluster init --ops http://127.0.0.1:9100 --shards 3
+  fanfare cluster init --ops http://127.0.0.1:9100 --shards 16
   fanfare cluster init --wait 2m    # idempotent, for scripts
 
 The number of shards cannot be changed later. Each has one leader and three replicas, and the \
