@@ -3,7 +3,7 @@
 
 import { newBatches } from "./batches.js";
 import { finalIfOversized, newGroups } from "./groups.js";
-import { ending, nameParameter, readLines, request } from "./request.js";
+import { ending, nameParameter, parseFrame, readLines, request } from "./request.js";
 
 export { ending, request };
 
@@ -67,7 +67,7 @@ export function http(to) {
       if (line[0] === ":") emit({ type: "heartbeat" });
       if (!line) eventId = undefined;
       if (pattern && line.startsWith("id: ")) eventId = { cursor: line.slice(4).trim() };
-      if (line.startsWith("data: {")) emit(Object.assign(JSON.parse(line.slice(6)), eventId));
+      if (line.startsWith("data: {")) emit(Object.assign(parseFrame(line.slice(6)), eventId));
     };
     let target = "";
     try {

@@ -75,3 +75,10 @@ export async function readLines({ body }, onLines) {
 
 /** Returns the event stream parameter that shows operators the client's name. Older nodes ignore it. @param {string | undefined} name */
 export const nameParameter = (name) => (name ? `&${new URLSearchParams({ _client: name })}` : "");
+
+/** Parses a frame. The end of a topic may have an `id` that only serves to make version 0.1 ignore it. @param {string} text */
+export function parseFrame(text) {
+  const frame = JSON.parse(text);
+  if (frame?.type === "unsubscribed" && frame.end) delete frame.id;
+  return frame;
+}

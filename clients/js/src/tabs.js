@@ -63,7 +63,8 @@ export function tabs(user) {
       send(frame) {
         rights ??= permissions(frame.token);
         const stopSharing = () => (to.pattern ? unshared.add(to.pattern) : (alone = true));
-        wire ??= member(open, to, `fanfare ${JSON.stringify([to.via, [...to.urls].sort(), String(user), to.user, rights])}${to.pattern ?? ""}`, stopSharing);
+        // A tab with version 0.1 would not pass on the end of a topic, so the number keeps such tabs apart.
+        wire ??= member(open, to, `fanfare ${JSON.stringify([2, to.via, [...to.urls].sort(), String(user), to.user, rights])}${to.pattern ?? ""}`, stopSharing);
         if (frame.type === "refresh" && permissions(frame.token) !== rights) wire.move("the token has other permissions");
         else wire.send(frame);
       },

@@ -1,6 +1,6 @@
 // The WebSocket transport. Its frames are those of docs/protocol.md, section 4.
 
-import { unreachable } from "./request.js";
+import { parseFrame, unreachable } from "./request.js";
 
 /** @type {import("../types/index.js").Open} */
 export function ws({ url, WebSocket, onFrame, onEnd }) {
@@ -32,7 +32,7 @@ export function ws({ url, WebSocket, onFrame, onEnd }) {
   socket.onmessage = (/** @type {MessageEvent} */ { data }) => {
     let frame;
     try {
-      frame = JSON.parse(data);
+      frame = parseFrame(data);
     } catch (cause) {
       return end({ code: "bad_response", cause });
     }

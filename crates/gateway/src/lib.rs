@@ -16,6 +16,7 @@ mod grpc;
 mod health;
 pub mod mercure;
 mod middleware;
+mod older_library;
 mod origin_list;
 mod problem;
 pub mod pusher;

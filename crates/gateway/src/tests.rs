@@ -16,6 +16,7 @@ mod history;
 mod keep_alive;
 mod many;
 mod names;
+mod older_libraries;
 mod opening;
 mod outside;
 mod patterns;

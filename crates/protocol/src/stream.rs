@@ -36,9 +36,16 @@ impl Carrier {
     }
 
     /// Appends the end of a topic. SSE has `cursor`, the session's, as the `id` of the event.
-    pub fn put_end(self, out: &mut Vec<u8>, topic: &TopicName, end: EndReason, cursor: &str) {
+    pub fn put_end(
+        self,
+        out: &mut Vec<u8>,
+        id: Option<u64>,
+        topic: &TopicName,
+        end: EndReason,
+        cursor: &str,
+    ) {
         let why = Some(Refusal::topic_ended(end));
-        let frame = ServerFrame::Unsubscribed(Unsubscribed::new(None, topic.clone(), why));
+        let frame = ServerFrame::Unsubscribed(Unsubscribed::new(id, topic.clone(), why));
         match self {
             Self::Ws | Self::Tail => self.put(out, &frame),
             Self::Sse | Self::Html => {

@@ -8,7 +8,6 @@ import { join } from "node:path";
 export const javascript = (clients) => ({
   name: "JavaScript",
   transports: ["ws", "sse", "poll"],
-  keepsRunning: true,
   command: (...args) => [process.execPath, join(import.meta.dirname, "reader.mjs"), join(clients, "js"), ...args],
 });
 

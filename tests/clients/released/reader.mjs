@@ -11,6 +11,4 @@ const WebSocket = createRequire(join(library, "package.json"))("ws");
 console.error = (...parts) => process.stderr.write(`${parts.map((part) => part?.code ?? part).join(" ")}\n`);
 const client = connect(url, { transports: [transport], WebSocket });
 const print = (item) => console.log(JSON.stringify(item));
-// An ordinary program does not handle `done`, and must survive the end all the same.
-client.subscribe(topic, print, { from: "earliest", gap: print });
-setInterval(() => {}, 60_000);
+await client.subscribe(topic, print, { from: "earliest", gap: print }).done;

@@ -17,7 +17,6 @@ import { until } from "../lib/until.mjs";
  * @property {(topic: string, transport: string, url: string) => string[]} command A program that reads the topic from its start at this
  *   address, and prints each item as a line of JSON.
  * @property {Record<string, string>} [env]
- * @property {boolean} [keepsRunning] The program handles no error, and the end of its topic must not end it.
  */
 
 /** A reader that keeps retrying does so several times in this time. Nothing else can show that it has stopped. */
@@ -68,7 +67,7 @@ async function startReader(node, library, transport, topic) {
   const relay = await startRelay(transport === "grpc" ? node.grpc : node.edge);
   const [program, ...args] = library.command(topic, transport, relay.url);
   const child = spawn(program, args, { env: { ...process.env, ...library.env }, stdio: ["ignore", "pipe", "pipe"] });
-  const reader = { name: `${library.name} over ${transport} on ${topic}`, keepsRunning: library.keepsRunning, transport, topic, relay, child, items: [], errors: "" };
+  const reader = { name: `${library.name} over ${transport} on ${topic}`, transport, topic, relay, child, items: [], errors: "" };
   createInterface({ input: child.stdout }).on("line", (line) => reader.items.push(JSON.parse(line)));
   child.stderr.on("data", (text) => { reader.errors += text; });
   return reader;
@@ -85,15 +84,13 @@ async function untilEachHas(readers, count) {
 }
 
 /** @param {Reader} reader @param {{ requests: number, bytes: number }} before What it had sent before the last messages. @param {number} seconds */
-function verifyReader({ name, keepsRunning, transport, topic, relay, child, items, errors }, before, seconds) {
+function verifyReader({ name, transport, topic, relay, child, items, errors }, before, seconds) {
   assert.deepEqual(items.map(({ data }) => data), TOPICS[topic].map(({ data }) => data), name);
-  const isPoll = transport.endsWith("poll"), isTold = topic.startsWith("run.") && !isPoll;
-  // A released library has no other way to finish than to report the code `topic_ended`.
-  const isEnd = (line) => isTold && /topic_ended|topics have ended|no topic is left/.test(line);
-  const isReconnect = (line) => isTold && /connecting again|reconnecting in/.test(line);
-  const lines = errors.split("\n").filter(Boolean);
-  assert.deepEqual(lines.filter((line) => !isEnd(line) && !isReconnect(line)), [], name);
-  assert.ok((child.exitCode ?? child.signalCode) === null || (!keepsRunning && lines.some(isEnd)), `${name} has exited`);
+  const isPoll = transport.endsWith("poll");
+  // An event stream closes once, unless its library has named itself.
+  const isReconnect = (line) => transport === "sse" && topic.startsWith("run.") && /connecting again|reconnecting in/.test(line);
+  assert.deepEqual(errors.split("\n").filter((line) => line && !isReconnect(line)), [], name);
+  assert.equal(child.exitCode ?? child.signalCode, null, `${name} has exited`);
   const { requests, bytes } = relay.sent;
   // A reader may need several attempts to begin, which says nothing about the end.
   const [count, limit] = [requests - before.requests, isPoll ? MAX_POLLS * seconds : MAX_RECONNECTS];
@@ -102,7 +99,7 @@ function verifyReader({ name, keepsRunning, transport, topic, relay, child, item
 }
 
 /**
- * Fails unless each reader gets every message, reports nothing but the end, and then stops or waits. Returns their number.
+ * Fails unless each reader gets every message, reports no error, and then waits. Returns their number.
  * @param {Node} node It has the rule `end_after` for `run.*`, and `state` for `board.*`. @param {Library[]} libraries
  */
 export async function verify(node, libraries) {

@@ -26,6 +26,7 @@ use fanfare_rpc::public::{self, Caller, Disconnect, Items, Reply, Start, Subscri
 use tokio::sync::mpsc;
 
 use super::GrpcApi;
+use crate::older_library::EndNotice;
 
 /// The number of queued events at which the wire accepts no more items.
 const MAX_QUEUED: usize = 4;
@@ -42,7 +43,11 @@ impl Subscriber for GrpcApi {
     ) -> Reply<mpsc::Receiver<public::Event>> {
         self.reply(|api| async move {
             let principal = api.authenticate_reader(&caller).await?;
-            let (request, wire) = (translate(request), GrpcWire::default());
+            let mut wire = GrpcWire::default();
+            if request.heartbeat.is_some() && request.cursors && request.client.is_none() {
+                wire.end_notice = EndNotice::for_call(caller.agent.as_deref());
+            }
+            let request = translate(request);
             let session = api.edge.subscribe(principal, request, wire).await?;
             let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
             let tracker = api.edge.deps().tracker.without_panic_handler();
@@ -144,6 +149,7 @@ struct GrpcWire {
     taken: bool,
     /// True if the session has ended because all its topics have.
     is_complete: bool,
+    end_notice: EndNotice,
 }
 
 impl GrpcWire {
@@ -260,7 +266,7 @@ impl Wire for GrpcWire {
     }
 
     fn at_end(&self) -> AtEnd {
-        AtEnd::Close
+        self.end_notice.at_end(AtEnd::Close)
     }
 
     fn flush(&mut self) -> (bool, Flush) {

@@ -21,6 +21,7 @@ use fanfare_protocol::run::{Carrier, EncodedRun, Format};
 use fanfare_protocol::spelling::AnswerKind;
 
 use crate::encoded;
+use crate::older_library::EndNotice;
 
 /// The optional features of the protocol, and the feature level from which all nodes have them.
 const FEATURES: [(&str, u32); 4] = [
@@ -67,9 +68,9 @@ pub(super) fn shared<'a>(
 }
 
 /// Encodes an event for a carrier.
-pub(super) fn event(event: Event, carrier: Carrier) -> Bytes {
+pub(super) fn event(event: Event, carrier: Carrier, notice: EndNotice) -> Bytes {
     let mut out = Vec::with_capacity(256);
-    put_event(&mut out, event, carrier);
+    put_event(&mut out, event, carrier, notice);
     // A socket's queue counts the length of a frame, and not the memory behind it.
     Bytes::copy_from_slice(&out)
 }
@@ -100,7 +101,7 @@ pub(super) fn pattern_subscribed(
 }
 
 /// Appends an event for a carrier.
-pub(super) fn put_event(out: &mut Vec<u8>, event: Event, carrier: Carrier) {
+pub(super) fn put_event(out: &mut Vec<u8>, event: Event, carrier: Carrier, notice: EndNotice) {
     let frame = match event {
         Event::Welcome(welcome) => {
             let features = FEATURES.iter().filter(|(_, from)| welcome.level >= *from);
@@ -132,7 +133,7 @@ pub(super) fn put_event(out: &mut Vec<u8>, event: Event, carrier: Carrier) {
             topic,
             reason,
             cursor,
-        } => return carrier.put_end(out, &topic, reason, &cursor),
+        } => return carrier.put_end(out, notice.id(), &topic, reason, &cursor),
         Event::Joined { id, topic, member } => ServerFrame::Joined { id, topic, member },
         Event::Left { id, topic, why } => ServerFrame::Left(Unsubscribed::new(id, topic, why)),
         Event::Published { id, receipt } => ServerFrame::Ack {

@@ -11,6 +11,7 @@ use http::header::CACHE_CONTROL;
 
 use super::{encode, read, stream};
 use crate::call::Call;
+use crate::older_library::EndNotice;
 use crate::problem::problem;
 use crate::route::{FailedRequest, Rejection, Route};
 use crate::router::Routes;
@@ -55,7 +56,8 @@ fn render_error(request: &FailedRequest<'_>, refusal: &Refusal) -> Response {
     let delay = retry_delay(request.gateway, refusal);
     let code = refusal.wire_code();
     let why = refusal.clone().retry_after(delay);
-    let body = encode::event(Event::Disconnect { why, cursor: None }, Carrier::Sse);
+    let disconnect = Event::Disconnect { why, cursor: None };
+    let body = encode::event(disconnect, Carrier::Sse, EndNotice::Usual);
     let mut response = response(body.into(), sse::CONTENT_TYPE);
     response.extensions_mut().insert(code);
     response

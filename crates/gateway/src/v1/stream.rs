@@ -13,9 +13,11 @@ use fanfare_edge::session::{AtEnd, Event, Flush, Mode, Session, Target, Wire};
 use fanfare_protocol::query::ReadQuery;
 use fanfare_protocol::run::Carrier;
 use fanfare_protocol::sse;
+use http::header::{ACCEPT, USER_AGENT};
 
 use super::{encode, read};
 use crate::call::Call;
+use crate::older_library::EndNotice;
 use crate::stream::{Output, StreamWire};
 
 /// Opens a session whose output begins with `preamble`.
@@ -27,10 +29,17 @@ pub(super) async fn subscribe(
     preamble: &[u8],
 ) -> Result<Session<TextWire>, Refusal> {
     let mut pairs = call.query().split('&');
+    let sets_heartbeat = pairs.any(|pair| pair.starts_with("heartbeat="));
+    let end_notice = if sets_heartbeat {
+        EndNotice::for_stream(carrier, call.header(&USER_AGENT), call.header(&ACCEPT))
+    } else {
+        EndNotice::Usual
+    };
     let mut wire = TextWire {
         carrier,
         heartbeat_events: query.heartbeats,
-        is_library: carrier != Carrier::Tail && pairs.any(|pair| pair.starts_with("heartbeat=")),
+        is_library: carrier != Carrier::Tail && sets_heartbeat,
+        end_notice,
         has_more: false,
         output: Output::new(call),
     };
@@ -51,6 +60,7 @@ pub(super) struct TextWire {
     heartbeat_events: bool,
     /// True for an event stream with `heartbeat=`, which fanfare's libraries always send.
     is_library: bool,
+    end_notice: EndNotice,
     /// True unless every topic has ended, and was resumed at its last position.
     pub(super) has_more: bool,
     output: Output,
@@ -120,7 +130,7 @@ impl Wire for TextWire {
         // A page that watches for `$heartbeat` must not have to know about `$cursor`.
         let needs_heartbeat = matches!(event, Event::Cursor(_)) && carrier != Carrier::Tail;
         self.output
-            .put(|out| encode::put_event(out, event, carrier));
+            .put(|out| encode::put_event(out, event, carrier, self.end_notice));
         if needs_heartbeat {
             self.send(Event::Heartbeat);
         }
@@ -132,11 +142,12 @@ impl Wire for TextWire {
     fn at_end(&self) -> AtEnd {
         // Released libraries ignore `$unsubscribed`, and resume without `Last-Event-ID`. They would
         // reconnect for ever if the stream that they resume at its end closed too.
-        if self.is_library && !self.has_more {
+        let usual = if self.is_library && !self.has_more {
             AtEnd::Leave
         } else {
             AtEnd::Close
-        }
+        };
+        self.end_notice.at_end(usual)
     }
 
     fn flush(&mut self) -> (bool, Flush) {

@@ -51,7 +51,7 @@ fn messages_with_actions_the_end_and_a_state() {
     };
     for (name, carrier) in [("end_tail", Carrier::Tail), ("end_sse", Carrier::Sse)] {
         write(name, &|out| {
-            carrier.put_end(out, &news, EndReason::Done, "C")
+            carrier.put_end(out, None, &news, EndReason::Done, "C")
         });
     }
     let actions = [Action::Unset(name()), Action::End(EndReason::Abandoned)];

@@ -7,6 +7,7 @@ use fanfare_edge::session::{BadCommand, Command, Hello, TopicStart};
 use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame};
 
 use super::wire::WsWire;
+use crate::older_library::EndNotice;
 use crate::socket::pace::{PaceVerdict, too_many};
 use crate::socket::{Incoming, Link, Protocol};
 
@@ -32,6 +33,11 @@ impl Protocol for Decoder {
             limits.payload = link.gateway().limits_for(&link.handle().grants()).payload;
         }
         let frame = ClientFrame::read(&text, &limits);
+        if let Ok(ClientFrame::Hello(hello)) = &frame {
+            link.handle().with_wire(|wire| {
+                wire.end_notice.get_or_insert(EndNotice::for_hello(hello));
+            });
+        }
         let (counted, id) = match &frame {
             Ok(ClientFrame::Publish { .. }) => (0, None),
             Ok(frame) => (1, frame.id()),

@@ -21,6 +21,7 @@ use fanfare_protocol::run::Carrier;
 use super::decode::Decoder;
 use super::wire::WsWire;
 use crate::Gateway;
+use crate::older_library::EndNotice;
 use crate::socket::handshake::send_and_close;
 use crate::socket::{Connection, Frames, MessageLimits};
 use crate::v1::{encode, read};
@@ -79,32 +80,42 @@ async fn open_session(
         Ok(request) => request,
         Err(why) => {
             let disconnect = Event::Disconnect { why, cursor: None };
-            encode::put_event(&mut head, disconnect, Carrier::Ws);
+            encode::put_event(&mut head, disconnect, Carrier::Ws, EndNotice::Usual);
             Box::pin(send_and_close(clock, stream.clone(), head)).await;
             return None;
         }
     };
-    let mut wire = WsWire(Frames::new(stream.socket().clone(), head));
+    let mut wire = WsWire {
+        frames: Frames::new(stream.socket().clone(), head),
+        end_notice: EndNotice::for_library(principal.client.agent.as_deref()),
+    };
     if query.topics.is_empty() && query.patterns.is_empty() {
         // The client sends `hello` only after the handshake.
-        wire.0.release();
+        wire.frames.release();
     }
     let request = read::subscribe_request("ws", Mode::Interactive(admission), query);
     // This cannot fail, because an interactive session reports its errors as events.
     let mut session = edge.subscribe(principal, request, wire).await.ok()?;
-    if session.handle().with_wire(|wire| wire.0.held().is_none()) {
+    if session
+        .handle()
+        .with_wire(|wire| wire.frames.held().is_none())
+    {
         return Some(session);
     }
     let released = poll_fn(|cx| {
         // Pumping registers this task to be woken by the next event.
         let is_idle = session.poll_pump(cx) == Pumped::Idle;
-        match is_idle && session.handle().with_wire(|wire| wire.0.held().is_some()) {
+        match is_idle
+            && session
+                .handle()
+                .with_wire(|wire| wire.frames.held().is_some())
+        {
             true => Poll::Pending,
             false => Poll::Ready(()),
         }
     });
     if within(clock, MAX_HOLD, released).await.is_none() {
-        session.handle().write(|wire| wire.0.release());
+        session.handle().write(|wire| wire.frames.release());
     }
     Some(session)
 }

@@ -9,24 +9,29 @@ use fanfare_edge::EdgeRun;
 use fanfare_edge::session::{AtEnd, Event, Flush, Target, Wire};
 use fanfare_protocol::run::Carrier;
 
+use crate::older_library::EndNotice;
 use crate::socket::{Frames, SocketWire};
 use crate::v1::encode;
 
-pub(super) struct WsWire(pub(super) Frames);
+pub(super) struct WsWire {
+    pub(super) frames: Frames,
+    /// `None` until the handshake or `hello` has shown which kind of client this is.
+    pub(super) end_notice: Option<EndNotice>,
+}
 
 impl SocketWire for WsWire {
     fn frames(&mut self) -> &mut Frames {
-        &mut self.0
+        &mut self.frames
     }
 }
 
 impl Wire for WsWire {
     fn has_room(&self) -> bool {
-        self.0.has_room()
+        self.frames.has_room()
     }
 
     fn queued_bytes(&self) -> usize {
-        self.0.queued_bytes()
+        self.frames.queued_bytes()
     }
 
     fn queue_run(&mut self, target: &Target<'_>, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
@@ -37,7 +42,7 @@ impl Wire for WsWire {
         } else {
             encoded.part(part)
         };
-        self.0.push(frames);
+        self.frames.push(frames);
         range.end - range.start
     }
 
@@ -45,7 +50,7 @@ impl Wire for WsWire {
         let cursor = target.wants_cursor.then(|| target.cursor_at(gap.to));
         let mut out = Vec::new();
         Carrier::Ws.put_gap(&mut out, target.topic, gap, cursor.as_deref());
-        self.0.push(out.into());
+        self.frames.push(out.into());
         true
     }
 
@@ -57,26 +62,27 @@ impl Wire for WsWire {
     ) -> bool {
         let mut out = Vec::new();
         Carrier::Ws.put_pattern_gap(&mut out, &encode::pattern_gap(pattern, reason), cursor);
-        self.0.push(out.into());
+        self.frames.push(out.into());
         true
     }
 
     fn send(&mut self, event: Event) {
-        let Some(held) = self.0.held() else {
-            return self.0.push(encode::event(event, Carrier::Ws));
+        let notice = self.end_notice.unwrap_or_default();
+        let Some(held) = self.frames.held() else {
+            return self.frames.push(encode::event(event, Carrier::Ws, notice));
         };
         let is_welcome = matches!(event, Event::Welcome(_));
-        encode::put_event(held, event, Carrier::Ws);
+        encode::put_event(held, event, Carrier::Ws, notice);
         if !is_welcome {
-            self.0.release();
+            self.frames.release();
         }
     }
 
     fn at_end(&self) -> AtEnd {
-        AtEnd::Leave
+        self.end_notice.unwrap_or_default().at_end(AtEnd::Leave)
     }
 
     fn flush(&mut self) -> (bool, Flush) {
-        self.0.flush()
+        self.frames.flush()
     }
 }
