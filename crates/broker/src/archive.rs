@@ -45,6 +45,7 @@ pub(crate) use storage::Storage;
 pub(crate) use tables::Tables;
 pub use tables::verify_tables;
 use transfer::Staged;
+pub(crate) use values::Summaries;
 
 /// The maximum number of damaged tables that are remembered. Others are found again later.
 const MAX_DAMAGED: usize = 64;

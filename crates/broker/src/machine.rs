@@ -161,7 +161,7 @@ impl StateMachine for ShardMachine {
         let missing = self.replica.missing(entry.command.topics());
         let is_overloaded = self.replica.archive.storage.is_overloaded();
         let values = || entry.command.values();
-        if missing.is_none() && !is_overloaded && self.replica.missing_values(values()).is_none() {
+        if missing.is_none() && !is_overloaded && self.replica.has_values(values()) {
             return None;
         }
         let values: Vec<NamedValue> = values().map(named).collect();

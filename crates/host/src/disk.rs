@@ -209,6 +209,11 @@ pub struct HeldDir {
 pub trait File: Send + Sync {
     /// Fills `buf` from offset `at`. Fails with `UnexpectedEof` if the file is too short.
     fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()>;
+    /// Fills `buf` from offset `at` if the page cache has those bytes, and returns whether it did.
+    /// This does not block. Only [`Self::read_exact_at`] reports errors.
+    fn try_read_at(&self, _buf: &mut [u8], _at: u64) -> bool {
+        false
+    }
     /// Writes all of `buf` at `at`.
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()>;
     /// Makes the file's bytes and length durable (fdatasync).

@@ -144,6 +144,10 @@ impl File for MemFile {
         Ok(())
     }
 
+    fn try_read_at(&self, buf: &mut [u8], at: u64) -> bool {
+        self.read_exact_at(buf, at).is_ok()
+    }
+
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
         write_at(&mut self.0.lock(), at, buf);
         Ok(())

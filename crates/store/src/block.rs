@@ -3,19 +3,32 @@
 //! A record is the length of the prefix that its key shares with the previous one (u16), the lengths
 //! of the rest of the key (u16) and of the value (u32), and then that rest and the value.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use bytes::{BufMut as _, Bytes};
 
+use crate::listing::Kind;
+
 /// A block is closed before it exceeds this size. A larger record has a block of its own.
-const TARGET_LEN: usize = 8 << 10;
+pub(crate) const TARGET_LEN: usize = 8 << 10;
+/// Rows are mostly read one at a time, and each such read copies and verifies a whole block.
+const ROWS_TARGET_LEN: usize = 4 << 10;
 pub(crate) const HEADER_LEN: usize = 8;
 /// A shorter part of a key is copied as if it had this length, which needs no call of `memcpy`.
 const SHORT_COPY: usize = 32;
 
+/// Returns the size of the data blocks in a table.
+pub(crate) fn data_target_len(kind: Kind) -> usize {
+    match kind {
+        Kind::Rows => ROWS_TARGET_LEN,
+        Kind::Messages => TARGET_LEN,
+    }
+}
+
 /// Returns true if a block of `len` bytes is closed before a record with this many bytes is added.
-pub(crate) fn is_full(len: usize, bytes: usize) -> bool {
-    len > 0 && len + HEADER_LEN + bytes > TARGET_LEN
+pub(crate) fn is_full(len: usize, bytes: usize, target_len: usize) -> bool {
+    len > 0 && len + HEADER_LEN + bytes > target_len
 }
 
 /// Returns the length of the prefix that two keys share.
@@ -50,8 +63,8 @@ impl Builder {
     }
 
     /// Returns true if the block should be closed before a record with this many bytes is added.
-    pub(crate) fn is_full_for(&self, bytes: usize) -> bool {
-        is_full(self.bytes.len(), bytes)
+    pub(crate) fn is_full_for(&self, bytes: usize, target_len: usize) -> bool {
+        is_full(self.bytes.len(), bytes, target_len)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -62,9 +75,11 @@ impl Builder {
         &self.last_key
     }
 
-    /// Returns the block, and starts the next.
-    pub(crate) fn take(&mut self) -> Vec<u8> {
-        std::mem::take(&mut self.bytes)
+    /// Passes the block to `write`, and starts the next in the same memory.
+    pub(crate) fn finish<T>(&mut self, write: impl FnOnce(&[u8]) -> T) -> T {
+        let result = write(&self.bytes);
+        self.bytes.clear();
+        result
     }
 }
 
@@ -77,6 +92,60 @@ struct Layout {
     shared: usize,
     own: Range<usize>,
     end: usize,
+}
+
+impl Layout {
+    /// Returns the record at `offset`, if any. The previous key has `previous_len` bytes.
+    #[inline(always)]
+    fn at(block: &[u8], offset: usize, previous_len: usize) -> Result<Option<Self>, Malformed> {
+        let rest = &block[offset..];
+        if rest.is_empty() {
+            return Ok(None);
+        }
+        let header = u64::from_le_bytes(*rest.first_chunk().ok_or(Malformed)?);
+        let shared = usize::from(header as u16);
+        let start = offset + HEADER_LEN;
+        let own = start..start + usize::from((header >> 16) as u16);
+        let end = own.end.saturating_add((header >> 32) as usize);
+        if shared > previous_len || end > block.len() {
+            return Err(Malformed);
+        }
+        Ok(Some(Self { shared, own, end }))
+    }
+
+    /// Compares the key with `target`. The previous key must be below it, and share `matched` bytes
+    /// with it. That number is updated for this key.
+    #[inline(always)]
+    fn compare(&self, block: &[u8], target: &[u8], matched: &mut usize) -> Ordering {
+        // A key that shares more also has the byte that puts the previous one below the target.
+        if self.shared > *matched {
+            return Ordering::Less;
+        }
+        let (own, rest) = (&block[self.own.clone()], &target[self.shared..]);
+        let equal = shared_len(own, rest);
+        *matched = self.shared + equal;
+        own.get(equal).cmp(&rest.get(equal))
+    }
+}
+
+/// The first record of a block whose key is at least a target.
+pub(crate) struct Found<'a> {
+    pub(crate) is_equal: bool,
+    pub(crate) value: &'a [u8],
+}
+
+/// Searches a block. Unlike a [`Cursor`], it assembles no key, and so allocates nothing.
+pub(crate) fn seek<'a>(block: &'a [u8], target: &[u8]) -> Result<Option<Found<'a>>, Malformed> {
+    let (mut offset, mut key_len, mut matched) = (0, 0, 0);
+    while let Some(next) = Layout::at(block, offset, key_len)? {
+        let order = next.compare(block, target, &mut matched);
+        if order.is_ge() {
+            let (is_equal, value) = (order.is_eq(), &block[next.own.end..next.end]);
+            return Ok(Some(Found { is_equal, value }));
+        }
+        (offset, key_len) = (next.end, next.shared + next.own.len());
+    }
+    Ok(None)
 }
 
 /// A position in a block, which starts before the first record.
@@ -109,14 +178,8 @@ impl Cursor {
         }
         let mut matched = shared_len(self.key(), target);
         while let Some(next) = self.peek()? {
-            // A key that shares more also has the byte that puts the current one below the target.
-            if next.shared <= matched {
-                let (own, rest) = (&self.block[next.own.clone()], &target[next.shared..]);
-                let equal = shared_len(own, rest);
-                if own.get(equal) >= rest.get(equal) {
-                    break;
-                }
-                matched = next.shared + equal;
+            if next.compare(&self.block, target, &mut matched).is_ge() {
+                break;
             }
             self.enter(next);
         }
@@ -125,19 +188,7 @@ impl Cursor {
 
     #[inline(always)]
     fn peek(&self) -> Result<Option<Layout>, Malformed> {
-        let rest = &self.block[self.value.end..];
-        if rest.is_empty() {
-            return Ok(None);
-        }
-        let header = u64::from_le_bytes(*rest.first_chunk().ok_or(Malformed)?);
-        let shared = usize::from(header as u16);
-        let start = self.value.end + HEADER_LEN;
-        let own = start..start + usize::from((header >> 16) as u16);
-        let end = own.end.saturating_add((header >> 32) as usize);
-        if shared > self.key_len || end > self.block.len() {
-            return Err(Malformed);
-        }
-        Ok(Some(Layout { shared, own, end }))
+        Layout::at(&self.block, self.value.end, self.key_len)
     }
 
     #[inline(always)]

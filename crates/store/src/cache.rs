@@ -78,6 +78,11 @@ impl Cache {
         self.blocks.lock().weight()
     }
 
+    /// Returns the memory that the blocks may take.
+    pub fn capacity(&self) -> u64 {
+        self.blocks.lock().capacity()
+    }
+
     pub(crate) fn register(&self) -> TableKey {
         TableKey(self.tables.fetch_add(1, Ordering::Relaxed))
     }

@@ -14,6 +14,7 @@ mod error;
 mod filter;
 mod format;
 mod listing;
+mod lookup;
 mod measure;
 mod merge;
 pub mod plan;

@@ -1,6 +1,6 @@
 //! Computes the length of a table without writing it.
 
-use crate::block::{HEADER_LEN, is_full, shared_len};
+use crate::block::{HEADER_LEN, TARGET_LEN, data_target_len, is_full, shared_len};
 use crate::filter;
 use crate::format::{CHECKSUM_LEN, Footer, Pointer};
 use crate::listing::Kind;
@@ -51,9 +51,10 @@ impl Measure {
     /// Adds a record, and returns the bytes by which the table grows.
     pub fn add(&mut self, key: &[u8], value_len: usize) -> u64 {
         let before = self.length;
-        if is_full(self.data.len, key.len() + value_len) {
+        let target_len = data_target_len(self.kind);
+        if is_full(self.data.len, key.len() + value_len, target_len) {
             self.close_data_block();
-            if is_full(self.index.len, key.len() + Pointer::LEN) {
+            if is_full(self.index.len, key.len() + Pointer::LEN, TARGET_LEN) {
                 self.close_index_block();
             }
         }

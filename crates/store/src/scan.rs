@@ -38,7 +38,7 @@ struct Child {
 impl Level {
     fn root(table: &Table, access: Access) -> Result<Self, Error> {
         Ok(Self {
-            cursor: Cursor::new(table.root(access)?),
+            cursor: Cursor::new(table.root(access)?.into_owned()),
             keys: KeyRange::default(),
         })
     }
@@ -97,8 +97,12 @@ impl Child {
 }
 
 impl Table {
-    /// Returns the value of a key, or `None` if the table was written without it.
-    pub fn get(&self, key: &[u8], access: Access) -> Result<Option<Bytes>, Error> {
+    /// Like [`Self::get`], but tracks the keys of each block, which an error has to name.
+    pub(crate) fn get_with_ranges(
+        &self,
+        key: &[u8],
+        access: Access,
+    ) -> Result<Option<Bytes>, Error> {
         let Some(index) = Level::root(self, access)?.next_child(self, key)? else {
             return Ok(None);
         };

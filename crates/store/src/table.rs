@@ -1,23 +1,27 @@
 //! Reads and verifies the blocks of a complete table.
 
+use std::borrow::Cow;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use fanfare_host::{Disk, File, Open};
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::block::TARGET_LEN;
 use crate::cache::{Access, Cache, TableKey};
 use crate::error::{Damage, Error, KeyRange};
 use crate::format::{self, CHECKSUM_LEN, FORMAT, Footer, MAX_BLOCK_LEN, Pointer};
-use crate::listing::Listing;
+use crate::listing::{Kind, Listing};
 
 /// The number of bytes that [`Table::verify`] reads at a time.
 const VERIFY_CHUNK: u64 = 1 << 20;
 /// The smallest part of a file that a disk can lose.
 const SECTOR: u64 = 4 << 10;
+/// The largest root that a table of rows keeps outside the cache. A replica has few such tables.
+const MAX_KEPT_ROOT: usize = 16 << 10;
 
 /// A table's file, which is not deleted while this exists.
 pub(crate) struct Location {
@@ -31,12 +35,14 @@ pub struct Table {
     listing: Listing,
     location: Arc<Location>,
     key: TableKey,
+    root: OnceLock<Bytes>,
 }
 
 impl Table {
     pub(crate) fn new(listing: Listing, location: Arc<Location>) -> Arc<Self> {
         Arc::new(Self {
             key: location.cache.register(),
+            root: OnceLock::new(),
             listing,
             location,
         })
@@ -115,7 +121,19 @@ impl Table {
     }
 
     /// Returns the upper level of the index.
-    pub(crate) fn root(&self, access: Access) -> Result<Bytes, Error> {
+    pub(crate) fn root(&self, access: Access) -> Result<Cow<'_, Bytes>, Error> {
+        let may_keep = access != Access::Uncached && self.listing.kind == Kind::Rows;
+        if let Some(root) = self.root.get().filter(|_| may_keep) {
+            return Ok(Cow::Borrowed(root));
+        }
+        let root = self.load_root(access)?;
+        if may_keep && root.len() <= MAX_KEPT_ROOT {
+            return Ok(Cow::Borrowed(self.root.get_or_init(|| root)));
+        }
+        Ok(Cow::Owned(root))
+    }
+
+    fn load_root(&self, access: Access) -> Result<Bytes, Error> {
         let (all, listing) = (KeyRange::default(), &self.listing);
         let wrong = || self.corrupt("its footer is wrong", &all);
         let pointer = Footer::locate(listing.length).ok_or_else(wrong)?;
@@ -133,11 +151,11 @@ impl Table {
     /// Returns a verified block. `keys` are those that cannot be read without it.
     pub(crate) fn block(
         &self,
-        Pointer { offset, len }: Pointer,
+        pointer: Pointer,
         access: Access,
         keys: &KeyRange,
     ) -> Result<Bytes, Error> {
-        let (cache, key) = (&self.location.cache, (self.key, offset));
+        let (cache, key) = (&self.location.cache, (self.key, pointer.offset));
         if access != Access::Uncached
             && let Some(block) = cache.block(key)
         {
@@ -146,19 +164,64 @@ impl Table {
         if access == Access::Cached {
             return Err(Error::NotCached);
         }
-        let end = offset.saturating_add(u64::from(len) + u64::from(CHECKSUM_LEN));
-        if len > MAX_BLOCK_LEN || end > self.listing.length {
-            return Err(self.corrupt("a block is out of range", keys));
-        }
-        let mut block = Bytes::from(self.read(offset, (len + CHECKSUM_LEN) as usize, keys)?);
-        let stored = block.split_off(len as usize);
-        if *stored != format::checksum(self.listing.id, offset, &block) {
-            return Err(self.corrupt("a block's checksum is wrong", keys));
-        }
+        let mut block = Vec::new();
+        self.read_block(pointer, &mut block, keys)?;
+        let block = Bytes::from(block);
         if access == Access::Disk {
             cache.insert_block(key, block.clone());
         }
         Ok(block)
+    }
+
+    pub(crate) fn is_cached(&self, pointer: Pointer) -> bool {
+        self.location
+            .cache
+            .block((self.key, pointer.offset))
+            .is_some()
+    }
+
+    /// Replaces the content of `block` by a verified block from the disk.
+    pub(crate) fn read_block(
+        &self,
+        Pointer { offset, len }: Pointer,
+        block: &mut Vec<u8>,
+        keys: &KeyRange,
+    ) -> Result<(), Error> {
+        let end = offset.saturating_add(u64::from(len) + u64::from(CHECKSUM_LEN));
+        if len > MAX_BLOCK_LEN || end > self.listing.length {
+            return Err(self.corrupt("a block is out of range", keys));
+        }
+        block.resize((len + CHECKSUM_LEN) as usize, 0);
+        self.read_into(offset, block, keys)?;
+        self.strip_checksum(Pointer { offset, len }, block, keys)
+    }
+
+    /// Like [`Self::read_block`], but returns false unless that is quick and succeeds.
+    pub(crate) fn try_read_block(&self, pointer: Pointer, block: &mut Vec<u8>) -> bool {
+        let file = self.location.cache.file(self.key);
+        let Some(file) = file.filter(|_| pointer.len as usize <= TARGET_LEN) else {
+            return false;
+        };
+        block.resize((pointer.len + CHECKSUM_LEN) as usize, 0);
+        file.try_read_at(block, pointer.offset)
+            && self
+                .strip_checksum(pointer, block, &KeyRange::default())
+                .is_ok()
+    }
+
+    /// Verifies and removes the checksum at the end of `block`.
+    fn strip_checksum(
+        &self,
+        Pointer { offset, len }: Pointer,
+        block: &mut Vec<u8>,
+        keys: &KeyRange,
+    ) -> Result<(), Error> {
+        let (content, stored) = block.split_at(len as usize);
+        if *stored != format::checksum(self.listing.id, offset, content) {
+            return Err(self.corrupt("a block's checksum is wrong", keys));
+        }
+        block.truncate(len as usize);
+        Ok(())
     }
 
     pub(crate) fn corrupt(&self, what: &'static str, keys: &KeyRange) -> Error {
@@ -171,10 +234,15 @@ impl Table {
 
     fn read(&self, offset: u64, len: usize, keys: &KeyRange) -> Result<Vec<u8>, Error> {
         let mut bytes = vec![0; len];
-        let file = self.file();
-        let read = file.and_then(|file| file.read_exact_at(&mut bytes, offset));
-        read.map_err(|error| self.read_error(error, keys))?;
+        self.read_into(offset, &mut bytes, keys)?;
         Ok(bytes)
+    }
+
+    fn read_into(&self, offset: u64, bytes: &mut [u8], keys: &KeyRange) -> Result<(), Error> {
+        let read = self
+            .file()
+            .and_then(|file| file.read_exact_at(bytes, offset));
+        read.map_err(|error| self.read_error(error, keys))
     }
 
     fn read_error(&self, error: io::Error, keys: &KeyRange) -> Error {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fanfare_host::{File, Open};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::block::Builder;
+use crate::block::{Builder, TARGET_LEN, data_target_len};
 use crate::filter;
 use crate::format::{self, FORMAT, Footer, MAX_BLOCK_LEN, Pointer};
 use crate::listing::{Kind, Listing};
@@ -69,9 +69,10 @@ impl Writer {
         if key.len() > Self::MAX_KEY_LEN || value.len() > Self::MAX_VALUE_LEN {
             return Err(invalid("a record is too large for a table"));
         }
-        if self.data.is_full_for(key.len() + value.len()) {
+        let target_len = data_target_len(self.output.listing.kind);
+        if self.data.is_full_for(key.len() + value.len(), target_len) {
             self.close_data_block()?;
-            if self.index.is_full_for(key.len() + Pointer::LEN) {
+            if self.index.is_full_for(key.len() + Pointer::LEN, TARGET_LEN) {
                 self.close_index_block()?;
             }
         }
@@ -95,7 +96,7 @@ impl Writer {
             format: FORMAT,
             id: output.listing.id,
             entries: output.listing.entries.clone(),
-            root: output.append(&self.root.take())?,
+            root: self.root.finish(|block| output.append(block))?,
         };
         output.append(&footer.encode())?;
         output.finish()
@@ -110,14 +111,16 @@ impl Writer {
 
     fn close_data_block(&mut self) -> io::Result<()> {
         let mut pointer = Vec::new();
-        self.output.append(&self.data.take())?.encode(&mut pointer);
+        let data = self.data.finish(|block| self.output.append(block))?;
+        data.encode(&mut pointer);
         self.index.add(self.data.last_key(), &pointer);
         Ok(())
     }
 
     fn close_index_block(&mut self) -> io::Result<()> {
         let (output, mut pointers) = (&mut self.output, Vec::new());
-        output.append(&self.index.take())?.encode(&mut pointers);
+        let index = self.index.finish(|block| output.append(block))?;
+        index.encode(&mut pointers);
         if !self.hashes.is_empty() {
             let filter = filter::build(&self.hashes);
             output.append(&filter)?.encode(&mut pointers);

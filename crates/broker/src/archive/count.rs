@@ -161,7 +161,8 @@ impl Archive {
         let measures = count.live_messages.into_iter().chain([count.live_rows]);
         let files = lengths.zip(measures).map(|(length, live)| File {
             length,
-            live: live.finish(),
+            // A table with larger blocks than a rewrite would give it has a smaller index.
+            live: live.finish().min(length),
         });
         let files: Vec<File> = files.collect();
         let (plan, contents) = count.tally.decide(&files);

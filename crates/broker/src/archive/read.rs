@@ -25,15 +25,19 @@ pub(crate) type Rows = (Vec<(TopicName, Row)>, Option<TopicName>);
 
 impl Reader<'_> {
     pub(crate) fn row(&self, name: &TopicName) -> Result<Option<Row>, Fault> {
-        let record = self.newest(name.as_str().as_bytes())?;
+        let record = self.newest(name.as_str().as_bytes(), None)?;
         format::decode_row(&record.unwrap_or_default()).map_err(undecodable)
     }
 
     /// Returns the record of a key in the newest table of rows that has one. A removal is empty.
-    pub(super) fn newest(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
+    pub(super) fn newest(
+        &self,
+        key: &[u8],
+        mut buffer: Option<&mut Vec<u8>>,
+    ) -> Result<Option<Bytes>, Fault> {
         let Self(tables, access) = *self;
         for table in tables.rows.iter().rev() {
-            let found = table.get(key, access);
+            let found = table.get_with_buffer(key, access, buffer.as_deref_mut());
             if let Some(record) = found.map_err(|error| tables.fault(&error))? {
                 return Ok(Some(record));
             }

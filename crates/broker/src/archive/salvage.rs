@@ -142,7 +142,7 @@ impl Archive {
         let mut rebuilt = Output::new(self, Kind::Rows, entries.clone());
         for (name, head) in newest_values(&readable, &lost)? {
             let key = name.as_str().as_bytes();
-            let is_unknown = Reader(&readable, Access::Disk).newest(key)?.is_none();
+            let is_unknown = Reader(&readable, Access::Disk).newest(key, None)?.is_none();
             if is_unknown && head.epoch > ended(&name) {
                 count += 1;
                 rebuilt.add(key, &format::encode_row(&row_without_messages(head)))?;

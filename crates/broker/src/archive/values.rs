@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use fanfare_core::message::Message;
 use fanfare_core::position::Epoch;
-use fanfare_core::shard::{ValueKey, ValueReading};
+use fanfare_core::shard::{ValueKey, ValueReading, ValueSummary};
 use fanfare_rpc::convert::stored::tables as format;
-use fanfare_store::{Merge, Record};
+use fanfare_store::{Access, Merge, Record};
 
 use super::read::{Extents, Reader};
 use super::tables::undecodable;
-use super::{Fault, Tables};
+use super::{Fault, Storage, Tables};
 
 impl Reader<'_> {
     pub(crate) fn value(&self, key: &ValueKey) -> Result<Option<Message>, Fault> {
         let stream = key.stream;
         let key = format::value_key(&key.topic, stream, key.name.as_str());
-        let record = self.newest(&key)?.unwrap_or_default();
+        let record = self.newest(&key, None)?.unwrap_or_default();
         format::decode_value(stream, &record).map_err(undecodable)
     }
 
@@ -44,6 +44,38 @@ impl Reader<'_> {
             values.extend(value.map(Arc::new));
         }
         Ok(values)
+    }
+}
+
+/// Looks up the values that entries are about to change.
+pub(crate) struct Summaries {
+    tables: Arc<Tables>,
+    decoder: format::ValueDecoder,
+    /// Set if the tables exceed their replica's share of the cache. A changed value moves to a newer
+    /// table, so its old block would rarely be read again before it is evicted.
+    buffer: Option<Vec<u8>>,
+}
+
+impl Summaries {
+    pub(crate) fn new(tables: Arc<Tables>, storage: &Storage, shards: u32) -> Self {
+        let share = storage.cache.capacity() / u64::from(shards.max(1));
+        Self {
+            buffer: (tables.row_bytes() > share).then(Vec::new),
+            decoder: format::ValueDecoder::default(),
+            tables,
+        }
+    }
+
+    pub(crate) fn get(
+        &mut self,
+        key: &ValueKey,
+        access: Access,
+    ) -> Result<Option<ValueSummary>, Fault> {
+        let stored = format::value_key(&key.topic, key.stream, key.name.as_str());
+        let record = Reader(&self.tables, access).newest(&stored, self.buffer.as_mut())?;
+        let value = self.decoder.decode(key.stream, &record.unwrap_or_default());
+        let value = value.map_err(undecodable)?;
+        Ok(value.map(|message| ValueSummary::of(&key.name, &message)))
     }
 }
 

@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering;
 
 use fanfare_core::message::{Draft, Message};
 use fanfare_core::name::{TopicName, ValueName};
-use fanfare_core::shard::{Shard, ValueKey, ValueReading, ValueSummary};
+use fanfare_core::shard::{Shard, ValueKey, ValueReading};
 use fanfare_core::state::StateRequest;
 use fanfare_store::Access;
 use parking_lot::RwLockReadGuard;
 
 use super::{Replica, SCAN_STEP};
-use crate::archive::{Fault, Reader, Tables};
+use crate::archive::{Fault, Reader, Summaries, Tables};
 
 /// A scan of a topic with more values would hold up other tasks, even if the cache has all of them.
 const MAX_INLINE_VALUES: u64 = 1_000;
@@ -33,15 +33,19 @@ pub(crate) struct ValueRead {
     tables: Arc<Tables>,
 }
 
-fn summary(reader: &Reader<'_>, key: &ValueKey) -> Result<Option<ValueSummary>, Fault> {
-    let value = reader.value(key)?;
-    Ok(value.map(|message| ValueSummary::of(&key.name, &message)))
-}
-
 impl Replica {
+    /// Returns true if none of these values has to be read from the files. Their topics are loaded.
+    pub(crate) fn has_values<'a>(
+        &self,
+        mut values: impl Iterator<Item = (&'a TopicName, &'a ValueName)>,
+    ) -> bool {
+        let shard = self.read();
+        values.all(|(topic, name)| shard.missing_value(topic, name).is_none())
+    }
+
     /// Returns the keys of those values that are not loaded and the tables that have them, if any.
     /// It skips the values of topics that are not loaded.
-    pub(crate) fn missing_values<'a>(
+    fn missing_values<'a>(
         &self,
         values: impl Iterator<Item = (&'a TopicName, &'a ValueName)>,
     ) -> Option<(Vec<ValueKey>, Arc<Tables>)> {
@@ -63,10 +67,11 @@ impl Replica {
             let Some((mut keys, tables)) = self.missing_values(values.iter().map(borrowed)) else {
                 return Ok(());
             };
-            let (through, mut found) = (tables.through, Vec::new());
+            let (through, mut found) = (tables.through, Vec::with_capacity(keys.len()));
+            let mut summaries = Summaries::new(tables, storage, self.shards);
             let read = storage.read(true, move |access| {
                 while let Some(key) = keys.last() {
-                    let value = summary(&Reader(&tables, access), key)?;
+                    let value = summaries.get(key, access)?;
                     found.extend(keys.pop().map(|key| (key, value)));
                 }
                 Ok(std::mem::take(&mut found))
@@ -90,8 +95,9 @@ impl Replica {
         let Some((keys, tables)) = self.missing_values(values.iter().map(borrowed)) else {
             return Ok(());
         };
+        let mut summaries = Summaries::new(tables, &self.archive.storage, self.shards);
         keys.into_iter().try_for_each(|key| {
-            let value = summary(&Reader(&tables, Access::Disk), &key)?;
+            let value = summaries.get(&key, Access::Disk)?;
             self.shard.write().load_value(key, value);
             Ok(())
         })

@@ -132,6 +132,12 @@ impl File for RealFile {
         self.0.read_exact_at(buf, at)
     }
 
+    #[cfg(target_os = "linux")]
+    fn try_read_at(&self, buf: &mut [u8], at: u64) -> bool {
+        let (len, flags) = (buf.len(), rustix::io::ReadWriteFlags::NOWAIT);
+        rustix::io::preadv2(&self.0, &mut [io::IoSliceMut::new(buf)], at, flags) == Ok(len)
+    }
+
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
         self.0.write_all_at(buf, at)
     }

@@ -17,6 +17,7 @@ proptest! {
             read += HEADER_LEN + cursor.value().len();
         }
         prop_assert!(read <= bytes.len());
+        seek(&bytes, &[0, 0, 3]).ok();
         Cursor::new(bytes.into()).skip_below(&[0, 0, 3]).ok();
     }
 
@@ -27,12 +28,22 @@ proptest! {
     ) {
         let mut block = Builder::default();
         keys.iter().for_each(|key| block.add(key, key));
-        let mut cursor = Cursor::new(block.take().into());
+        let mut cursor = Cursor::new(block.finish(Bytes::copy_from_slice));
         for target in targets {
             cursor.skip_below(&target).unwrap();
             let below = keys.range(..target).next_back().cloned().unwrap_or_default();
             prop_assert_eq!(cursor.key(), &below[..]);
             prop_assert_eq!(cursor.value(), below);
         }
+    }
+
+    #[test]
+    fn seeking_finds_the_first_key_from_the_target_on(keys in btree_set(key(), 0..60), target in key()) {
+        let mut block = Builder::default();
+        keys.iter().for_each(|key| block.add(key, key));
+        let block = block.finish(<[u8]>::to_vec);
+        let found = seek(&block, &target).unwrap().map(|found| (found.value, found.is_equal));
+        let expected = keys.range(target.clone()..).next();
+        prop_assert_eq!(found, expected.map(|key| (&key[..], *key == target)));
     }
 }

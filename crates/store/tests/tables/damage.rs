@@ -9,10 +9,12 @@ use super::*;
 /// Returns the number of records that a scan which skips the damage has found.
 fn check_reads(table: &Arc<Table>, records: &Records) -> usize {
     for (key, value) in records {
-        match table.get(key, Access::Uncached) {
-            Ok(found) => assert_eq!(found.as_deref(), Some(&value[..])),
-            Err(Error::Corrupt(damage)) => assert!(damage.keys.contains(key)),
-            Err(other) => panic!("{other}"),
+        for buffer in [None, Some(&mut Vec::new())] {
+            match table.get_with_buffer(key, Access::Uncached, buffer) {
+                Ok(found) => assert_eq!(found.as_deref(), Some(&value[..])),
+                Err(Error::Corrupt(damage)) => assert!(damage.keys.contains(key)),
+                Err(other) => panic!("{other}"),
+            }
         }
     }
     let (mut found, mut lost) = (Records::new(), Vec::<KeyRange>::new());
@@ -153,4 +155,18 @@ fn a_read_error_is_not_taken_for_damage_and_can_be_retried() {
     let get = || tables[0].get(b"000001", Access::Disk);
     assert!(matches!(get(), Err(Error::Io { .. })));
     assert!(get().unwrap().is_some());
+}
+
+#[test]
+fn a_block_from_the_page_cache_is_verified() {
+    let (disk, table) = stored(Kind::Rows, &numbered(100, 6, 100));
+    let get = |access| table.get_with_buffer(b"000000", access, Some(&mut Vec::new()));
+    assert_eq!(get(Access::Disk).unwrap(), get(Access::Cached).unwrap());
+    let file = disk.open(table.path(), fanfare_host::Open::Write).unwrap();
+    file.write_all_at(&[9], 20).unwrap();
+    assert!(matches!(get(Access::Cached), Err(Error::NotCached)));
+    let Err(Error::Corrupt(damage)) = get(Access::Disk) else {
+        panic!("the damage was not reported")
+    };
+    assert!(damage.keys.contains(b"000000") && !damage.keys.contains(b"000099"));
 }

@@ -34,8 +34,16 @@ proptest! {
         access in prop_oneof![Just(Access::Disk), Just(Access::Uncached)],
     ) {
         let (_, table) = stored(kind, &records);
+        let mut buffer = Vec::new();
         for key in records.keys().chain(&others) {
+            let buffered = table.get_with_buffer(key, access, Some(&mut buffer)).unwrap();
+            let quick = table.get_with_buffer(key, Access::Cached, Some(&mut buffer));
             let value = table.get(key, access).unwrap();
+            prop_assert_eq!(&buffered, &value);
+            match quick {
+                Ok(quick) => prop_assert_eq!(&quick, &value),
+                Err(error) => prop_assert!(matches!(error, Error::NotCached)),
+            }
             prop_assert_eq!(value.as_deref(), records.get(key).map(Vec::as_slice));
         }
         for from in others.iter().chain([&Vec::new()]) {
@@ -102,6 +110,19 @@ fn a_cached_read_never_touches_the_disk() {
     let far = table.get(b"000999", Access::Cached);
     assert!(matches!(far, Err(Error::NotCached)));
     assert_eq!(faults.count(Operation::Read), reads);
+}
+
+#[test]
+fn a_lookup_with_a_buffer_caches_the_index_but_not_the_record() {
+    let (table, faults) = counted(Kind::Rows, &numbered(1_000, 6, 100));
+    let get = |access| table.get_with_buffer(b"000500", access, Some(&mut Vec::new()));
+    let value = get(Access::Disk).unwrap();
+    let reads = faults.count(Operation::Read);
+    assert!(matches!(get(Access::Cached), Err(Error::NotCached)));
+    assert_eq!(get(Access::Disk).unwrap(), value);
+    assert_eq!(faults.count(Operation::Read), reads + 1);
+    table.get(b"000500", Access::Disk).unwrap();
+    assert_eq!(get(Access::Cached).unwrap(), value);
 }
 
 #[test]

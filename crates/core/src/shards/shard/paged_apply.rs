@@ -89,7 +89,10 @@ impl Shard {
         paged.extent.settled = step.index;
         topic.paged = Some(paged);
         let result = edit(topic, &retention);
+        let untrimmed = topic.history.bytes();
         topic.drop_trimmed();
+        let trimmed = untrimmed - topic.history.bytes();
+        self.residence.values.note_trimmed(trimmed);
         self.bytes = (self.bytes + topic.history.bytes()).saturating_sub(before);
         self.residence.mark_changed(topic, step.index);
         if let Some(paging) = &mut self.row.paging {

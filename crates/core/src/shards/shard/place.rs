@@ -101,7 +101,7 @@ impl Shard {
         if draft.key.is_some() && draft.key_age_ms >= window_ms(&rules) {
             return refused(Code::IdempotencyExpired);
         }
-        let checked = self.check_conditions(draft, Position::NONE, None);
+        let checked = self.check_conditions(draft, Position::NONE, None, 0);
         checked.map_err(DraftOutcome::Refused)?;
         if !self.may_hold(self.topic_fill()) {
             return refused(Code::LimitExceeded);
@@ -123,6 +123,7 @@ impl Shard {
             return Err(DraftOutcome::Ephemeral);
         }
         let (head, end) = (topic.history().head(), topic.end());
+        let value_bytes = topic.values().bytes;
         let mut keyed = None;
         if let Some(key) = &draft.key {
             let topic = Arc::make_mut(topic);
@@ -140,7 +141,7 @@ impl Shard {
                 window_ms: window.ms,
             });
         }
-        let checked = self.check_conditions(draft, head, end);
+        let checked = self.check_conditions(draft, head, end, value_bytes);
         checked.map_err(DraftOutcome::Refused)?;
         if keyed.is_some() && !self.may_hold(self.key_fill()) {
             return refused(Code::Overloaded);
@@ -155,6 +156,7 @@ impl Shard {
         draft: &Draft,
         head: Position,
         end: Option<EndReason>,
+        value_bytes: u64,
     ) -> Result<(), Refused> {
         let refused = |cause: Cause| Err(Refused::because(cause, head));
         // Injected bug: a message is placed after the end.
@@ -167,7 +169,7 @@ impl Shard {
         if !draft.is_expected_at(head) {
             return Err(expectation_failed(head));
         }
-        if let Some(cause) = self.value_conflict(draft, head.epoch) {
+        if let Some(cause) = self.value_conflict(draft, head.epoch, value_bytes) {
             return refused(cause);
         }
         if !self.may_hold(self.open_fill()) && self.would_open(draft) {

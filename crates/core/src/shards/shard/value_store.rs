@@ -69,7 +69,7 @@ struct Known {
     change: Option<Change>,
 }
 
-/// The number and the memory of the changes.
+/// The number of changes, and the cost of their messages.
 #[derive(Debug, Default)]
 struct Changed {
     count: u64,
@@ -91,7 +91,7 @@ impl Changed {
     }
 
     fn bytes_of(known: &Known) -> u64 {
-        CHANGE_BYTES + known.summary.map_or(0, |summary| summary.cost)
+        known.summary.map_or(0, |summary| summary.cost)
     }
 }
 
@@ -109,11 +109,20 @@ pub(super) struct ValueStore {
     /// The number of values in all streams.
     len: u64,
     changed: Changed,
+    /// A change shares its message with the topic's log until that is trimmed. This is an upper bound
+    /// on the messages that only changes hold. [`CHANGE_BYTES`] covers their names.
+    trimmed_bytes: u64,
 }
 
 impl ValueStore {
+    /// Returns the memory that the changes need in addition to the unwritten messages of the logs.
     pub(super) fn changed_bytes(&self) -> u64 {
-        self.changed.bytes
+        self.changed.count * CHANGE_BYTES + self.changed.bytes.min(self.trimmed_bytes)
+    }
+
+    /// Records that a log has dropped unwritten messages, which may be values.
+    pub(super) fn note_trimmed(&mut self, bytes: u64) {
+        self.trimmed_bytes = self.trimmed_bytes.saturating_add(bytes);
     }
 
     fn find(&self, (topic, stream): Stream<'_>, name: &ValueName) -> Option<&Known> {
@@ -225,6 +234,7 @@ impl ValueStore {
                 self.changed.remove(known);
             }
         }
+        self.trimmed_bytes = self.trimmed_bytes.min(self.changed.bytes);
     }
 }
 

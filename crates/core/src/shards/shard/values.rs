@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use super::Shard;
 use super::apply::Step;
+use super::block::Header;
 use super::command::{Cause, ValueAt};
+use super::residence::Residence;
 use super::value_store::{NewValue, Stream, ValueKey, ValueSummary};
 use crate::extent::ValueTotals;
 use crate::injected::bug;
@@ -128,8 +130,8 @@ impl Shard {
     }
 
     /// Returns the cause for refusing a draft because of its `expect_value` (S2), or because its
-    /// topic's values would exceed their limit. `epoch` is the topic's.
-    pub(super) fn value_conflict(&self, draft: &Draft, epoch: Epoch) -> Option<Cause> {
+    /// topic's values would exceed their limit. `epoch` is the topic's, and `used` its bytes of values.
+    pub(super) fn value_conflict(&self, draft: &Draft, epoch: Epoch, used: u64) -> Option<Cause> {
         let name = draft.content.meta.action()?.name()?;
         // Injected bug: the expectation is ignored.
         if let Some(expected) = draft.options().expect_value.filter(|_| !bug("B51")) {
@@ -139,8 +141,6 @@ impl Shard {
                 return Some(Cause::Value(actual));
             }
         }
-        let topic = self.topics.get(&draft.topic);
-        let used = topic.map_or(0, |topic| topic.values().bytes);
         if used + value_cost(name, &draft.content) <= MAX_TOPIC_BYTES {
             return None;
         }
@@ -156,7 +156,8 @@ impl Shard {
         value: NewValue,
         step: &mut Step,
     ) {
-        let extent = self.topics.get(topic).and_then(|topic| topic.extent());
+        let row = self.topics.get_mut(topic);
+        let extent = row.as_ref().and_then(|row| row.extent());
         let filled = extent.filter(|extent| extent.values.count > 0);
         let old = filled.and_then(|extent| self.residence.values.get((topic, extent.stream), name));
         let new = (value.as_deref()).map(|message| ValueSummary::of(name, message));
@@ -178,20 +179,9 @@ impl Shard {
         };
         step.digest.number(totals.count);
         step.digest.number(totals.bytes);
-        self.set_totals(topic, totals, step.index);
+        set_totals(&mut self.row, &mut self.residence, row, totals, step.index);
         let key = ValueKey::new((topic, stream), name);
         self.residence.values.change(key, value, step.index);
-    }
-
-    fn set_totals(&mut self, name: &TopicName, totals: ValueTotals, entry: u64) {
-        let Some(topic) = self.topics.get_mut(name).map(Arc::make_mut) else {
-            return;
-        };
-        if let (Some(paged), Some(paging)) = (&mut topic.paged, &mut self.row.paging) {
-            let old = std::mem::replace(&mut paged.extent.values, totals);
-            paging.value_bytes = (paging.value_bytes + totals.bytes).saturating_sub(old.bytes);
-        }
-        self.residence.mark_changed(topic, entry);
     }
 
     /// Removes those of the values that are still at their offsets, and returns these offsets.
@@ -246,7 +236,8 @@ impl Shard {
             }
         }
         if totals != reading.totals {
-            self.set_totals(topic, totals, entry);
+            let row = self.topics.get_mut(topic);
+            set_totals(&mut self.row, &mut self.residence, row, totals, entry);
             self.residence.values.reload(topic, stream, filed);
         }
         totals
@@ -258,4 +249,21 @@ impl Shard {
             paging.value_bytes = bytes;
         }
     }
+}
+
+fn set_totals(
+    header: &mut Header,
+    residence: &mut Residence,
+    topic: Option<&mut Arc<Topic>>,
+    totals: ValueTotals,
+    entry: u64,
+) {
+    let Some(topic) = topic.map(Arc::make_mut) else {
+        return;
+    };
+    if let (Some(paged), Some(paging)) = (&mut topic.paged, &mut header.paging) {
+        let old = std::mem::replace(&mut paged.extent.values, totals);
+        paging.value_bytes = (paging.value_bytes + totals.bytes).saturating_sub(old.bytes);
+    }
+    residence.mark_changed(topic, entry);
 }

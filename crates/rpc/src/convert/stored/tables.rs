@@ -104,18 +104,36 @@ pub fn encode_value(value: &message::Message) -> Bytes {
 /// Decodes a value, at a position in the epoch `stream`. `None` means that it was removed. Its payload
 /// is copied, so that it does not keep its block alive.
 pub fn decode_value(stream: Epoch, record: &Bytes) -> Result<Option<message::Message>, Malformed> {
-    if record.is_empty() {
-        return Ok(None);
+    let mut value = ValueDecoder::default().decode(stream, record)?;
+    if let Some(value) = &mut value {
+        value.content.payload = Bytes::copy_from_slice(&value.content.payload);
     }
-    let raw: pb::Value = take(record)?;
-    let meta = MetaCache::default().read(raw.meta)?;
-    required(meta.set(), "meta.set")?;
-    let payload = Bytes::copy_from_slice(&raw.payload);
-    Ok(Some(message::Message {
-        position: Position::new(stream.0, raw.offset),
-        wall_ms: raw.wall_ms,
-        content: Content { payload, meta },
-    }))
+    Ok(value)
+}
+
+/// Decodes values that are not kept. Consecutive ones share equal metadata.
+#[derive(Default)]
+pub struct ValueDecoder(MetaCache);
+
+impl ValueDecoder {
+    /// Like [`decode_value`], but the payload is a part of `record`.
+    pub fn decode(
+        &mut self,
+        stream: Epoch,
+        record: &Bytes,
+    ) -> Result<Option<message::Message>, Malformed> {
+        if record.is_empty() {
+            return Ok(None);
+        }
+        let raw: pb::Value = take(record)?;
+        let (payload, meta) = (raw.payload, self.0.read(raw.meta)?);
+        required(meta.set(), "meta.set")?;
+        Ok(Some(message::Message {
+            position: Position::new(stream.0, raw.offset),
+            wall_ms: raw.wall_ms,
+            content: Content { payload, meta },
+        }))
+    }
 }
 
 /// Returns the topic that the key of a row names.

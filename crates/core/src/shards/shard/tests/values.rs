@@ -186,3 +186,13 @@ fn the_removals_of_a_forgotten_topic_are_still_written() {
     world.shard.flushed(&flush);
     assert_eq!(world.shard.buffer_bytes(), 0);
 }
+
+#[test]
+fn the_write_buffer_counts_a_value_once_whether_or_not_its_message_is_trimmed() {
+    let mut world = World::with_boards();
+    let payload = "x".repeat(10_000);
+    for count in 1..=5 {
+        world.set_value(&format!("card-{count}"), &payload);
+        assert_eq!(world.shard.buffer_bytes() / 10_000, count);
+    }
+}
