@@ -6,6 +6,7 @@ import { failure } from "./failure.js";
 const MAX_PAYLOAD = 2 ** 20, MAX_FRAME = 2 ** 21 - 128;
 /** What every topic accepts. Only a node knows whether a topic accepts more. */
 const DEFAULT_PAYLOAD = 65536, DEFAULT_FRAME = 262144 - 128;
+const SHORT_TEXT = 1e4, DATA_MEMBER = ',"data":';
 
 /** The event with which a silent run shows that its writer is alive. */
 export const KEEPALIVE = "fanfare.keepalive";
@@ -54,6 +55,11 @@ export function refuseLossy(_, value) {
  * @returns {{ frame: any, size: number, large: boolean, loading?: Promise<unknown> }}
  */
 export function toFrame(topic, data, options) {
+  // The words of a stream need no copy, and are below every limit even if each character is escaped.
+  if (!options && typeof topic === "string" && typeof data === "string" && topic.length + data.length < SHORT_TEXT) {
+    const frame = { topic, key: newKey(), data };
+    return { frame, size: byteLength(JSON.stringify(frame)) - DATA_MEMBER.length, large: false };
+  }
   /** @param {import("./course.js").End} why */
   const refused = (why) => failure({ ...why, topic }, "not_placed");
   const { type, key = newKey(), ...rest } = options ?? {}, binary = isBinary(data), blob = binary && data.byteLength === undefined;

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { toFrame } from "../src/content.js";
 import { pass, scripted, settle, stopTime } from "./scripted.js";
 
 stopTime();
@@ -279,4 +280,11 @@ test("a message that finds the window full is sent with the next ack, and a late
   assert.deepEqual((await socket.ack()).map(({ data }) => data), [64, 65]);
   await write("later");
   assert.deepEqual((await socket.ack()).map(({ data }) => data), ["later"]);
+});
+
+test("a text without options becomes the same frame as one with empty options", () => {
+  const keyless = ({ frame, ...rest }) => ({ ...rest, frame: { ...frame, key: frame.key.length } });
+  for (const text of ["", "word ", '"\n\\', "größer 🎺", "\ud83c", "\0".repeat(9990), "\0".repeat(50_000), "€".repeat(30_000)]) {
+    assert.deepEqual(keyless(toFrame("run.1", text)), keyless(toFrame("run.1", text, {})));
+  }
 });
