@@ -1,14 +1,13 @@
 // Measures the time from a call of `stop` on one node until `signal` aborts at a writer on another, for live and for silent writers.
-// Usage: FANFARE_BIN=target/dist/fanfare node tests/clients/measure/stops.mjs [WRITERS=1000] [WORDS_PER_SECOND=10] [STOPS_PER_SECOND=200]
+// Usage: FANFARE_BIN=target/dist/fanfare node tests/clients/measure/stops.mjs [WRITERS=1000] [WORDS_PER_SECOND=10] [STOPS_PER_SECOND=200] [CLIENTS=1]
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { backend, percentile, report, startDefaultCluster } from "./support.mjs";
 
-const [WRITERS = 1000, WORDS_PER_SECOND = 10, STOPS_PER_SECOND = 200] = process.argv.slice(2).map(Number);
-/** Each client has its own connection, as the processes of a backend have. */
-const CLIENTS = 10;
+// A process of a backend has one client. More of them mostly measure `fetch`, which takes this one thread about 2 ms for each batch.
+const [WRITERS = 1000, WORDS_PER_SECOND = 10, STOPS_PER_SECOND = 200, CLIENTS = 1] = process.argv.slice(2).map(Number);
 const WARM_UP_MS = 2000, TIMEOUT_MS = 60_000;
 
 const cluster = await startDefaultCluster();
