@@ -91,7 +91,7 @@ function member(open, to, name, stopSharing) {
   let leader;
   /** @type {string | undefined} */
   let token;
-  let moving = false;
+  let moving = false, hasLock = false;
   const post = (/** @type {Json} */ message) => gone.signal.aborted || channel.postMessage({ from: me, hub: leader, ...message });
 
   /**
@@ -205,6 +205,8 @@ function member(open, to, name, stopSharing) {
     if (recipient && recipient !== me) return;
     if (here && !leader) {
       leader = hub;
+      // A leader that announces itself to all has missed the earlier question, and would not count this tab.
+      if (!recipient && hasLock) post({ asks: true });
       flush();
       clearTimeout(timer);
     } else if (here && hub !== leader) end({ code: "cut", detail: "another tab has the connection now" });
@@ -218,6 +220,7 @@ function member(open, to, name, stopSharing) {
   // The leader detects that this tab has closed when this lock is released.
   navigator.locks.request(`${name} ${me}`, () => {
     if (gone.signal.aborted) return;
+    hasLock = true;
     post({ asks: true });
     return new Promise((done) => gone.signal.addEventListener("abort", done));
   }).catch(() => {

@@ -208,3 +208,13 @@ test("a second tab begins on a topic without messages, whose head in a poll may 
   server.publish("news", 1);
   await until("the message", () => seen.length === 1);
 });
+
+test("a tab that was there before the leader keeps the connection from closing as unused", async (t) => {
+  const { tab, open } = browser(t), timers = t.mock.method(globalThis, "setTimeout");
+  await tab();
+  const closes = t.mock.method([...open][0], "close");
+  const lingering = timers.mock.calls.map((call) => call.arguments).filter(([, delay]) => delay === 5000);
+  assert.notEqual(lingering.length, 0);
+  for (const [expire] of lingering) expire();
+  assert.equal(closes.mock.callCount(), 0);
+});
