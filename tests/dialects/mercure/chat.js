@@ -90,7 +90,6 @@ export function chat({ addEdge }, browser) {
 
       await ben.page.goto("about:blank");
       await anna.events.next(presenceOfBen(false));
-      await node.kill("SIGTERM");
     });
   }
 }

@@ -15,9 +15,8 @@ const CASES = [
 ];
 
 export function subscriptions({ nodes: [n1, n2, n3], edge, addEdge }) {
-  it("links to the hub under edge.base_path", async (t) => {
+  it("links to the hub under edge.base_path", async () => {
     const node = await addEdge({ env: { FANFARE_EDGE__BASE_PATH: "/push" } });
-    t.after(() => node.kill());
     const { headers } = await fetch(node.url + ROOT, { headers: bearer(V0.token("subscribe", [ROOT])) });
     assert.equal(headers.get("link").split(";")[0], `</push${PATH}>`);
   });

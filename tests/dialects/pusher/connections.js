@@ -141,7 +141,6 @@ export function connections({ nodes: [n1, n2], edge, addEdge, cli }) {
 
   it("limits the sessions of users that sign in, whatever members they were before", async (t) => {
     const node = await addEdge({ env: { FANFARE_EDGE__PER_SUBJECT__SESSIONS: "1" } });
-    t.after(() => node.kill());
     const [first, second, third] = await Promise.all(range(1, 3).map(() => connectRaw(t, node)));
     for (const raw of [first, second, third]) assertHas(await raw.join("presence-limited", { user_id: "limited" }), { event: SUCCEEDED });
     assertHas(await first.signIn('{"id":"limited"}'), { event: "pusher:signin_success" });
@@ -158,9 +157,8 @@ export function connections({ nodes: [n1, n2], edge, addEdge, cli }) {
     assert.match(raw.ended, /rate_limited/);
   });
 
-  it("accepts an API path that is signed with or without edge.base_path", async (t) => {
+  it("accepts an API path that is signed with or without edge.base_path", async () => {
     const node = await addEdge({ env: { FANFARE_EDGE__BASE_PATH: "/push" } });
-    t.after(() => node.kill());
     const path = "/apps/shop/connections";
     for (const [base, status] of [["", 200], ["/push", 200], ["/other", 401]]) {
       const query = backend(node).createSignedQueryString({ method: "GET", path: base + path });

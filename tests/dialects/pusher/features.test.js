@@ -1,4 +1,5 @@
 // Pusher's features on a healthy cluster. The tests that wait for a timeout start first.
+// No test may stop a node, not even one that it has added: `fanfare sessions` fails in another test if a node is missing.
 
 import { describe } from "node:test";
 import { startCluster } from "../harness.js";

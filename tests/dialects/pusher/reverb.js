@@ -34,7 +34,6 @@ export function reverb({ nodes: [n1, n2], addEdge }) {
   it("passes user_info of up to presence.max_info to the members on other nodes", async (t) => {
     const name = "presence-profiles";
     const node = await addEdge({ env: { FANFARE_PRESENCE__MAX_INFO: "8KiB" } });
-    t.after(() => node.kill());
     const room = await connect(t, n1, { member: { user_id: "anna" } }).subscribe(name);
     const user_info = "x".repeat(8190);
     await connect(t, node, { member: { user_id: "ben", user_info } }).subscribe(name);
