@@ -111,6 +111,8 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
+        // Without the box, Tokio's task code is compiled three times for each of openraft's tasks.
+        let future = future.boxed();
         if let Some((grace, broken)) = SPAWN_CONTEXT.with_borrow(Clone::clone) {
             return TokioRuntime::spawn(GRACE.scope(grace, cancel_on_panic(broken, future)));
         }

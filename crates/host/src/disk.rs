@@ -4,6 +4,7 @@
 #[cfg(unix)]
 mod real;
 
+use std::any::Any;
 use std::cell::Cell;
 use std::fs;
 use std::io;
@@ -115,7 +116,8 @@ pub async fn run_blocking<T: Send + 'static>(
     disk: &dyn Disk,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, tokio::task::JoinError> {
-    begin(disk, work).await
+    let task = begin_after(disk.lag(), Box::new(|| Box::new(work())));
+    task.await.map(unbox)
 }
 
 /// Like [`run_blocking`], for work that mostly performs one kind of operation on one path, which
@@ -126,22 +128,32 @@ pub async fn run_blocking_for<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, tokio::task::JoinError> {
-    begin_after(disk.lag_of(operation, path), work).await
+    let task = begin_after(disk.lag_of(operation, path), Box::new(|| Box::new(work())));
+    task.await.map(unbox)
 }
 
 /// Starts blocking disk work off the async runtime without waiting for it.
-pub fn begin<T: Send + 'static>(
-    disk: &dyn Disk,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> tokio::task::JoinHandle<T> {
-    begin_after(disk.lag(), work)
+pub fn begin(disk: &dyn Disk, work: impl FnOnce() + Send + 'static) {
+    let work = || -> AnyOutput {
+        work();
+        Box::new(())
+    };
+    begin_after(disk.lag(), Box::new(work));
+}
+
+/// The result of disk work. Its type is erased, so that Tokio's task code is compiled once instead
+/// of three times for each caller.
+type AnyOutput = Box<dyn Any + Send>;
+
+fn unbox<T: 'static>(output: AnyOutput) -> T {
+    *output.downcast().expect("the work has returned this type")
 }
 
 #[expect(clippy::disallowed_methods, reason = "blocking calls are allowed here")]
-fn begin_after<T: Send + 'static>(
+fn begin_after(
     lag: Option<Duration>,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> tokio::task::JoinHandle<T> {
+    work: Box<dyn FnOnce() -> AnyOutput + Send>,
+) -> tokio::task::JoinHandle<AnyOutput> {
     match lag {
         None => tokio::task::spawn_blocking(work),
         Some(lag) => tokio::spawn(async move {

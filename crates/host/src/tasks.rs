@@ -78,10 +78,12 @@ impl Tasks {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        self.tracker.spawn(self.watch(task))
+        // Without the box, Tokio's task code is compiled again for each caller.
+        self.tracker.spawn(self.watch(task.boxed()))
     }
 
-    /// Spawns a task and calls `end` with its output, or with its panic.
+    /// Spawns a task and calls `end` with its output, or with its panic. The task is not boxed,
+    /// because a session spawns one whenever it wakes up.
     #[track_caller]
     pub fn spawn_with_callback<F>(
         &self,

@@ -82,7 +82,7 @@ impl Drop for TempFile {
             let disk = Arc::clone(&snapshots.share().disk);
             let discard = move || snapshots.discard(&path);
             match tokio::runtime::Handle::try_current() {
-                Ok(_) => drop(begin(&*disk, discard)),
+                Ok(_) => begin(&*disk, discard),
                 Err(_) => discard(),
             }
         }

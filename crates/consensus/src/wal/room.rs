@@ -123,7 +123,7 @@ impl SpaceMonitor {
             return self.known.lock().store;
         }
         let room = Arc::clone(self);
-        drop(begin(&*self.context.disk, move || room.check()));
+        begin(&*self.context.disk, move || room.check());
         before.store
     }
 
