@@ -9,3 +9,7 @@ mod edge_nodes;
 mod presence;
 mod security;
 mod support;
+
+/// The nodes in this process use the allocator of the real binary, which is also faster.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
