@@ -21,6 +21,12 @@ export async function until(what, ask, limit = LIMIT) {
   }
 }
 
+/**
+ * After an aborted request, Node's `fetch` opens a spare connection and keeps it for about three seconds. On a busy
+ * machine it may use that connection later, just as a node closes it after the default `edge.header_timeout`.
+ */
+export const LONG_HEADER_TIMEOUT = { FANFARE_EDGE__HEADER_TIMEOUT: "10m" };
+
 /** Starts `fanfare dev` and waits until its page is there. */
 export async function start(...flags) {
   const binary = process.env.FANFARE_BIN;

@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { until } from "../cluster.js";
+import { LONG_HEADER_TIMEOUT, until } from "../cluster.js";
 import { reservePorts } from "../ports.js";
 
 export const SECRET = "the secret that signs the tokens of the console's tests";
@@ -39,7 +39,7 @@ export class Node {
   }
 
   async start() {
-    const env = { FANFARE_ROLE: this.role, FANFARE_AUTH__SECRET: SECRET, FANFARE_OPS__TOKEN: OPS_TOKEN };
+    const env = { ...LONG_HEADER_TIMEOUT, FANFARE_ROLE: this.role, FANFARE_AUTH__SECRET: SECRET, FANFARE_OPS__TOKEN: OPS_TOKEN };
     // A long election timeout keeps the leaders in place on a busy machine.
     if (this.role === "storage") Object.assign(env, { FANFARE_LOG__SEGMENT: "8MiB", FANFARE_RAFT__ELECTION: "2s" });
     this.process = spawn(process.env.FANFARE_BIN, this.args, { env: { ...env, ...this.env }, stdio: ["ignore", "ignore", "pipe"] });

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { until } from "../../../../tests/browser/cluster.js";
+import { LONG_HEADER_TIMEOUT, until } from "../../../../tests/browser/cluster.js";
 import { reservePorts } from "../../../../tests/browser/ports.js";
 import { grant } from "../../src/token.js";
 
@@ -17,7 +17,7 @@ export async function startClosed(count, settings = {}) {
   const dir = mkdtempSync(join(tmpdir(), "fanfare-closed-"));
   const free = (await reservePorts(4 * count)).map((port) => `127.0.0.1:${port}`);
   const [edges, grpcs, peers, ops] = [0, 1, 2, 3].map((kind) => free.slice(kind * count, (kind + 1) * count));
-  const env = { ...process.env, FANFARE_AUTH__SECRET: SECRET, ...settings };
+  const env = { ...process.env, ...LONG_HEADER_TIMEOUT, FANFARE_AUTH__SECRET: SECRET, ...settings };
   const nodes = edges.map((edge, index) => {
     const flags = { cluster: "demo", name: `n${index + 1}`, data: join(dir, `${index}`), edge, grpc: grpcs[index], peer: peers[index], ops: ops[index], seeds: peers };
     return spawn(process.env.FANFARE_BIN, ["serve", ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)], { env, stdio: "ignore" });
