@@ -3,7 +3,7 @@
 
 import { createServer } from "node:net";
 
-const FIRST = 10_000;
+const FIRST = 10_128;
 const BLOCK = 64;
 const BLOCKS = 340;
 const DEV_BASES = [7070, 8080, 9090, 9100];

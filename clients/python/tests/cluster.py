@@ -21,7 +21,7 @@ from threading import Thread
 
 ROOT = Path(__file__).parents[3]
 _BASES = (7070, 8080, 9090, 9100)
-_FIRST_PORT = 10_000
+_FIRST_PORT = 10_128
 _BLOCK = 64
 
 
