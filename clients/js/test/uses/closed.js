@@ -20,8 +20,10 @@ export async function startClosed(count, settings = {}) {
   const env = { ...process.env, ...LONG_HEADER_TIMEOUT, FANFARE_AUTH__SECRET: SECRET, ...settings };
   const nodes = edges.map((edge, index) => {
     const flags = { cluster: "demo", name: `n${index + 1}`, data: join(dir, `${index}`), edge, grpc: grpcs[index], peer: peers[index], ops: ops[index], seeds: peers };
-    return spawn(process.env.FANFARE_BIN, ["serve", ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)], { env, stdio: "ignore" });
+    return spawn(process.env.FANFARE_BIN, ["serve", ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)], { env, stdio: ["ignore", "ignore", "pipe"] });
   });
+  let log = "";
+  for (const node of nodes) node.stderr.on("data", (data) => { log = (log + data).slice(-10_000); });
   const ended = Promise.all(nodes.map((node) => once(node, "exit")));
   async function stop() {
     for (const node of nodes) node.kill("SIGKILL");
@@ -34,8 +36,9 @@ export async function startClosed(count, settings = {}) {
     await until("the cluster to be created", async () => (await succeeds(`http://${ops[0]}/cluster/init?shards=4`, { method: "POST" })) || succeeds(`http://${ops[0]}/readyz`));
     for (const edge of edges) await until("a node to be ready", () => succeeds(`http://${edge}/v1/ready`));
   } catch (error) {
+    const states = nodes.map((node, index) => `${edges[index]}: ${node.exitCode ?? node.signalCode ?? "running"}`);
     await stop();
-    throw error;
+    throw new Error([error.message, ...states, log].join("\n"), { cause: error });
   }
   /** Runs a command of the binary as an operator. */
   async function command(...words) {
