@@ -8,7 +8,7 @@ use tokio::net::TcpSocket;
 
 /// The range lies below the ephemeral ports, so that no outgoing connection takes one, and above
 /// 10080, which browsers and Node's `fetch` refuse to connect to. The blocks must coincide with
-/// those of the JavaScript and Python tests, also of older releases, whose first port is 10,000.
+/// those of the JavaScript and Python tests, also in the release whose first port is 10,000.
 const FIRST: u16 = 10_128;
 const BLOCK: u16 = 64;
 const BLOCKS: u16 = 340;

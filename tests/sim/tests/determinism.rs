@@ -28,7 +28,7 @@ fn one_seed_says_the_same_in_two_processes() {
     assert!(one.contains("log lines, digest"), "{one}");
     assert_eq!(
         one, other,
-        "two runs differ; see where: just sim 1 --filter {ALL} --log FILE, twice, then cmp"
+        "two runs differ; see where: just sim 1 --filter {filter} --log FILE, twice, then cmp"
     );
     println!("twice: {one}");
 }

@@ -24,7 +24,7 @@ export async function startClosed(count, settings = {}) {
   });
   let log = "";
   for (const node of nodes) node.stderr.on("data", (data) => { log = (log + data).slice(-10_000); });
-  const ended = Promise.all(nodes.map((node) => once(node, "exit")));
+  const ended = Promise.all(nodes.map((node) => once(node, "close")));
   async function stop() {
     for (const node of nodes) node.kill("SIGKILL");
     await ended;
