@@ -111,7 +111,9 @@ fn a_node_whose_data_directory_is_removed_reports_it_and_accepts_nothing_until_i
         fs::rename(&aside, node.data())?;
         node.ready().await?;
         http::publish(&node.node.edge, "news", "second").await?;
-        fs::remove_dir_all(node.data())?;
+        // The running node may create a file in a directory that has just been emptied.
+        let remove = || async { fs::remove_dir_all(node.data()) };
+        wait::until("the data to be deleted", TIMEOUT, remove).await?;
         not_ready(&node.node, &node.ops, why).await
     })
 }
