@@ -14,6 +14,7 @@ use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{Attach, AttachId, EdgeMessage, Ended, LeaderMessage};
 use fanfare_core::name::TopicName;
 use fanfare_host::Clock;
+use fanfare_rpc::peer::as_one_operation;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -240,19 +241,31 @@ impl DeliveryLink {
                     tokio::task::yield_now().await;
                 }
             }
-            for message in messages {
-                let sent = tokio::select! { biased;
-                    // Try the send first, so that closing does not lose a message already taken
-                    // from the send queue.
-                    sent = to_edge.send(message) => sent,
-                    () = self.closed.cancelled() => return,
-                };
-                if sent.is_err() {
-                    return self.closed.cancel();
-                }
+            if !as_one_operation(self.send(&to_edge, messages)).await {
+                break;
             }
         }
         self.closed.cancel();
+    }
+
+    /// Returns false if the link closes before all the messages are sent.
+    async fn send(
+        &self,
+        to_edge: &mpsc::Sender<LeaderMessage>,
+        messages: Vec<LeaderMessage>,
+    ) -> bool {
+        for message in messages {
+            let is_sent = tokio::select! { biased;
+                // Try the send first, so that closing does not lose a message already taken from
+                // the send queue.
+                sent = to_edge.send(message) => sent.is_ok(),
+                () = self.closed.cancelled() => false,
+            };
+            if !is_sent {
+                return false;
+            }
+        }
+        true
     }
 
     /// Sends as much as fits in the channel before the link closes, so that the edge gets its

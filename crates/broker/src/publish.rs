@@ -4,6 +4,7 @@
 //! stream and shard a `Reroute` has closed. The shard's actor decides the outcome of each draft.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use fanfare_core::link::{PublishReply, PublishRequest, Redirect, Verdict};
 use fanfare_core::message::Ack;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
+use fanfare_rpc::peer::{PUBLISH_QUEUE, as_one_operation};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -24,9 +26,6 @@ use crate::quotas::Charge;
 
 /// The maximum number of unanswered requests per link. At the limit, the link stops reading.
 const MAX_IN_FLIGHT: u32 = 8_192;
-
-/// The maximum number of requests that are passed on together.
-const MAX_GROUP: usize = 256;
 
 /// The closed runs of one link.
 #[derive(Debug, Default)]
@@ -112,19 +111,18 @@ impl PublishLink {
         let mut requests = Vec::new();
         loop {
             // Only a lone request may have to wait for its slot, so no accepted one is delayed.
-            let room = slots.available_permits().clamp(1, MAX_GROUP);
+            let room = slots.available_permits().clamp(1, PUBLISH_QUEUE);
             if drafts.recv_many(&mut requests, room).await == 0 {
                 return;
             }
             let mut groups: BTreeMap<ShardId, Vec<Work>> = BTreeMap::new();
-            let mut arrived = None;
-            for request in requests.drain(..) {
-                let Ok(slot) = Arc::clone(&slots).acquire_owned().await else {
-                    return;
-                };
+            let taken = Arc::clone(&slots).acquire_many_owned(requests.len() as u32);
+            let Ok(mut taken) = taken.await else { return };
+            let arrived = now();
+            for (request, slot) in requests.drain(..).zip(iter::from_fn(|| taken.split(1))) {
                 self.metrics.drafts.inc();
                 let group = groups.entry(request.shard).or_default();
-                group.push(self.accept(request, slot, *arrived.get_or_insert_with(&now)));
+                group.push(self.accept(request, slot, arrived));
             }
             for (shard, works) in groups {
                 take(shard, works);
@@ -182,22 +180,26 @@ impl PublishLink {
     /// Writes responses until the link is closed and all requests are answered, or the edge
     /// disconnects.
     pub(crate) async fn write(self: Arc<Self>, verdicts: mpsc::Sender<PublishReply>) {
+        let mut batch = VecDeque::new();
         loop {
-            let (next, done) = {
+            let done = {
                 let mut responses = self.responses.lock();
-                let next = responses.queue.pop_front();
-                (next, responses.closed && responses.open == 0)
+                std::mem::swap(&mut batch, &mut responses.queue);
+                responses.closed && responses.open == 0
             };
-            match next {
-                Some((response, slot)) => {
-                    if verdicts.send(response).await.is_err() {
-                        return self.gone.cancel();
-                    }
-                    drop(slot);
+            let sending = async {
+                while let Some((response, _slot)) = batch.pop_front() {
+                    verdicts.send(response).await.ok()?;
                 }
-                None if done => return,
-                None => self.wake_writer.notified().await,
+                Some(())
+            };
+            if as_one_operation(sending).await.is_none() {
+                return self.gone.cancel();
             }
+            if done {
+                return;
+            }
+            self.wake_writer.notified().await;
         }
     }
 }

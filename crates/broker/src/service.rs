@@ -36,7 +36,7 @@ use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::shard::{Command, Entry, Outcome, Reading, RuleImpact, Shard, Unreadable};
 use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
-use fanfare_rpc::peer::{Peer, Read, Replies};
+use fanfare_rpc::peer::{PUBLISH_QUEUE, Peer, Read, Replies};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
@@ -80,7 +80,7 @@ impl Service {
 
 impl Peer for Service {
     fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
-        let (verdicts, responses) = mpsc::channel(LINK_CHANNEL_CAPACITY);
+        let (verdicts, responses) = mpsc::channel(PUBLISH_QUEUE);
         let shared = Arc::clone(&self.shared);
         let link = Arc::new(PublishLink::new(Arc::clone(&shared.deps.metrics)));
         let (reading, read, written) = (Arc::clone(&link), Arc::clone(&link), Arc::clone(&link));

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use futures_util::Stream;
 use tokio::sync::mpsc;
+use tokio::task::coop::{consume_budget, unconstrained};
 
 /// The maximum number of values per message.
 const MAX_COUNT: usize = 512;
@@ -43,6 +44,32 @@ pub(crate) fn batches<T: Send + 'static>(
         }
         Some((batch, state))
     })
+}
+
+/// Runs `batch`, which must be bounded, for one unit of the task's cooperative budget.
+///
+/// Tokio makes a task yield after 128 operations on channels and semaphores. A link that carries the
+/// messages of all clients would then move no more in a turn than each client does. Under load its
+/// batches would stay small, and each small log entry costs every replica CPU time.
+pub async fn as_one_operation<T>(batch: impl Future<Output = T>) -> T {
+    consume_budget().await;
+    unconstrained(batch).await
+}
+
+/// Puts the values of a received batch into `queue`. Returns false if that is closed.
+pub(crate) async fn send_all<T>(
+    queue: &mpsc::Sender<T>,
+    batch: impl IntoIterator<Item = T>,
+) -> bool {
+    as_one_operation(async {
+        for value in batch {
+            if queue.send(value).await.is_err() {
+                return false;
+            }
+        }
+        true
+    })
+    .await
 }
 
 #[cfg(test)]

@@ -22,7 +22,12 @@ use fanfare_core::usage::{UsageRequest, UsageStep};
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
+pub use crate::batch::as_one_operation;
 use crate::topics::{Deletion, Preview, TopicCommand, TopicRow};
+
+/// The capacity of each queue of a publish link, and the most drafts in one of its batches.
+/// Deeper queues give larger batches, but these delay the heartbeats of an overloaded node.
+pub const PUBLISH_QUEUE: usize = 512;
 
 /// The future result of a request to a shard's replica. The error may redirect to another node.
 pub type Read<T> = BoxFuture<'static, Result<T, ReadError>>;

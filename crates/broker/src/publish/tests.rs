@@ -1,5 +1,6 @@
 use fanfare_core::leader::Ticket as _;
 use fanfare_core::testing::{draft, publish_request};
+use futures_util::FutureExt as _;
 
 use super::*;
 
@@ -46,4 +47,25 @@ fn closed_runs_are_bounded() {
     assert_eq!(runs.age.len(), ClosedRuns::MAX_ROWS);
     assert!(!runs.is_closed(ShardId(0), 4, 1));
     assert!(runs.is_closed(ShardId(0), 5, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_queue_of_drafts_and_their_verdicts_each_pass_in_one_turn() {
+    let link = Arc::new(PublishLink::new(Arc::default()));
+    let (drafts, requests) = mpsc::channel(PUBLISH_QUEUE);
+    for seq in 0..PUBLISH_QUEUE as u64 {
+        drafts
+            .try_send(publish_request(seq, draft("news", "x")))
+            .unwrap();
+    }
+
+    let groups = Mutex::new(Vec::new());
+    let take = |_, works: Vec<Work>| groups.lock().push(works.len());
+    link.read(requests, || Duration::ZERO, take).now_or_never();
+    assert_eq!(*groups.lock(), [PUBLISH_QUEUE]);
+
+    // The dropped tickets have redirected their drafts.
+    let (verdicts, responses) = mpsc::channel(PUBLISH_QUEUE);
+    link.write(verdicts).now_or_never();
+    assert_eq!(responses.len(), PUBLISH_QUEUE);
 }

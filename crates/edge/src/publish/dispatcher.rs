@@ -13,6 +13,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::publishing::{Effect, Publishing, StreamId, Ticket};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::rule::{Class, RuleLayer};
+use fanfare_rpc::peer::PUBLISH_QUEUE;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
@@ -25,9 +26,6 @@ use super::budget::BytePermit;
 use super::in_flight::InFlight;
 use crate::config::EdgeDeps;
 use crate::directory::Directory;
-
-/// The capacity of a link's queue. Further messages wait in `Publishing`.
-const LINK_DEPTH: usize = 256;
 
 /// A link is replaced if nothing has arrived on it for this long after a message was sent, although
 /// its node is still reported as the leader.
@@ -393,7 +391,7 @@ impl Dispatcher {
         let Some(peer) = self.directory.peer(node) else {
             return false;
         };
-        let (drafts, requests) = mpsc::channel(LINK_DEPTH);
+        let (drafts, requests) = mpsc::channel(PUBLISH_QUEUE);
         let mut verdicts = peer.publish(requests);
         self.links_opened += 1;
         let link = self.links_opened;
@@ -401,7 +399,7 @@ impl Dispatcher {
         let given_up = CancellationToken::new();
         let reading = async move {
             let mut batch = Vec::new();
-            while verdicts.recv_many(&mut batch, LINK_DEPTH).await > 0 {
+            while verdicts.recv_many(&mut batch, PUBLISH_QUEUE).await > 0 {
                 let responses = std::mem::take(&mut batch);
                 inbox.put(Input::Verdicts {
                     node,

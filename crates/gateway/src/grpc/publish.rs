@@ -21,6 +21,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc;
 
 use super::GrpcApi;
+use super::turns::Turns;
 
 /// The number of messages with an immediate result that are handled in a row, before the stream
 /// checks for other events.
@@ -62,6 +63,7 @@ impl Publisher for GrpcApi {
             let work = Streaming {
                 stream: api.edge.publish_stream(&principal),
                 edge: api.edge,
+                turns: api.turns,
                 principal,
                 responses,
                 heads: FuturesUnordered::new(),
@@ -83,6 +85,7 @@ fn check_json(draft: &mut Draft) -> Result<(), Refusal> {
 /// other. `rpc` limits the number of messages in flight.
 struct Streaming {
     edge: Edge,
+    turns: Turns,
     stream: PublishStream,
     principal: Principal,
     responses: mpsc::Sender<Result<StreamReply, Refusal>>,
@@ -128,7 +131,12 @@ impl Streaming {
                     return;
                 }
                 draft = drafts.recv(), if open => match draft {
-                    Some(draft) => self.submit_all(draft, &mut drafts).await,
+                    Some(draft) => {
+                        self.submit_all(draft, &mut drafts).await;
+                        if drafts.is_empty() {
+                            self.turns.caught_up();
+                        }
+                    }
                     None => open = false,
                 },
             }
@@ -187,13 +195,18 @@ impl Streaming {
             Entry::Occupied(younger) => younger.into_mut().push_back(head),
             Entry::Vacant(first) => {
                 if let Some(result) = head.published.known() {
+                    let is_refused = result.is_err();
                     self.send(StreamReply { seq, result }).await;
+                    if is_refused {
+                        self.turns.count().await;
+                    }
                     return true;
                 }
                 first.insert(VecDeque::new());
                 self.heads.push(head);
             }
         }
+        self.turns.count().await;
         false
     }
 

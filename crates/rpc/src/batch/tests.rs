@@ -1,4 +1,4 @@
-use futures_util::StreamExt as _;
+use futures_util::{FutureExt as _, StreamExt as _};
 
 use super::*;
 
@@ -25,4 +25,13 @@ async fn a_batch_is_closed_by_its_bytes() {
     drop(tx);
     let out: Vec<_> = batches(rx, |n| *n).collect().await;
     assert_eq!(out, [vec![600_000, 600_000], vec![2_000_000], vec![1]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_yields_between_batches_and_not_within_one() {
+    let (tx, rx) = mpsc::channel(1_000 * MAX_COUNT);
+    let endless = async { while send_all(&tx, 0..MAX_COUNT).await {} };
+    assert_eq!(endless.now_or_never(), None);
+    assert!(!rx.is_empty() && rx.capacity() > 0);
+    assert_eq!(rx.len() % MAX_COUNT, 0);
 }

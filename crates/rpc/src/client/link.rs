@@ -11,16 +11,17 @@ use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::batch::{MAX_BYTES, batches};
+use crate::batch::{MAX_BYTES, batches, send_all};
 use crate::convert::Malformed;
 use crate::convert::content::MetaCache;
 use crate::convert::link::{leader_message, request_to_pb};
 use crate::pb::peer as pb;
+use crate::peer::PUBLISH_QUEUE;
 
 use super::failure::Failure;
 use super::remote::Remote;
 
-/// The queue capacity on each side of a link, in addition to the connection's buffers.
+/// The queue capacity of a delivery or presence link, in addition to the connection's buffers.
 pub(crate) const LINK_QUEUE: usize = 256;
 
 /// Runs a publish link until either side closes it. Drafts that were never sent get `Reroute`,
@@ -82,7 +83,7 @@ async fn forward_drafts(
     let mut waiting = Vec::new();
     while let Ok(room) = uplink.reserve().await {
         if taken.is_empty() {
-            if drafts.recv_many(&mut waiting, LINK_QUEUE).await == 0 {
+            if drafts.recv_many(&mut waiting, PUBLISH_QUEUE).await == 0 {
                 return;
             }
             taken.extend(waiting.drain(..));
@@ -120,14 +121,15 @@ pub(super) async fn forward<Batch, Raw, T>(
                 return;
             }
         };
-        for raw in values(batch) {
-            let value = match decode(raw) {
-                Ok(value) => value,
-                Err(bad) => return malformed(link, &bad),
-            };
-            if into.send(value).await.is_err() {
-                return;
-            }
+        let mut error = None;
+        let decoded = values(batch)
+            .into_iter()
+            .map_while(|raw| decode(raw).map_err(|bad| error = Some(bad)).ok());
+        if !send_all(into, decoded).await {
+            return;
+        }
+        if let Some(bad) = error {
+            return malformed(link, &bad);
         }
     }
 }

@@ -28,7 +28,7 @@ use crate::convert::Malformed;
 use crate::convert::shard_topics::weigh_to_pb;
 use crate::convert::wire::Wire as _;
 use crate::pb::peer as pb;
-use crate::peer::{Peer, Read, Replies, no_known_leader};
+use crate::peer::{PUBLISH_QUEUE, Peer, Read, Replies, no_known_leader};
 use crate::topics::{Deletion, Preview, TopicCommand, TopicRow};
 
 use super::failure::{Failure, or_if_unknown};
@@ -95,7 +95,7 @@ impl Remote {
 
 impl Peer for Remote {
     fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
-        let (responses, rx) = mpsc::channel(LINK_QUEUE);
+        let (responses, rx) = mpsc::channel(PUBLISH_QUEUE);
         let tasks = self.dialer.tasks.without_panic_handler();
         tasks.spawn(link::publish(self.clone(), drafts, responses));
         rx

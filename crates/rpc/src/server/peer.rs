@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::batch::batches;
+use crate::batch::{batches, send_all};
 use crate::convert::content::MetaCache;
 use crate::convert::link::request;
 use crate::convert::shard_topics::weigh;
@@ -24,11 +24,11 @@ use crate::identity::{Check, Local};
 use crate::pb::peer as pb;
 use crate::pb::peer::bulk_server::Bulk;
 use crate::pb::peer::peer_server::Peer as Links;
-use crate::peer::Peer;
+use crate::peer::{PUBLISH_QUEUE, Peer};
 
 use super::call::Rpc;
 
-/// The capacity of the queue between a link's connection and the broker.
+/// The capacity of the queue between a delivery link's connection and the broker.
 const LINK_QUEUE: usize = 256;
 /// The estimated size of a link message, excluding the topic messages in it.
 const MESSAGE_OVERHEAD: u64 = 64;
@@ -63,10 +63,8 @@ impl PeerService {
             while let Some(batch) = incoming.next().await {
                 match batch {
                     Ok(batch) => {
-                        for value in batch {
-                            if into.send(value).await.is_err() {
-                                return token.cancel();
-                            }
+                        if !send_all(&into, batch).await {
+                            return token.cancel();
                         }
                     }
                     Err(status) => {
@@ -95,7 +93,7 @@ impl Links for PeerService {
                 .collect::<Result<Vec<PublishRequest>, _>>()
                 .map_err(Status::from)
         });
-        let (drafts, rx) = mpsc::channel(LINK_QUEUE);
+        let (drafts, rx) = mpsc::channel(PUBLISH_QUEUE);
         let responses = self.peer.publish(rx);
         let out = batches(responses, |_| MESSAGE_OVERHEAD).map(|batch| pb::Verdicts {
             verdicts: batch.into_iter().map(Into::into).collect(),
