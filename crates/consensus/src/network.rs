@@ -60,6 +60,7 @@ pub(crate) struct Network {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) group: GroupId,
     pub(crate) replica: ReplicaId,
+    pub(crate) heartbeat_timeout: Duration,
     pub(crate) append_timeout: Duration,
     pub(crate) sender: Sender,
     pub(crate) acked: Acked,
@@ -162,12 +163,13 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types<M>>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Rpc<M, AppendResult<Types<M>>> {
         let Network { wire, clock, .. } = &self.network;
         let sent = wire.heartbeat(self.route, format::append_request(&request));
-        // openraft sends no further heartbeat to the peer until this one has ended.
-        let response = fanfare_host::within(&**clock, option.hard_ttl(), sent).await;
+        // openraft sends no further heartbeat to the peer until this one has ended. Its suggested
+        // timeout is one interval, but a later response still renews the lease of a busy leader.
+        let response = fanfare_host::within(&**clock, self.network.heartbeat_timeout, sent).await;
         let response = response.unwrap_or(Err(TransportError::Timeout));
         let body = response.map_err(unreachable::<M>)?;
         self.read_response(&InFlight::new(&request, Duration::ZERO), body)

@@ -40,14 +40,14 @@ pub use hand_over::HandOverError;
 pub use members::{ChangeError, InitializeError};
 pub use propose::Proposal;
 
-/// A replica's identity and timeouts. Section 11 of replication.md explains the values.
+/// A replica's identity and timeouts.
 #[derive(Clone, Debug)]
 pub struct GroupConfig {
     pub group: GroupId,
     pub replica: ReplicaId,
-    /// The minimum interval between a leader's heartbeats, and also their timeout. The actual
-    /// interval is a third longer, because all leaders on a node send theirs on a shared tick. A
-    /// follower that has acknowledged an append within this time gets none.
+    /// The minimum interval between a leader's heartbeats. The actual interval is a third longer,
+    /// because all leaders on a node send theirs on a shared tick. A follower that has
+    /// acknowledged an append within this time gets none.
     pub heartbeat: Duration,
     /// An election starts between `election_min` and `election_max` after the last heartbeat.
     pub election_min: Duration,
@@ -55,7 +55,7 @@ pub struct GroupConfig {
     pub election_max: Duration,
     /// A leader that has lost its quorum stops sending heartbeats after this long.
     pub quorum_loss_probe: Duration,
-    /// The timeout for an append that carries entries. Heartbeats use `heartbeat` instead.
+    /// The timeout for an append that carries entries. Heartbeats use `election_min` instead.
     pub append_timeout: Duration,
     /// The timeout for each chunk of a snapshot. The transfer as a whole has no timeout.
     pub piece_timeout: Duration,
@@ -80,7 +80,7 @@ impl GroupConfig {
         }
     }
 
-    /// Sets the election timeout to between `silence` and twice that. The heartbeat timeout scales
+    /// Sets the election timeout to between `silence` and twice that. The heartbeat interval scales
     /// with it, because a deployment that needs a longer election timeout also responds more
     /// slowly.
     #[must_use]
@@ -245,6 +245,7 @@ impl<M: StateMachine> Group<M> {
             clock: Arc::clone(&deps.clock),
             group,
             replica,
+            heartbeat_timeout: config.election_min,
             append_timeout: config.append_timeout,
             sender: Sender {
                 snapshots: snapshots.clone(),

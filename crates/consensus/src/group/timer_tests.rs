@@ -48,3 +48,16 @@ async fn the_leaders_on_a_node_send_their_heartbeats_together() {
     // The period is a third longer than the heartbeat interval of 100 ms.
     assert_eq!(sent[&first].len(), 15);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_keeps_its_lease_while_responses_take_several_heartbeat_intervals() {
+    let (cluster, id, term) = Cluster::of(3).await;
+    // The heartbeat interval is 100 ms, and the lease lasts two seconds.
+    cluster.delay_heartbeat_responses(Duration::from_millis(800));
+    for step in 0..500 {
+        sleep(Duration::from_millis(20)).await;
+        assert!(cluster[id].group.has_quorum_contact(), "at step {step}");
+    }
+    cluster[id].propose(1).await;
+    assert_eq!(cluster[id].until(|role| role.serves).await.term, term);
+}

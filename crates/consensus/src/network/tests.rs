@@ -126,6 +126,7 @@ fn scripted_peer() -> (Peer, Arc<ScriptedPeer>, Arc<ManualClock>) {
         clock: clock.clone(),
         group: GROUP,
         replica: ReplicaId(1),
+        heartbeat_timeout: Duration::from_secs(1),
         append_timeout: Duration::from_secs(10),
         sender: Sender {
             snapshots: open_snapshots(&MemDisk::new()).unwrap(),
@@ -144,7 +145,7 @@ fn scripted_peer() -> (Peer, Arc<ScriptedPeer>, Arc<ManualClock>) {
 #[tokio::test(start_paused = true)]
 async fn a_heartbeat_without_a_response_times_out() {
     let (mut peer, _wire, clock) = scripted_peer();
-    let option = RPCOption::new(Duration::from_secs(1));
+    let option = RPCOption::new(Duration::from_millis(300));
     let mut sent = std::pin::pin!(peer.append_entries(request(40, None), option));
     assert!(sent.as_mut().now_or_never().is_none());
     clock.advance(Duration::from_secs(1));

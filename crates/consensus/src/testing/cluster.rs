@@ -374,6 +374,10 @@ impl Cluster {
         std::mem::take(&mut self.network.heartbeats.lock())
     }
 
+    pub(crate) fn delay_heartbeat_responses(&self, by: Duration) {
+        *self.network.heartbeat_delay.lock() = Some(by);
+    }
+
     pub(crate) fn cut(&self, id: ReplicaId) {
         self.network.cut.lock().insert(id);
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::id::ReplicaId;
@@ -33,6 +34,8 @@ pub(crate) struct TestNetwork {
     pub(super) appends: Arc<AtomicU64>,
     /// When each leader sent heartbeats.
     pub(super) heartbeats: Arc<Mutex<BTreeMap<ReplicaId, BTreeSet<Instant>>>>,
+    /// How long the response to a heartbeat takes.
+    pub(super) heartbeat_delay: Arc<Mutex<Option<Duration>>>,
     /// A hook that modifies snapshot messages in transit.
     pub(super) pieces: Arc<Mutex<Option<SnapshotFilter>>>,
 }
@@ -98,8 +101,15 @@ impl Transport for TestNetwork {
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let mut sent = self.heartbeats.lock();
         sent.entry(route.from).or_default().insert(Instant::now());
-        let kind = Kind::Append;
-        self.call(Call { route, kind, body })
+        let (kind, delay) = (Kind::Append, *self.heartbeat_delay.lock());
+        let call = self.call(Call { route, kind, body });
+        Box::pin(async move {
+            let response = call.await;
+            if let Some(delay) = delay {
+                tokio::time::sleep(delay).await;
+            }
+            response
+        })
     }
 
     fn snapshot(
