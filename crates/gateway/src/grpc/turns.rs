@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 const MESSAGES_PER_TURN: usize = 24;
 /// At most this many streams are scheduled for their next turn. The others wait outside Tokio's run
 /// queue, so that their number does not add to the delay of the raft tasks.
-const SCHEDULED_STREAMS: usize = 128;
+const SCHEDULED_STREAMS: usize = 96;
 
 /// One stream's place among those of a node. Each stream has a clone.
 #[derive(Clone)]
