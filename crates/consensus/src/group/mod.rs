@@ -49,7 +49,7 @@ pub struct GroupConfig {
     /// because all leaders on a node send theirs on a shared tick. A follower that has
     /// acknowledged an append within this time gets none.
     pub heartbeat: Duration,
-    /// An election starts between `election_min` and `election_max` after the last heartbeat.
+    /// An election starts between `election_min` and `election_max` after the leader's lease ends.
     pub election_min: Duration,
     /// The upper bound of the election timeout, which is also the length of the leader's lease.
     pub election_max: Duration,

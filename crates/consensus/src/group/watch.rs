@@ -116,8 +116,7 @@ impl<M: StateMachine> Group<M> {
         while role.changed().await.is_ok() {}
     }
 
-    /// Returns true if this replica is the leader and a majority responded within the last election
-    /// timeout.
+    /// Returns true if this replica is the leader and a majority responded within its lease.
     #[must_use]
     pub fn has_quorum_contact(&self) -> bool {
         let metrics = self.0.raft.metrics();
