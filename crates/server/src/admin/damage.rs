@@ -1,6 +1,7 @@
 //! Reports damaged history files, and gives up their messages if no replica has a sound copy.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use fanfare_broker::ShardStatus;
 use fanfare_core::code::Code;
@@ -9,6 +10,11 @@ use fanfare_core::receipt::Refusal;
 
 use super::storage::StorageAdmin;
 use crate::remarks::Remarks;
+
+/// How long a repair waits for the heartbeats of other nodes. Its caller has asked the nodes
+/// directly, and may know of damage or of a new replica that no heartbeat has reported yet.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Sets a remark for each damaged replica of this node. `others` are the replicas of other nodes that
 /// report damage.
@@ -54,6 +60,19 @@ fn is_empty_learner(replica: ReplicaId, applied: u64, voters: &[ReplicaId]) -> b
 impl StorageAdmin {
     /// Turns the unreadable messages of a shard into a gap, unless a replica may still have them.
     pub(super) async fn accept_damage(&self, shard: ShardId) -> Result<u64, Refusal> {
+        let deadline = self.clock.now() + REPORT_TIMEOUT;
+        while let Err(refusal) = self.check_no_sound_copy(shard) {
+            if refusal.code != Code::NotReady || self.clock.now() >= deadline {
+                return Err(refusal);
+            }
+            self.clock.sleep(RECHECK_INTERVAL).await;
+        }
+        let accepted = self.broker.accept_damage(shard).await;
+        accepted.map_err(|why| Refusal::new(Code::NotReady, why))
+    }
+
+    /// Refuses unless the last heartbeats show that every replica is damaged or empty.
+    fn check_no_sound_copy(&self, shard: ShardId) -> Result<(), Refusal> {
         let view = self.handle.view().borrow().clone();
         let Some(row) = view.shard(shard) else {
             let why = format!("there is no shard {shard}");
@@ -81,8 +100,7 @@ impl StorageAdmin {
             );
             return Err(Refusal::new(Code::NotReady, why));
         }
-        let accepted = self.broker.accept_damage(shard).await;
-        accepted.map_err(|why| Refusal::new(Code::NotReady, why))
+        Ok(())
     }
 }
 

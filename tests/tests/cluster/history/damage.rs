@@ -3,16 +3,19 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use fanfare_client::Admin;
+use fanfare_core::id::ShardId;
 use fanfare_host::Operation;
 use fanfare_server::dev::Act;
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
+use fanfare_tests::wire::machine;
 
 use super::inboxes::{Inboxes, mark};
 use super::{files, scrub, setup, with_file_faults};
 use crate::cluster::disks::replica_of;
-use crate::support::{TIMEOUT, wait_for_count, wait_for_metric};
+use crate::support::{TIMEOUT, contains, wait_for_count, wait_for_metric};
 
 const ALL: &[usize] = &[0, 1, 2];
 
@@ -98,6 +101,40 @@ fn different_damage_on_all_three_replicas_loses_nothing() -> Result<()> {
             wait_for_count(cluster.ops(at), "fanfare_history_healed_blocks_total").await?;
         }
         inboxes.verify_replicas(cluster, ALL).await
+    })
+}
+
+#[test]
+fn a_loss_can_be_accepted_as_soon_as_every_replica_has_found_the_damage() -> Result<()> {
+    Cluster::run_with(setup(3), async |cluster| {
+        filed(cluster).await?;
+        let admin = Admin::new(machine::current(), &cluster.node(0).endpoints("http"));
+        let nodes = admin.survey().await?.overview.nodes;
+        let leader = cluster.id_of(cluster.leader_of_shard(0).await?).await?;
+        let leader = nodes.iter().find(|node| node.id.0 == leader);
+        let leader = leader.context("no leader")?;
+        let refused = admin.accept_damage(leader, ShardId(0)).await.err();
+        let refused = refused.context("sound replicas were repaired")?;
+        contains(&refused.to_string(), &["may have a sound copy"])?;
+
+        for node in ALL {
+            let (path, at) = files::holding(&cluster.data(*node), &mark(16, 2))?;
+            files::corrupt(&path, at)?;
+        }
+        for node in &nodes {
+            admin.start_scrub(node).await?;
+        }
+        for node in ALL {
+            until("the damage", TIMEOUT, || async {
+                let storage = admin.survey().await?.storage;
+                let found = storage.get(&nodes[*node].id);
+                ensure!(found.is_some_and(|it| !it.damage.is_empty()), "{found:?}");
+                Ok(())
+            })
+            .await?;
+        }
+        ensure!(admin.accept_damage(leader, ShardId(0)).await? > 0);
+        Ok(())
     })
 }
 
