@@ -71,7 +71,7 @@ impl StorageAdmin {
         accepted.map_err(|why| Refusal::new(Code::NotReady, why))
     }
 
-    /// Refuses unless the last heartbeats show that every replica is damaged or empty.
+    /// Refuses unless the last heartbeats show that every replica is damaged or cannot get a copy.
     fn check_no_sound_copy(&self, shard: ShardId) -> Result<(), Refusal> {
         let view = self.handle.view().borrow().clone();
         let Some(row) = view.shard(shard) else {
@@ -83,12 +83,17 @@ impl StorageAdmin {
         let leader = leaders.get(shard.0 as usize);
         let voters = leader.and_then(|leader| leader.voters.as_deref());
         let voters = voters.unwrap_or_default();
+        // From a whole log, a new replica is about to get the messages that heal the damage.
+        let is_purged = |own: &ShardStatus| own.shard == shard && own.group.purged > 0;
+        let needs_files = row.repaired.is_some()
+            || view.lineage.is_some()
+            || self.broker.status().iter().any(is_purged);
         for replica in row.present().filter(|r| view.may_have_data(r.node)) {
             let reports = heartbeats.get(&replica.node).into_iter();
             let mut reports = reports.flat_map(|beat| &beat.replicas);
             let has_no_copy = reports.any(|report| {
                 let is_empty = is_empty_learner(report.replica, report.applied, voters);
-                report.replica == replica.id && (report.damaged || is_empty)
+                report.replica == replica.id && (report.damaged || (is_empty && needs_files))
             });
             if has_no_copy && alive.contains(&replica.node) {
                 continue;
