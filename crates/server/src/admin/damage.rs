@@ -51,10 +51,16 @@ fn remark(shard: ShardId, damage: &str, may_heal: bool) -> String {
     format!("shard {shard} is damaged: {damage}. {next}")
 }
 
-/// Returns true for a new replica that has not been able to copy anything. A voter that has just
-/// restarted also reports no applied entry. `voters` is empty if they are unknown or changing.
-fn is_empty_learner(replica: ReplicaId, applied: u64, voters: &[ReplicaId]) -> bool {
-    applied == 0 && !voters.is_empty() && !voters.contains(&replica)
+/// Returns true for a new replica that cannot copy anything. A voter that has just restarted also
+/// reports no applied entry. `voters` is empty if they are unknown or changing. Without
+/// `needs_files` the log is whole, and the replica is about to get the messages from it.
+fn is_stuck_learner(
+    replica: ReplicaId,
+    applied: u64,
+    voters: &[ReplicaId],
+    needs_files: bool,
+) -> bool {
+    needs_files && applied == 0 && !voters.is_empty() && !voters.contains(&replica)
 }
 
 impl StorageAdmin {
@@ -83,7 +89,6 @@ impl StorageAdmin {
         let leader = leaders.get(shard.0 as usize);
         let voters = leader.and_then(|leader| leader.voters.as_deref());
         let voters = voters.unwrap_or_default();
-        // From a whole log, a new replica is about to get the messages that heal the damage.
         let is_purged = |own: &ShardStatus| own.shard == shard && own.group.purged > 0;
         let needs_files = row.repaired.is_some()
             || view.lineage.is_some()
@@ -92,8 +97,9 @@ impl StorageAdmin {
             let reports = heartbeats.get(&replica.node).into_iter();
             let mut reports = reports.flat_map(|beat| &beat.replicas);
             let has_no_copy = reports.any(|report| {
-                let is_empty = is_empty_learner(report.replica, report.applied, voters);
-                report.replica == replica.id && (report.damaged || (is_empty && needs_files))
+                let is_stuck =
+                    is_stuck_learner(report.replica, report.applied, voters, needs_files);
+                report.replica == replica.id && (report.damaged || is_stuck)
             });
             if has_no_copy && alive.contains(&replica.node) {
                 continue;
@@ -117,10 +123,15 @@ fn a_repair_is_suggested_only_if_no_replica_can_heal_the_damage() {
 }
 
 #[test]
-fn only_a_replica_that_is_known_not_to_vote_counts_as_empty() {
+fn only_a_replica_that_is_known_not_to_vote_counts_as_stuck() {
     let (voter, learner) = (ReplicaId(1), ReplicaId(2));
-    assert!(is_empty_learner(learner, 0, &[voter]));
-    assert!(!is_empty_learner(learner, 7, &[voter]));
-    assert!(!is_empty_learner(voter, 0, &[voter]));
-    assert!(!is_empty_learner(voter, 0, &[]));
+    assert!(is_stuck_learner(learner, 0, &[voter], true));
+    assert!(!is_stuck_learner(learner, 7, &[voter], true));
+    assert!(!is_stuck_learner(voter, 0, &[voter], true));
+    assert!(!is_stuck_learner(voter, 0, &[], true));
+}
+
+#[test]
+fn a_new_replica_that_can_replay_the_whole_log_is_not_stuck() {
+    assert!(!is_stuck_learner(ReplicaId(2), 0, &[ReplicaId(1)], false));
 }

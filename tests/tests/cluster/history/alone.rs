@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_host::Operation;
 use fanfare_server::dev::Act;
-use fanfare_tests::cluster::Cluster;
+use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 
@@ -76,6 +76,41 @@ fn a_bad_block_fails_its_readers_until_a_repair_turns_it_into_a_gap() -> Result<
             "a block of 8 KiB had {lost} messages"
         );
         scrub(cluster).await
+    })
+}
+
+/// Waits until the shard has a new replica, which votes or does not.
+async fn wait_for_new_replica(cluster: &Cluster, votes: bool) -> Result<()> {
+    let first = cluster.id_of(0).await?;
+    until("a new replica", TIMEOUT, || async {
+        let shard = cluster.view_of(0).await?.shards.remove(0);
+        let mut new = shard.replicas.iter().filter(|one| one.node != first);
+        ensure!(new.any(|one| one.votes == Some(votes)), "{shard:?}");
+        Ok(())
+    })
+    .await
+}
+
+#[test]
+fn a_new_replica_that_needs_the_damaged_file_does_not_prevent_a_repair() -> Result<()> {
+    let setup = Setup {
+        spare: 2,
+        ..setup(1)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let (inboxes, node) = (filed(cluster).await?, cluster.node(0));
+        let (path, at) = files::holding(&cluster.data(0), &mark(16, 2))?;
+        files::corrupt(&path, at)?;
+        piped(node, SCRUB).await?.exits(1)?;
+        tokio::try_join!(cluster.start_node(1), cluster.start_node(2))?;
+        wait_for_new_replica(cluster, false).await?;
+
+        succeeds(node, ACCEPT).await?;
+        wait_for_new_replica(cluster, true).await?;
+        inboxes.verify_one(cluster.node(1), 0).await?;
+        let found = summary(&items(cluster.node(1), &topic(16), "first").await?);
+        ensure!(found.iter().any(|item| item == "data_loss"), "{found:?}");
+        Ok(())
     })
 }
 
