@@ -74,6 +74,11 @@ load *ARGS:
     cargo build --release -p fanfare-cli -p fanfare-tools
     target/release/fanfare-load {{ARGS}}
 
+# Put floods and storms of reconnects on three nodes, all or the named ones; see docs/contributing/overload-tests.md.
+overload *ARGS:
+    cargo build --release -p fanfare-cli
+    FANFARE_BIN=target/release/fanfare .ci/overload {{ARGS}}
+
 # Run a chaos tier (smoke, standard, standard:MIX, power or soak). Needs root and Docker; see docs/contributing/chaos.md.
 chaos TIER="smoke" SEED="1" *ARGS:
     cargo build --release -p fanfare-cli -p fanfare-tools
