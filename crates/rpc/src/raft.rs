@@ -29,8 +29,8 @@ pub struct RaftCall {
     pub bulk: bool,
 }
 
-/// A kind of call that is batched with those of other replicas. Each kind has its own stream, so
-/// that appends never delay heartbeats.
+/// A kind of call that is batched with those of other replicas. Each kind has its own connection,
+/// so that appends never delay heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Batched {
     Heartbeat,

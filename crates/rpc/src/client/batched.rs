@@ -19,7 +19,7 @@ use crate::raft::{Batched, RaftError};
 use super::batch_queue::{BatchQueue, BatchedResult, QueuedCall};
 use super::failure::Failure;
 use super::lane::Connection;
-use super::remote::Remote;
+use super::remote::{RaftLane, Remote};
 
 /// The maximum number of queued calls. Further ones fail as if they had been lost.
 const MAX_QUEUED: usize = 2_048;
@@ -36,30 +36,38 @@ const MAX_YIELDS: usize = 4;
 impl Remote {
     /// Sends a call and waits for the response. Returns `None`, without sending it, if the
     /// other node does not support batched calls.
-    pub(super) async fn batched(&self, kind: Batched, call: pb::RaftCall) -> BatchedResult {
-        let (BatchQueue(inner), _) = self.queue_of(kind);
+    pub(super) async fn batched(
+        &self,
+        kind: Batched,
+        lane: RaftLane,
+        call: pb::RaftCall,
+    ) -> BatchedResult {
+        let (BatchQueue(inner), _) = self.queue_of(kind, lane);
         if inner.unsupported.load(Ordering::Acquire) {
             return None;
         }
         let (answer, receiver) = oneshot::channel();
-        if let Err(error) = self.enqueue(kind, QueuedCall { call, answer }) {
+        if let Err(error) = self.enqueue(kind, lane, QueuedCall { call, answer }) {
             return Some(Err(error));
         }
         receiver.await.unwrap_or_else(|_| Some(Err(ended())))
     }
 
     /// Returns the queue for calls of `kind`, and how long its stream may be silent.
-    fn queue_of(&self, kind: Batched) -> (&BatchQueue, Duration) {
+    fn queue_of(&self, kind: Batched, lane: RaftLane) -> (&BatchQueue, Duration) {
         let settings = &self.dialer.settings;
         match kind {
-            Batched::Heartbeat => (&self.lanes.heartbeats, settings.short_timeout),
+            Batched::Heartbeat if lane == RaftLane::Control => {
+                (&self.lanes.heartbeats, settings.short_timeout)
+            }
+            Batched::Heartbeat => (&self.lanes.diverted_heartbeats, settings.short_timeout),
             Batched::Append => (&self.lanes.appends, settings.long_timeout),
         }
     }
 
     /// Queues a call for the task that owns the stream, and starts that task if necessary.
-    fn enqueue(&self, kind: Batched, waiting: QueuedCall) -> Result<(), RaftError> {
-        let (BatchQueue(inner), timeout) = self.queue_of(kind);
+    fn enqueue(&self, kind: Batched, lane: RaftLane, waiting: QueuedCall) -> Result<(), RaftError> {
+        let (BatchQueue(inner), timeout) = self.queue_of(kind, lane);
         let mut queue = inner.queue.lock();
         let waiting = match queue.as_ref().map(mpsc::Sender::try_reserve) {
             Some(Ok(permit)) => {
@@ -83,7 +91,7 @@ impl Remote {
             timeout,
         };
         // Do not capture `self`, which would keep the queue open.
-        let (client, inner) = (self.raft(false), Arc::downgrade(inner));
+        let (client, inner) = (self.raft(lane), Arc::downgrade(inner));
         self.dialer.tasks.without_panic_handler().spawn(async move {
             task.run(client, request, || {
                 if let Some(inner) = inner.upgrade() {

@@ -1,5 +1,5 @@
-//! Lazy HTTP/2 connections, opened through the node's connector. Each target gets three, so that
-//! neither bulk transfers nor messages delay a heartbeat.
+//! Lazy HTTP/2 connections, opened through the node's connector. Each target gets four, so that
+//! no bulk transfer, message or append delays a heartbeat or a vote.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint};
 
 #[cfg(feature = "node")]
-use super::{batch_queue::BatchQueue, lane::Lane};
+use super::{batch_queue::BatchQueue, lane::Lane, redials::Redials};
 
 /// The timeouts of connections to other nodes.
 #[derive(Clone, Debug)]
@@ -65,26 +65,41 @@ pub(crate) struct Dialer {
 #[cfg(feature = "node")]
 #[derive(Clone)]
 pub(crate) struct Lanes {
-    pub(crate) raft: Lane,
+    /// Raft's heartbeats, votes and other small requests.
+    pub(crate) control: Lane,
+    /// Raft's appends.
+    pub(crate) replication: Lane,
+    pub(crate) replication_redials: Arc<Redials>,
     /// Delivery links, publish links and short requests.
     pub(crate) links: Lane,
     /// History pages and snapshots.
     pub(crate) bulk: Lane,
-    /// The batched calls, which use the `raft` connection.
+    /// The batched calls on `control`.
     pub(crate) heartbeats: BatchQueue,
+    /// The batched calls on `replication`. A stream takes only one call for each replica at a time,
+    /// so heartbeats cannot share that of appends.
     pub(crate) appends: BatchQueue,
+    pub(crate) diverted_heartbeats: BatchQueue,
 }
 
 impl Dialer {
     /// Creates lazy connections to `address`. Returns `None` if it is not `HOST:PORT`.
     #[cfg(feature = "node")]
     pub(crate) fn lanes(&self, address: &str) -> Option<Lanes> {
+        let redials = Arc::new(Redials::new(self.connector.clone()));
+        let recording = Self {
+            connector: redials.clone(),
+            ..self.clone()
+        };
         Some(Lanes {
-            raft: self.lane(address)?,
+            control: self.lane(address)?,
+            replication: recording.lane(address)?,
+            replication_redials: redials,
             links: self.lane(address)?,
             bulk: self.lane(address)?,
             heartbeats: BatchQueue::default(),
             appends: BatchQueue::default(),
+            diverted_heartbeats: BatchQueue::default(),
         })
     }
 

@@ -30,6 +30,8 @@ pub(crate) mod public;
 #[cfg(feature = "node")]
 mod raft;
 #[cfg(feature = "node")]
+mod redials;
+#[cfg(feature = "node")]
 mod remote;
 
 pub use channel::ClientSettings;

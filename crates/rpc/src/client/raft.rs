@@ -15,7 +15,7 @@ use crate::raft::{Batched, RaftCall, RaftError, RaftRoute};
 use super::failure::{Failure, await_response};
 use super::generations::At;
 use super::pool::PeerClients;
-use super::remote::Remote;
+use super::remote::{RaftLane, Remote};
 
 /// The capacity of a pipeline's response queue.
 const PIPELINE: usize = 64;
@@ -44,9 +44,11 @@ impl PeerClients {
         async move {
             let remote = remote.ok_or(RaftError::UnknownNode)?;
             let RaftCall { route, body, bulk } = call;
-            let mut client = remote.raft(bulk);
-            let call = remote.request_with_timeout((route, body).into(), within)?;
-            response_from_pb(await_response(within, client.call(call)).await?)
+            let lane = match bulk {
+                true => RaftLane::Bulk,
+                false => remote.control_lane(),
+            };
+            call_alone(&remote, lane, (route, body).into(), within).await
         }
         .boxed()
     }
@@ -63,15 +65,23 @@ impl PeerClients {
         body: Bytes,
         within: Duration,
     ) -> BoxFuture<'static, Result<Bytes, RaftError>> {
-        let (remote, clients, at) = (self.remote_at(at), self.clone(), at.clone());
+        let remote = self.remote_at(at);
         async move {
             let remote = remote.ok_or(RaftError::UnknownNode)?;
-            match remote.batched(kind, (route, body.clone()).into()).await {
+            let lane = match kind {
+                Batched::Heartbeat => remote.control_lane(),
+                Batched::Append => RaftLane::Replication,
+            };
+            match remote
+                .batched(kind, lane, (route, body.clone()).into())
+                .await
+            {
                 Some(response) => response,
+                // The future is boxed so that the usual case stays small.
                 None => {
-                    let bulk = false;
-                    let call = RaftCall { route, body, bulk };
-                    clients.raft(&at, call, within).await
+                    call_alone(&remote, lane, (route, body).into(), within)
+                        .boxed()
+                        .await
                 }
             }
         }
@@ -80,7 +90,7 @@ impl PeerClients {
 
     /// Opens a pipeline of calls on `route` to node `at`. Responses arrive in the order of
     /// `bodies`, and an error is the last one. With `bulk`, it uses the connection for large
-    /// transfers.
+    /// transfers, and otherwise that for appends.
     pub fn raft_pipeline(
         &self,
         at: &At,
@@ -105,6 +115,17 @@ impl PeerClients {
     }
 }
 
+async fn call_alone(
+    remote: &Remote,
+    lane: RaftLane,
+    call: pb::RaftCall,
+    within: Duration,
+) -> Result<Bytes, RaftError> {
+    let mut client = remote.raft(lane);
+    let call = remote.request_with_timeout(call, within)?;
+    response_from_pb(await_response(within, client.call(call)).await?)
+}
+
 async fn pipeline(
     remote: Remote,
     route: RaftRoute,
@@ -118,7 +139,10 @@ async fn pipeline(
         body,
     });
     let call = remote.request(calls)?;
-    let mut client = remote.raft(bulk);
+    let mut client = remote.raft(match bulk {
+        true => RaftLane::Bulk,
+        false => RaftLane::Replication,
+    });
     let opened = tokio::select! { biased;
         () = responses.closed() => return Ok(()),
         opened = client.pipeline(call) => opened,

@@ -14,6 +14,14 @@ use super::failure::{Failure, await_response};
 use super::generations::Generations;
 use super::lane::Connection;
 
+/// The connection that a Raft call uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RaftLane {
+    Control,
+    Replication,
+    Bulk,
+}
+
 /// One generation of a node at one address.
 #[derive(Clone)]
 pub(super) struct Remote {
@@ -80,11 +88,23 @@ impl Remote {
         BulkClient::new(self.lanes.bulk.connection()).max_decoding_message_size(MAX_MESSAGE)
     }
 
-    /// Returns a Raft client. With `bulk`, it uses the connection for large transfers.
-    pub(super) fn raft(&self, bulk: bool) -> RaftClient<Connection> {
-        let lane = match bulk {
-            true => &self.lanes.bulk,
-            false => &self.lanes.raft,
+    /// Returns the lane for heartbeats and votes. After the connection for appends has failed, they
+    /// use that one, so that a node that cannot replicate neither stays leader nor is elected.
+    pub(super) fn control_lane(&self) -> RaftLane {
+        let settings = &self.dialer.settings;
+        // Pings close a connection that is stuck again in half of this time.
+        let period = (settings.keep_alive + settings.keep_alive_timeout) * 2;
+        match self.lanes.replication_redials.any_within(period) {
+            true => RaftLane::Replication,
+            false => RaftLane::Control,
+        }
+    }
+
+    pub(super) fn raft(&self, lane: RaftLane) -> RaftClient<Connection> {
+        let lane = match lane {
+            RaftLane::Control => &self.lanes.control,
+            RaftLane::Replication => &self.lanes.replication,
+            RaftLane::Bulk => &self.lanes.bulk,
         };
         RaftClient::new(lane.connection()).max_decoding_message_size(MAX_MESSAGE)
     }

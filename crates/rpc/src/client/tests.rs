@@ -43,6 +43,7 @@ use crate::testing::{
 use crate::topics::{Preview, TopicCommand, TopicRow};
 
 mod heartbeats;
+mod lanes;
 mod links;
 mod members;
 mod moved;

@@ -9,7 +9,7 @@ use super::*;
 const NAME: &str = "n2:7070";
 
 /// Connects every name to the address that it holds at that moment.
-struct Dns(Mutex<String>);
+pub(super) struct Dns(pub(super) Mutex<String>);
 
 impl Connector for Dns {
     fn connect(&self, _name: &str) -> BoxFuture<'static, io::Result<Stream>> {
