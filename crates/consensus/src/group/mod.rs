@@ -55,7 +55,8 @@ pub struct GroupConfig {
     pub election_max: Duration,
     /// A leader that has lost its quorum stops sending heartbeats after this long.
     pub quorum_loss_probe: Duration,
-    /// The timeout for an append that carries entries. Heartbeats use `election_min` instead.
+    /// How long a follower with appends in flight may respond to none of them. Heartbeats use
+    /// `election_min` instead.
     pub append_timeout: Duration,
     /// The timeout for each chunk of a snapshot. The transfer as a whole has no timeout.
     pub piece_timeout: Duration,

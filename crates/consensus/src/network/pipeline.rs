@@ -328,6 +328,11 @@ where
         let Some(in_flight) = self.in_flight.pop_front() else {
             return Err(unreachable::<M>("a response without a request"));
         };
+        // A replica that keeps responding is only slow, and a timeout would send it everything again.
+        if let Some(next) = self.in_flight.front_mut() {
+            let network = &self.peer.network;
+            next.until = network.clock.now().saturating_add(network.append_timeout);
+        }
         let result = self.peer.read_response::<M>(&in_flight, body)?;
         if let Some(last) = in_flight
             .last

@@ -200,6 +200,24 @@ async fn a_batched_append_without_a_response_times_out() {
     ));
 }
 
+#[tokio::test(start_paused = true)]
+async fn queued_appends_time_out_only_once_the_follower_stops_responding() {
+    let (mut peer, wire, clock) = scripted_peer();
+    let mut leader = Leader::start(&mut peer, &wire).await;
+    for index in 42..=45 {
+        leader.send(request(index - 1, Some((index, MAX_BATCHED_BYTES))));
+    }
+    for index in 42..=44 {
+        clock.advance(Duration::from_secs(9));
+        assert_eq!(leader.acknowledged(), None);
+        wire.respond_on_stream();
+        assert_eq!(leader.acknowledged(), Some(index));
+    }
+    clock.advance(Duration::from_secs(10));
+    let response = leader.responses.next().now_or_never();
+    assert!(matches!(response, Some(Some(Err(_)))));
+}
+
 /// Makes the peer spare, and gives its pipeline entry 43, which is then delayed.
 fn delay_an_append(leader: &mut Leader<'_>, wire: &ScriptedPeer, spares: &Spares) {
     leader.send(request(41, Some((42, 1))));

@@ -12,7 +12,7 @@ use fanfare_core::coalescing::Coalescing;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 
-use super::record::Record;
+use super::record::{Record, RecordKind};
 
 /// After this long without urgent work, the writer appends a durability mark.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(50);
@@ -59,6 +59,10 @@ impl Job {
 
     pub(super) fn bytes(&self) -> usize {
         self.records.iter().map(Record::size).sum()
+    }
+
+    pub(super) fn has_entries(&self) -> bool {
+        self.records.iter().any(|one| one.kind == RecordKind::Entry)
     }
 
     pub(super) fn complete(mut self, result: io::Result<()>) {

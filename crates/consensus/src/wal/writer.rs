@@ -101,7 +101,8 @@ impl Log {
         })))
     }
 
-    /// Makes the job's records visible to readers and queues them, waiting while the queue is full.
+    /// Makes the job's records visible to readers and queues them. A job with entries waits while the
+    /// queue is full.
     ///
     /// Calls for the same replica must not overlap. Fails if the log is closed or poisoned, or if a
     /// record is too large.
@@ -113,10 +114,14 @@ impl Log {
         }
         let bytes = u32::try_from(job.bytes()).unwrap_or(u32::MAX);
         self.0.room.add(bytes.into());
-        let bytes = bytes.min(self.0.permit_limit);
-        let permits = Arc::clone(&self.0.permits);
-        let closed = |_| io::Error::other("the log is closed");
-        job.permit = Some(permits.acquire_many_owned(bytes).await.map_err(closed)?);
+        // A replica that waits here responds to no vote or heartbeat. Its other records need no limit
+        // of their own: it has one vote queued at a time, and the rest follow from its entries.
+        if job.has_entries() {
+            let bytes = bytes.min(self.0.permit_limit);
+            let permits = Arc::clone(&self.0.permits);
+            let closed = |_| io::Error::other("the log is closed");
+            job.permit = Some(permits.acquire_many_owned(bytes).await.map_err(closed)?);
+        }
         self.0.index.lock().stage(job.replica, &mut job.records);
         self.0.queue.push(job)
     }

@@ -1,10 +1,12 @@
+use fanfare_host::MemDisk;
+use futures_util::FutureExt as _;
+
 use super::*;
+use crate::testing::{DIR, inline, never, options, sized_entry};
+use crate::{Store, StoreOptions};
 
 fn job(urgent: bool) -> Job {
-    let mut job = Job::new(
-        1,
-        vec![Record::new(super::super::RecordKind::Committed, 1, 1)],
-    );
+    let mut job = Job::new(1, vec![Record::new(RecordKind::Committed, 1, 1)]);
     job.urgent = urgent;
     job
 }
@@ -22,4 +24,22 @@ fn the_writer_is_woken_once_and_only_when_it_has_work() {
         waiting.push(job(false)),
         "nothing else would trigger the write"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_entries_wait_for_room_in_the_queue() {
+    let options = StoreOptions {
+        queue_bytes: 1_000,
+        ..options()
+    };
+    let store = Store::open(Arc::new(inline(&MemDisk::new())), DIR, options, never()).unwrap();
+    let is_queued = |replica, record| {
+        let job = Job::new(replica, vec![record]);
+        matches!(store.log().submit(job).now_or_never(), Some(Ok(())))
+    };
+    assert!(is_queued(1, sized_entry(0, 1_000)));
+    assert!(!is_queued(1, sized_entry(1, 1)));
+    assert!(is_queued(2, Record::vote(vec![1].into())));
+    assert!(is_queued(2, Record::committed(None)));
+    store.close().await;
 }
