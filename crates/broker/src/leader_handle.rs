@@ -26,6 +26,8 @@ pub(crate) struct LeaderHandle {
 }
 
 /// Limits the bytes of a shard's drafts in flight. The neighbours of a flood may exceed the limit.
+///
+/// The windows and budgets of the edges cannot bound a leader's memory, because each edge has its own.
 pub(crate) struct DraftBytes {
     limit: u64,
     /// The permits of the limit and of its reserve.

@@ -17,8 +17,8 @@ use crate::options::BrokerOptions;
 
 /// The number of readers that may wait for the disk at once.
 const MAX_READS: usize = 16;
-/// A reader that has not had its turn after this long is refused. An edge waits 2 s for a response,
-/// so it would never see a later refusal.
+/// A reader that has not had its turn after this long is refused. An edge drops its request for a
+/// page after 2 s, so a later read would be wasted, and the edge would take this node for unreachable.
 const READ_QUEUE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The least room above the flush limit, so that a small budget still takes a few large batches.
 const MIN_HEADROOM: u64 = 16 << 20;
