@@ -17,6 +17,7 @@ use super::edges::FIRST_TARGET;
 use super::fault::Fault;
 use super::links::{self, Links};
 use super::proxy::ProxyFault;
+use super::storm::Storm;
 use super::{clock, life, members, network, storage};
 
 /// Errors that a sync may end with: EIO and ENOSPC.
@@ -32,6 +33,7 @@ pub(super) struct Injector {
     /// The binary that `roll` upgrades to, if the cluster started with an older one.
     new_binary: Option<PathBuf>,
     events: Arc<EventLog>,
+    storm: Storm,
 }
 
 /// An active fault.
@@ -58,12 +60,14 @@ impl Injector {
         scratch: &Path,
         new_binary: Option<PathBuf>,
         events: Arc<EventLog>,
+        storm: Storm,
     ) -> Self {
         Self {
             rng: StdRng::seed_from_u64(seed ^ 0xC4A0_5000),
             powercut: scratch.join("lib/powercut").display().to_string(),
             new_binary,
             events,
+            storm,
         }
     }
 
@@ -78,6 +82,9 @@ impl Injector {
         if fault == Fault::Join {
             // The spare node is appended, so it gets the next index.
             return cluster.spare.as_ref().map(|_| vec![cluster.nodes.len()]);
+        }
+        if fault == Fault::Storm {
+            return Some(cluster.targets().map(|(at, ..)| at).collect());
         }
         let mut free = cluster.which(|node| node.up && node.healthy);
         if fault.is_for_edge() {
@@ -210,6 +217,7 @@ impl Injector {
                     .inject(active.fault)
                     .await
             }
+            Fault::Storm => self.storm.run(cluster).await,
             Fault::Join => members::join(cluster).await,
             Fault::Wipe => members::wipe(cluster, first).await,
             Fault::Roll => {
@@ -262,7 +270,7 @@ impl Active {
             Fault::PartNode => network::join(&mut cluster.nodes[first], "peers").await,
             Fault::PartClients => network::join(&mut cluster.nodes[first], "clients").await,
             // There is nothing to revert.
-            Fault::Transfer => Ok(()),
+            Fault::Transfer | Fault::Storm => Ok(()),
             Fault::Roll => members::start_all(cluster).await,
             Fault::Delay | Fault::HalfClose | Fault::Unanswered | Fault::MetadataCut => {
                 match self.links.take() {

@@ -107,6 +107,8 @@ faults! {
     PauseEdge "pause-edge" 2..=20;
     /// An edge node is disconnected from the peer network; its clients still reach it.
     PartEdge "part-edge" 5..=30;
+    /// Many subscribers reconnect at once. It lasts until they have caught up.
+    Storm "storm" 0..=2;
     /// `kill -9` of both nodes of a zone. It is last, because only the others suit three nodes.
     KillZone "kill-zone" 5..=20;
 }
@@ -133,12 +135,12 @@ impl Fault {
     }
 
     /// Returns true if no other fault may run concurrently: losing a second disk would lose acked
-    /// messages, a rolling restart and a scrub need a healthy cluster, and the shards must keep
-    /// their majorities without a zone.
+    /// messages, a rolling restart and a scrub need a healthy cluster, the shards must keep
+    /// their majorities without a zone, and a storm must cause no election.
     pub fn is_exclusive(self) -> bool {
         matches!(
             self,
-            Self::Wipe | Self::Roll | Self::HistoryRot | Self::KillZone
+            Self::Wipe | Self::Roll | Self::HistoryRot | Self::KillZone | Self::Storm
         )
     }
 
@@ -230,6 +232,7 @@ impl Mix {
                 Fault::Restart,
                 Fault::Transfer,
                 Fault::KillEdge,
+                Fault::Storm,
             ],
             Self::Pause => &[
                 Fault::Pause,

@@ -91,6 +91,8 @@ fn trouble(fault: Fault) -> Option<Trouble> {
         Fault::Pause | Fault::Freeze | Fault::PauseAll | Fault::PauseEdge | Fault::Cpu => {
             Some(Trouble::Stalled)
         }
+        // Joins and queries of members wait in the same queue as the storm.
+        Fault::Storm => Some(Trouble::Stalled),
         Fault::PartNode
         | Fault::PartEdge
         | Fault::OneWay

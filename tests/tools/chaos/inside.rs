@@ -32,6 +32,7 @@ use super::report::{Attempts, Colour, History, Report, Usage};
 use super::sampler::{LeaderChanges, sample_forever};
 use super::schedule::{Step, alone, schedule};
 use super::screen::Screen;
+use super::storm::{Storm, is_of_storm};
 use super::traffic;
 
 /// The label for concurrent faults, whose pauses cannot be attributed to one of them.
@@ -136,8 +137,9 @@ async fn execute(
     ));
     let watch = tokio::spawn(screen.clone().watch(events.clone(), traffic::setup(plan)));
     let new_binary = old.map(|_| process::binary()).transpose()?;
+    let storm = Storm::new(clients.env.clone(), plan.rate);
     let mut runner = Runner {
-        injector: Injector::new(plan.seed, scratch, new_binary, events.clone()),
+        injector: Injector::new(plan.seed, scratch, new_binary, events.clone(), storm),
         effects: FaultEffects::new(events.clone()),
         cluster,
         events: events.clone(),
@@ -182,7 +184,8 @@ async fn execute(
     let faults: Vec<Span> = runner.windows.iter().map(|w| (w.from, w.to)).collect();
     let (leader_changes, terms) = seen.counts();
     let checked = verify(&lines, traffic::setup(plan));
-    lines.retain(|line| !traffic::is_of_tenants(line) && !is_of_actions(line));
+    lines
+        .retain(|line| !traffic::is_of_tenants(line) && !is_of_actions(line) && !is_of_storm(line));
     // An old release may have no presence.
     let verifies_presence = plan.people > 0 && old.is_none();
     if verifies_presence && checked.readers.presence_events == 0 {

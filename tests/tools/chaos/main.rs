@@ -27,6 +27,7 @@ mod sampler;
 mod schedule;
 mod screen;
 mod storage;
+mod storm;
 mod supervise;
 mod traffic;
 

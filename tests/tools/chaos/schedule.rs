@@ -45,7 +45,10 @@ fn all_steps(plan: &Plan) -> Vec<Step> {
                 Fault::PowerAll,
             ];
             faults.shuffle(&mut rng);
-            single(&faults, 5..=10, &mut rng)
+            // The storm comes first, so that no other fault can explain an election during it.
+            let mut steps = vec![alone(Fault::Storm)];
+            steps.extend(single(&faults, 5..=10, &mut rng));
+            steps
         }
         Tier::Power => single(&[Fault::PowerAll; CUTS], 3..=8, &mut rng),
         Tier::Standard(mix) => mixed(
@@ -61,7 +64,7 @@ fn all_steps(plan: &Plan) -> Vec<Step> {
     }
 }
 
-/// Returns a step for a fault that was skipped because no node was available.
+/// Returns a short step with only this fault.
 pub(super) fn alone(fault: Fault) -> Step {
     Step {
         rest: Duration::from_secs(5),

@@ -92,14 +92,29 @@ struct State {
     processed: Option<Position>,
     /// The head when a subscriber that starts at the latest position was first attached.
     started_after: Option<Position>,
+    /// The position at which the subscriber leaves without being stopped.
+    goal: Option<Position>,
 }
 
 impl Subscriber {
     /// Reads until it is stopped and every acked message has arrived. If the deadline passes first,
     /// the error says what is missing.
     pub async fn run(self) -> Result<()> {
-        let Self { name, env, .. } = &self;
-        let mut state = State::default();
+        self.run_from(State::default()).await
+    }
+
+    /// Resumes like a subscriber that had left at `after`, and reads until it has reached `goal`.
+    pub async fn catch_up(self, after: Position, goal: Position) -> Result<()> {
+        let state = State {
+            processed: Some(after),
+            goal: Some(goal),
+            ..State::default()
+        };
+        self.run_from(state).await
+    }
+
+    async fn run_from(&self, mut state: State) -> Result<()> {
+        let Self { name, env, .. } = self;
         let mut last = env.nodes.at(self.home).context("no node is known")?;
         for (turn, transport) in self.options.transports.iter().cycle().enumerate() {
             if self.is_done(&state) {
@@ -130,6 +145,9 @@ impl Subscriber {
 
     fn is_done(&self, state: &State) -> bool {
         let reached = state.processed.or(state.started_after);
+        if state.goal.is_some() {
+            return state.goal <= reached;
+        }
         let has_all = || self.env.events.acked(self.topic.as_str()) <= reached;
         self.stop.is_cancelled() && (self.options.start == Start::AlwaysLatest || has_all())
     }
