@@ -181,8 +181,20 @@ groups:
           do: "Raise `history.disk` on all nodes, lower `retain_last`, or delete topics."
           section: "Requests are refused"
 
+      # The range bridges pauses, so this needs five minutes of continuous or recurring overload.
+      - alert: FanfareNodeOverloaded
+        expr: max_over_time(fanfare_admission_overloaded[3m]) == 1
+        for: 8m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded with {{ $labels.class }} work"
+          description: "For minutes, this work has kept waiting or has been refused with `overloaded`. The busiest clients are affected first."
+          do: "`fanfare cluster status` and the node's log say whose work it is. Slow down those clients, or add CPU or nodes."
+          section: "A node is overloaded"
+
+      # This covers the refusals that FanfareNodeOverloaded does not explain, such as those for lack of memory.
       - alert: FanfarePublishOverloaded
-        expr: rate(fanfare_publish_overloaded_total[5m]) + rate(fanfare_edge_overloaded_total[5m]) > 1
+        expr: rate(fanfare_publish_overloaded_total[5m]) + rate(fanfare_edge_overloaded_total[5m]) > 1 unless on (cluster, instance) max_over_time(fanfare_admission_overloaded{class="publish"}[3m]) == 1
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -539,9 +551,9 @@ groups:
           do: "`fanfare cluster status` shows why the fetch fails. Check `auth.jwks_url`, the provider, and the proxy settings."
           section: "Health checks"
 
-      # Expiring certificates have their own alert.
+      # Overloads and expiring certificates have their own alerts.
       - alert: FanfareNodeRemarks
-        expr: fanfare_remarks > on (cluster, job, instance) (count by (cluster, job, instance) (fanfare_certificate_left_seconds < 14 * 86400 unless fanfare_certificate_left_seconds >= fanfare_certificate_lifetime_seconds / 3) or 0 * fanfare_remarks)
+        expr: (fanfare_remarks - max without (class) (fanfare_admission_overloaded) or fanfare_remarks) > on (cluster, job, instance) (count by (cluster, job, instance) (fanfare_certificate_left_seconds < 14 * 86400 unless fanfare_certificate_left_seconds >= fanfare_certificate_lifetime_seconds / 3) or 0 * fanfare_remarks)
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -396,6 +396,65 @@ tests:
       - {series: 'fanfare_publish_overloaded_total{job="fanfare",instance="n1"}', values: '0x24'}
       - {series: 'fanfare_edge_overloaded_total{job="fanfare",instance="n1"}', values: '0x4 0+120x19'}
     alert_rule_test: *publish_overloaded
+  - name: an overload has one alert and a burst has none, scraped every 15s
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_admission_overloaded{job="fanfare",instance="n1",class="publish"}', values: '0x7 1x59 0x52'}
+      - {series: 'fanfare_remarks{job="fanfare",instance="n1"}', values: '0x7 1x59 0x52'}
+      - {series: 'fanfare_edge_overloaded_total{job="fanfare",instance="n1"}', values: '0x7 0+1500x60 90000x52'}
+      - {series: 'fanfare_publish_overloaded_total{job="fanfare",instance="n1"}', values: '0x120'}
+      - {series: 'fanfare_admission_overloaded{job="fanfare",instance="n2",class="publish"}', values: '0x7 1x11 0x100'}
+      - {series: 'fanfare_remarks{job="fanfare",instance="n2"}', values: '0x7 1x11 0x100'}
+      - {series: 'fanfare_edge_overloaded_total{job="fanfare",instance="n2"}', values: '0x7 0+1500x12 18000x100'}
+      - {series: 'fanfare_publish_overloaded_total{job="fanfare",instance="n2"}', values: '0x120'}
+      - {series: 'fanfare_admission_overloaded{job="fanfare-edge",instance="e1",class="read"}', values: '0x7 1x59 0x52'}
+      - {series: 'fanfare_admission_overloaded{job="fanfare-edge",instance="e1",class="publish"}', values: '0x120'}
+      - {series: 'fanfare_remarks{job="fanfare-edge",instance="e1"}', values: '0x7 2x59 0x52'}
+    alert_rule_test: &node_overloaded
+      - {eval_time: 9m, alertname: FanfareNodeOverloaded, exp_alerts: []}
+      - eval_time: 12m
+        alertname: FanfareNodeOverloaded
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, class: publish}
+            exp_annotations:
+              summary: "n1 is overloaded with publish work"
+              description: "For minutes, this work has kept waiting or has been refused with `overloaded`. The busiest clients are affected first."
+              do: "`fanfare cluster status` and the node's log say whose work it is. Slow down those clients, or add CPU or nodes."
+              section: "A node is overloaded"
+          - exp_labels: {severity: ticket, job: fanfare-edge, instance: e1, class: read}
+            exp_annotations:
+              summary: "e1 is overloaded with read work"
+              description: "For minutes, this work has kept waiting or has been refused with `overloaded`. The busiest clients are affected first."
+              do: "`fanfare cluster status` and the node's log say whose work it is. Slow down those clients, or add CPU or nodes."
+              section: "A node is overloaded"
+      - {eval_time: 22m, alertname: FanfareNodeOverloaded, exp_alerts: []}
+      - {eval_time: 9m, alertname: FanfarePublishOverloaded, exp_alerts: []}
+      - {eval_time: 21m, alertname: FanfarePublishOverloaded, exp_alerts: []}
+      # Only e1 has a second remark.
+      - eval_time: 12m
+        alertname: FanfareNodeRemarks
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: fanfare-edge, instance: e1}
+            exp_annotations:
+              summary: "e1 reports a problem that needs attention"
+              description: "For example: a certificate that other nodes refuse, unusable files, seeds of another cluster, authentication settings that differ between nodes, or process pauses. The node still serves, but may not after a restart."
+              do: "`fanfare cluster status` shows the problem, on a line that begins with the node's name."
+              section: "Health checks"
+  - name: an overload has one alert and a burst has none, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_admission_overloaded{job="fanfare",instance="n1",class="publish"}', values: '0x1 1x14 0x13'}
+      - {series: 'fanfare_remarks{job="fanfare",instance="n1"}', values: '0x1 1x14 0x13'}
+      - {series: 'fanfare_edge_overloaded_total{job="fanfare",instance="n1"}', values: '0x1 0+6000x15 90000x13'}
+      - {series: 'fanfare_publish_overloaded_total{job="fanfare",instance="n1"}', values: '0x30'}
+      - {series: 'fanfare_admission_overloaded{job="fanfare",instance="n2",class="publish"}', values: '0x1 1x2 0x25'}
+      - {series: 'fanfare_remarks{job="fanfare",instance="n2"}', values: '0x1 1x2 0x25'}
+      - {series: 'fanfare_edge_overloaded_total{job="fanfare",instance="n2"}', values: '0x1 0+6000x3 18000x25'}
+      - {series: 'fanfare_publish_overloaded_total{job="fanfare",instance="n2"}', values: '0x30'}
+      - {series: 'fanfare_admission_overloaded{job="fanfare-edge",instance="e1",class="read"}', values: '0x1 1x14 0x13'}
+      - {series: 'fanfare_admission_overloaded{job="fanfare-edge",instance="e1",class="publish"}', values: '0x30'}
+      - {series: 'fanfare_remarks{job="fanfare-edge",instance="e1"}', values: '0x1 2x14 0x13'}
+    alert_rule_test: *node_overloaded
   - name: results are not learned, scraped every 15s
     interval: 15s
     input_series:

@@ -160,9 +160,10 @@ impl QuotaRefusals {
 pub struct RecentRefusals(Mutex<BTreeMap<(Request, Code), Refusal>>);
 
 impl RecentRefusals {
-    /// Keeps the refusal if an operator could do something about it.
+    /// Keeps the refusal if an operator could do something about it. Those of the admission queue
+    /// have their own report, and would hide other causes with the same code.
     pub fn note(&self, request: Request, refusal: &Refusal) {
-        if lasting::remedy(refusal).is_some() {
+        if lasting::remedy(refusal).is_some() && !crate::admission::is_refusal(refusal) {
             let mut all = self.0.lock();
             all.entry((request, refusal.code))
                 .or_insert_with(|| refusal.clone());
@@ -181,3 +182,6 @@ impl RecentRefusals {
             .collect()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -26,6 +26,7 @@ mod edge_nodes;
 mod files;
 mod outbound;
 mod outbox;
+pub(crate) mod overload;
 mod pools;
 mod refusals;
 mod rows;
@@ -36,6 +37,7 @@ use files::FileGauges;
 pub(crate) use files::scrub_age;
 use outbound::OutboundGauges;
 use outbox::OutboxGauges;
+use overload::OverloadGauges;
 use pools::PoolGauges;
 use refusals::RefusalGauges;
 
@@ -51,6 +53,7 @@ pub(crate) struct Metrics {
     pub(crate) outbound: OutboundGauges,
     pub(crate) edge_nodes: EdgeNodeGauges,
     pub(crate) outbox: OutboxGauges,
+    pub(crate) overload: OverloadGauges,
     pub(crate) pools: PoolGauges,
     pub(crate) refusals: RefusalGauges,
     /// The duration of each process pause.

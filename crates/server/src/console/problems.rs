@@ -3,6 +3,7 @@
 use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::clocks::MAX_SKEW_MS;
 use fanfare_core::id::NodeId;
+use fanfare_core::overload;
 use fanfare_core::view::{Node, StoreState};
 use fanfare_rpc::inspect::NodeReport;
 use fanfare_rpc::public::{ClusterStatus, ShardStatus};
@@ -135,7 +136,10 @@ fn of_running(name: &str, ahead_ms: Option<i64>, report: Option<&NodeReport>) ->
         all.push(warning("has a wrong clock", &detail));
     }
     for remark in &report.remarks {
-        all.push(warning("has a warning", remark));
+        all.push(match remark.strip_prefix(overload::REMARK_PREFIX) {
+            Some(detail) => warning("is overloaded", detail),
+            None => warning("has a warning", remark),
+        });
     }
     all
 }

@@ -235,6 +235,7 @@ impl Metrics {
             self.outbound.rows(&self.broker),
             self.edge_nodes.rows(),
             self.outbox.rows(),
+            self.overload.rows(),
             self.pools.rows(),
             self.refusals.rows(),
             node(&self.gauges),

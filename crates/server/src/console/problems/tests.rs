@@ -86,6 +86,16 @@ fn the_problems_of_every_node_are_listed() {
 }
 
 #[test]
+fn an_overload_has_its_own_title_and_is_no_outage() {
+    let (status, mut reports) = healthy();
+    reports[1].remarks = vec![format!("{}Publishes wait", overload::REMARK_PREFIX)];
+    assert_eq!(titles(&status, &reports), ["n2 is overloaded"]);
+    let problems = of_cluster(&status, &reports);
+    assert_eq!(problems[0].detail, "Publishes wait");
+    assert!(!problems[0].outage);
+}
+
+#[test]
 fn a_hold_is_an_outage() {
     let (mut status, reports) = healthy();
     Arc::make_mut(&mut status.view).begin_hold(500, None);
