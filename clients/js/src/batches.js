@@ -52,7 +52,7 @@ export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signa
       for (const line of unanswered) refuse(line, {});
     } catch (error) {
       if (signal.aborted) return;
-      const why = ending(error), what = advice(why);
+      const why = ending(error), what = advice(why), busy = why.code === "overloaded";
       if (why.status === 413 && lines.length > 1) {
         maxBytes = body.size / 2;
         queue.unshift(...lines);
@@ -63,9 +63,9 @@ export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signa
       // A proxy that responds with a client error has not forwarded the request.
       const known = !why.advice && why.status < 500 && why.status !== 408 && { outcome: "not_placed" };
       // Without a status the connection broke, and `onEnd` covers these messages.
-      if (why.status) for (const line of unanswered) refuse(line, { ...why, ...known });
-      // Subscriptions continue if only publishing needs a token, or if a newer token is in use.
-      if (what === "give_up" || (what === "reauthenticate" && (!used || used !== token()))) return;
+      if (why.status) for (const line of unanswered) refuse(line, { ...why, ...known, busy });
+      // Subscriptions continue if the node is only busy, if only publishing needs a token, or if a newer token is in use.
+      if (busy || what === "give_up" || (what === "reauthenticate" && (!used || used !== token()))) return;
       queue = [];
       onEnd({ ...why, unsent: why.code === "unreachable" });
     }

@@ -11,6 +11,7 @@ import { ws } from "./ws.js";
  * @typedef {import("./course.js").End} End @typedef {import("./credentials.js").Token} Token
  * @typedef {import("../types/index.js").Failure} Failure @typedef {Parameters<import("../types/index.js").Open>[0]} To
  * @typedef {ReturnType<typeof newConnection>} Connection
+ * @typedef {[since: number, backoff: number, asked: number]} Delay When a connection failed, and the two parts of the wait after it.
  *
  * One transport connection. `subs` maps its topics to the id of the `subscribe` (0 once the node has responded) and the token
  * that it was sent with. `works` is set once it has delivered something. `lastPing` is the time of the last ping, whose timeout
@@ -47,6 +48,8 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
   let candidate;
   /** Why there is no connection. @type {Failure | undefined} */
   let why;
+  /** @type {Delay | undefined} */
+  let delay;
   let address = 0, rank = 0, misses = 0, attempt = 0, reconnectAt = 0, upgrade = 0, upgradePause = 0, idleSince = 0, lastGoodRank = -1;
 
   const lines = () => /** @type {Line[]} */ ([line, candidate].filter(Boolean));
@@ -101,6 +104,8 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     if (!next.renew) conn.token.stale = true;
     if (next.elsewhere) address++;
     reconnectAt = now + Math.min(next.after, client.joins()?.longest(end) ?? Infinity);
+    const asked = next.after && retryAfter(end);
+    delay = [now, next.after - asked, asked];
     const missed = (conn.subs.size || hasJoins()) && !conn.works && !end.advice && !end.local && !next.renew;
     if (untried || (missed && ++misses >= allowedMisses)) {
       rank = (rank + 1) % transports.length;
@@ -179,7 +184,8 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     if (works && conn.lastPing <= lastReceived && isLate()) {
       ping(conn, PING_TIMEOUT, early && sent > clock());
     }
-    const limit = !works ? lastReceived + 5e3 + attempt * 500 : conn.lastPing > lastReceived ? conn.lastPing + conn.grace : Infinity;
+    // A node that has sent `welcome` is alive, but a busy one lets subscriptions wait.
+    const limit = !works ? lastReceived + (conn.welcome ? 15e3 : 5e3) + attempt * 500 : conn.lastPing > lastReceived ? conn.lastPing + conn.grace : Infinity;
     // A publish-only request is limited only by the request timeout.
     if ((via !== "post" && due(limit)) || due(sent + REQUEST_TIMEOUT)) ended(conn, works || sent < Infinity ? {} : { code: "unreachable" });
   }
@@ -197,10 +203,12 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     /**
      * Opens, replaces and closes connections.
      * @param {{ busy: boolean, held: boolean, inFlight: boolean }} needs `held` is true if there are subscriptions or joins.
+     * @param {(delay: Delay) => number} [neededAt] Shortens the backoff for messages that would time out.
      */
-    reconcile({ busy, held, inFlight }) {
+    reconcile({ busy, held, inFlight }, neededAt) {
       const token = busy || line ? tokens.get() : undefined;
       idleSince = busy ? 0 : idleSince || clock();
+      if (!line && delay && neededAt) reconnectAt = Math.min(reconnectAt, neededAt(delay));
       if (!line && token && due(reconnectAt)) {
         attempt++;
         line = open(held ? transports[rank] : "post", token);
@@ -247,7 +255,7 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
       const now = clock(), silent = now - (line?.lastReceived ?? now);
       if (reason !== "shown") course.reset();
       if (reason === "online" || reason === "retry") upgrade = 0;
-      reconnectAt = reason === "retry" ? 0 : Math.min(reconnectAt, now + Math.random() * 1e3);
+      reconnectAt = reason === "retry" ? 0 : Math.min(reconnectAt, Math.max(now, delay ? delay[0] + delay[2] : 0) + Math.random() * 1e3);
       soon();
       if (!line || line.via === "post") return;
       if (line.works ? silent > silence(line) + PING_DELAY + PING_TIMEOUT : reason !== "shown" && silent > 2e3) return drop(line);
@@ -269,6 +277,7 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     suspend() {
       for (const conn of lines()) drop(conn);
       reconnectAt = Infinity;
+      delay = undefined;
       const token = settings.pattern ? undefined : tokens.get();
       return (line = token && open("post", token));
     },

@@ -17,6 +17,19 @@ export const backOff = (tries, random) => random % (Math.min(30e3, 500 * 2 ** tr
 /** Returns the delay that a node requested, limited to five minutes. @param {End | undefined} end */
 export const retryAfter = (end) => Math.min(Math.max(end?.retry_after_ms || 0, 0), 300e3);
 
+/** The time that the last attempt before a deadline gets. */
+const LAST_ATTEMPT = 500;
+
+/**
+ * Returns when to retry after a failure at `since`. The backoff is limited so that several attempts fit into `timeout`, and a last
+ * one before `deadline`. The delay that a node has `asked` for is never shortened.
+ * @param {number} timeout @param {number} deadline @param {number} since @param {number} backoff @param {number} asked
+ */
+export function retryAt(timeout, deadline, since, backoff, asked) {
+  const at = since + asked + (backoff % (Math.max(timeout / 4, 500) + 1)), last = deadline - LAST_ATTEMPT;
+  return last > since ? Math.max(since + asked, Math.min(at, last)) : at;
+}
+
 /**
  * Returns the node's advice, or derives it from the status or close code. Every advice to retry begins with `re`.
  * @param {any} end An `End`. @returns {string}

@@ -101,7 +101,7 @@ export function connect(url, options = {}) {
     if (closed) return false;
     if (slept) wake("slept");
     publishing.expire();
-    connection.reconcile({ busy: busy(), held: held(), inFlight: publishing.oldestSent() < Infinity });
+    connection.reconcile({ busy: busy(), held: held(), inFlight: publishing.oldestSent() < Infinity }, publishing.retryAt);
     subscriptions.reconcile();
     patterns.reconcile();
     joins?.reconcile(connection.lines());

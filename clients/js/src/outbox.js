@@ -1,7 +1,7 @@
 // The outbox of unacknowledged messages: which is sent next and how old its key is, which is retried, and when it fails
 // (docs/protocol.md, section 11, rule 4). The time and random numbers are arguments, and times are in milliseconds.
 
-import { advice, backOff, needsToken, retryAfter } from "./course.js";
+import { advice, backOff, needsToken, retryAfter, retryAt } from "./course.js";
 
 /**
  * @typedef {import("./course.js").End} End
@@ -84,6 +84,8 @@ export function newOutbox(timeout) {
     expire,
     cancelBehind,
     topics: () => [...lanes.keys()],
+    /** Returns when the waiting messages need the next connection. @param {import("./connection.js").Delay} delay */
+    retryAt: (delay) => (rows.size ? retryAt(timeout, Math.min(...[...rows.values()].map(deadline)), ...delay) : Infinity),
     /** Returns the longest delay that a rate limit has added to the timeout of a topic. */
     longestThrottle: () => Math.max(0, ...[...lanes.values()].map((lane) => lane.throttled)),
 
@@ -149,8 +151,8 @@ export function newOutbox(timeout) {
       row.at = now;
       // A row behind another waiting row was refused because of that one, so it needs no backoff of its own.
       if ((unknown || !needsToken(why)) && ![...rows.values()].some((other) => other.lane === lane && !other.out && other.id < id)) {
-        row.at += backOff(row.tries++, random) + retryAfter(why);
         if (why.code === "rate_limited") lane.throttled += retryAfter(why);
+        row.at = retryAt(timeout, deadline(row), now, backOff(row.tries++, random), retryAfter(why));
       }
       lane.window = 1;
       lane.held = true;

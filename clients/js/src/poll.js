@@ -10,6 +10,8 @@ const MAX_DELAY = 60_000;
 const MEMBER_RETRY_DELAY = 4000;
 /** The request timeout. */
 const TIMEOUT = 15_000;
+/** The smallest random factor of a delay. */
+const MIN_JITTER = 0.9;
 
 /** Parses a body. A proxy's error page is not JSON and becomes an empty object. @param {string} text */
 function parse(text) {
@@ -51,6 +53,8 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, end: onEnd,
    * @type {number | undefined}
    */
   let joinedAt;
+  /** The time that a node gave to the data. @type {string | null | undefined} */
+  let dataTime;
   let sendsAge = join?.data !== undefined;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let timer;
@@ -65,19 +69,21 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, end: onEnd,
     }
   }
 
-  /** Counts a failure and returns the next delay, which is at least the node's `Retry-After`. */
+  /** Counts a failure and returns the next delay, which is at least the one that the node requested. */
   function failed(retryAfter = 0) {
     failures += 1;
-    return Math.max(Math.min(every * 2 ** failures, join ? Math.max(every, MEMBER_RETRY_DELAY) : MAX_DELAY), retryAfter);
+    return Math.max(Math.min(every * 2 ** failures, join ? Math.max(every, MEMBER_RETRY_DELAY) : MAX_DELAY), retryAfter / MIN_JITTER);
   }
 
   async function request() {
     const age = sendsAge && joinedAt !== undefined ? `&data_age_ms=${Math.max(Date.now() - joinedAt, 0)}` : "";
+    const time = dataTime ? `&_data_set=${dataTime}` : "";
     joinedAt ??= Date.now();
     const attempt = new AbortController(), abort = () => attempt.abort(), timeout = setTimeout(abort, TIMEOUT);
     end.signal.addEventListener("abort", abort);
     try {
-      const response = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}${joins}${age}`, { signal: attempt.signal });
+      const response = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}${joins}${age}${time}`, { signal: attempt.signal });
+      if (sendsAge) dataTime ??= response.headers.get("fanfare-data-set");
       return { response, body: parse(await response.text()) };
     } finally {
       clearTimeout(timeout);
@@ -121,14 +127,14 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, end: onEnd,
       end.abort();
       refused(Object.assign(new Error(body.detail ?? `the response had status ${status}`), { code: body.code ?? `http_${status}`, outcome: /** @type {const} */ ("none"), topic }));
     }
-    return failed(Number(response.headers.get("Retry-After")) * 1000 || 0);
+    return failed(body.retry_after_ms || Number(response.headers.get("Retry-After")) * 1000 || 0);
   }
 
   async function next() {
     timer = undefined;
     const wait = await pollOnce().catch(() => failed());
     // The jitter keeps visitors from polling at the same moment.
-    if (!end.signal.aborted) timer = setTimeout(next, wait * (0.9 + Math.random() / 5));
+    if (!end.signal.aborted) timer = setTimeout(next, wait * (MIN_JITTER + Math.random() / 5));
   }
 
   // The timers of hidden pages are throttled, so a page polls as soon as it is shown.

@@ -1,6 +1,7 @@
 // Publishing: the queue in front of the outbox, when each message is sent, and how its result reaches the application.
 
 import { toFrame } from "./content.js";
+import { retryAfter } from "./course.js";
 import { failure } from "./failure.js";
 import { newOutbox } from "./outbox.js";
 import { randomInt, clock } from "./wake.js";
@@ -37,6 +38,9 @@ const WINDOW_WS = 64, WINDOW_HTTP = 256, WINDOW_BYTES = 512e3;
 /** How long an unobserved failure blocks all messages of its topic, and for how many topics such failures are remembered. */
 const HOLE_TTL = 60e3, MAX_HOLES = 1000;
 
+/** How long other responses may postpone the timeout of a message in flight. Time must remain to repeat it elsewhere. */
+const MAX_SLOW = 20e3;
+
 /** A promise that knows whether it was awaited or handled. @template T @extends {Promise<T>} */
 class Observed extends Promise {
   observed = false;
@@ -65,7 +69,9 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
   const waiting = new Set();
   /** @type {Map<string, Hole>} */
   const holes = new Map();
-  let login = 0, lastAck = 0, closed = false;
+  let login = 0, lastAck = 0, lastResponse = 0, closed = false;
+  /** Nothing is sent before this time, because a node has refused a whole batch. */
+  let pausedUntil = 0;
   /** True while nothing can be sent before the next response. That starts a turn, so a new message needs none. */
   let windowFull = false;
 
@@ -171,8 +177,12 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
   return {
     size: () => outbox.rows.size + waiting.size,
     topics: outbox.topics,
-    /** Returns when the oldest message in flight was sent. */
-    oldestSent: () => outbox.sent()[0]?.at ?? Infinity,
+    retryAt: outbox.retryAt,
+    /** Returns since when a response is awaited. A busy node reads a connection slowly, so each response restarts the wait. */
+    oldestSent() {
+      const at = outbox.sent()[0]?.at ?? Infinity;
+      return Math.max(at, Math.min(lastResponse, at + MAX_SLOW));
+    },
     /** Returns whether nothing has been acked for half the timeout. */
     stalled: () => clock() - lastAck >= timeout / 2,
     login: () => login,
@@ -232,7 +242,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
     },
 
     /** @param {Line} line @param {number} before Messages from this time on wait. */
-    send: (line, before) => send(line, before, WINDOW_BYTES),
+    send: (line, before) => due(pausedUntil) && send(line, before, WINDOW_BYTES),
     /** Sends as much as fits in a `keepalive` request, which outlives its page. @param {Line} line */
     sendLast: (line) => send(line, Infinity, 55e3),
 
@@ -242,6 +252,8 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
       const message = outbox.rows.get(frame.id)?.message;
       if (!message) return false;
       if (frame.type === "forwarded") return (message.forwarded = true);
+      lastResponse = clock();
+      if (frame.busy) pausedUntil = clock() + retryAfter(frame);
       const isFinal = (/** @type {End} */ why) => tokens.isFinal(message.access, /** @type {any} */ (message.token), why);
       // A large message gets the same code whether a proxy or a node has refused it.
       if (message.large && frame.code === "http_413") frame = { ...frame, code: "payload_too_large", detail: "it is too large for a proxy" };

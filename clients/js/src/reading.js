@@ -1,7 +1,7 @@
 // One-off requests to any node: pages of messages, member lists, deletions, and push registrations.
 
 import { isContent } from "./content.js";
-import { advice, backOff, needsToken, retryAfter } from "./course.js";
+import { advice, backOff, needsToken, retryAfter, retryAt } from "./course.js";
 import { failure } from "./failure.js";
 import { tooLong } from "./groups.js";
 import { above, minPosition, positionAfter, withTime } from "./position.js";
@@ -81,7 +81,7 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
           const hasNoUser = error.code === "unauthenticated" && route.startsWith("push/") && used.text.startsWith("ffk_");
           if (hasNoUser || tooLong(error) || tokens.isFinal(access, used, error)) throw failure({ ...error, topic: (json && error.topic) || topic });
           if (!needsToken(error)) {
-            entry.at = clock() + (error.local ? 1e3 : backOff(tries++, randomInt()) + retryAfter(error));
+            entry.at = retryAt(Infinity, deadline, clock(), error.local ? 1e3 : backOff(tries++, randomInt()), retryAfter(error));
             // The first reroute is followed at once, because the next node has not requested a delay.
             if (tries === 1 && advice(error) === "reroute") entry.at = 0;
             nodes.rotate();

@@ -11,7 +11,7 @@ from ._clock import chance, now
 from ._credentials import Credential
 from ._http import NOT_A_NODE, BlockingHttp, Ended
 from .bulk import Bulk, Outgoing
-from .course import LAST_ATTEMPT
+from .course import LAST_ATTEMPT, before_deadline
 from .failure import Ending, Failure, Json, Verdict, cut, server_error
 from .message import Ack, read_ack
 from .outbox import BatchLimit, Draft, Due, Outbox, Timeouts, leaves_hole
@@ -65,6 +65,8 @@ class Batch:
         self._hurried_for = 0
         # The longest delay that a rate limit has requested in the current request.
         self._asked = 0
+        # The drafts of one request share their random backoff, so that they return together.
+        self._jitter = 0
         self._callbacks: dict[int, OnResult] = {}
 
     def send_one(self, draft: Draft) -> Ack | Failure:
@@ -114,7 +116,7 @@ class Batch:
             return
         if self._deadline - now() <= LAST_ATTEMPT and self._hurried_for != self._deadline:
             self._hurried_for = self._deadline
-            outbox.hurry(now())
+            outbox.end_back_offs(now())
         limit = self._nodes.limit
         batch = outbox.due(
             now(),
@@ -125,11 +127,12 @@ class Batch:
         if batch:
             self._send(batch, used)
         else:
-            time.sleep(max(10, min((outbox.due_at() or 0) - now(), 250)) / 1000)
+            wake_at = before_deadline(outbox.due_at() or 0, self._deadline, now())
+            time.sleep(max(10, min(wake_at - now(), 250)) / 1000)
 
     def _send(self, batch: list[Due], used: Credential) -> None:
         waiting = dict(enumerate(batch))
-        self._asked = 0
+        self._asked, self._jitter = 0, chance()
         try:
             ending = self._try_nodes(waiting, used)
         except (KeyError, TypeError) as error:
@@ -137,6 +140,7 @@ class Batch:
         if self._nodes.limit.shrinks(batch, ending):
             self._fail(self._outbox.on_too_large(ending, now()), True)
             return
+        self._outbox.on_batch_refused(ending, now())
         for due in waiting.values():
             self._on_answer(due, ending, used)
         # A delay that a node has requested does not count toward the timeout.
@@ -177,7 +181,7 @@ class Batch:
             verdict: Verdict = self._credentials.on_error_for(
                 ("publish", due.draft.topic), self._since, used, answer, now()
             )
-        failure = self._outbox.on_answer(due.id, answer, now(), chance(), verdict)
+        failure = self._outbox.on_answer(due.id, answer, now(), self._jitter, verdict)
         if isinstance(failure, Failure):
             self._fail([(due.id, failure)], leaves_hole(failure, verdict))
 

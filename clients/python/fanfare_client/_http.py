@@ -213,7 +213,11 @@ def _read_object(body: bytes) -> Json:
 def _read_response(url: str, response: httpx.Response) -> Json:
     if response.status_code != 200:
         raise Ended(refusal(url, response.status_code, response.headers, response.content))
-    return _read_object(response.content)
+    body = _read_object(response.content)
+    # A poll that joins has in a header what a WebSocket has in `joined`.
+    if (data_set := response.headers.get("fanfare-data-set", "")).isdecimal():
+        body["data_set_ms"] = int(data_set)
+    return body
 
 
 class _Lines:

@@ -82,6 +82,8 @@ class Membership:
         self.was_accepted = False
         self.accepted_data: str | None = None
         self.accepted_data_at = 0
+        # The time that a node gave to the accepted data.
+        self.accepted_data_set: int | None = None
         self.id: str | None = None
         self.is_over = False
         self.failure: Failure | None = None
@@ -96,6 +98,12 @@ class Membership:
         self.since = 0
         self.sent_at = 0
         self._waiting: list[tuple[int, Response]] = []
+
+    @property
+    def data_set(self) -> int | None:
+        """The time that a node gave to the wanted data. Unlike an age, it stays true in a delayed request."""
+        is_accepted = (self.data, self.data_at) == (self.accepted_data, self.accepted_data_at)
+        return self.accepted_data_set if is_accepted else None
 
     def hold(self, over: asyncio.Event) -> None:
         self.holders.add(over)
@@ -140,6 +148,11 @@ class _SentRequest:
     version: int | None = None
     data: str | None = None
     data_at: int = 0
+
+    def on_finished(self) -> None:
+        """Keeps data that has waited behind this request newer, since a node may have handled it only now."""
+        if self.version != self.membership.version:
+            self.membership.data_at = present()
 
 
 class Joins:
@@ -202,6 +215,8 @@ class Joins:
 
     def on_dropped(self) -> None:
         """Forgets the state of a connection that has ended, so that the next one joins everything again."""
+        for sent in self._pending.values():
+            sent.on_finished()
         for sent in (*self._held.values(), *self._pending.values()):
             if sent.membership.is_over:
                 sent.membership.released.set()
@@ -225,6 +240,8 @@ class Joins:
                 request = _request(membership)
                 if membership.data is not None and session.takes_data_age:
                     request["data_age_ms"] = max(0, now - membership.data_at)
+                if membership.data_set is not None and session.takes_data_set:
+                    request["data_set_ms"] = membership.data_set
                 sent = _SentRequest(membership, membership.version, membership.data, membership.data_at)
                 self._pending[session.request("join", **request)] = sent
 
@@ -270,6 +287,8 @@ class Joins:
             frame.get("member"),
         )
         membership.tries, membership.accepted_data_at = 0, sent.data_at
+        membership.accepted_data_set = frame.get("data_set_ms")
+        sent.on_finished()
         membership.answer(sent.version, None)
 
     def is_about(self, frame: Json) -> bool:

@@ -48,6 +48,8 @@ class _PollJoin:
     id: int | None
     # When the application set the data.
     data_at: int | None
+    # The time that a node gave to the data.
+    data_set: int | None
 
     @property
     def length(self) -> int:
@@ -86,7 +88,9 @@ class PollJoins:
         who += [(name, to_json(frame[name])) for name in ("guest", "data") if name in frame]
         member = frame.get("member", subject)
         data_at = now() - frame["data_age_ms"] if "data_age_ms" in frame else None
-        self._joins[frame["topic"]] = _PollJoin(frame["topic"], tuple(who), member, frame["id"], data_at)
+        self._joins[frame["topic"]] = _PollJoin(
+            frame["topic"], tuple(who), member, frame["id"], data_at, frame.get("data_set_ms")
+        )
         self._wake.set()
         if self.task is None:
             self.task = asyncio.create_task(self._run())
@@ -115,8 +119,9 @@ class PollJoins:
             groups: dict[object, list[_PollJoin]] = {}
             for entry in self._joins.values():
                 if is_round or entry.id is not None:
-                    # A request has one age for all its joins.
-                    groups.setdefault((entry.who, (entry.data_at or 0) // 1000), []).append(entry)
+                    # A request has one age and one time for all its joins.
+                    key = (entry.who, (entry.data_at or 0) // 1000, entry.data_set is None)
+                    groups.setdefault(key, []).append(entry)
             parts = [part for same in groups.values() for part in self._split(same)]
             await asyncio.gather(*map(self._request, parts))
             with suppress(asyncio.TimeoutError):
@@ -133,8 +138,10 @@ class PollJoins:
         sends_age = self._sends_age and bool(times)
         if sends_age:
             params.append(("data_age_ms", str(max(0, now() - max(times)))))
+        if data_set := min(entry.data_set or 0 for entry in group):
+            params.append(("_data_set", str(data_set)))
         try:
-            await self._get(params, _REQUEST_TIMEOUT)
+            body = await self._get(params, _REQUEST_TIMEOUT)
         except Ended as ended:
             if sends_age and (ended.ending.problem or {}).get("field") == "data_age_ms":
                 # An older node does not know the parameter.
@@ -144,9 +151,11 @@ class PollJoins:
                 await self._on_refused(group, ended.ending)
             return
         for entry in group:
+            entry.data_set = entry.data_set or body.get("data_set_ms")
             number, entry.id = entry.id, None
             if number is not None:
-                self._on_frame({"type": "joined", "id": number, "topic": entry.topic, "member": entry.member})
+                joined = {"type": "joined", "id": number, "topic": entry.topic, "member": entry.member}
+                self._on_frame({**joined, "data_set_ms": entry.data_set})
         self._on_alive()
 
     async def _on_refused(self, group: list[_PollJoin], ending: Ending) -> None:

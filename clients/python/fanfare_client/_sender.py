@@ -16,7 +16,7 @@ from ._http import NOT_A_NODE, AsyncHttp, Ended
 from ._pending import Pending, Results
 from ._session import Session
 from ._topics import Reader
-from .course import back_off, without_network
+from .course import back_off, before_deadline, longest_back_off, without_network
 from .failure import Ending, Failure, Json, Verdict, cut, server_error, unexpected
 from .message import read_ack
 from .outbox import BatchLimit, Draft, Due, leaves_hole
@@ -27,7 +27,6 @@ _WS_WINDOW = 64
 _SUBSCRIBE_WAIT = 5_000
 # How often timeouts are checked, in ms.
 _CHECK_INTERVAL = 250
-_MAX_BACKOFF = 30_000
 
 
 @dataclass(frozen=True)
@@ -63,6 +62,7 @@ class Sender:
         # The number of consecutive requests whose connection broke, and when the next one may start.
         self._breaks = 0
         self._post_at = 0
+        self._broke_at = 0
         self._check_at = 0
 
     def take(self, pending: Pending, draft: Draft, behind: list[Reader]) -> None:
@@ -87,6 +87,7 @@ class Sender:
             if credential is None and not is_ws:
                 self._outbox.on_unreachable(self._credentials.problem)
             self._results.settle_all(self._outbox.expire(at), True)
+            self._plan_last_attempt(at)
             if session is not None and session.drafts and self._outbox.is_overdue(at):
                 return cut("the response to a message is overdue")
         if self._post is not None:
@@ -100,6 +101,11 @@ class Sender:
             if batch:
                 self._post = asyncio.create_task(self._send(batch, credential))
         return None
+
+    def _plan_last_attempt(self, at: int) -> None:
+        """Shortens the backoff if a message would time out during it."""
+        if at < self._post_at and (deadline := self._outbox.first_deadline()) is not None:
+            self._post_at = before_deadline(self._post_at, deadline, self._broke_at)
 
     def _due(self, at: int, max_count: int, max_bytes: int | None) -> list[Due]:
         return self._outbox.due(
@@ -120,8 +126,10 @@ class Sender:
     def unanswered_for(self) -> int:
         return self._outbox.unanswered_for(now())
 
-    def on_answer(self, number: int, topic: str, answer: Json | Ending, used: Credential) -> None:
-        """Handles the ack or error of an attempt."""
+    def on_answer(
+        self, number: int, topic: str, answer: Json | Ending, used: Credential, jitter: int | None = None
+    ) -> None:
+        """Handles the ack or error of an attempt. Drafts with the same `jitter` return in one request."""
         if number not in self._results:
             return
         if not isinstance(answer, Ending):
@@ -133,7 +141,7 @@ class Sender:
             return
         since = self._results.since(number)
         verdict: Verdict = self._credentials.on_error_for(("publish", topic), since, used, answer, now())
-        failure = self._outbox.on_answer(number, answer, now(), chance(), verdict)
+        failure = self._outbox.on_answer(number, answer, now(), jitter or chance(), verdict)
         if isinstance(failure, Failure):
             self._results.settle(number, failure, leaves_hole(failure, verdict))
             # The failure may have cancelled other messages.
@@ -175,21 +183,22 @@ class Sender:
             self._results.settle_all(self._outbox.on_too_large(ending, now()), True)
         elif ending.kind == "told" or not waiting:
             self._breaks = 0
+            self._outbox.on_batch_refused(ending, now())
+            jitter = chance()
             for due in waiting.values():
-                self.on_answer(due.id, due.draft.topic, ending, credential)
+                self.on_answer(due.id, due.draft.topic, ending, credential, jitter)
         else:
-            # A broken connection is not the fault of any message, so they are resent together. The delay is
-            # limited so that several attempts fit into a message's timeout, however long the outage has
-            # lasted.
-            longest = min(_MAX_BACKOFF, max(_CHECK_INTERVAL, self._outbox.timeouts.refused // 4))
+            # A broken connection is not the fault of any message, so they are resent together.
+            longest = longest_back_off(self._outbox.timeouts.refused)
             delay = (
                 without_network(chance()) if ending.is_local else back_off(self._breaks, chance(), longest)
             )
-            self._post_at = now() + delay
+            self._broke_at, self._post_at = now(), now() + delay
             self._breaks += not ending.is_local
             self._credentials.on_offline()
             self.on_unreachable(ending)
             self.on_broken(ending)
+            self._plan_last_attempt(now())
         self._on_change()
 
     async def _try_nodes(self, waiting: dict[int, Due], credential: Credential) -> Ending:

@@ -48,7 +48,7 @@ class Session:
         self.node: str | None = None
         self.in_order = False
         # A `PollLink` detects by itself whether its node accepts `data_age_ms`.
-        self.takes_data_age = link.via == "poll"
+        self.takes_data_age = self.takes_data_set = link.via == "poll"
         # Its `welcome` does not list presence. Requests are sent anyway, since the cluster may have been
         # upgraded since then. This flag only explains a refusal.
         self.lacks_presence = False
@@ -150,6 +150,7 @@ class Session:
                 self._heartbeat = frame.get("heartbeat_ms", self._heartbeat)
                 self.in_order = "in_order" in frame.get("features", ())
                 self.takes_data_age = "data_age" in frame.get("features", ())
+                self.takes_data_set = "data_set" in frame.get("features", ())
                 self.lacks_presence = "presence" not in frame.get("features", ())
             case "subscribed" | "joined" | "items" | "heartbeat" | "pong" | "ack":
                 self.works = True

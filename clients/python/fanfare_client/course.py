@@ -25,6 +25,17 @@ def back_off(tries: int, chance: int, longest: int = _MAX_BACKOFF) -> int:
     return chance % (min(longest, _INITIAL_BACKOFF << min(tries, 16)) + 1)
 
 
+def longest_back_off(timeout: int) -> int:
+    """Returns the limit with which several attempts fit into a timeout, however long an outage has lasted."""
+    return min(_MAX_BACKOFF, max(_INITIAL_BACKOFF, timeout // 4))
+
+
+def before_deadline(at: int, deadline: int, failed_at: int, asked: int = 0) -> int:
+    """Moves a retry forward for a last attempt, but not into the delay that a node has asked for."""
+    last = deadline - LAST_ATTEMPT
+    return max(failed_at + asked, min(at, last)) if last > failed_at else at
+
+
 def without_network(chance: int) -> int:
     """Returns the delay while this machine has no network. It does not grow, since no node sees any load."""
     return _INITIAL_BACKOFF + back_off(0, chance)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 
-from .course import back_off, without_network
+from .course import back_off, before_deadline, longest_back_off, without_network
 from .failure import Ending, Failure, Json, Verdict, awaiting_token, earlier_failed, not_connected
 
 # The network delay that a response may have on top of the server's timeout.
@@ -99,6 +99,8 @@ class _Row:
     unknown: bool = False
     was_forwarded: bool = False
     tries: int = 0
+    # The end of the delay that a node has requested.
+    not_before: int = 0
     last: Ending | None = None
     # Why it must not be sent again. `expire` reports it as soon as it is not in flight.
     cancelled: Ending | None = None
@@ -153,6 +155,8 @@ class Outbox:
     _lanes: dict[str, _Lane] = field(default_factory=dict)
     _in_flight: int = 0
     _acked_at: int = 0
+    _answered_at: int = 0
+    _paused_until: int = 0
 
     @property
     def timeouts(self) -> Timeouts:
@@ -190,6 +194,8 @@ class Outbox:
 
         The first draft is returned even if it exceeds `most_bytes`. Drafts from the number `before` on wait.
         """
+        if now < self._paused_until:
+            return []
         out: list[Due] = []
         held: set[str] = set()
         for number, row in self._rows.items():
@@ -222,6 +228,7 @@ class Outbox:
         if row is None or not row.in_flight:
             return None
         self._clear_in_flight(row)
+        self._answered_at = now
         topic = row.draft.topic
         lane = self._lanes[topic]
         if not isinstance(answer, Ending):
@@ -250,15 +257,16 @@ class Outbox:
                 self.cancel(behind, earlier_failed(failure))
             return failure
         row.at = now
-        throttle = 0
         if not self._is_behind(number, topic):
             # A draft that needs a new token waits for that instead of backing off.
-            delay = back_off(0 if verdict == "retry" else row.tries, chance)
-            row.at = now + (without_network(chance) if answer.is_local else delay) + answer.retry_after
+            tries = 0 if verdict == "retry" else row.tries
+            delay = back_off(tries, chance, longest_back_off(self.timeouts.refused))
+            lane.throttled += answer.retry_after if answer.code == "rate_limited" else 0
+            row.not_before = now + answer.retry_after
+            at = row.not_before + (without_network(chance) if answer.is_local else delay)
+            row.at = before_deadline(at, self._deadline(row), now, answer.retry_after)
             row.tries += 1
-            throttle = answer.retry_after if answer.code == "rate_limited" else 0
         lane.window, lane.held = 1, True
-        lane.throttled += throttle
         return None
 
     def on_broken(self, ending: Ending, now: int) -> list[tuple[int, Failure]]:
@@ -290,6 +298,21 @@ class Outbox:
         for row in self._rows.values():
             if not row.in_flight and row.last is not None and row.last.kind == "not_connected":
                 row.at = min(row.at, now)
+
+    def end_back_offs(self, now: int) -> None:
+        """Makes all waiting drafts due as soon as the delays that nodes have requested allow."""
+        for row in self._rows.values():
+            if not row.in_flight:
+                row.at = min(row.at, max(now, row.not_before))
+
+    def on_batch_refused(self, ending: Ending, now: int) -> None:
+        """Delays all topics if a node is too busy for a whole request."""
+        if ending.code == "overloaded":
+            self._paused_until = now + ending.retry_after
+
+    def first_deadline(self) -> int | None:
+        """Returns when the next draft times out."""
+        return min(map(self._deadline, self._rows.values()), default=None)
 
     def expire(self, now: int) -> list[tuple[int, Failure]]:
         """Fails the drafts that have timed out, those behind them in their topics, and cancelled ones."""
@@ -329,8 +352,13 @@ class Outbox:
         return [(number, self._end(number, row)) for number, row in rows]
 
     def is_overdue(self, now: int) -> bool:
-        """Returns whether a response is so late that the connection counts as broken."""
-        return self.unanswered_for(now) > self.timeouts.sending + _GRACE
+        """Returns whether a response is so late that the connection counts as broken.
+
+        A busy node reads a connection slowly, so each response restarts the wait, as long as time remains to
+        repeat the oldest draft elsewhere.
+        """
+        waited, allowed = self.unanswered_for(now), self.timeouts.sending + _GRACE
+        return min(waited, now - self._answered_at) > allowed or waited > allowed + self.timeouts.unknown // 3
 
     def unanswered_for(self, now: int) -> int:
         """Returns how long the oldest draft in flight has waited for its response."""
@@ -349,7 +377,7 @@ class Outbox:
             seen.add(topic)
             if self._lanes[topic].has_room and (soonest is None or row.at < soonest):
                 soonest = row.at
-        return soonest
+        return None if soonest is None else max(soonest, self._paused_until)
 
     def _is_behind(self, number: int, topic: str) -> bool:
         """Returns whether an earlier draft of the topic waits, in which case that one caused this failure."""

@@ -13,7 +13,7 @@ use fanfare_types::code::{Advice, Code, Outcome};
 use fanfare_types::message::Draft;
 use fanfare_types::name::TopicName;
 
-use crate::reconnect::{OFFLINE_RETRY, back_off};
+use crate::reconnect::{OFFLINE_RETRY, back_off, fit_back_off, wait_before};
 use crate::server_error::{Ending, ServerError, Status};
 use crate::windows::TopicWindows;
 
@@ -123,6 +123,10 @@ pub(crate) struct DraftQueue {
     timeouts_enabled_at: Duration,
     /// When the last draft was acked over HTTP, where only one request is in flight.
     last_http_ack_at: Duration,
+    /// When an attempt last had a result.
+    last_result_at: Duration,
+    /// Nothing is sent before this time, because a node has refused a whole batch.
+    paused_until: Duration,
     next: u64,
     waiting: BTreeMap<u64, Entry>,
     in_flight: BTreeMap<u64, Entry>,
@@ -232,6 +236,9 @@ impl DraftQueue {
         now: Duration,
         accept: impl Fn(&Draft) -> bool,
     ) -> Option<Due> {
+        if now < self.paused_until {
+            return None;
+        }
         let mut held: BTreeSet<&TopicName> = BTreeSet::new();
         let mut due = None;
         for (id, row) in &self.waiting {
@@ -281,6 +288,7 @@ impl DraftQueue {
         let mut row = self.in_flight.remove(&id)?;
         let topic = row.draft.topic.clone();
         self.windows.on_request_finished(&topic);
+        self.last_result_at = now;
         let ending = match sent {
             Ok(acked) => {
                 let overtaken = self.windows.on_acked(now, (id, row.unknown), &acked.ack);
@@ -338,7 +346,7 @@ impl DraftQueue {
             true => OFFLINE_RETRY,
             false => Duration::MAX,
         };
-        row.last_error = Some(ending);
+        row.last_error = Some(ending.clone());
         if !may_retry {
             return Some(self.end(row));
         }
@@ -351,10 +359,15 @@ impl DraftQueue {
         let mut rate_limit_delay = Duration::ZERO;
         // A draft behind a failed one only failed because of it, so it needs no backoff of its own.
         if !before.any(|row| row.draft.topic == topic) {
-            let backoff = back_off(row.tries, random).min(max_backoff);
-            row.due_or_sent_at = now.saturating_add(backoff).saturating_add(retry_after);
+            let backoff = fit_back_off(back_off(row.tries, random), self.timeouts.refused);
+            let after = backoff.min(max_backoff).saturating_add(retry_after);
             row.tries = row.tries.saturating_add(1);
             rate_limit_delay = retry_after * u32::from(is_rate_limited);
+            let deadline = self
+                .deadline(&row)
+                .saturating_add(rate_limit_delay * u32::from(!row.unknown));
+            let after = wait_before(deadline, now, after, &ending).unwrap_or(after);
+            row.due_or_sent_at = now.saturating_add(after);
         }
         self.windows.on_failure(&topic, rate_limit_delay);
         self.waiting.insert(id, row);
@@ -423,21 +436,28 @@ impl DraftQueue {
         reports
     }
 
+    /// Returns when the oldest response is overdue. A busy node reads a stream slowly, so each result
+    /// restarts the wait, as long as time remains to repeat the draft elsewhere.
+    fn overdue_at(&self) -> Option<Duration> {
+        let sent_at = self
+            .in_flight
+            .values()
+            .map(|row| row.due_or_sent_at)
+            .min()?;
+        let latest = sent_at.saturating_add(self.timeouts.unknown / 3);
+        let since = self.last_result_at.clamp(sent_at, latest);
+        Some(since.saturating_add(self.timeouts.sending.saturating_add(GRACE)))
+    }
+
     /// Returns whether a response is overdue, in which case the stream counts as broken.
     pub(crate) fn is_overdue(&self, now: Duration) -> bool {
-        let allowed = self.timeouts.sending.saturating_add(GRACE);
-        let mut rows = self.in_flight.values();
-        rows.any(|row| now > row.due_or_sent_at.saturating_add(allowed))
+        self.overdue_at().is_some_and(|at| now > at)
     }
 
     /// Returns the next deadline, if there is one.
     pub(crate) fn wake_at(&self) -> Option<Duration> {
         const TICK: Duration = Duration::from_millis(1);
-        let allowed = self.timeouts.sending.saturating_add(GRACE);
-        let overdue = self
-            .in_flight
-            .values()
-            .map(|row| row.due_or_sent_at.saturating_add(allowed));
+        let overdue = self.overdue_at().into_iter();
         let waiting = self.waiting.values();
         let ends = waiting.map(|row| self.deadline(row));
         // A deadline expires only once the time is past it.
@@ -451,7 +471,8 @@ impl DraftQueue {
         let rows = self.waiting.values();
         let first = rows.filter(|row| seen.insert(&row.draft.topic));
         let due = first.filter(|row| !row.held && self.windows.has_room(&row.draft.topic));
-        due.map(|row| row.due_or_sent_at).min()
+        due.map(|row| row.due_or_sent_at.max(self.paused_until))
+            .min()
     }
 }
 

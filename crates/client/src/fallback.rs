@@ -95,6 +95,12 @@ impl TransportFallback {
         if (healthy && !is_from_proxy) || matches!(ending, Ending::NotConnected(_)) {
             return false;
         }
+        // Another transport would reach the same busy node, and skip the delay that it requests.
+        if !ending.retry_after().is_zero()
+            && matches!(ending, Ending::Told(error) if error.problem.code.known().is_some())
+        {
+            return false;
+        }
         if let Some(home) = self.home.take() {
             self.at = home;
             return true;

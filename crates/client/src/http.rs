@@ -104,9 +104,17 @@ impl Http {
     /// Like [`send_and_read`](Self::send_and_read), but returns only the body, and an error unless
     /// the status is 200 or 202.
     pub(crate) async fn fetch(&mut self, request: Request<Full<Bytes>>) -> Result<Bytes, Ending> {
+        Ok(self.fetch_response(request).await?.into_body())
+    }
+
+    /// Like [`fetch`](Self::fetch), but keeps the headers.
+    pub(crate) async fn fetch_response(
+        &mut self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Bytes>, Ending> {
         let response = self.send_and_read(request).await?;
         match response.status() {
-            StatusCode::OK | StatusCode::ACCEPTED => Ok(response.into_body()),
+            StatusCode::OK | StatusCode::ACCEPTED => Ok(response),
             _ => Err(ServerError::from_response(&response, self.machine.clock.wall_ms()).into()),
         }
     }
@@ -127,11 +135,14 @@ impl Http {
         self.fetch(request.map_err(not_connected)?).await
     }
 
-    /// Sends a request, and returns the streaming body if the status is 200.
-    pub(crate) async fn open(&mut self, request: Request<Full<Bytes>>) -> Result<Incoming, Ending> {
+    /// Sends a request, and returns the streaming response if the status is 200.
+    pub(crate) async fn open(
+        &mut self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, Ending> {
         let response = self.send(request).await?;
         match response.status() {
-            StatusCode::OK => Ok(response.into_body()),
+            StatusCode::OK => Ok(response),
             _ => Err(self.refusal(response).await),
         }
     }

@@ -15,7 +15,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 const HURRY_WINDOW: Duration = Duration::from_secs(10);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 /// The time that the last attempt before a deadline gets.
-const LAST_ATTEMPT: Duration = Duration::from_millis(500);
+pub(crate) const LAST_ATTEMPT: Duration = Duration::from_millis(500);
 /// The longest delay while this machine has no network, since attempts then put no load on any
 /// node.
 pub(crate) const OFFLINE_RETRY: Duration = Duration::from_secs(1);
@@ -26,6 +26,14 @@ pub fn back_off(tries: u32, chance: u64) -> Duration {
     let bound = INITIAL_BACKOFF.saturating_mul(factor).min(MAX_BACKOFF);
     let bound_ms = u64::try_from(bound.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(chance % (bound_ms + 1))
+}
+
+/// Limits a backoff to a quarter of `timeout`, so that several attempts fit into it, however long an
+/// outage has lasted. Taking the remainder keeps the delay random.
+pub(crate) fn fit_back_off(backoff: Duration, timeout: Duration) -> Duration {
+    let longest = (timeout / 4).max(INITIAL_BACKOFF);
+    let ms = backoff.as_millis() % (longest.as_millis() + 1);
+    Duration::from_millis(u64::try_from(ms).unwrap_or(u64::MAX))
 }
 
 /// Shortens the delay after `ending` so that a last attempt fits before the deadline. Returns

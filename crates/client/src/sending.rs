@@ -26,6 +26,11 @@ pub(crate) use batch::{BatchLimit, Upload, may_be_stored};
 pub(crate) enum Uploaded {
     /// The result of each draft, in order.
     Results(Vec<(u64, Sent)>),
+    /// The node is too busy for the whole batch.
+    Overloaded {
+        ids: Vec<u64>,
+        error: Box<ServerError>,
+    },
     /// The batch was refused as a whole, and its drafts may pass in smaller requests.
     Rejected {
         ids: Vec<u64>,
@@ -156,6 +161,9 @@ pub(crate) async fn send(
                 Err(ending) => ending,
             };
             match ending {
+                Ending::Told(error) if error.is(Code::Overloaded) => {
+                    Uploaded::Overloaded { ids, error }
+                }
                 Ending::Told(error) if batch::is_rejection(&error) => {
                     Uploaded::Rejected { ids, bytes, error }
                 }

@@ -382,7 +382,7 @@ impl Subscriber {
             fallback.on_good(self.received_at);
         }
         match event {
-            SessionEvent::Alive | SessionEvent::Joined | SessionEvent::Refreshed(_) => {}
+            SessionEvent::Alive | SessionEvent::Joined(_) | SessionEvent::Refreshed(_) => {}
             SessionEvent::Welcome { heartbeat, .. } => self.heartbeat = heartbeat,
             SessionEvent::Attached(attached, cursor) => {
                 self.was_attached = true;

@@ -22,7 +22,7 @@ use fanfare_protocol::spelling::Named;
 use fanfare_rpc::client::PublicClient;
 use fanfare_types::code::Advice;
 use fanfare_types::name::{TopicName, TopicPattern};
-use fanfare_types::presence::Join;
+use fanfare_types::presence::{DATA_SET_HEADER, Join};
 use fanfare_types::seek::StartAt;
 use futures_util::future::try_join_all;
 
@@ -86,8 +86,8 @@ pub(crate) enum SessionEvent {
     Items(Vec<Received>, Option<String>),
     /// A topic that was subscribed to or joined has ended.
     Left(TopicEnd),
-    /// The node has accepted the last join.
-    Joined,
+    /// The node has accepted the last join, and may have given a time to its data.
+    Joined(Option<u64>),
     Pattern(pattern::PatternUpdate),
 }
 
@@ -102,7 +102,7 @@ impl SessionEvent {
             Self::Attached(..)
             | Self::Items(..)
             | Self::Left(_)
-            | Self::Joined
+            | Self::Joined(_)
             | Self::Pattern(_) => {
                 credential.on_accepted();
             }
@@ -233,6 +233,11 @@ impl Session {
     }
 }
 
+/// Returns the time that a node gave to the data of a join over HTTP.
+fn data_time(headers: &http::HeaderMap) -> Option<u64> {
+    headers.get(DATA_SET_HEADER)?.to_str().ok()?.parse().ok()
+}
+
 /// Converts a frame into a session event.
 fn session_event(frame: ServerFrame) -> Result<SessionEvent, Ending> {
     Ok(match frame {
@@ -251,7 +256,7 @@ fn session_event(frame: ServerFrame) -> Result<SessionEvent, Ending> {
         }
         ServerFrame::Items { items, cursor } => SessionEvent::Items(items, cursor),
         ServerFrame::Unsubscribed(end) | ServerFrame::Left(end) => left(end)?,
-        ServerFrame::Joined { .. } => SessionEvent::Joined,
+        ServerFrame::Joined { data_set_ms, .. } => SessionEvent::Joined(data_set_ms),
         ServerFrame::Error { id: _, problem } => {
             return Err(ServerError::new(problem, Status::None).into());
         }

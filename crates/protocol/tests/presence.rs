@@ -77,14 +77,23 @@ fn the_next_poll_says_how_old_its_data_is_unless_the_data_is_replaced() {
         let mut query = poll(query);
         query.joins.date_data(wall_ms);
         let next = next_url("", &query, Some("")).replace("/v1/poll?", "");
-        (query.joins.joins[0].data_age_ms, next)
+        (query.joins.joins[0].data_age(wall_ms), next)
     };
     let (age_ms, next) = dated("join=a&data=1&data_age_ms=500", 10_000);
     assert_eq!(age_ms, 500);
     // Older nodes would refuse that parameter.
     assert!(!next.contains("data_age_ms"), "{next}");
-    assert_eq!(dated(&next, 70_000), (60_500, next.clone()));
+    assert_eq!(dated(&next, 70_000), (60_502, next.clone()));
     assert_eq!(dated(&next.replace("data=1", "data=2"), 70_000).0, 0);
+}
+
+#[test]
+fn neither_a_delay_nor_a_clock_that_is_ahead_makes_repeated_data_newer() {
+    let query = poll("join=a&data=1&data_age_ms=500&_data_set=10000");
+    let join = &query.joins.joins[0];
+    assert_eq!(join.data_age(14_000), 4_000);
+    assert_eq!(join.data_age(9_000), 500);
+    assert_eq!(join.data_time(14_000), Some(10_000));
 }
 
 #[test]
@@ -92,7 +101,7 @@ fn frames_round_trip() {
     for json in [
         r#"{"type":"join","id":1,"topic":"chat.7","member":"anna","data":{"name":"Anna"}}"#,
         r#"{"type":"join","id":1,"topic":"chat.7","guest":true}"#,
-        r#"{"type":"join","id":1,"topic":"chat.7","data":1,"data_age_ms":5}"#,
+        r#"{"type":"join","id":1,"topic":"chat.7","data":1,"data_age_ms":5,"data_set_ms":9}"#,
         r#"{"type":"leave","id":2,"topic":"chat.7"}"#,
     ] {
         let frame = ClientFrame::read(json.as_bytes(), &Limits::default()).unwrap();

@@ -89,6 +89,9 @@ pub trait Subscriber: Send + Sync + 'static {
     /// when the receiver is dropped because the client left. The channel is bounded, and a full
     /// channel acts like the socket of a slow consumer.
     fn subscribe(&self, caller: Caller, request: SubscribeRequest) -> Reply<mpsc::Receiver<Event>>;
+
+    /// Returns the wall clock in ms, which dates the data of joins.
+    fn wall_ms(&self) -> u64;
 }
 
 /// A request to open a session. Its topics are distinct and have distinct hashes.

@@ -110,6 +110,34 @@ pub struct Join<D = MemberData> {
     /// How long ago the application set `data`. A rejoin with old data does not replace newer data
     /// of the member.
     pub data_age_ms: u64,
+    /// The time that a node gave to `data` in an earlier join, in ms of its wall clock. Unlike an age,
+    /// it stays true while the request is delayed.
+    pub data_set_ms: Option<u64>,
+}
+
+/// The response header, in HTTP and gRPC, with the result of [`Join::data_time`].
+pub const DATA_SET_HEADER: &str = "fanfare-data-set";
+
+impl<D> Join<D> {
+    /// Returns the time with which the client should repeat this join, if it has data.
+    pub fn data_time(&self, wall_ms: u64) -> Option<u64> {
+        /// A repetition must lose against an update in the same millisecond, and converting between
+        /// the wall clock and the monotonic clock can add another one.
+        const MARGIN_MS: u64 = 2;
+        let first = wall_ms.saturating_sub(self.data_age_ms.saturating_add(MARGIN_MS));
+        self.data
+            .as_ref()
+            .map(|_| self.data_set_ms.unwrap_or(first))
+    }
+
+    /// Returns the age of the data in ms. The client's own count is the minimum, because the time may
+    /// be from a node whose clock is ahead.
+    pub fn data_age(&self, wall_ms: u64) -> u64 {
+        let since_set = self
+            .data_set_ms
+            .map_or(0, |set| wall_ms.saturating_sub(set));
+        since_set.max(self.data_age_ms)
+    }
 }
 
 /// Returns the topic that lists the members of `topic`, or an error if `topic` cannot have members.

@@ -184,6 +184,45 @@ fn a_reconnect_or_a_repeated_poll_keeps_the_data_that_another_device_has_set() -
 }
 
 #[test]
+fn a_delayed_join_does_not_undo_a_later_update_on_any_transport() -> Result<()> {
+    const HEADER: &str = "fanfare-data-set";
+    Cluster::run(1, async |cluster| {
+        let edge = &cluster.node(0).edge;
+        let follower = Follower::start(std::slice::from_ref(edge)).await?;
+        let frame = |data: u8| json!({"type": "join", "id": 2, "topic": TOPIC, "member": "grpc", "data": data});
+
+        // Each repetition lacks an age, as if it had been sent at once and had then been delayed.
+        let mut paths = Vec::new();
+        for route in ["sse", "tail", "poll"] {
+            let path = format!("/v1/{route}?join={TOPIC}&member=grpc&data=1");
+            let response = open_stream(edge, &path, &[]).await?;
+            let time = response.headers().get(HEADER).context(route)?.to_str()?;
+            paths.push(format!("{path}&_data_set={time}"));
+        }
+        let mut client = SubscriberClient::new(grpc::channel(&cluster.node(0).grpc).await?);
+        let mut call = grpc_join("1");
+        let response = client.subscribe(call.clone()).await?;
+        let time = response.metadata().get(HEADER).context("grpc")?;
+        call.joins[0].data_set_ms = Some(time.to_str()?.parse()?);
+        let (mut phone, mut laptop) = (session(edge).await?, session(edge).await?);
+        let mut rejoin = frame(1);
+        rejoin["data_set_ms"] = round_trip(&mut phone, frame(1)).await?["data_set_ms"].clone();
+
+        ensure!(round_trip(&mut phone, frame(2)).await?["type"] == "joined");
+        for path in paths {
+            ensure!(open_stream(edge, &path, &[]).await?.status() == 200);
+        }
+        let _call = client.subscribe(call).await?;
+        ensure!(round_trip(&mut laptop, rejoin).await?["type"] == "joined");
+
+        let _later = join(edge, "later").await?;
+        let seen = follower.until_count(2).await?;
+        ensure!(seen.here["grpc"] == 2, "{seen:?}");
+        Ok(())
+    })
+}
+
+#[test]
 fn each_limit_has_its_refusal() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);

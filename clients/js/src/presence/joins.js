@@ -14,8 +14,8 @@ import { withJoins } from "./requests.js";
  * A topic that the application has joined. `text` is its data as JSON, `version` counts the changes of that data, and `accepted`
  * is the last data that a node accepted. `waiting` maps each pending promise to its version, and `handles` holds the function
  * that ends each membership. `at` is the time of the next attempt, `changed` is when the application set the data, and
- * `sentVersion` is the last version sent on any connection.
- * @typedef {{ topic: string, member?: string, guest?: boolean, text?: string, version: number, accepted?: { text?: string, changed: number },
+ * `sentVersion` is the last version sent on any connection. `time` is the one that a node gave to the accepted data.
+ * @typedef {{ topic: string, member?: string, guest?: boolean, text?: string, version: number, accepted?: { text?: string, changed: number, time?: number },
  *   waiting: Map<Deferred, number>, handles: Set<(why?: unknown) => void>, at: number, changed: number, sentVersion?: number,
  *   access: import("../credentials.js").Access }} Join
  *
@@ -115,12 +115,18 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
   }
 
   /**
-   * Returns the age of a join's data, so that a rejoin does not override newer data of another device.
+   * Returns the age and the time of a join's data, so that a rejoin does not override newer data of another device.
    * @param {Join} join @param {Line} line
    */
-  function dataAge({ text, changed, version, sentVersion }, { via, welcome }) {
-    const age = Math.floor(clock() - changed), understood = via !== "ws" || welcome.features?.includes("data_age");
-    return understood && text !== undefined && (sentVersion === version || age >= 1e3) && { data_age_ms: age };
+  function dataAge({ text, changed, version, sentVersion, accepted }, { via, welcome }) {
+    const age = Math.floor(clock() - changed), knows = (/** @type {string} */ feature) => via !== "ws" || welcome.features?.includes(feature);
+    const time = knows("data_set") && accepted?.changed === changed && accepted.text === text && accepted.time;
+    return knows("data_age") && text !== undefined && (sentVersion === version || age >= 1e3) && { data_age_ms: age, ...(time && { data_set_ms: time }) };
+  }
+
+  /** Keeps data that waits behind a request newer than that, which a node may handle only now. @param {SentJoin} request */
+  function keepNewer({ join, id }) {
+    if (id && join.sentVersion !== join.version) join.changed = clock();
   }
 
   /** @param {Line} line */
@@ -142,6 +148,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
     };
 
     for (const [topic, request] of all) {
+      keepNewer(request);
       if (joins.get(topic) === request.join || (request.leaving && request.id)) continue;
       const id = send(request.join, { type: "leave" });
       if (id) Object.assign(request, { id, leaving: true, joined: true });
@@ -219,10 +226,11 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
       if (!requests || !/^(joined|left|error)$/.test(type)) return false;
       const request = id ? [...requests.byTopic.values()].find((one) => one.id === id) : type === "left" && requests.byTopic.get(topic);
       if (!request) return type !== "error";
+      keepNewer(request);
       request.id = 0;
       if (type === "joined") {
         request.joined = true;
-        request.join.accepted = { text: request.text, changed: request.changed };
+        request.join.accepted = { text: request.text, changed: request.changed, time: frame.data_set_ms };
         settle(request.join, request.version);
       } else if (type === "left") {
         requests.byTopic.delete(request.join.topic);

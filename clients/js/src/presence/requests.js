@@ -12,9 +12,10 @@ import { clock, sleep } from "../wake.js";
  *
  * One joined topic. `me` holds the parameters that identify the member, and `good` the last ones that a node accepted. `ids`
  * lists the frames without a response. `streams` means that polls cannot hold this join, `changed` is when its data was set, and
- * `fresh` means that no node has that data yet. `goodChanged` is when the data in `good` was set.
+ * `fresh` means that no node has that data yet. `time` is the one that a node gave to it. `goodChanged` and `goodTime` are those
+ * of the data in `good`.
  * @typedef {{ topic: string, me: Json, good?: Json, ids: number[], streams?: boolean, changed: number, goodChanged?: number,
- *   fresh?: boolean }} HttpJoin
+ *   time?: number, goodTime?: number, fresh?: boolean }} HttpJoin
  */
 
 /**
@@ -51,7 +52,7 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: fetchFn, onF
       const byKey = new Map();
       for (const topic of closed ? [] : groups.select([...joins.keys()])) {
         // A request has one data age, so new data gets a separate request until a node has it.
-        const entry = /** @type {HttpJoin} */ (joins.get(topic)), key = JSON.stringify([entry.me, entry.streams, entry.fresh]);
+        const entry = /** @type {HttpJoin} */ (joins.get(topic)), key = JSON.stringify([entry.me, entry.streams, entry.fresh, !entry.time]);
         byKey.set(key, [...(byKey.get(key) ?? []), entry]);
       }
       const length = (/** @type {HttpJoin} */ { topic }) => String(new URLSearchParams({ join: topic })).length + 1;
@@ -74,10 +75,11 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: fetchFn, onF
     return prefersStreams || streams ? `sse?${query}&heartbeat=${heartbeat / 1e3}${nameParameter(name)}` : `poll?${query}&stay=${STAY_SECONDS}`;
   }
 
-  /** Returns the age parameter. Each request joins again, and must not override newer data of another device. @param {HttpJoin[]} group */
+  /** Returns the age parameters. Each request joins again, and must not override newer data of another device. @param {HttpJoin[]} group */
   function ageOf(group) {
     if (!ages || group[0].fresh || group[0].me.data === undefined) return "";
-    return `&data_age_ms=${Math.floor(clock() - Math.min(...group.map(({ changed }) => changed)))}`;
+    const time = Math.min(...group.map((entry) => entry.time ?? 0));
+    return `${time ? `&_data_set=${time}` : ""}&data_age_ms=${Math.floor(clock() - Math.min(...group.map(({ changed }) => changed)))}`;
   }
 
   /** @param {string} path @param {HttpJoin[]} group */
@@ -99,15 +101,16 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: fetchFn, onF
       clearTimeout(timer);
       timer = setTimeout(end, (polls ? WAIT_SECONDS * 1e3 : heartbeat) + TIMEOUT_MARGIN, {});
     };
-    const alive = () => {
+    const alive = (/** @type {Response} */ { headers }) => {
       if (signal.aborted) throw {};
       watch();
       for (const entry of scheduled ? [] : group) {
         if (groups.accept(entry.topic, joins.keys()) || entry.fresh) reconcile();
         entry.good = entry.me;
         entry.goodChanged = entry.changed;
+        entry.goodTime = entry.time ??= Number(headers?.get("fanfare-data-set")) || undefined;
         entry.fresh = undefined;
-        for (const id of entry.ids.splice(0)) onFrame({ type: "joined", id, topic: entry.topic });
+        for (const id of entry.ids.splice(0)) onFrame({ type: "joined", id, topic: entry.topic, data_set_ms: entry.time });
       }
       if (hasNoTopics()) onFrame({ type: "heartbeat" });
     };
@@ -115,18 +118,20 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: fetchFn, onF
     try {
       for (let wait = 0; polls; wait = WAIT_SECONDS) {
         const began = clock();
-        await (await request(fetchFn, `${url}/v1/${path}&wait=${wait}${ageOf(group)}`, token, { signal })).json();
-        alive();
+        const response = await request(fetchFn, `${url}/v1/${path}&wait=${wait}${ageOf(group)}`, token, { signal });
+        await response.json();
+        alive(response);
         // The pause prevents a tight loop if a server responds without waiting.
         if (wait && clock() - began < 1e3) await sleep(1e3);
       }
-      await readLines(await request(fetchFn, `${url}/v1/${path}${ageOf(group)}`, token, { signal }), (lines) => {
+      const stream = await request(fetchFn, `${url}/v1/${path}${ageOf(group)}`, token, { signal });
+      await readLines(stream, (lines) => {
         for (const line of lines) {
           const frame = line.startsWith("data: {") && JSON.parse(line.slice(6));
           if (frame.code) throw frame;
         }
         // An incomplete event may still turn out to be an error, because temporary errors arrive with status 200 here.
-        if (lines.some((line) => !line.trim())) alive();
+        if (lines.some((line) => !line.trim())) alive(stream);
       });
     } catch (error) {
       end(ending(error));
@@ -156,14 +161,14 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: fetchFn, onF
   function refuse(entry, why) {
     const { topic, good, me } = entry, ids = entry.ids.splice(0);
     // If an update is refused, the previous join stays in effect.
-    if (good && good !== me) Object.assign(entry, { me: good, changed: entry.goodChanged, fresh: undefined });
+    if (good && good !== me) Object.assign(entry, { me: good, changed: entry.goodChanged, time: entry.goodTime, fresh: undefined });
     else joins.delete(topic);
     for (const id of ids) onFrame({ ...why, type: "error", id, topic });
     if (good === me) onFrame({ ...why, type: "left", topic });
   }
 
   /** @param {Json} frame */
-  function addJoin({ id, topic, member, guest, data, data_age_ms: age }) {
+  function addJoin({ id, topic, member, guest, data, data_age_ms: age, data_set_ms: time }) {
     /** @type {HttpJoin} */
     const entry = joins.get(topic) ?? { topic, me: { ...(member !== undefined && { member }), ...(guest && { guest }) }, ids: [], changed: 0 };
     if (entry.me.member !== member || entry.me.guest !== guest) {
@@ -174,7 +179,7 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: fetchFn, onF
     entry.me = { ...entry.me, ...(data !== undefined && { data: JSON.stringify(data) }) };
     entry.ids.push(id);
     groups.forget(topic);
-    if (data !== undefined) Object.assign(entry, { changed: clock() - (age ?? 0), fresh: age === undefined || undefined });
+    if (data !== undefined) Object.assign(entry, { changed: clock() - (age ?? 0), time, fresh: age === undefined || undefined });
   }
 
   const stopAll = () => {

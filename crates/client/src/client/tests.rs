@@ -3,6 +3,7 @@
 mod history;
 mod holes;
 mod logout;
+mod overload;
 mod recovery;
 mod runs;
 mod state;

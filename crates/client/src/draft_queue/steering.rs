@@ -7,6 +7,7 @@ use fanfare_types::code::Outcome;
 
 use super::failure::below_level;
 use super::{DraftQueue, Entry, Report};
+use crate::reconnect::LAST_ATTEMPT;
 use crate::server_error::{Ending, ServerError, Status};
 
 impl DraftQueue {
@@ -84,6 +85,17 @@ impl DraftQueue {
         row.due_or_sent_at = now;
         self.waiting.insert(id, row);
         None
+    }
+
+    /// Sends nothing before `until`, in any topic.
+    pub(crate) fn pause(&mut self, until: Duration) {
+        self.paused_until = until;
+    }
+
+    /// Returns when the waiting draft that times out first needs its last attempt.
+    pub(crate) fn last_attempt_at(&self) -> Option<Duration> {
+        let deadlines = self.waiting.values().map(|row| self.deadline(row));
+        Some(deadlines.min()?.saturating_sub(LAST_ATTEMPT))
     }
 
     /// Releases the held drafts, because there is a new token.

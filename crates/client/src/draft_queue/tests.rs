@@ -227,3 +227,18 @@ fn an_option_that_an_older_node_does_not_know_is_explained() {
     let text = report.unwrap_err().to_string();
     assert!(text.contains("`fanfare cluster upgrade`"), "{text}");
 }
+
+#[test]
+fn a_stream_that_responds_slowly_is_kept_unless_it_omits_a_draft() {
+    let mut unacked = unacked();
+    for _ in 0..5 {
+        unacked.push(draft("news", Some("k")), S);
+    }
+    let mut now = S;
+    for id in ids(&mut unacked, S).into_iter().take(3) {
+        now += 9 * S;
+        assert!(!unacked.is_overdue(now));
+        unacked.on_sent(id, Ok(acked("news", id)), now, 0);
+    }
+    assert!(unacked.is_overdue(32 * S));
+}

@@ -235,3 +235,49 @@ async fn a_long_list_of_ids_is_split_until_a_proxy_accepts_it() {
         (&page.members[..40], true)
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_repeated_data_has_the_time_that_a_node_gave_it() {
+    for transport in [Transport::Sse, Transport::Tail, Transport::Poll] {
+        let edge = FakeEdge::start(move |number| {
+            let mut response = match transport == Transport::Poll {
+                true => crate::testing::poll(&[], false, "C"),
+                false => silent_after(&["\n\n"]),
+            };
+            response
+                .headers_mut()
+                .insert("fanfare-data-set", (70 + number).into());
+            response
+        });
+        let client = over_sse(&[&edge]).transports([transport]);
+        let mut visit = client.join("chat").member("anna").data(&1).await.unwrap();
+        edge.wait_for_requests(2).await;
+        visit.update(&2).await.unwrap();
+        let uris = edge.uris();
+        assert!(uris[1].contains("&_data_set=70&"), "{uris:?}");
+        let update = uris.iter().find(|uri| uri.contains("&data=2")).unwrap();
+        assert!(!update.contains("_data_set"), "{update}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejoin_omits_the_time_of_its_data_for_an_older_node() {
+    let node = FakeSocket::start(|_, frame| {
+        let id = &frame["id"];
+        replies(&[if frame["type"] == "hello" {
+            welcome_json(&["presence"])
+        } else if frame["data_set_ms"].is_null() {
+            json!({"type": "joined", "id": id, "topic": "chat", "data_set_ms": 70})
+        } else {
+            json!({"type": "error", "id": id, "code": "invalid_argument", "advice": "give_up", "field": "data_set_ms"})
+        }])
+    });
+    let client = Client::with(machine(), node.server.endpoints());
+    let _visit = client.join("chat").member("anna").data(&1).await.unwrap();
+    let joins = node.received(&["join"], 3).await;
+    let times: Vec<_> = joins
+        .iter()
+        .map(|join| join["data_set_ms"].as_u64())
+        .collect();
+    assert_eq!(times, [None, Some(70), None]);
+}

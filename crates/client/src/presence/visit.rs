@@ -46,6 +46,7 @@ impl Join {
             guest: false,
             data: None,
             data_age_ms: 0,
+            data_set_ms: None,
         });
         Self {
             requester,

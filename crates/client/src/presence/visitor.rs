@@ -87,6 +87,9 @@ pub(super) struct PresenceTask {
     /// The update that is waiting for a response.
     sent: Option<DataUpdate>,
     sent_at: Duration,
+    /// When the last request ended whose data the application had already replaced. A node may have
+    /// handled it only then, so the newer data must not count as older.
+    replaced_at: Stamp,
     session: Option<Session>,
     /// This session has joined.
     healthy: bool,
@@ -139,6 +142,7 @@ impl PresenceTask {
             state,
             sent: None,
             sent_at: Duration::ZERO,
+            replaced_at: data_set,
             session: None,
             healthy: false,
             last_seen_at: None,
@@ -194,7 +198,7 @@ impl PresenceTask {
             let Err(over) = self.run_session(retry_now).await;
             self.session = None;
             self.credential.on_disconnect();
-            let (healthy, sent) = (std::mem::take(&mut self.healthy), self.sent.take());
+            let (healthy, sent) = (std::mem::take(&mut self.healthy), self.take_sent());
             let after = match over {
                 SessionEnd::Replaced => continue,
                 SessionEnd::Fatal(why) => return why,
@@ -338,14 +342,26 @@ impl PresenceTask {
 
     /// Returns the join to send now, with the newest data that no node has refused.
     fn next_join(&mut self) -> Join {
-        let update = self.updates.borrow().clone();
+        let mut update = self.updates.borrow().clone();
+        if update.set.monotonic < self.replaced_at.monotonic {
+            update.set = self.replaced_at;
+        }
         let mut join = self.join.clone();
         if update.number > self.state.borrow().confirmed {
-            join.data = update.data.clone();
+            (join.data, join.data_set_ms) = (update.data.clone(), None);
             self.sent = Some(update);
             self.sent_at = self.requester.machine.clock.now();
         }
         join
+    }
+
+    /// Returns the update whose request has just ended.
+    fn take_sent(&mut self) -> Option<DataUpdate> {
+        let sent = self.sent.take()?;
+        if sent.number < self.updates.borrow().number {
+            self.replaced_at = Stamp::read(&*self.requester.machine.clock);
+        }
+        Some(sent)
     }
 
     /// Sends new data. Only a WebSocket can do that without a new session.
@@ -361,14 +377,16 @@ impl PresenceTask {
         let now = self.requester.machine.clock.now();
         event.inform(&mut self.credential);
         match event {
-            SessionEvent::Joined => {
+            SessionEvent::Joined(data_set_ms) => {
                 (self.healthy, self.contact_deadline) = (true, None);
                 self.reconnect.on_good(now);
                 self.fallback.on_good(now);
-                if let Some(update) = self.sent.take() {
+                if let Some(update) = self.take_sent() {
+                    self.join.data_set_ms = None;
                     (self.join.data, self.data_set) = (update.data, update.set);
                     self.confirm(update.number, None);
                 }
+                self.join.data_set_ms = self.join.data_set_ms.or(data_set_ms);
             }
             SessionEvent::Left(end)
                 if end.code == Some(Named::Known(Code::Forbidden))

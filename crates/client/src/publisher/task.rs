@@ -48,6 +48,9 @@ pub(super) struct PublishTask {
     waiters: BTreeMap<u64, Waiter>,
     reconnect: ReconnectPolicy,
     line: Line,
+    /// When the last connection failed, and the delay that its node requested.
+    failed_at: Duration,
+    retry_after: Duration,
     node: usize,
     http_fallback: HttpFallback,
     batch_limit: BatchLimit,
@@ -88,6 +91,8 @@ impl PublishTask {
             line: Line::Down {
                 at: machine.clock.now(),
             },
+            failed_at: Duration::ZERO,
+            retry_after: Duration::ZERO,
             node: 0,
             http_fallback: setup.http_fallback.clone(),
             batch_limit: BatchLimit::default(),
@@ -243,6 +248,7 @@ impl PublishTask {
         }
         self.is_paused = !(self.follow_token(now) && self.follow_level(now));
         self.awaits_token = false;
+        self.plan_last_attempt();
         if matches!(self.line, Line::Down { at } if at <= now) && self.unacked.has_waiting() {
             self.connect(now);
         }

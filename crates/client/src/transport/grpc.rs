@@ -37,6 +37,7 @@ pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result
         guest: join.guest,
         data: join.data.map(|data| data.to_string()),
         data_age_ms: join.data_age_ms,
+        data_set_ms: join.data_set_ms,
     });
     let request = SubscribeRequest {
         topics: wanted.topics.into_iter().map(start).collect(),
@@ -58,7 +59,7 @@ pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result
 impl Grpc {
     pub(super) async fn next(&mut self) -> Result<SessionEvent, Ending> {
         if std::mem::take(&mut self.joined) {
-            return Ok(SessionEvent::Joined);
+            return Ok(SessionEvent::Joined(self.events.data_set_ms));
         }
         let event = match self.has_pattern {
             true => self.events.next_of_pattern().await?,

@@ -9,10 +9,11 @@ use fanfare_protocol::pattern::PatternPollBody;
 use fanfare_protocol::poll::PollBody;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use http::Response;
 use parking_lot::Mutex;
 
 use super::url::{self, Route};
-use super::{Attached, SessionEvent, SessionRequest, TopicEnd, malformed, pattern};
+use super::{Attached, SessionEvent, SessionRequest, TopicEnd, data_time, malformed, pattern};
 use crate::endpoint::Address;
 use crate::http::Http;
 use crate::machine::{Machine, StoredFuture};
@@ -24,7 +25,7 @@ const LONG_POLL_WAIT: Duration = Duration::from_secs(25);
 const GRACE: Duration = Duration::from_secs(10);
 
 /// The connection to reuse, and the result of its request.
-type PollResult = (Http, Result<Bytes, Ending>);
+type PollResult = (Http, Result<Response<Bytes>, Ending>);
 
 pub(crate) struct Poll {
     machine: Machine,
@@ -78,7 +79,10 @@ impl Poll {
             return Ok(events);
         }
         self.machine.clock.sleep_until(self.due).await;
-        let body = self.next_response().await?;
+        let (head, body) = self.next_response().await?.into_parts();
+        if let Some(join) = &mut self.wanted.join {
+            join.data_set_ms = join.data_set_ms.or(data_time(&head.headers));
+        }
         match self.wanted.pattern {
             Some(_) => self.on_pattern(PatternPollBody::read(&body).map_err(malformed)?)?,
             None => self.on_topics(PollBody::read(&body).map_err(malformed)?),
@@ -88,7 +92,8 @@ impl Poll {
 
     fn on_topics(&mut self, body: PollBody) {
         if !std::mem::replace(&mut self.begun, true) {
-            let joined = self.wanted.join.as_ref().map(|_| SessionEvent::Joined);
+            let join = self.wanted.join.as_ref();
+            let joined = join.map(|join| SessionEvent::Joined(join.data_set_ms));
             self.events.extend(joined);
             for row in &body.topics {
                 let attached = Attached {
@@ -138,7 +143,7 @@ impl Poll {
     }
 
     /// Returns the response to the next request. Cancel safe.
-    async fn next_response(&mut self) -> Result<Bytes, Ending> {
+    async fn next_response(&mut self) -> Result<Response<Bytes>, Ending> {
         if let Some(http) = self.http.take() {
             self.in_flight = Some(Mutex::new(self.request(http)));
         }
@@ -163,7 +168,7 @@ impl Poll {
         async move {
             let response = async {
                 let request = url::get(Route::Poll { wait }, &wanted)?;
-                http.fetch(request).await
+                http.fetch_response(request).await
             };
             let response = response.await;
             (http, response)

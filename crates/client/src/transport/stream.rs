@@ -9,7 +9,7 @@ use fanfare_protocol::sse::{Parser, SseItem};
 use hyper::body::Incoming;
 
 use super::url::{self, Route};
-use super::{SessionEvent, SessionRequest, malformed, pattern, session_event};
+use super::{SessionEvent, SessionRequest, data_time, malformed, pattern, session_event};
 use crate::endpoint::Address;
 use crate::http::{Http, next_chunk};
 use crate::machine::Machine;
@@ -26,6 +26,7 @@ enum Framer {
 
 pub(crate) struct Body {
     body: Incoming,
+    data_set_ms: Option<u64>,
     framer: Framer,
     has_pattern: bool,
     events: VecDeque<Result<SessionEvent, Ending>>,
@@ -60,13 +61,15 @@ pub(super) async fn open(
         false => (Route::Sse, Framer::Events(Parser::new(MAX_EVENT))),
     };
     let request = url::get(route, session)?;
-    let body = Http::new(machine.clone(), address).open(request).await?;
+    let response = Http::new(machine.clone(), address).open(request).await?;
+    let data_set_ms = data_time(response.headers());
     let joins = session.join.is_some();
     // `/v1/tail` rejects a join with an HTTP error status, so a successful response means that the
     // join succeeded.
-    let joined = (joins && tail).then_some(Ok(SessionEvent::Joined));
+    let joined = (joins && tail).then_some(Ok(SessionEvent::Joined(data_set_ms)));
     Ok(Body {
-        body,
+        body: response.into_body(),
+        data_set_ms,
         framer,
         has_pattern: session.pattern.is_some(),
         events: joined.into_iter().collect(),
@@ -96,7 +99,7 @@ impl Body {
             parse_result.map_err(malformed)?;
             let is_first = self.first.take_if(|first| first.ends_in(&chunk)).is_some();
             if is_first && events.iter().all(Result::is_ok) {
-                events.push_front(Ok(SessionEvent::Joined));
+                events.push_front(Ok(SessionEvent::Joined(self.data_set_ms)));
             }
         }
     }

@@ -65,6 +65,9 @@ fn path(route: Route, wanted: &SessionRequest) -> String {
         if join.data_age_ms > 0 {
             put("data_age_ms", &join.data_age_ms.to_string());
         }
+        if let Some(ms) = join.data_set_ms {
+            put("_data_set", &ms.to_string());
+        }
         if let Route::Poll { .. } = route {
             put("stay", STAY_SECS);
         }

@@ -1,7 +1,7 @@
 //! A session over a WebSocket. It sends `hello`, then a `subscribe` for each topic or a `join`, and
 //! then reads.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use fanfare_host::{Stream, within};
@@ -9,9 +9,10 @@ use fanfare_protocol::header::SUBPROTOCOL;
 use fanfare_protocol::json::client_frame::{ClientFrame, Hello, Subscribe};
 use fanfare_protocol::json::server_frame::{IN_ORDER, PRESENCE, ServerFrame, Welcome};
 use fanfare_protocol::pattern::PatternFrame;
-use fanfare_types::code::Advice;
+use fanfare_types::code::{Advice, Code};
 use fanfare_types::name::TopicName;
 use fanfare_types::presence::Join;
+use fanfare_types::seek::StartAt;
 use futures_util::{SinkExt as _, StreamExt as _};
 use http::{Request, StatusCode, header};
 use http_body_util::Full;
@@ -26,7 +27,8 @@ use super::{SessionEvent, SessionRequest, malformed, pattern, session_event};
 use crate::credential::refreshed;
 use crate::endpoint::Address;
 use crate::http::{AGENT, CONNECT_TIMEOUT, Http, authorized};
-use crate::machine::Machine;
+use crate::machine::{Machine, sleep};
+use crate::reconnect::back_off;
 use crate::server_error::{Ending, ServerError, Status};
 
 /// Each socket keeps its read buffer for life. The default of 128 KiB is costly to zero for a
@@ -41,7 +43,10 @@ const JOIN_ID: u64 = 1_000_000;
 pub(crate) struct Ws {
     socket: WebSocketStream<Stream>,
     /// The topics, in the order of their `subscribe` frames.
-    topics: Vec<TopicName>,
+    topics: Vec<RequestedTopic>,
+    /// When to repeat the `subscribe` frames that a busy node has refused, and their indexes in `topics`.
+    retries: BTreeSet<(Duration, usize)>,
+    machine: Machine,
     has_pattern: bool,
     /// Frames that are sent when the socket is next read, and whether the socket has to be flushed.
     unsent: VecDeque<Message>,
@@ -50,6 +55,12 @@ pub(crate) struct Ws {
     needs_presence: bool,
     /// The session needs presence, and `welcome` does not offer it.
     lacks_presence: bool,
+}
+
+struct RequestedTopic {
+    name: TopicName,
+    since: StartAt,
+    refusals: u32,
 }
 
 pub(super) async fn open(
@@ -63,7 +74,11 @@ pub(super) async fn open(
     let topics = wanted
         .topics
         .iter()
-        .map(|(topic, _)| topic.clone())
+        .map(|(topic, since)| RequestedTopic {
+            name: topic.clone(),
+            since: *since,
+            refusals: 0,
+        })
         .collect();
     let frames = first_frames(wanted);
     for frame in frames {
@@ -73,6 +88,8 @@ pub(super) async fn open(
     Ok(Ws {
         socket,
         topics,
+        retries: BTreeSet::new(),
+        machine: machine.clone(),
         has_pattern,
         unsent: VecDeque::new(),
         unflushed: false,
@@ -172,6 +189,16 @@ fn hello(cursor: Option<String>, heartbeat: Duration) -> ClientFrame<String> {
     })
 }
 
+fn subscribe(id: u64, topic: TopicName, since: StartAt) -> ClientFrame<String> {
+    ClientFrame::Subscribe(Subscribe {
+        id,
+        topic,
+        cursor: None,
+        from: Some(since),
+        min_position: None,
+    })
+}
+
 fn first_frames(mut wanted: SessionRequest) -> impl Iterator<Item = ClientFrame<String>> {
     // A pattern's cursor is not in `hello`, where an older node would refuse it as `bad_cursor`.
     let pattern = wanted.pattern.map(|pattern| ClientFrame::SubscribePattern {
@@ -182,15 +209,7 @@ fn first_frames(mut wanted: SessionRequest) -> impl Iterator<Item = ClientFrame<
     let hello = hello(wanted.cursor, wanted.heartbeat);
     let subscribes = (FIRST_SUBSCRIBE..)
         .zip(wanted.topics)
-        .map(|(id, (topic, since))| {
-            ClientFrame::Subscribe(Subscribe {
-                id,
-                topic,
-                cursor: None,
-                from: Some(since),
-                min_position: None,
-            })
-        });
+        .map(|(id, (topic, since))| subscribe(id, topic, since));
     let join = wanted
         .join
         .map(|join| ClientFrame::Join { id: JOIN_ID, join });
@@ -251,9 +270,25 @@ impl Ws {
         }
     }
 
+    /// Reads a message, and meanwhile sends the frames that are due. Cancel safe.
+    async fn read(&mut self) -> Result<Option<Utf8Bytes>, Ending> {
+        loop {
+            self.flush_unsent().await.map_err(broken)?;
+            let due = self.retries.first().map(|(at, _)| *at);
+            tokio::select! { biased;
+                () = sleep(&*self.machine.clock, due) => {}
+                text = read_text(&mut self.socket) => return text,
+            }
+            if let Some((_, index)) = self.retries.pop_first() {
+                let (id, topic) = (FIRST_SUBSCRIBE + index as u64, &self.topics[index]);
+                let frame = subscribe(id, topic.name.clone(), topic.since);
+                self.send_soon(&frame);
+            }
+        }
+    }
+
     async fn receive(&mut self) -> Result<SessionEvent, Ending> {
-        self.flush_unsent().await.map_err(broken)?;
-        let Some(text) = read_text(&mut self.socket).await? else {
+        let Some(text) = self.read().await? else {
             return Ok(SessionEvent::Alive);
         };
         let frame = match self.has_pattern {
@@ -274,12 +309,21 @@ impl Ws {
         if let ServerFrame::Error { id, problem } = &mut frame
             && self.topics.len() > 1
             && !self.lacks_presence
-            && let Some((_, topic)) = (FIRST_SUBSCRIBE..)
-                .zip(&self.topics)
+            && let Some((_, (index, topic))) = (FIRST_SUBSCRIBE..)
+                .zip(self.topics.iter_mut().enumerate())
                 .find(|(n, _)| Some(*n) == *id)
         {
-            problem.topic = Some(topic.clone());
+            problem.topic = Some(topic.name.clone());
             let refusal = ServerError::new(problem.clone(), Status::None);
+            // A new session would make the node resume the other topics again.
+            if refusal.is(Code::Overloaded) {
+                let backoff = back_off(topic.refusals, self.machine.chance.next_u64());
+                topic.refusals = topic.refusals.saturating_add(1);
+                let at = self.machine.clock.now() + refusal.retry_after() + backoff;
+                self.retries.retain(|(_, other)| *other != index);
+                self.retries.insert((at, index));
+                return Ok(SessionEvent::Alive);
+            }
             return Ok(SessionEvent::Refused(Box::new(refusal)));
         }
         session_event(frame)

@@ -124,12 +124,13 @@ impl Memberships {
             (None, _) if self.rows.len() >= MAX_JOINS => return Err(too_many(topic)),
             (None, data) => {
                 let stay_ms = self.stay_ms;
-                // Data from the token counts as new.
-                let age_ms = join.data.as_ref().map_or(0, |_| join.data_age_ms);
-                let data = data.map(|data| (data, age_ms));
-                let joined = self
-                    .presence
-                    .change(|local, now| local.join(&visit, data, stay_ms, now));
+                let joined = self.presence.change(|local, now| {
+                    // The wall clock is read after `now`, so that a pause cannot make the data newer.
+                    let wall_ms = state.deps.clock.wall_ms();
+                    // Data from the token counts as new.
+                    let age_ms = join.data.as_ref().map_or(0, |_| join.data_age(wall_ms));
+                    local.join(&visit, data.map(|data| (data, age_ms)), stay_ms, now)
+                });
                 joined.map(|()| {
                     self.presence.deps.metrics.joined.inc();
                     self.rows.insert(topic.clone(), visit);
@@ -162,6 +163,7 @@ impl Memberships {
                 guest: visit.who == Who::Guest,
                 data: None,
                 data_age_ms: 0,
+                data_set_ms: None,
             };
             match rights
                 .check(Act::Presence, topic)

@@ -56,6 +56,8 @@ pub enum Event {
         id: u64,
         topic: TopicName,
         member: Option<MemberId>,
+        /// The time that the node gave to the data of the join.
+        data_set_ms: Option<u64>,
     },
     /// The session is no longer a member of a topic. `why` is set unless the client asked for it.
     Left {

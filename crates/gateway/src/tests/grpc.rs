@@ -201,6 +201,7 @@ async fn a_forbidden_topic_is_reported_before_invalid_join_data() {
             member: None,
             guest: false,
             data_age_ms: 0,
+            data_set_ms: None,
         };
         let request = SubscribeRequest {
             topics: vec![start(topic, None)],

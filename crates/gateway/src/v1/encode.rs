@@ -13,8 +13,8 @@ use fanfare_core::rule::Html;
 use fanfare_edge::session::{Event, Target};
 use fanfare_edge::{EdgeRun, Encoder, PatternStart};
 use fanfare_protocol::json::server_frame::{
-    DATA_AGE, Disconnect, IN_ORDER, PATTERNS, PRESENCE, Refreshed, ServerFrame, Subscribed,
-    Unsubscribed, Welcome, WelcomeLimits,
+    DATA_AGE, DATA_SET, Disconnect, IN_ORDER, PATTERNS, PRESENCE, Refreshed, ServerFrame,
+    Subscribed, Unsubscribed, Welcome, WelcomeLimits,
 };
 use fanfare_protocol::pattern::{self, PatternGap, PatternSubscribed, PatternUnsubscribed};
 use fanfare_protocol::run::{Carrier, EncodedRun, Format};
@@ -24,11 +24,12 @@ use crate::encoded;
 use crate::older_library::EndNotice;
 
 /// The optional features of the protocol, and the feature level from which all nodes have them.
-const FEATURES: [(&str, u32); 4] = [
+const FEATURES: [(&str, u32); 5] = [
     (IN_ORDER, level::KEEPS_ORDER),
     (PRESENCE, level::PRESENCE),
     (DATA_AGE, level::PRESENCE),
     (PATTERNS, pattern_link::LEVEL),
+    (DATA_SET, level::PRESENCE),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -134,7 +135,17 @@ pub(super) fn put_event(out: &mut Vec<u8>, event: Event, carrier: Carrier, notic
             reason,
             cursor,
         } => return carrier.put_end(out, notice.id(), &topic, reason, &cursor),
-        Event::Joined { id, topic, member } => ServerFrame::Joined { id, topic, member },
+        Event::Joined {
+            id,
+            topic,
+            member,
+            data_set_ms,
+        } => ServerFrame::Joined {
+            id,
+            topic,
+            member,
+            data_set_ms,
+        },
         Event::Left { id, topic, why } => ServerFrame::Left(Unsubscribed::new(id, topic, why)),
         Event::Published { id, receipt } => ServerFrame::Ack {
             id,

@@ -16,7 +16,9 @@ pub(super) fn add_routes(routes: &mut Routes) {
 }
 
 async fn subscribe(call: Call) -> Result<Response, Rejection> {
-    let (query, principal) = read::parse(&call, ReadRoute::Tail).await?;
+    let (mut query, principal) = read::parse(&call, ReadRoute::Tail).await?;
+    let data_set_ms = read::date_member_data(call.edge(), &mut query);
     let session = stream::subscribe(&call, principal, query, Carrier::Tail, &[]).await?;
-    Ok(response(body(&call, session, ()), ndjson::CONTENT_TYPE))
+    let response = response(body(&call, session, ()), ndjson::CONTENT_TYPE);
+    Ok(read::with_data_time(response, data_set_ms))
 }

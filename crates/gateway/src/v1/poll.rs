@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use axum::response::Response;
 use fanfare_core::receipt::Refusal;
-use fanfare_edge::Edge;
 use fanfare_edge::fetch::FetchRequest;
 use fanfare_protocol::poll::next_url;
 use fanfare_protocol::query::{ReadQuery, ReadRoute};
@@ -41,7 +40,7 @@ pub(super) fn add_routes(routes: &mut Routes) {
 async fn poll(call: Call, cache: Arc<ResponseCache>) -> Result<Response, Rejection> {
     let (gateway, edge) = (call.gateway(), call.edge());
     let (mut query, principal) = read::parse(&call, ReadRoute::Poll).await?;
-    date_member_data(edge, &mut query);
+    read::date_member_data(edge, &mut query);
     // HEAD neither waits nor joins.
     let head = (call.method == Method::HEAD).then(|| {
         Box::new(ReadQuery {
@@ -85,13 +84,6 @@ fn fetch_request(query: &ReadQuery) -> FetchRequest<'_> {
         joins: &query.joins.joins,
         stay: query.joins.stay,
         ..FetchRequest::default()
-    }
-}
-
-/// Each poll joins again, but its member data keeps the time at which it was first sent.
-fn date_member_data(edge: &Edge, query: &mut ReadQuery) {
-    if !query.joins.joins.is_empty() {
-        query.joins.date_data(edge.deps().clock.wall_ms());
     }
 }
 

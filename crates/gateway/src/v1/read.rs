@@ -1,9 +1,12 @@
 //! Translates the query of a route that reads topics into a request to the edge.
 
+use axum::response::Response;
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
+use fanfare_core::presence::DATA_SET_HEADER;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::seek::StartAt;
+use fanfare_edge::Edge;
 use fanfare_edge::auth::Principal;
 use fanfare_edge::session::{Mode, Precedence, SubscribeRequest, TopicStart};
 use fanfare_protocol::header::{LAST_EVENT_ID, last_event_id};
@@ -76,4 +79,20 @@ pub(super) fn subscribe_request(
         heartbeat: query.heartbeat,
         name: query.client,
     }
+}
+
+/// Returns the time of the member's data, which it keeps however often the request is repeated.
+pub(super) fn date_member_data(edge: &Edge, query: &mut ReadQuery) -> Option<u64> {
+    if !query.joins.joins.is_empty() {
+        query.joins.date_data(edge.deps().clock.wall_ms());
+    }
+    query.joins.data_set_ms()
+}
+
+/// Tells the client the time of its member's data, if there is one.
+pub(super) fn with_data_time(mut response: Response, data_set_ms: Option<u64>) -> Response {
+    if let Some(ms) = data_set_ms {
+        response.headers_mut().insert(DATA_SET_HEADER, ms.into());
+    }
+    response
 }

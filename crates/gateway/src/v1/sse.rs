@@ -26,7 +26,8 @@ pub(super) fn add_routes(routes: &mut Routes) {
 }
 
 async fn subscribe(call: Call) -> Result<Response, Rejection> {
-    let (query, principal) = read::parse(&call, ReadRoute::Sse).await?;
+    let (mut query, principal) = read::parse(&call, ReadRoute::Sse).await?;
+    let data_set_ms = read::date_member_data(call.edge(), &mut query);
     let carrier = match query.format {
         BodyFormat::Json => Carrier::Sse,
         BodyFormat::Html => Carrier::Html,
@@ -44,7 +45,8 @@ async fn subscribe(call: Call) -> Result<Response, Rejection> {
     if may_be_complete && !session.handle().with_wire(|wire| wire.has_more) {
         return Ok((StatusCode::NO_CONTENT, [(CACHE_CONTROL, "no-store")]).into_response());
     }
-    Ok(response(body(&call, session, ()), sse::CONTENT_TYPE))
+    let response = response(body(&call, session, ()), sse::CONTENT_TYPE);
+    Ok(read::with_data_time(response, data_set_ms))
 }
 
 /// An `EventSource` never reconnects after a status other than 200. A temporary error is therefore

@@ -230,6 +230,7 @@ impl ClientFrame {
                     guest: members.flag("guest")?,
                     data: members.raw("data").map(member_data).transpose()?,
                     data_age_ms: members.number("data_age_ms")?.unwrap_or(0),
+                    data_set_ms: members.number("data_set_ms")?,
                 },
             },
             "leave" => Self::Leave {
@@ -304,6 +305,7 @@ impl<C: Display> ClientFrame<C> {
                     "data_age_ms",
                     Some(join.data_age_ms).filter(|ms| *ms > 0),
                 );
+                put_number_if(out, "data_set_ms", join.data_set_ms);
             }
             Self::Leave { id, topic } => {
                 put_begin(out, "leave", Some(*id));

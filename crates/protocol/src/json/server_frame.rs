@@ -36,6 +36,8 @@ pub enum ServerFrame {
         id: u64,
         topic: TopicName,
         member: Option<MemberId>,
+        /// The time that the node gave to the data of the join.
+        data_set_ms: Option<u64>,
     },
     /// The session is no longer a member of the topic.
     Left(Unsubscribed),
@@ -65,6 +67,8 @@ pub const IN_ORDER: &str = "in_order";
 pub const PRESENCE: &str = "presence";
 /// The feature that lets a join have `data_age_ms`.
 pub const DATA_AGE: &str = "data_age";
+/// The feature that lets a join have `data_set_ms`.
+pub const DATA_SET: &str = "data_set";
 /// The feature for wildcard subscriptions.
 pub const PATTERNS: &str = "patterns";
 
@@ -267,10 +271,16 @@ impl ServerFrame {
                 put_string_field_if(out, "cursor", cursor.as_deref());
             }
             Self::Unsubscribed(end) => end.put(out, "unsubscribed"),
-            Self::Joined { id, topic, member } => {
+            Self::Joined {
+                id,
+                topic,
+                member,
+                data_set_ms,
+            } => {
                 put_begin(out, "joined", Some(*id));
                 put_string_field(out, "topic", topic.as_str());
                 put_string_field_if(out, "member", member.as_ref().map(MemberId::as_str));
+                put_number_if(out, "data_set_ms", *data_set_ms);
             }
             Self::Left(end) => end.put(out, "left"),
             Self::Ack {
@@ -342,6 +352,7 @@ impl ServerFrame {
                 id: need_id(id)?,
                 topic: members.need_parsed("topic")?,
                 member: members.parsed("member")?,
+                data_set_ms: members.number("data_set_ms")?,
             },
             "left" => Self::Left(Unsubscribed::of_members(id?, members)?),
             "ack" => Self::Ack {

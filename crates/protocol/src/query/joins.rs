@@ -14,10 +14,10 @@ use crate::presence::{member_data, member_id};
 
 /// The default of `stay`, in seconds. Timers in hidden tabs run only once a minute.
 const STAY: u64 = 75;
-/// The parameter that records when `data` was set, as `TIME-HASH`, in the URL of the next poll.
+/// The parameter with the time that a node gave to `data`. Older nodes ignore it.
 ///
-/// An age would be out of date by the time the URL is used. The hash invalidates the time if the
-/// client replaces the data. Older nodes ignore the parameter.
+/// In the URL of the next poll it is `TIME-HASH`. The hash invalidates the time if the client
+/// replaces the data.
 const DATA_SET: &str = "_data_set";
 
 /// The joins in the URL of a stream or poll.
@@ -53,8 +53,9 @@ impl UrlJoins {
         let (member, guest) = (member.transpose()?, given.flag("guest")?);
         let data = given.get("data").map(member_data).transpose()?;
         let age_ms = given.number("data_age_ms", 0, MAX_ID)?;
-        let undated = data.as_ref().filter(|_| age_ms.is_none());
-        let data_set_ms = undated.and_then(|data| read_data_set(query, data));
+        let data_set_ms = data
+            .as_ref()
+            .and_then(|data| read_data_set(query, data, age_ms.is_some()));
         let join = |topic: &String| {
             Ok(Join {
                 topic: reader_topic(topic).map_err(|why| why.field("join").topic_as_sent(topic))?,
@@ -62,6 +63,7 @@ impl UrlJoins {
                 guest,
                 data: data.clone(),
                 data_age_ms: age_ms.unwrap_or(0),
+                data_set_ms,
             })
         };
         Ok(Self {
@@ -71,12 +73,18 @@ impl UrlJoins {
         })
     }
 
-    /// Records when the data was set and updates its age, so that the polls that follow do not present it as new.
+    /// Gives the data a time, or applies the one that it has. Call it each time before joining, so
+    /// that a repeated poll does not present its data as new.
     pub fn date_data(&mut self, wall_ms: u64) {
-        for join in self.joins.iter_mut().filter(|join| join.data.is_some()) {
-            let set_ms = wall_ms.saturating_sub(join.data_age_ms);
-            join.data_age_ms = wall_ms.saturating_sub(*self.data_set_ms.get_or_insert(set_ms));
+        for join in &mut self.joins {
+            join.data_set_ms = self.data_set_ms;
         }
+        self.data_set_ms = self.joins.first().and_then(|join| join.data_time(wall_ms));
+    }
+
+    /// Returns the time of the data, once it has one.
+    pub fn data_set_ms(&self) -> Option<u64> {
+        self.data_set_ms
     }
 
     /// Calls `put` with each parameter that reproduces these joins.
@@ -107,11 +115,14 @@ impl UrlJoins {
     }
 }
 
-/// Returns the time in [`DATA_SET`], if it belongs to this data.
-fn read_data_set(query: &str, data: &MemberData) -> Option<u64> {
+/// Returns the time in [`DATA_SET`], unless the client has changed the data or its age in a URL
+/// that a node wrote.
+fn read_data_set(query: &str, data: &MemberData, has_age: bool) -> Option<u64> {
     let value = extra::optional(query, DATA_SET)?;
-    let (set_ms, hash) = value.split_once('-')?;
-    whole_number(set_ms).filter(|_| hash == short_hash(data))
+    let Some((set_ms, hash)) = value.split_once('-') else {
+        return whole_number(&value);
+    };
+    whole_number(set_ms).filter(|_| !has_age && hash == short_hash(data))
 }
 
 fn short_hash(data: &MemberData) -> String {

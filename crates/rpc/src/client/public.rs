@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use fanfare_host::{Connector, Tasks};
 use fanfare_types::message::Draft;
-use fanfare_types::presence::{MemberList, MemberQuery};
+use fanfare_types::presence::{DATA_SET_HEADER, MemberList, MemberQuery};
 use fanfare_types::receipt::Receipt;
 use fanfare_types::state::StateRequest;
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, TryFutureExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -136,9 +136,15 @@ impl PublicClient {
         }
         let mut client =
             SubscriberClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
-        let call = client.subscribe(self.request(call));
-        let incoming = await_response(self.settings.long_timeout, call).await?;
-        Ok(Events { incoming })
+        let call = client.subscribe(self.request(call)).map_ok(|response| {
+            let time = response.metadata().get(DATA_SET_HEADER);
+            let data_set_ms = time.and_then(|time| time.to_str().ok()?.parse().ok());
+            response.map(|incoming| Events {
+                incoming,
+                data_set_ms,
+            })
+        });
+        await_response(self.settings.long_timeout, call).await
     }
 
     /// Returns a page of a topic's retained history.
@@ -231,6 +237,8 @@ impl Responses {
 #[derive(Debug)]
 pub struct Events {
     incoming: tonic::Streaming<pb::SubscribeResponse>,
+    /// The time that the node gave to the data, if exactly one join had any.
+    pub data_set_ms: Option<u64>,
 }
 
 impl Events {

@@ -10,7 +10,7 @@ use super::wire::{Wire, texts, wire};
 use crate::pb::v1;
 
 wire! {
-    Join<String> = v1::Join { topic, member, guest, data, data_age_ms }
+    Join<String> = v1::Join { topic, member, guest, data, data_age_ms, data_set_ms }
     Member = v1::Member { id, data }
 }
 

@@ -1,11 +1,13 @@
 //! The `fanfare.v1.Subscriber` service, which streams the events of a session.
 
 use fanfare_core::code::Code;
+use fanfare_core::presence::DATA_SET_HEADER;
 use fanfare_core::receipt::Refusal;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
-use tonic::{Request, Status};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::{Request, Response, Status};
 
 use crate::codec::EncodedResponse;
 use crate::convert::refusal::status;
@@ -25,12 +27,28 @@ impl Service for Handler<dyn Subscriber> {
     ) -> Rpc<Self::SubscribeStream> {
         let subscribe = |caller: Caller, request: SubscribeRequest| async move {
             let id = caller.request_id.clone();
-            Ok(session(self.service.subscribe(caller, request).await?, id))
+            let times = data_times(&request, self.service.wall_ms());
+            let events = self.service.subscribe(caller, request).await?;
+            let mut response = Response::new(session(events, id));
+            if let Some(times) = times {
+                response.metadata_mut().insert(DATA_SET_HEADER, times);
+            }
+            Ok(response)
         };
         self.calls
-            .respond(request, TryFrom::try_from, subscribe)
+            .decode_and_handle(request, TryFrom::try_from, subscribe)
             .await
     }
+}
+
+/// Returns the value of [`DATA_SET_HEADER`], if a join has data.
+fn data_times(request: &SubscribeRequest, wall_ms: u64) -> Option<AsciiMetadataValue> {
+    let times = request
+        .joins
+        .iter()
+        .filter_map(|join| join.data_time(wall_ms));
+    let times: Vec<String> = times.map(|ms| ms.to_string()).collect();
+    times.join(",").parse().ok().filter(|_| !times.is_empty())
 }
 
 enum State {

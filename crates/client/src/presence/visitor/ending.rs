@@ -40,6 +40,10 @@ impl PresenceTask {
                 self.lacks_data_age = true;
                 return Ok(Duration::ZERO);
             }
+            // An older node does not know the time, and uses the age.
+            if error.is_invalid("data_set_ms") && self.join.data_set_ms.take().is_some() {
+                return Ok(Duration::ZERO);
+            }
             if let Some(update) = sent.filter(|_| was_here && error.is_invalid("data")) {
                 self.confirm(update.number, Some(ending.into()));
                 return Ok(Duration::ZERO);
@@ -74,9 +78,9 @@ impl PresenceTask {
         // recover.
         let is_busy = matches!(ending, Ending::Told(_)) && !renew;
         self.node = self.node.wrapping_add(usize::from(elsewhere || is_busy));
-        let retry_after = ending.retry_after();
+        let retry_after = ending.retry_after().min(after);
         let after = match was_here {
-            true => capped_delay(after, random).max(retry_after.min(after)),
+            true => retry_after + capped_delay(after.saturating_sub(retry_after), random),
             false => after,
         };
         let after = match self.contact_deadline {

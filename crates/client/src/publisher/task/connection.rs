@@ -8,7 +8,7 @@ use super::PublishTask;
 use super::level::LevelCheck;
 use crate::credential::{Cause, Credential, Refreshed, Switch};
 use crate::line::{Line, ResponseSource, Via};
-use crate::reconnect::Next;
+use crate::reconnect::{Next, fit_back_off};
 use crate::server_error::{Ending, ServerError};
 use crate::tokens::Token;
 
@@ -286,7 +286,20 @@ impl PublishTask {
             return false;
         };
         self.node = self.node.wrapping_add(usize::from(elsewhere));
-        self.go_down(now.saturating_add(after));
+        (self.failed_at, self.retry_after) = (now, ending.retry_after().min(after));
+        let timeout = self.setup.options.patience.refused;
+        let backoff = fit_back_off(after.saturating_sub(self.retry_after), timeout);
+        self.go_down(now.saturating_add(self.retry_after + backoff));
         true
+    }
+
+    /// Shortens the backoff if a draft would time out during it.
+    pub(super) fn plan_last_attempt(&mut self) {
+        if let Line::Down { at } = &mut self.line
+            && let Some(last) = self.unacked.last_attempt_at()
+            && last > self.failed_at
+        {
+            *at = last.max(self.failed_at + self.retry_after).min(*at);
+        }
     }
 }

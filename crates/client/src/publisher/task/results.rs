@@ -23,7 +23,8 @@ struct LineChange {
 impl PublishTask {
     /// Handles a response on a publish stream.
     pub(super) fn on_sent(&mut self, id: u64, sent: Sent) {
-        let change = self.settle(id, sent);
+        let random = self.setup.machine.chance.next_u64();
+        let change = self.settle(id, sent, random);
         let Line::Stream { drafts, .. } = &mut self.line else {
             return;
         };
@@ -43,6 +44,11 @@ impl PublishTask {
         let now = self.now();
         let results = match uploaded {
             Uploaded::Results(results) => results,
+            Uploaded::Overloaded { ids, error } => {
+                self.unacked.pause(now.saturating_add(error.retry_after()));
+                let refused = |id| (id, Err(Ending::Told(error.clone())));
+                ids.into_iter().map(refused).collect()
+            }
             Uploaded::Rejected { ids, bytes, error } => {
                 self.batch_limit.on_rejected(bytes, &error);
                 for id in ids {
@@ -56,11 +62,13 @@ impl PublishTask {
             }
         };
         let (mut leaves_node, mut renews) = (false, false);
+        // With the same backoff, the refused drafts return in one request.
+        let random = self.setup.machine.chance.next_u64();
         for (id, sent) in results {
             if let Err(Ending::Cut(_)) = sent {
                 self.batch_limit.on_cut();
             }
-            let change = self.settle(id, sent);
+            let change = self.settle(id, sent, random);
             leaves_node |= change.reroutes || change.is_broken;
             renews |= change.renews;
         }
@@ -72,7 +80,7 @@ impl PublishTask {
     }
 
     /// Records the result of one attempt, and reports the draft's outcome if that is final.
-    fn settle(&mut self, id: u64, sent: Sent) -> LineChange {
+    fn settle(&mut self, id: u64, sent: Sent, random: u64) -> LineChange {
         let (now, status) = (self.now(), self.setup.status.clone());
         let (mut advice, mut cause) = (None, Cause::Other);
         self.unreachable = None;
@@ -109,10 +117,7 @@ impl PublishTask {
         let report = match sent {
             Err(Ending::Told(error)) if awaits_token => self.unacked.hold(id, error, now),
             Err(Ending::Told(error)) if cause == Cause::Denied => self.unacked.refuse(id, error),
-            sent => {
-                let random = self.setup.machine.chance.next_u64();
-                self.unacked.on_sent(id, sent, now, random)
-            }
+            sent => self.unacked.on_sent(id, sent, now, random),
         };
         status.count(&self.unacked);
         let renews = cause != Cause::Denied && advice == Some(Advice::Reauthenticate);

@@ -17,11 +17,18 @@ impl State {
             .memberships
             .get_or_insert_with(|| Memberships::new(state));
         let admitted = memberships.admit(state.deps.clock.now());
+        let data_set_ms = join.data_time(state.deps.clock.wall_ms());
         match admitted.and_then(|()| memberships.join(state, rights, client, &join)) {
             Ok(who) => {
                 self.on_joins_changed();
                 let (topic, member) = (join.topic, who.id().cloned());
-                self.respond(Some(id), Event::Joined { id, topic, member });
+                let joined = Event::Joined {
+                    id,
+                    topic,
+                    member,
+                    data_set_ms,
+                };
+                self.respond(Some(id), joined);
             }
             Err(refusal) => self.refuse(Some(id), refusal.topic(join.topic)),
         }

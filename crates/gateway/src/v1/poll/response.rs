@@ -16,6 +16,7 @@ use super::cache::ResponseCache;
 use crate::Gateway;
 use crate::v1::cacheable::{Caching, Encoded, header_value};
 use crate::v1::encode::{pattern_gap, pattern_subscribed};
+use crate::v1::read::with_data_time;
 
 /// Returns the response to a poll.
 pub(super) fn respond(
@@ -52,7 +53,8 @@ pub(super) fn respond(
         Some(_) => Arc::new(encode()),
         None => cache.get_or_encode(query, found, encode),
     };
-    answer.response(query.format, status)
+    let response = answer.response(query.format, status);
+    with_data_time(response, query.joins.data_set_ms())
 }
 
 /// Returns the `ETag`. A deletion changes it, or a cache would confirm its copy of the message

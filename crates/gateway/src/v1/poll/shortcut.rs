@@ -11,13 +11,13 @@ use fanfare_protocol::query::{BodyFormat, ReadQuery};
 
 use super::cache::ResponseCache;
 use super::response::{entity_tag, respond};
-use super::{date_member_data, fetch_request, poller};
+use super::{fetch_request, poller};
 use crate::Gateway;
 use crate::middleware::context::{REQUEST_ID, RequestContext};
 use crate::middleware::guard::{Requester, admit};
 use crate::middleware::origin::Origin;
 use crate::problem::{RequestId, problem};
-use crate::v1::htmx;
+use crate::v1::{htmx, read};
 
 /// The extension of a poll's response that lets the HTTP/1.1 fast path serve the next poll.
 #[derive(Clone)]
@@ -138,7 +138,7 @@ impl FollowUp {
     ) -> Result<Response, Refusal> {
         let (edge, query) = (gateway.edge(), &mut self.query);
         query.cursor = self.cursor.parse().ok();
-        date_member_data(edge, query);
+        read::date_member_data(edge, query);
         let result = edge.fetch(principal, &fetch_request(query)).await?;
         // The `ETag` is derived from the cursor, so it can match only if the cursor has not moved.
         let is_unchanged = result.cursor == self.cursor;

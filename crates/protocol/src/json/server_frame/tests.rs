@@ -20,6 +20,7 @@ fn optional_members_are_kept_or_left_out() {
         r#"{"type":"unsubscribed","id":3,"topic":"news"}"#,
         r#"{"type":"unsubscribed","topic":"news","code":"forbidden","advice":"give_up","detail":"no \"grant\""}"#,
         r#"{"type":"joined","id":1,"topic":"chat.7","member":"anna"}"#,
+        r#"{"type":"joined","id":1,"topic":"chat.7","data_set_ms":9}"#,
         r#"{"type":"left","topic":"chat.7","code":"forbidden","advice":"give_up","detail":"no"}"#,
         r#"{"type":"error","id":8,"code":"rate_limited","outcome":"none","advice":"retry_later","retry_after_ms":7,"detail":"slower"}"#,
         r#"{"type":"pong"}"#,
