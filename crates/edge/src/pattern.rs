@@ -28,7 +28,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_host::{RequestCoalescer, within};
 use futures_util::future::try_join_all;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::Notify;
 use tokio_util::sync::DropGuard;
 
 use crate::auth::{Client, Principal};
@@ -40,8 +40,6 @@ use crate::state::EdgeState;
 pub(crate) use reading::PendingPage;
 use subscribers::Subscribers;
 
-/// How often short polls without a turn check the tail. A busy relay would wake them far more often.
-const POLL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The tails of all patterns may use the budget for the tails of topics, divided by this.
 const TAIL_SHARE: u64 = 4;
 
@@ -157,7 +155,6 @@ pub(crate) struct PatternLease {
     relay: Arc<PatternRelay>,
     subscribers: Arc<Subscribers>,
     id: u64,
-    poll_turn: Option<OwnedSemaphorePermit>,
 }
 
 impl PatternLease {
@@ -181,21 +178,6 @@ impl PatternLease {
             responded.await;
         }
         *self.relay.refusal.lock() = None;
-    }
-
-    /// Waits until a short poll may search for matches between the tail and `heads`. Leaders report
-    /// every second, so a poll that gets no turn by then no longer needs one.
-    async fn poll_turn(&self, heads: &[ShardPlace]) -> Option<OwnedSemaphorePermit> {
-        let reached = async {
-            while !self.followed().has_reached(heads) {
-                self.relay.state.deps.clock.sleep(POLL_CHECK_INTERVAL).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = reached => None,
-            turn = Arc::clone(&self.subscribers.poll_turns).acquire_owned() => turn.ok(),
-        }
     }
 
     /// Drops the cached matches that a known deletion may affect.
@@ -280,18 +262,14 @@ impl PatternRelays {
         is_short_poll: bool,
     ) -> Result<AttachedPattern, Refusal> {
         let (deps, about) = (&self.state.deps, |why| pattern::about(pattern, why));
-        let mut lease = self.lease(starter, pattern).map_err(about)?;
+        let lease = self.lease(starter, pattern).map_err(about)?;
         let recovered = place.is_some();
         let heads = async {
             lease.until_current().await;
             if recovered && !is_short_poll {
                 return Ok(Vec::new());
             }
-            let heads = self.heads().await?;
-            if recovered {
-                lease.poll_turn = lease.poll_turn(&heads).await;
-            }
-            Ok(heads)
+            self.heads().await
         };
         let heads = within(&*deps.clock, READY_TIMEOUT, heads).await;
         let timed_out = || Err(lease.relay.refusal.lock().clone().unwrap_or_else(not_ready));
@@ -372,7 +350,6 @@ impl PatternRelays {
             relay: Arc::clone(relay),
             subscribers: Arc::clone(subscribers),
             id: subscribers.next_lease(),
-            poll_turn: None,
         })
     }
 

@@ -15,6 +15,7 @@ pub(crate) mod reading;
 mod recovery_tests;
 mod rounds;
 mod run;
+mod shared_pages;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -42,6 +43,7 @@ pub use filter::{Filter, RunKeys};
 pub(crate) use members::{LiveReader, MemberKey};
 pub(crate) use run::Block;
 pub use run::{EdgeRun, Encoder};
+pub(crate) use shared_pages::{Loaded, SharedPages, Sharing};
 pub(crate) use topic::{Lease, Relay, not_found};
 
 use attach::Attacher;
@@ -56,8 +58,13 @@ pub(crate) struct Relays {
     reading: Arc<Reading>,
     state: Arc<EdgeState>,
     room: TailBudget,
+    pages: Arc<SharedPages>,
     sweeps: Mutex<Sweeps>,
 }
+
+/// Shared pages get the budget of tails, divided by this. It is set aside, because the tails of a
+/// busy node use all that they may.
+const PAGE_SHARE: u64 = 8;
 
 /// After this long without a sweep, for example in a paused process, links may have gone silent
 /// unnoticed. The sweeps then get as long again to find them.
@@ -114,11 +121,14 @@ impl Relays {
             kicked: AtomicBool::new(false),
             actor: Mutex::default(),
         };
+        let budget = state.config.sessions.tail_bytes;
+        let page_budget = budget / PAGE_SHARE;
         Arc::new(Self {
             workers: (0..workers.max(1)).map(|_| worker()).collect(),
             attacher: Attacher::default(),
+            pages: SharedPages::new(Arc::clone(&state), Arc::clone(&reading), page_budget),
             reading,
-            room: TailBudget::new(state.config.sessions.tail_bytes),
+            room: TailBudget::new(budget - page_budget),
             sweeps: Mutex::new(Sweeps {
                 last: state.deps.clock.now(),
                 trusted_from: Duration::ZERO,
@@ -149,6 +159,10 @@ impl Relays {
         lease
     }
 
+    pub(crate) fn pages(&self) -> &Arc<SharedPages> {
+        &self.pages
+    }
+
     fn worker_of(&self, hash: u64) -> usize {
         usize::try_from(hash % self.workers.len() as u64).unwrap_or(0)
     }
@@ -167,8 +181,9 @@ impl Relays {
         readers
     }
 
-    /// Empties all tails. It yields after each worker, so that it does not block other tasks.
+    /// Drops all tails and shared pages. It yields after each worker, so that other tasks can run.
     pub(crate) async fn clear(&self) {
+        self.pages.clear();
         for worker in &self.workers {
             for relay in worker.rows.lock().values() {
                 relay.change(&self.room, |topic| topic.clear());
@@ -212,6 +227,7 @@ impl Relays {
     /// and checks for silent links.
     pub(crate) fn sweep(self: &Arc<Self>, now: Duration) {
         self.record_sweep(now);
+        self.pages.sweep(now);
         self.measure();
         let scarce = self.room.scarce.swap(false, Ordering::Relaxed);
         for worker in &self.workers {
@@ -276,7 +292,8 @@ impl Relays {
             ..
         } = &*self.state;
         let (metrics, session_limits) = (&deps.metrics, &config.sessions);
-        metrics.tails.set(self.room.bytes.load(Ordering::Relaxed));
+        let tails = self.room.bytes.load(Ordering::Relaxed);
+        metrics.tails.set(tails + self.pages.bytes());
         metrics.tails_budget.set(session_limits.tail_bytes);
         metrics.waiting_budget.set(session_limits.waiting_bytes);
         metrics.publishing.set(publisher.bytes_in_flight() as u64);

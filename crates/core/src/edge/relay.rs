@@ -10,10 +10,12 @@ use crate::link::Run;
 use crate::position::{Offset, Position};
 
 mod following;
+mod page_cache;
 mod topic;
 mod transit;
 
 pub use following::AttachmentTracker;
+pub use page_cache::{PageCache, PageRun, may_share_pages, page_may_reach};
 pub use topic::{Effect, FollowedTopic, RunStorage};
 pub use transit::DelayEstimator;
 
@@ -71,6 +73,11 @@ impl Span {
         self.position(self.count.saturating_sub(1))
     }
 
+    /// Returns true if the span has the message after `at`.
+    pub fn continues(&self, at: Position) -> bool {
+        self.skip(at).is_some_and(|have| have < self.count)
+    }
+
     /// Returns how many of the messages a reader at `at` already has, or `None` if `at` is outside
     /// the span.
     pub fn skip(&self, at: Position) -> Option<u32> {
@@ -114,7 +121,7 @@ impl<R> Block<R> {
 
     fn serves(&self, at: Position) -> bool {
         match self {
-            Self::Run(span, _) => span.skip(at).is_some_and(|have| have < span.count),
+            Self::Run(span, _) => span.continues(at),
             Self::Gap(gap) => gap.from == at,
         }
     }

@@ -240,7 +240,7 @@ impl<R: Clone> Subscription<R> {
 
     /// Handles a page that was requested after `at()`. `run` holds its messages in delivery form.
     pub fn on_page(&mut self, page: &Page, run: Option<(Span, R)>) -> PageOutcome {
-        if self.phase == Phase::Detached || self.page.is_some() || self.due.is_some() {
+        if !self.accepts_page() {
             return PageOutcome::Nothing;
         }
         let expected = page.gap.map_or(self.at, |gap| gap.to);
@@ -262,6 +262,19 @@ impl<R: Clone> Subscription<R> {
             return PageOutcome::Progress;
         }
         PageOutcome::Nothing
+    }
+
+    /// Handles the messages of another reader's page, which may begin before `at()`.
+    pub fn on_shared_run(&mut self, span: Span, run: R) -> PageOutcome {
+        if !self.accepts_page() || !span.continues(self.at) {
+            return PageOutcome::Nothing;
+        }
+        self.page = Some((span, run));
+        PageOutcome::Progress
+    }
+
+    fn accepts_page(&self) -> bool {
+        self.phase != Phase::Detached && self.page.is_none() && self.due.is_none()
     }
 
     fn write_available(&mut self, tail: &impl Follow<R>, sink: &mut impl Sink<R>) -> Drained {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::admission::Class;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::ReadError;
 use fanfare_core::pattern_link::{MatchRequest, Matches, ShardPlace};
@@ -13,6 +14,7 @@ use futures_util::future::join_all;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{PatternLease, PatternRelays, not_ready};
+use crate::admission;
 use crate::relay::reading::{READY_TIMEOUT, RESPONSE_TIMEOUT};
 use crate::state::EdgeState;
 
@@ -26,7 +28,7 @@ impl PatternLease {
     pub(crate) fn read_page(&self, request: MatchRequest, is_retry: bool) -> PendingPage {
         let state = Arc::clone(&self.relay.state);
         let tasks = state.deps.tracker.without_panic_handler();
-        AbortOnDropHandle::new(tasks.spawn(async move {
+        AbortOnDropHandle::new(tasks.spawn(admission::on_behalf(async move {
             let EdgeState {
                 deps, directory, ..
             } = &*state;
@@ -38,15 +40,28 @@ impl PatternLease {
             }
             deps.metrics.pages.inc();
             for node in directory.readers(request.shard) {
-                if let Some(peer) = directory.peer(node)
-                    && let Some(Ok(page)) =
-                        within(&*deps.clock, timeout, peer.matching(request.clone())).await
-                {
+                let Some(peer) = directory.peer(node) else {
+                    continue;
+                };
+                // A refusal by this node's own queue says nothing about the replica.
+                let place = loop {
+                    match deps.admission.read(Class::CatchUp, node).await {
+                        Ok(place) => break place,
+                        Err(_) if deps.stop.is_cancelled() => return None,
+                        Err(_) => deps.clock.sleep(RETRY_DELAY).await,
+                    }
+                };
+                let call = peer.matching(request.clone());
+                let Some(response) = within(&*deps.clock, timeout, call).await else {
+                    continue;
+                };
+                place.finish();
+                if let Ok(page) = response {
                     return Some(page);
                 }
             }
             None
-        }))
+        })))
     }
 }
 

@@ -1,16 +1,11 @@
 //! What the subscribers of one pattern share, apart from its tail.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
 
 use fanfare_core::name::TopicPattern;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
-
-/// The number of short polls of one pattern that search beyond its tail at once.
-pub(super) const POLL_TURNS: usize = 2;
 
 /// The tasks that wait for a match, by their lease.
 #[derive(Default)]
@@ -23,7 +18,6 @@ struct Wakers {
 pub(super) struct Subscribers {
     pub(super) pattern: TopicPattern,
     pub(super) number: u64,
-    pub(super) poll_turns: Arc<Semaphore>,
     wakers: Mutex<Wakers>,
     leases: AtomicU64,
 }
@@ -33,7 +27,6 @@ impl Subscribers {
         Self {
             pattern,
             number,
-            poll_turns: Arc::new(Semaphore::new(POLL_TURNS)),
             wakers: Mutex::default(),
             leases: AtomicU64::new(0),
         }

@@ -16,9 +16,13 @@ use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, Supervisi
 
 use super::attachment::Attachment;
 use super::reading::PageRead;
-use super::rounds::{Batch, Rounds, SESSIONS_PER_ROUND, Update};
+use super::rounds::{Batch, ROUND_TIME, Rounds, SESSIONS_PER_ROUND, Update};
 use super::topic::{Effect, Relay};
 use super::{Relays, Work};
+
+/// The entries of the inbox after which the actor reads the clock. Each takes about a microsecond,
+/// but a change of leader brings one for every topic.
+const ENTRIES_PER_CHECK: usize = 64;
 
 #[derive(Debug)]
 pub(crate) enum Msg {
@@ -41,6 +45,8 @@ struct State {
     rounds: Rounds,
     /// The number of sessions served since the actor last yielded.
     served: usize,
+    /// The time for which it has worked since then.
+    worked: Duration,
 }
 
 impl Actor for RelayActor {
@@ -74,6 +80,7 @@ impl Actor for RelayActor {
             worker,
             rounds: Rounds::default(),
             served: 0,
+            worked: Duration::ZERO,
         })
     }
 
@@ -89,30 +96,42 @@ impl Actor for RelayActor {
             worker,
             rounds,
             served,
+            worked,
         } = state;
         let me = &relays.workers[*worker];
         // The flag is cleared first, so that work that arrives from now on sends another kick.
         me.kicked.store(false, Ordering::Release);
         let work = std::mem::take(&mut *me.inbox.lock());
         let (mut batch, mut effects) = (Batch::default(), Vec::new());
-        let now = relays.state.deps.clock.now();
-        for piece in work {
+        let clock = &*relays.state.deps.clock;
+        let (now, mut deadline) = (
+            clock.now(),
+            clock.now() + ROUND_TIME.saturating_sub(*worked),
+        );
+        for (count, piece) in (1_usize..).zip(work) {
             relays.take(piece, now, &mut batch, rounds, &mut effects);
+            if count.is_multiple_of(ENTRIES_PER_CHECK) && clock.now() >= deadline {
+                tokio::task::yield_now().await;
+                (*served, deadline) = (0, clock.now() + ROUND_TIME);
+            }
         }
+        let is_late = || clock.now() >= deadline;
         for (relay, update) in batch.into_updates() {
             for helper in relay.helpers() {
                 relays.workers[helper].push(Work::Update(relay.clone(), update.clone()));
             }
             let max = SESSIONS_PER_ROUND.saturating_sub(*served);
+            let max = if max > 0 && is_late() { 0 } else { max };
             *served += rounds.begin(relay, update, *worker, max);
         }
-        *served += rounds.go(*worker, SESSIONS_PER_ROUND);
+        *served += rounds.go(*worker, SESSIONS_PER_ROUND, is_late);
         if !rounds.is_empty() {
             me.kick();
         }
-        if *served >= SESSIONS_PER_ROUND {
+        *worked = (clock.now() + ROUND_TIME).saturating_sub(deadline);
+        if *served >= SESSIONS_PER_ROUND || *worked >= ROUND_TIME {
             // Yielding lets a busy node read from publishers, which makes the next run larger.
-            *served = 0;
+            (*served, *worked) = (0, Duration::ZERO);
             tokio::task::yield_now().await;
         }
         Ok(())

@@ -17,8 +17,12 @@ use super::topic::Relay;
 
 /// The number of sessions that are served before the worker checks its inbox and yields.
 pub(super) const SESSIONS_PER_ROUND: usize = 64;
-/// The number of sessions of one topic that are served before the next topic has its turn.
-const SESSIONS_PER_TURN: usize = 16;
+/// The time after which the worker yields even if it has served fewer. With large runs or TLS, a full
+/// round would keep raft and the sockets waiting for many milliseconds (V1).
+pub(super) const ROUND_TIME: Duration = Duration::from_millis(1);
+/// The number of sessions of one topic that are served before the next topic has its turn. The clock
+/// is read between turns, so one must be short even if each write takes 0.1 ms.
+pub(super) const SESSIONS_PER_TURN: usize = 4;
 
 /// A topic with at most this many sessions is served immediately.
 const SMALL_AUDIENCE: usize = 2;
@@ -177,10 +181,12 @@ impl Rounds {
         self.line.is_empty()
     }
 
-    /// Serves at most `max` sessions of `worker`, and returns how many it served.
-    pub(super) fn go(&mut self, worker: usize, max: usize) -> usize {
+    /// Serves at most `max` sessions of `worker`, and returns how many it served. It stops after
+    /// the first turn at whose end `is_late` is true.
+    pub(super) fn go(&mut self, worker: usize, max: usize, is_late: impl Fn() -> bool) -> usize {
         let mut served = 0;
         while served < max
+            && (served == 0 || !is_late())
             && let Some(key) = self.line.pop_front()
         {
             let Some(topic) = self.topics.get_mut(&key) else {

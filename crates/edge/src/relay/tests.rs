@@ -9,7 +9,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::Follow as _;
 use parking_lot::Mutex;
 
-use super::rounds::SESSIONS_PER_ROUND;
+use super::rounds::{Rounds, SESSIONS_PER_ROUND, SESSIONS_PER_TURN, Update};
 use super::{Block, Lease, LiveReader};
 use crate::config::EdgeConfig;
 use crate::testing::{Fixture, NODES};
@@ -103,6 +103,29 @@ async fn a_large_audience_does_not_block_the_other_topics_of_its_worker() {
         "{waited} others were notified first"
     );
     drop((many, one, large, quiet));
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_round_ends_when_its_time_is_up_and_the_next_begins_with_another_topic() {
+    let fixture = Fixture::start().await;
+    let large = fixture.lease("crowd");
+    let mut small = (0..1_000).map(|n| fixture.lease(&format!("quiet.{n}")));
+    let small = small.find(|row| row.worker() == large.worker()).unwrap();
+    let all = Arc::default();
+    let (many, one) = (crowd(&large, &all, 100), crowd(&small, &all, 1));
+    let mut rounds = Rounds::default();
+    for relay in [&large, &small] {
+        let update = Update {
+            moved: true,
+            ..Update::default()
+        };
+        rounds.add(relay.0.clone(), update);
+    }
+    let served = [true, true, false]
+        .map(|is_late| rounds.go(large.worker(), SESSIONS_PER_ROUND, || is_late));
+    assert_eq!(served, [SESSIONS_PER_TURN, 1, SESSIONS_PER_ROUND]);
+    drop((many, one, large, small));
     fixture.close().await;
 }
 

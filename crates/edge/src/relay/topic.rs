@@ -105,6 +105,10 @@ impl Relay {
         self.worker
     }
 
+    pub(crate) fn has_one_reader(&self) -> bool {
+        self.leases.load(Ordering::Relaxed) == 1
+    }
+
     /// Changes the topic's state, and keeps its tail within the budget.
     pub(super) fn change<T>(&self, room: &TailBudget, act: impl FnOnce(&mut Followed) -> T) -> T {
         let mut followed = self.followed.lock();
@@ -140,7 +144,7 @@ impl Relay {
     }
 
     /// Returns the last deletion that the leader has reported to this relay.
-    pub(super) fn last_deletion(&self) -> LastDeletion {
+    pub(crate) fn last_deletion(&self) -> LastDeletion {
         self.followed.lock().last_deletion()
     }
 
@@ -261,8 +265,7 @@ impl RunStorage for Relay {
     type Run = Arc<EdgeRun>;
 
     fn keep(&self, _: Span, run: Run) -> (Arc<EdgeRun>, u64) {
-        let has_one_reader = self.leases.load(Ordering::Relaxed) == 1;
-        let run = EdgeRun::new(self.topic.clone(), run).with_one_reader(has_one_reader);
+        let run = EdgeRun::new(self.topic.clone(), run).with_one_reader(self.has_one_reader());
         let bytes = run.cost();
         (Arc::new(run), bytes)
     }

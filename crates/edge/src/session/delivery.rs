@@ -11,13 +11,11 @@ use std::task::{Context, Poll, Waker};
 use fanfare_core::code::{Code, WireCode};
 use fanfare_core::cursor::Cursor;
 use fanfare_core::end::EndReason;
-use fanfare_core::gap::{Page, Policy};
-use fanfare_core::link::Run;
+use fanfare_core::gap::Policy;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::relay::Span;
-use fanfare_core::subscription::PageOutcome;
+use fanfare_core::subscription::{PageOutcome, Phase};
 use fanfare_host::{Clock, Counter};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -26,15 +24,17 @@ use super::event::Event;
 pub(crate) use super::locked::SessionStatus;
 use super::locked::{DrainResult, SPARE_CURSOR_TOPICS, State};
 use super::pager::{PageWanted, Pager};
-use super::sink::Counts;
+use super::sink::{Counts, Pace};
 use super::wire::{Flush, Wire};
+use crate::admission;
 use crate::relay::reading::is_unreadable;
-use crate::relay::{Block, EdgeRun, LiveReader};
+use crate::relay::{Block, LiveReader, Loaded};
 use crate::state::EdgeState;
 pub(crate) use output::SessionOutput;
 
-/// The iterations after which the pump yields to other tasks.
-const MAX_ITERATIONS: usize = 16;
+/// The iterations after which the pump yields to other tasks, even if its turn is not over. Each
+/// fills the wire once, which takes about 0.1 ms.
+const MAX_ITERATIONS: usize = 4;
 
 /// Called with a subscription's id and the reason when its topic has ended, or is no longer available.
 type OnLost = Box<dyn Fn(u64, &Refusal) + Send + Sync>;
@@ -122,7 +122,10 @@ impl<W: Wire> Delivery<W> {
 
     /// Delivers as much as the wire accepts, and registers `cx` to be woken when there is more.
     pub(crate) fn poll_pump(&self, cx: &mut Context<'_>, pager: &mut Pager) -> Pumped {
-        for _ in 0..MAX_ITERATIONS {
+        for iteration in 0..MAX_ITERATIONS {
+            if iteration > 0 && admission::turn_is_over() {
+                break;
+            }
             let now = self.clock.now();
             let mut state = self.state.lock();
             // The flag is cleared first, so that anything that arrives from now on wakes the task
@@ -135,16 +138,30 @@ impl<W: Wire> Delivery<W> {
             {
                 state.waker = Some(cx.waker().clone());
             }
+            // A relay leaves its messages in the wire if only this task can pass them on.
+            let queued = match !state.subs.is_empty() && state.wire.queued_bytes() > 0 {
+                true => Pace::Live,
+                false => Pace::Idle,
+            };
             match state.flush(now, &self.counts) {
                 Flush::Broken => return Pumped::Broken,
                 Flush::Clear if state.over => return Pumped::Over,
                 // A wire that has data queued but still has room is drained anyway, or a busy topic
                 // would starve the others.
-                Flush::Pending if state.over || !state.wire.has_room() => return Pumped::Blocked,
+                Flush::Pending if state.over || !state.wire.has_room() => {
+                    let pace = match state.has_fallen_behind() {
+                        true => Pace::Behind,
+                        false => queued,
+                    };
+                    drop(state);
+                    pace.classify_task();
+                    return Pumped::Blocked;
+                }
                 Flush::Clear | Flush::Pending => {}
             }
             let DrainResult {
                 wanted,
+                pace,
                 blocked,
                 stopped,
             } = state.drain(now, &self.counts, cx.waker());
@@ -156,6 +173,7 @@ impl<W: Wire> Delivery<W> {
             }
             let flush = state.flush(now, &self.counts);
             drop(state);
+            pace.max(queued).classify_task();
             for (sub, stop) in stopped {
                 (self.on_lost)(sub, &stop.refusal());
             }
@@ -178,7 +196,7 @@ impl<W: Wire> Delivery<W> {
         Pumped::Idle
     }
 
-    fn on_page(&self, want: &PageWanted, result: Result<Page, Refusal>) {
+    fn on_page(&self, want: &PageWanted, result: Result<Loaded, Refusal>) {
         let mut state = self.state.lock();
         let Some(sub) = state.subs.iter_mut().find(|sub| sub.id == want.sub) else {
             return;
@@ -186,27 +204,27 @@ impl<W: Wire> Delivery<W> {
         if sub.core.at() != want.read.after {
             return;
         }
-        let page = match result {
-            Ok(page) => page,
+        let outcome = match result {
+            Ok(Loaded::Page(page, run)) => {
+                sub.core.on_page(&page, run.map(|one| (one.span, one.run)))
+            }
+            Ok(Loaded::Run(one)) => sub.core.on_shared_run(one.span, one.run),
             Err(refusal) if refusal.code == Code::TopicNotFound => {
                 drop(state);
                 return (self.on_lost)(want.sub, &refusal.topic(want.read.topic.clone()));
             }
-            Err(Refusal { code, .. }) => {
+            Err(refusal) => {
                 // Retries alternate, because the leader may be the replica with the slow disk.
-                (sub.fruitless, sub.ask_leader) = (true, !want.read.leader);
-                sub.unreadable = is_unreadable(code).then_some(code);
+                if !admission::is_refusal(&refusal) {
+                    sub.ask_leader = !want.read.leader;
+                }
+                sub.fruitless = true;
+                sub.unreadable = is_unreadable(refusal.code).then_some(refusal.code);
                 return;
             }
         };
         sub.unreadable = None;
-        let after = page.gap.map_or(want.read.after, |gap| gap.to);
-        let run = Run {
-            after,
-            messages: page.messages.clone(),
-        };
-        let run = Span::of(&run).map(|span| (span, Arc::new(EdgeRun::new(sub.topic.clone(), run))));
-        match sub.core.on_page(&page, run) {
+        match outcome {
             PageOutcome::Progress => {
                 (sub.fruitless, sub.ask_leader, sub.ahead_since) = (false, false, None);
             }
@@ -303,6 +321,11 @@ impl<W: Wire> LiveReader for Delivery<W> {
         let Some(sub) = subs.iter_mut().find(|sub| sub.id == id && !*over) else {
             return;
         };
+        // The pump continues when the wire has room. Until then, a slow reader costs the relay
+        // neither a write nor a wake-up.
+        if sub.core.phase() == Phase::Behind && !wire.has_room() {
+            return;
+        }
         if sub.is_filtered && blocks.first().map(Block::after) != Some(sub.core.at()) {
             sub.skip_filtered(wire, cursor);
         }

@@ -11,6 +11,7 @@ use fanfare_core::gap::LastDeletion;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::pattern;
 use fanfare_core::position::Position;
+use fanfare_core::relay::may_share_pages;
 use fanfare_core::rule::Class;
 use fanfare_core::subscription::{Drained, Phase, Subscription};
 use fanfare_rpc::roster::SessionTopic;
@@ -18,10 +19,10 @@ use fanfare_rpc::roster::SessionTopic;
 use super::backpressure::QueuedBytes;
 use super::pager::PageWanted;
 use super::patterns::Patterns;
-use super::sink::{Counts, CurrentSource, Source, Stop, WireSink};
+use super::sink::{Counts, CurrentSource, Pace, Source, Stop, WireSink};
 use super::wire::{Flush, Target, Wire};
 use crate::relay::reading::PageRead;
-use crate::relay::{self, EdgeRun};
+use crate::relay::{self, EdgeRun, Sharing};
 
 /// A subscription that is ahead of its relay for this long asks the leader.
 pub(super) const AHEAD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -67,6 +68,34 @@ impl Sub {
         // Offsets of different epochs cannot be compared.
         let head = head.filter(|head| head.epoch == at.epoch)?;
         Some(head.offset.0.saturating_sub(at.offset.0))
+    }
+
+    /// Describes the page after its position.
+    fn next_page(&self) -> PageWanted {
+        let (after, mut deletion) = (self.core.at(), self.deletion);
+        let mut sharing = Sharing::OnDemand;
+        if let Source::Relay(relay) = &self.source {
+            // A deletion that has emptied the tail must outdate the shared pages too (C36).
+            deletion = std::cmp::max_by_key(relay.last_deletion(), deletion, |one| one.index);
+            if !relay.has_one_reader() {
+                sharing = Sharing::Always;
+            }
+        }
+        if !may_share_pages(after, self.source.last()) {
+            sharing = Sharing::Nothing;
+        }
+        PageWanted {
+            sub: self.id,
+            read: PageRead {
+                topic: self.topic.clone(),
+                after,
+                size: PageRead::RUN,
+                leader: self.ask_leader || self.core.policy().class == Class::Ephemeral,
+                deletion,
+            },
+            sharing,
+            pause: self.fruitless,
+        }
     }
 
     /// Borrows the subscription, its source, and a sink that writes to the wire.
@@ -205,6 +234,14 @@ impl<W: Wire> State<W> {
                 .is_none_or(|all| all.have_caught_up(&self.cursor))
     }
 
+    /// Returns true if a subscription has left the head, without locking any relay.
+    pub(super) fn has_fallen_behind(&self) -> bool {
+        self.subs
+            .iter()
+            .any(|sub| sub.core.phase() == Phase::Behind)
+            || self.patterns.as_ref().is_some_and(|all| all.is_behind)
+    }
+
     /// Returns a topic whose history is unreadable, and the error, if all other subscriptions are
     /// up to date or unreadable too.
     pub(super) fn unreadable(&self) -> Option<(TopicName, Code)> {
@@ -333,12 +370,16 @@ impl<W: Wire> State<W> {
     pub(super) fn drain(&mut self, now: Duration, counts: &Counts, waker: &Waker) -> DrainResult {
         let topics_first = self.patterns.as_ref().is_none_or(|all| !all.goes_first);
         let early = topics_first.then(|| self.drain_topics(now, counts));
-        let blocked = self.patterns.as_mut().is_some_and(|patterns| {
-            patterns.goes_first = topics_first;
-            patterns.drain(&mut self.wire, &mut self.cursor, counts, waker)
-        });
+        let (blocked, pace) = self
+            .patterns
+            .as_mut()
+            .map_or((false, Pace::Idle), |patterns| {
+                patterns.goes_first = topics_first;
+                patterns.drain(&mut self.wire, &mut self.cursor, counts, waker)
+            });
         let mut result = early.unwrap_or_else(|| self.drain_topics(now, counts));
         result.blocked |= blocked;
+        result.pace = result.pace.max(pace);
         result
     }
 
@@ -346,6 +387,7 @@ impl<W: Wire> State<W> {
         let wants_cursor = self.wants_cursor();
         let mut wanted: Option<PageWanted> = None;
         let (mut blocked, mut stopped) = (None, Vec::new());
+        let mut pace = Pace::Idle;
         let Self {
             subs, wire, cursor, ..
         } = self;
@@ -374,27 +416,25 @@ impl<W: Wire> State<W> {
                     now.saturating_sub(since) >= AHEAD_TIMEOUT
                 }
             };
+            // A short poll ends at the head, so it never becomes live.
+            if drained == Drained::Head && matches!(sub.source, Source::Relay(_)) {
+                pace = Pace::Live;
+            }
             let better = wanted
                 .as_ref()
                 .is_none_or(|other| other.pause && !sub.fruitless);
             if page && better {
-                wanted = Some(PageWanted {
-                    sub: sub.id,
-                    read: PageRead {
-                        topic: sub.topic.clone(),
-                        after: sub.core.at(),
-                        size: PageRead::RUN,
-                        leader: sub.ask_leader || sub.core.policy().class == Class::Ephemeral,
-                        deletion: sub.deletion,
-                    },
-                    pause: sub.fruitless,
-                });
+                wanted = Some(sub.next_page());
             }
         }
         // For fairness, the subscriptions that were served move behind those that were not.
         subs.rotate_left(blocked.unwrap_or(0));
+        if wanted.is_some() || blocked.is_some() {
+            pace = Pace::Behind;
+        }
         DrainResult {
             wanted,
+            pace,
             blocked: blocked.is_some(),
             stopped,
         }
@@ -412,6 +452,7 @@ impl<W: Wire> State<W> {
 pub(super) struct DrainResult {
     /// The page to request next.
     pub(super) wanted: Option<PageWanted>,
+    pub(super) pace: Pace,
     /// True if the wire ran out of room, so that there is more to drain after a flush.
     pub(super) blocked: bool,
     /// The subscriptions that have ended.

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use fanfare_core::gap::Page;
 use fanfare_core::receipt::Refusal;
-use fanfare_host::Clock;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
-use crate::relay::reading::{PageRead, Reading};
+use crate::relay::reading::PageRead;
+use crate::relay::{Loaded, SharedPages, Sharing};
 
 /// The delay before a page that had nothing new is requested again.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -20,25 +19,24 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub(crate) struct PageWanted {
     pub(crate) sub: u64,
     pub(crate) read: PageRead,
+    pub(crate) sharing: Sharing,
     /// True if the last page had nothing new, or failed.
     pub(crate) pause: bool,
 }
 
 /// A request and its result.
-pub(crate) type Fetched = (PageWanted, Result<Page, Refusal>);
+pub(crate) type Fetched = (PageWanted, Result<Loaded, Refusal>);
 
 /// Holds the request in flight.
 pub(crate) struct Pager {
-    reading: Arc<Reading>,
-    clock: Arc<dyn Clock>,
+    pages: Arc<SharedPages>,
     running: Option<BoxFuture<'static, Fetched>>,
 }
 
 impl Pager {
-    pub(crate) fn new(reading: Arc<Reading>, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(pages: Arc<SharedPages>) -> Self {
         Self {
-            reading,
-            clock,
+            pages,
             running: None,
         }
     }
@@ -48,12 +46,12 @@ impl Pager {
         if self.running.is_some() {
             return false;
         }
-        let (reading, clock) = (self.reading.clone(), self.clock.clone());
+        let pages = Arc::clone(&self.pages);
         let page = async move {
             if want.pause {
-                clock.sleep(RETRY_DELAY).await;
+                pages.clock().sleep(RETRY_DELAY).await;
             }
-            let result = reading.page(&want.read).await;
+            let result = pages.load(&want.read, want.sharing).await;
             (want, result)
         };
         self.running = Some(page.boxed());

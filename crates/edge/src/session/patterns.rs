@@ -11,12 +11,16 @@ use fanfare_core::rule::Html;
 use futures_util::FutureExt as _;
 
 use super::backpressure::UNCOUNTED_BYTES;
-use super::sink::Counts;
+use super::sink::{Counts, Pace};
 use super::wire::{Target, Wire};
+use crate::admission;
 use crate::pattern::{Match, PatternLease, PendingPage};
 
 /// The number of items whose positions are kept for the trace.
 const RECENT_ITEMS: usize = 100;
+/// The items after which the pump checks its turn. Each has a cursor of its own, so filling a wire
+/// with small ones takes long.
+const ITEMS_PER_CHECK: usize = 32;
 
 struct PatternSub {
     reader: Reader<Match>,
@@ -30,6 +34,10 @@ pub(super) struct Patterns {
     subs: Vec<PatternSub>,
     /// Alternates, so that neither patterns nor topics can starve the others.
     pub(super) goes_first: bool,
+    /// True from a new subscription, or a drain that has left something, until all are delivered.
+    pub(super) is_behind: bool,
+    /// True if the last drain stopped before an item that was available.
+    is_blocked: bool,
     /// The cursor of the last heartbeat.
     announced: String,
     pub(super) recent: VecDeque<(TopicName, Position)>,
@@ -37,6 +45,7 @@ pub(super) struct Patterns {
 
 impl Patterns {
     pub(super) fn add(&mut self, reader: Reader<Match>, lease: PatternLease) {
+        self.is_behind = true;
         // Most sessions have one pattern, and would otherwise pay for four.
         self.subs.reserve_exact(1);
         self.subs.push(PatternSub {
@@ -61,9 +70,11 @@ impl Patterns {
     }
 
     pub(super) fn have_caught_up(&self, cursor: &Cursor) -> bool {
-        self.subs
-            .iter()
-            .all(|sub| sub.reader.has_caught_up(cursor, &sub.lease.followed()))
+        !self.is_blocked
+            && self
+                .subs
+                .iter()
+                .all(|sub| sub.reader.has_caught_up(cursor, &sub.lease.followed()))
     }
 
     /// Returns a pattern whose remaining pages no replica can serve.
@@ -96,16 +107,16 @@ impl Patterns {
         (before != self.announced).then(|| self.announced.clone())
     }
 
-    /// Delivers what is available, and has `waker` woken when there is more. Returns true if the
-    /// wire ran out of room.
+    /// Delivers what is available, and has `waker` woken when there is more. The flag is true if
+    /// the wire ran out of room, or the task's turn is over.
     pub(super) fn drain(
         &mut self,
         wire: &mut impl Wire,
         cursor: &mut Cursor,
         counts: &Counts,
         waker: &Waker,
-    ) -> bool {
-        let (mut blocked, mut has_sent) = (false, false);
+    ) -> (bool, Pace) {
+        let (mut blocked, mut count, mut is_late) = (false, 0_usize, false);
         for PatternSub {
             reader,
             lease,
@@ -117,7 +128,8 @@ impl Patterns {
             loop {
                 let followed = lease.followed();
                 blocked |= !reader.drain(cursor, &followed, |cursor, output| {
-                    let sent = has_room(wire, counts)
+                    let sent = !is_late
+                        && has_room(wire, counts)
                         && match output {
                             Output::Match(item) => {
                                 send_match(wire, cursor, counts, item, &mut self.recent)
@@ -132,7 +144,11 @@ impl Patterns {
                                 sent
                             }
                         };
-                    has_sent |= sent;
+                    if sent {
+                        count += 1;
+                        is_late =
+                            count.is_multiple_of(ITEMS_PER_CHECK) && admission::turn_is_over();
+                    }
                     sent
                 });
                 if let Some((request, is_retry)) = reader.next_request(cursor, &followed) {
@@ -149,10 +165,17 @@ impl Patterns {
                 reader.on_page(cursor, result.ok().flatten());
             }
         }
-        if has_sent {
+        if count > 0 {
             self.subs.rotate_left(1);
         }
-        blocked
+        let is_behind = blocked || self.subs.iter().any(|sub| sub.page.is_some());
+        let pace = match is_behind {
+            true => Pace::Behind,
+            false if self.is_behind || count > 0 => Pace::Live,
+            false => Pace::Idle,
+        };
+        (self.is_behind, self.is_blocked) = (is_behind, blocked);
+        (blocked, pace)
     }
 }
 

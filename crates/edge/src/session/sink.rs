@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fanfare_core::admission::Class;
 use fanfare_core::code::Code;
 use fanfare_core::end::EndReason;
 use fanfare_core::gap::{Gap, LastDeletion};
@@ -15,6 +16,7 @@ use parking_lot::Mutex;
 
 use super::backpressure::throttled_range;
 use super::wire::{AtEnd, Target, Wire};
+use crate::admission;
 use crate::metrics::Metrics;
 use crate::relay::{EdgeRun, Lease};
 use crate::trace::Tracer;
@@ -86,6 +88,27 @@ impl Counts {
     pub(super) fn note_gap(&self, topic: &TopicName, gap: &Gap) {
         self.metrics.gaps.inc();
         self.trace(|tracer| tracer.gap(topic, gap));
+    }
+}
+
+/// How a session keeps up with its subscriptions. If they differ, the last variant applies.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Pace {
+    /// There was nothing to deliver, so the task runs for another reason, such as a publish.
+    Idle,
+    /// It has just caught up, or has written new messages.
+    Live,
+    Behind,
+}
+
+impl Pace {
+    /// Chooses the class in which the current task waits for its next turn (V4).
+    pub(super) fn classify_task(self) {
+        match self {
+            Self::Idle => {}
+            Self::Live => admission::set_class(Class::Live),
+            Self::Behind => admission::set_class(Class::CatchUp),
+        }
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
+use fanfare_core::seek::StartAt;
 
 use crate::auth::Principal;
 use crate::session::{
@@ -23,11 +24,21 @@ pub struct Subscriber(Session<Recorder>);
 impl Subscriber {
     /// Subscribes to the new messages of a topic or pattern.
     pub async fn open(edge: &Edge, principal: Principal, topic: &str) -> Result<Self, Refusal> {
+        Self::open_at(edge, principal, topic, None).await
+    }
+
+    /// Like [`open`](Self::open), with the start of a topic.
+    pub async fn open_at(
+        edge: &Edge,
+        principal: Principal,
+        topic: &str,
+        from: Option<StartAt>,
+    ) -> Result<Self, Refusal> {
         let (topics, patterns) = match topic.parse() {
             Ok(topic) => (
                 vec![TopicStart {
                     topic,
-                    from: None,
+                    from,
                     min_position: None,
                 }],
                 Vec::new(),

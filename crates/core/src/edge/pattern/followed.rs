@@ -110,12 +110,6 @@ impl<T> FollowedPatterns<T> {
         newest.filter(|_| self.links.are_live(now)).unwrap_or(0)
     }
 
-    /// Returns true if the leader of every shard has reported up to its place in `heads`.
-    pub fn has_reached(&self, heads: &[ShardPlace]) -> bool {
-        let mut shards = (0..self.heads.len()).zip(heads);
-        shards.all(|(shard, head)| self.head(shard).order() >= head.order())
-    }
-
     /// Assigns a shard that has no leader to a node, which is presumed to lead it in `term`.
     pub fn follow(&mut self, shard: ShardId, node: NodeId, term: Term, now: Duration) {
         let after = self.heads[shard.0 as usize].place;

@@ -12,6 +12,7 @@ use fanfare_core::position::Position;
 use fanfare_rpc::peer::Peer;
 
 use super::{READY_TIMEOUT, RESPONSE_TIMEOUT, Read, Reading};
+use crate::admission;
 
 /// The parameters of [`Reading::page`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +69,8 @@ impl Reading {
         let call = |shard, _, peer| async move { Some(read.call(shard, peer, leader).await) };
         let pending = self.call_with_retries(topic, leader, READY_TIMEOUT, Duration::ZERO, call);
         let mut page = match pending.await {
-            Err(why) if is_unreadable(why.code) => {
+            // A refusal by this node's own queue says nothing about the replica.
+            Err(why) if is_unreadable(why.code) && !admission::is_refusal(&why) => {
                 return Box::pin(self.page_from_any(read)).await.ok_or(why);
             }
             result => result?,

@@ -1,0 +1,150 @@
+//! The pages of history that an edge has read recently, for the other readers of their topics.
+//!
+//! It holds only messages, which never change (C1). Gaps and heads always come from a replica.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Span;
+use crate::gap::LastDeletion;
+use crate::link::Run;
+use crate::name::TopicName;
+use crate::position::Position;
+
+/// How long a page is kept. Edges are not told when retention removes a message, so use does not
+/// extend this.
+const MAX_AGE: Duration = Duration::from_secs(5);
+/// The memory of an entry apart from its messages, which bounds the number of small pages.
+const ENTRY_BYTES: u64 = 512;
+
+/// Returns true if a reader at `at` may use the pages of other readers, given the newest position
+/// that it knows. After a deletion of the topic or a new epoch, a replica must report the gap.
+pub fn may_share_pages(at: Position, last: Option<Position>) -> bool {
+    last.is_some_and(|last| last.epoch == at.epoch && at < last)
+}
+
+/// Returns true if the page that is being read after `after` may have the message after `at`.
+pub fn page_may_reach(after: Position, at: Position) -> bool {
+    let distance = at.offset.0.checked_sub(after.offset.0);
+    after.epoch == at.epoch && distance.is_some_and(|count| count < Run::MAX_MESSAGES as u64)
+}
+
+/// The messages of a page. `R` is a run in the form in which it is delivered.
+#[derive(Clone, Debug)]
+pub struct PageRun<R> {
+    pub span: Span,
+    pub run: R,
+    /// The log index of the last deletion that the page's replica had applied.
+    pub last_deletion: u64,
+}
+
+impl<R> PageRun<R> {
+    /// Returns true if a reader at `at` that knows of `deletion` can continue with this run (C36).
+    pub fn serves(&self, at: Position, deletion: LastDeletion) -> bool {
+        self.span.continues(at) && !deletion.outdates(self.last_deletion, at)
+    }
+}
+
+/// A topic, and the position before a page's first message.
+type Key = (TopicName, Position);
+
+struct Entry<R> {
+    page: PageRun<R>,
+    bytes: u64,
+    expires: Duration,
+    serial: u64,
+}
+
+/// Recent pages of all topics. When it is full, the oldest are dropped.
+pub struct PageCache<R> {
+    entries: BTreeMap<Key, Entry<R>>,
+    /// The keys by the serial numbers of their entries.
+    by_age: BTreeMap<u64, Key>,
+    next_serial: u64,
+    bytes: u64,
+    limit: u64,
+}
+
+impl<R> PageCache<R> {
+    /// Creates a cache of at most `limit` bytes.
+    pub fn new(limit: u64) -> Self {
+        Self {
+            entries: BTreeMap::new(),
+            by_age: BTreeMap::new(),
+            next_serial: 0,
+            bytes: 0,
+            limit,
+        }
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns a page that has the message after `at`. Readers that start at different positions
+    /// in it all reach its end, and so need the same pages from there on.
+    pub fn get(
+        &self,
+        topic: &TopicName,
+        at: Position,
+        deletion: LastDeletion,
+        now: Duration,
+    ) -> Option<&PageRun<R>> {
+        let ((name, _), entry) = self.entries.range(..=(topic.clone(), at)).next_back()?;
+        let is_usable = name == topic && now < entry.expires && entry.page.serves(at, deletion);
+        is_usable.then_some(&entry.page)
+    }
+
+    /// Adds a page of `bytes` bytes, unless it is larger than the whole cache.
+    pub fn insert(&mut self, topic: &TopicName, page: PageRun<R>, bytes: u64, now: Duration) {
+        let bytes = bytes.saturating_add(ENTRY_BYTES);
+        if bytes > self.limit {
+            return;
+        }
+        let (key, end) = ((topic.clone(), page.span.first.before()), page.span.end());
+        // A page that lies within the new one would hide the rest of it from `get`.
+        let overlapping = self.entries.range(key.clone()..(topic.clone(), end));
+        let replaced: Vec<u64> = overlapping
+            .filter(|(other, entry)| **other == key || entry.page.span.end() <= end)
+            .map(|(_, entry)| entry.serial)
+            .collect();
+        for serial in replaced {
+            self.remove(serial);
+        }
+        let entry = Entry {
+            page,
+            bytes,
+            expires: now + MAX_AGE,
+            serial: self.next_serial,
+        };
+        self.by_age.insert(entry.serial, key.clone());
+        self.entries.insert(key, entry);
+        self.next_serial += 1;
+        self.bytes += bytes;
+        self.trim(now);
+    }
+
+    /// Drops the pages that have expired, or that exceed the limit.
+    pub fn trim(&mut self, now: Duration) {
+        while let Some((&serial, key)) = self.by_age.first_key_value()
+            && (self.bytes > self.limit || self.entries[key].expires <= now)
+        {
+            self.remove(serial);
+        }
+    }
+
+    pub fn clear(&mut self) {
+        *self = Self::new(self.limit);
+    }
+
+    fn remove(&mut self, serial: u64) {
+        if let Some(key) = self.by_age.remove(&serial)
+            && let Some(entry) = self.entries.remove(&key)
+        {
+            self.bytes -= entry.bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
