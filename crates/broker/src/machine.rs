@@ -27,6 +27,8 @@ use crate::replica::{NamedValue, Replica, named};
 const MAX_MARKS: usize = 64;
 /// The longest time for which an entry waits for a flush, while the write buffers are full.
 const FLUSH_WAIT: Duration = Duration::from_secs(1);
+/// The simulated CPU time with which a replica decodes, logs and applies a message.
+const MESSAGE_COST: Duration = Duration::from_micros(15);
 
 /// The state machine that a shard's Raft group replicates.
 pub(crate) struct ShardMachine {
@@ -94,6 +96,10 @@ impl StateMachine for ShardMachine {
             }
             Some(entry) => {
                 self.replica.archive.note_entry(at.index, &entry.command);
+                if let Command::Place(batch) = &entry.command {
+                    let clock = &self.replica.archive.storage.clock;
+                    clock.spend(MESSAGE_COST * batch.drafts.len() as u32);
+                }
                 // Injected bug: each replica advances time by its own clock.
                 let by_own_clock = bug("B14").then(|| Entry {
                     running_ms: fanfare_host::Clock::wall_ms(&fanfare_host::RealClock::new()),

@@ -14,6 +14,10 @@ pub trait Clock: Send + Sync + 'static {
     /// never decide ordering or retention.
     fn wall_ms(&self) -> u64;
 
+    /// Declares that the current task does work that takes about `cost` on a real CPU. Only a
+    /// simulation uses it, because work takes no time there otherwise.
+    fn spend(&self, _cost: Duration) {}
+
     /// Completes once `now()` is at least `at`.
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()>;
 

@@ -7,6 +7,8 @@ use std::time::Duration;
 use fanfare_host::Clock;
 use futures_util::future::{BoxFuture, FutureExt as _};
 
+use crate::cpu;
+
 /// The Unix time in milliseconds at which every simulation starts: 2026-03-01.
 const BEGIN_MS: u64 = 1_772_323_200_000;
 
@@ -30,7 +32,7 @@ impl SimClock {
 
 /// Returns the time since the simulation started on the running host, or zero between steps.
 pub fn now() -> Duration {
-    turmoil::sim_elapsed().unwrap_or_default()
+    turmoil::sim_elapsed().or_else(cpu::now).unwrap_or_default()
 }
 
 /// Converts a possibly skewed wall clock reading to that of a clock without skew.
@@ -52,6 +54,10 @@ impl Clock for SimClock {
         BEGIN_MS
             .saturating_add(ms)
             .saturating_add_signed(self.wrong_ms.load(Ordering::Relaxed))
+    }
+
+    fn spend(&self, cost: Duration) {
+        cpu::spend(cost);
     }
 
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {

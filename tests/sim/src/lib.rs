@@ -2,8 +2,10 @@
 //! and load. The nodes, the client library and the checker are the production code.
 
 pub mod backups;
+pub mod busy;
 pub mod client;
 pub mod clock;
+mod cpu;
 pub mod disk;
 mod fault_tracker;
 pub mod history;

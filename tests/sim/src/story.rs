@@ -33,22 +33,25 @@ pub fn story_that(
     script: impl FnOnce(&mut World) -> Result<()> + Send,
     want: impl FnOnce(&Report) -> Result<()> + Send,
 ) {
+    seeded(plan.seed, |seed| {
+        run_script(Plan { seed, ..plan }, script, want)
+    });
+}
+
+/// Runs a scenario in a process whose randomness follows from a seed. Panics if it fails.
+pub fn seeded(default_seed: u64, scenario: impl FnOnce(u64) -> Result<()> + Send) {
     if env::var_os(CHILD).is_none() {
         return rerun_alone();
     }
     let text = |name| env::var_os(name).map(OsString::into_string);
     let seed = text(SEED).map(|seed| seed.expect("a number").parse().expect("a number"));
-    let plan = Plan {
-        seed: seed.unwrap_or(plan.seed),
-        ..plan
-    };
-    let seed = plan.seed;
+    let seed = seed.unwrap_or(default_seed);
     crate::seed_process(seed);
     let filter = text(FILTER).map_or_else(|| DEFAULT.to_owned(), |it| it.expect("directives"));
     let file = env::var_os(LOG).map(PathBuf::from);
     let logs = Logs::begin(&filter, file.as_deref()).expect("logs can be written");
     // Use a new thread, because its first hash map draws the keys that order all its maps.
-    let result = thread::scope(|scope| scope.spawn(|| run_script(plan, script, want)).join());
+    let result = thread::scope(|scope| scope.spawn(|| scenario(seed)).join());
     let (lines, digest) = logs.digest();
     println!("seed {seed}: {lines} log lines, digest {digest:016x}");
     match result {

@@ -17,6 +17,9 @@ use super::common::Common;
 use super::sink::Source;
 use crate::relay::Lease;
 
+/// The simulated CPU time of parsing, authorizing and starting a subscription.
+const ATTACH_COST: Duration = Duration::from_micros(200);
+
 /// A topic to read, and where to start in it.
 #[derive(Clone, Debug)]
 pub struct TopicStart {
@@ -95,6 +98,7 @@ pub(crate) struct Attached {
 
 /// Leases the topic's relay and determines the start.
 pub(crate) async fn attach(common: &Common, request: AttachRequest) -> Result<Attached, Refusal> {
+    common.state.deps.clock.spend(ATTACH_COST);
     let relay = common.relays.lease(&request.topic);
     let resumed = match known_start(common, &relay, &request) {
         Some(resumed) => resumed,

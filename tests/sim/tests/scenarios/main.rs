@@ -3,6 +3,7 @@
 //! observed.
 
 mod actions;
+mod busy;
 mod disks;
 mod history;
 mod leaders;
