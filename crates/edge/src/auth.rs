@@ -30,6 +30,8 @@ use token::{BadToken, Keys, Templates, TokenRules};
 
 /// How long a client waits before it tries a held cluster again.
 const HOLD_RETRY_MS: u64 = 2_000;
+/// The simulated CPU time of verifying a token and reading its claims.
+const TOKEN_COST: Duration = Duration::from_micros(30);
 
 /// The keys of adapters that may change while the node runs.
 type TrackedKeys = Vec<watch::Receiver<Arc<Keys>>>;
@@ -166,6 +168,7 @@ impl Access {
             };
             return Err(Refusal::new(Code::Unauthenticated, why));
         };
+        self.clock.spend(TOKEN_COST);
         let keys = tokens.keys.borrow().clone();
         let rules = self.open_rules.as_ref().filter(|_| self.is_open());
         read(&keys, rules.unwrap_or(&tokens.rules)).map_err(|why| {
@@ -217,8 +220,10 @@ impl Access {
     ) -> Result<Principal, Refusal> {
         // The version is read first, so that a change during verification counts as a later one.
         let verified_with = self.credentials_version();
+        let rights = self.rights(credential)?;
+        crate::admission::identify(rights.subject.as_ref(), client.address);
         Ok(Principal {
-            rights: self.rights(credential)?,
+            rights,
             client,
             verified_with,
         })

@@ -19,6 +19,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::admission::AdmissionQueue;
 use crate::audit::Operator;
 use crate::auth::token::{Issuer, Keys, Templates, TokenRules};
 use crate::limits::{Network, Pressure, Rate};
@@ -140,8 +141,6 @@ impl AuthConfig {
 pub struct PublishLimits {
     /// The bytes of messages in flight on this node, beyond which publishes are `overloaded`.
     pub bytes: u32,
-    /// How long a publish waits for those bytes to become available.
-    pub room_wait: Duration,
     /// The timeout for reading a request body.
     pub body_timeout: Duration,
     /// The maximum number of lines, and of bytes, in a batch.
@@ -160,7 +159,6 @@ impl Default for PublishLimits {
     fn default() -> Self {
         Self {
             bytes: 64 << 20,
-            room_wait: Duration::from_millis(100),
             body_timeout: Duration::from_secs(15),
             batch_lines: limit::BATCH_LINES,
             batch_bytes: limit::BATCH_BYTES,
@@ -292,4 +290,6 @@ pub struct EdgeDeps {
     pub backlog: Arc<Backlog>,
     /// Reports whether the node is low on memory.
     pub pressure: Arc<Pressure>,
+    /// Decides when the work of clients runs.
+    pub admission: AdmissionQueue,
 }

@@ -430,6 +430,11 @@ async fn gather(
         }
     }
     let is_empty = items.is_empty() && pattern_gaps.is_empty();
+    let is_overloaded = matches!(unreadable, Some((_, Code::Overloaded)));
+    let has_failed = is_empty && (is_overloaded || (!in_time && patterns.is_empty()));
+    if has_failed && let Some(refusal) = deps.admission.refuse_if_queued() {
+        return Err(refusal);
+    }
     if let Some((topic, code)) = unreadable.filter(|_| is_empty) {
         let detail = "no replica can read this part of the topic's history now: try again later, \
                       and run `fanfare cluster status` if the error persists";

@@ -5,6 +5,7 @@
 //! values and encodes them itself. The edge knows which nodes lead or replicate a topic, but
 //! nothing about raft.
 
+pub mod admission;
 mod audit;
 pub mod auth;
 pub mod config;
@@ -47,6 +48,7 @@ pub use session::{Census, LocalSession, Roster};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::admission::Flow;
 use fanfare_core::bookmark::Bookmark;
 use fanfare_core::code::Code;
 use fanfare_core::credential::check_subject;
@@ -103,7 +105,7 @@ impl Edge {
         let access = Arc::new(Access::new(&config.auth, &deps));
         let publisher = Publisher::start(
             &deps,
-            config.publish.clone(),
+            &config.publish,
             directory.clone(),
             draining.clone(),
             access.clone(),
@@ -202,12 +204,23 @@ impl Edge {
         self.sessions.admit(client, subject)
     }
 
+    /// Returns what a transport must await before it opens a session, or `None` if the node keeps up
+    /// with its new sessions.
+    pub fn session_wait(&self, client: &Client) -> Option<admission::SessionWait> {
+        let flow = Flow::new(None, client.address);
+        self.deps().admission.session_wait(&flow)
+    }
+
     /// Reads one page of messages, and waits for the first one if the request allows it.
     pub async fn fetch(
         &self,
         principal: &Principal,
         request: &FetchRequest<'_>,
     ) -> Result<Arc<FetchResult>, Refusal> {
+        admission::set_class(match request.wait.is_zero() {
+            true => admission::Class::CatchUp,
+            false => admission::Class::Live,
+        });
         fetch::fetch(&self.sessions, principal, request).await
     }
 
@@ -262,7 +275,10 @@ impl Edge {
         timeout: Duration,
     ) -> Result<Receipt, Refusal> {
         let stream = self.publish_stream(principal);
-        stream.publish(&principal.rights, draft, timeout).await
+        let published = stream
+            .submit_only(&principal.rights, draft, timeout)
+            .await?;
+        published.await
     }
 
     /// Opens a stream whose messages are published in order (C3).

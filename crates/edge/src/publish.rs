@@ -1,6 +1,6 @@
 //! Publish streams, which every protocol uses. Each message ends in a receipt or a refusal.
 //!
-//! This module checks messages and reserves memory for them. The dispatcher sends them to leaders.
+//! This module admits and checks messages. The dispatcher sends them to leaders.
 
 mod budget;
 mod dispatcher;
@@ -8,6 +8,7 @@ mod in_flight;
 mod payload_limit;
 pub(crate) mod publishers;
 mod rate_limit;
+mod reserve;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,7 +17,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use fanfare_core::admission::Flow;
 use fanfare_core::code::Code;
+use fanfare_core::fair::{Tenants, Traffic};
 use fanfare_core::grant::Rights;
 use fanfare_core::holds::{Holds, Turn};
 use fanfare_core::id::ShardId;
@@ -27,22 +30,26 @@ use fanfare_core::name::TopicName;
 use fanfare_core::pace::Pace;
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::rule::RuleLayer;
-use fanfare_host::within;
-use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
+use crate::admission;
 use crate::auth::Access;
 use crate::auth::client::Client;
 use crate::config::{EdgeDeps, PublishLimits};
 use crate::directory::{Directory, no_shards};
 use crate::limits::{Subjects, TenantRates};
 use budget::ByteBudget;
-pub use budget::BytePermit;
+pub use budget::Upload;
 use dispatcher::{Inbox, Input};
 use in_flight::InFlight;
 pub use payload_limit::SizeLimits;
 use publishers::{PublisherId, Publishers, Sent};
+use reserve::Progress;
+pub use reserve::{Begun, Reservation, SMALL_BODY};
+
+/// A stream checks its turn after this many messages, because reading the clock has a cost.
+const MESSAGES_PER_CHECK: u64 = 8;
 
 /// Opens publish streams. Cheap to clone.
 #[derive(Clone)]
@@ -54,8 +61,8 @@ struct Shared {
     deps: EdgeDeps,
     directory: Arc<Directory>,
     draining: watch::Receiver<Option<Duration>>,
-    limits: PublishLimits,
-    budget: ByteBudget,
+    budget: Arc<ByteBudget>,
+    traffic: Mutex<Traffic>,
     inbox: Arc<Inbox>,
     streams: AtomicU64,
     publishers: Publishers,
@@ -68,7 +75,7 @@ impl Publisher {
     /// Starts the dispatcher on the node's tracker.
     pub(crate) fn start(
         deps: &EdgeDeps,
-        limits: PublishLimits,
+        limits: &PublishLimits,
         directory: Arc<Directory>,
         draining: watch::Receiver<Option<Duration>>,
         access: Arc<Access>,
@@ -80,10 +87,10 @@ impl Publisher {
             deps: deps.clone(),
             directory,
             draining,
-            subjects: Subjects::new(&limits),
+            subjects: Subjects::new(limits),
             tenants: TenantRates::default(),
             budget: ByteBudget::new(limits.bytes),
-            limits,
+            traffic: Mutex::default(),
             inbox,
             streams: AtomicU64::new(1),
             publishers: Publishers::default(),
@@ -104,11 +111,22 @@ impl Publisher {
                 turns: AtomicU64::new(0),
                 holds: Mutex::default(),
                 in_flight: Arc::default(),
+                progress: Mutex::default(),
             }),
             shared: self.shared.clone(),
             client: Client::default(),
+            flow: Flow::default(),
             sent: None,
         }
+    }
+
+    /// Starts to count a request body against the node's memory budget.
+    pub fn upload(&self) -> Upload {
+        self.shared.budget.upload()
+    }
+
+    pub(crate) fn set_tenants(&self, tenants: &Tenants) {
+        self.shared.traffic.lock().set_tenants(tenants.clone());
     }
 
     /// Returns the recent publishers with their rates.
@@ -134,6 +152,8 @@ pub struct PublishStream {
     opened: Arc<StreamState>,
     shared: Arc<Shared>,
     client: Client,
+    /// The publisher's flow, without a prefix.
+    flow: Flow,
     /// The publisher's statistics, or `None` for the node's own messages.
     sent: Option<Sent>,
 }
@@ -149,6 +169,7 @@ struct StreamState {
     /// The topics whose next messages must be refused, to stay behind one that this node refused.
     holds: Mutex<Holds<TopicName>>,
     in_flight: Arc<InFlight>,
+    progress: Mutex<Progress>,
 }
 
 impl StreamState {
@@ -175,92 +196,48 @@ impl PublishStream {
     pub(crate) fn attributed_to(mut self, who: PublisherId) -> Self {
         let now = self.shared.deps.clock.now();
         self.client = who.client.clone();
+        self.flow = Flow::new(who.subject.as_ref(), who.client.address);
+        admission::set_class(admission::Class::Publish);
         self.sent = Some(self.shared.publishers.sent_by(now, who));
         self
     }
 
-    /// Reserves `cost` bytes (see [`Draft::cost`]) of the node's budget, or fails with `overloaded`
-    /// after `room_wait`. To keep the order, await each reservation before making the next.
-    pub async fn reserve(&self, topic: &TopicName, cost: u64) -> Result<BytePermit, Refusal> {
-        let budget = &self.shared.budget;
-        if let Some(room) = budget.try_take(topic, cost) {
-            return Ok(room);
-        }
-        let why = "this node has too many bytes of unacknowledged messages";
-        let room = self.waited(budget.take(cost), topic, why).await?;
-        room.ok_or_else(|| Refusal::for_publish(Code::Draining, "this node is stopping"))
-    }
-
-    /// Moves a reservation into the share of the topic's shard, just before the message is
-    /// submitted.
-    pub async fn enter(&self, topic: &TopicName, room: &mut BytePermit) -> Result<(), Refusal> {
-        let Some(shard) = self.shared.directory.shard_of(topic) else {
-            return Ok(());
-        };
-        let why = "too many bytes of unacknowledged messages for this topic's shard on this node";
-        let budget = &self.shared.budget;
-        // There is usually room at once, which saves setting a timer.
-        let has_entered = budget.enter(shard, room).now_or_never() == Some(true);
-        if has_entered || budget.move_to_reserve(topic, room) {
-            return Ok(());
-        }
-        let entered = self.waited(budget.enter(shard, room), topic, why).await;
-        if entered.inspect_err(|_| budget.mark_stalled(shard))? {
-            return Ok(());
-        }
-        Err(self.overloaded(topic, why))
-    }
-
-    /// Makes both reservations for the next of many messages, which [`submit`](Self::submit) then
-    /// takes. With `in_order`, it is refused if the previous message of its topic failed
-    /// temporarily.
-    pub async fn reserve_next(&self, draft: &Draft, in_order: bool) -> Result<BytePermit, Refusal> {
+    /// Waits until the next of many messages may be [submitted](Self::submit). With `in_order`, it is
+    /// refused if the previous message of its topic failed temporarily. To keep the order, submit each
+    /// message before reserving for the next.
+    pub async fn reserve_next(
+        &self,
+        draft: &Draft,
+        in_order: bool,
+    ) -> Result<Reservation, Refusal> {
         let topic = &draft.topic;
-        self.opened.turns.fetch_add(1, Ordering::Relaxed);
+        let number = self.opened.turns.fetch_add(1, Ordering::Relaxed) + 1;
+        if number.is_multiple_of(MESSAGES_PER_CHECK) {
+            admission::checkpoint().await;
+        }
         let turn = self.opened.turn(draft, in_order);
         let admitted = self.opened.holds.lock().admit(topic, turn);
         if let Err(refusal) = admitted {
+            self.opened.progress.lock().on_skipped();
             self.shared.deps.metrics.quota_refusals.note(&refusal);
             return Err(refusal.topic(topic.clone()));
         }
-        let room = async {
-            let mut room = self.reserve(topic, draft.cost()).await?;
-            self.enter(topic, &mut room).await.map(|()| room)
-        };
-        room.await.map_err(|refusal| {
-            let refusal = refusal.topic(topic.clone());
-            self.opened.hold(topic, turn, &refusal);
-            refusal
-        })
-    }
-
-    /// Extends a reservation, with the same timeout.
-    pub async fn reserve_more(
-        &self,
-        topic: &TopicName,
-        room: &mut BytePermit,
-        bytes: u64,
-    ) -> Result<(), Refusal> {
-        room.merge(self.reserve(topic, bytes).await?);
-        Ok(())
-    }
-
-    /// Waits for `room`, but at most `room_wait`.
-    async fn waited<T>(
-        &self,
-        room: impl Future<Output = T>,
-        topic: &TopicName,
-        why: &str,
-    ) -> Result<T, Refusal> {
-        let Shared { deps, limits, .. } = &*self.shared;
-        let found = within(&*deps.clock, limits.room_wait, room).await;
-        found.ok_or_else(|| self.overloaded(topic, why))
+        let room = self.reserve(draft).await;
+        room.inspect_err(|refusal| self.opened.hold(topic, turn, refusal))
     }
 
     fn overloaded(&self, topic: &TopicName, why: &str) -> Refusal {
+        let refusal = Refusal::new(Code::Overloaded, why).retry_after(1_000);
+        self.count_refusal(refusal, Some(topic))
+    }
+
+    /// Completes and counts the refusal of work for which this node has no room.
+    fn count_refusal(&self, refusal: Refusal, topic: Option<&TopicName>) -> Refusal {
         let metrics = &self.shared.deps.metrics;
-        let refusal = Refusal::for_publish(Code::Overloaded, why).retry_after(1_000);
-        let refusal = refusal.topic(topic.clone());
+        let refusal = topic
+            .cloned()
+            .into_iter()
+            .fold(refusal.as_publish(), Refusal::topic);
         metrics.overloaded.inc();
         metrics.recent_refusals.note(Request::Publish, &refusal);
         refusal
@@ -274,12 +251,18 @@ impl PublishStream {
     pub fn submit(
         &self,
         rights: &Rights,
-        mut room: BytePermit,
+        Reservation { place, waited }: Reservation,
         mut draft: Draft,
         timeout: Duration,
         in_order: bool,
     ) -> Published {
         let now = self.shared.deps.clock.now();
+        // A simulated node takes this long to parse and forward a message.
+        let cost = Duration::from_nanos(20_000 + 10 * draft.content.payload.len() as u64);
+        self.shared.deps.clock.spend(cost);
+        if draft.key_age_ms > 0 {
+            draft.key_age_ms = draft.key_age_ms.saturating_add(millis(waited));
+        }
         // While this process was paused, the publisher may have sent the same key to another node.
         let paused = self.shared.deps.backlog.age(now);
         let late = draft.key.is_some() && !paused.is_zero();
@@ -298,13 +281,12 @@ impl PublishStream {
             return Published(State::Ready(Some(Ok(receipt))));
         }
         let Shared { budget, inbox, .. } = &*self.shared;
-        budget.note(&draft.topic, draft.cost());
-        if inbox.is_overloaded(shard, now) && !budget.move_to_reserve(&draft.topic, &mut room) {
-            let why = "the topic's shard receives messages faster than it can store them";
-            let refusal = Refusal::for_publish(Code::Overloaded, why).retry_after(1_000);
-            self.shared.deps.metrics.refused.inc();
-            return self.refuse(&draft, in_order, refusal.topic(draft.topic.clone()));
-        }
+        self.shared.traffic.lock().note(&draft.topic, draft.cost());
+        let Some(room) = budget.take(shard, draft.cost()) else {
+            let why =
+                "too many bytes of unacknowledged messages for this topic's shard on this node";
+            return self.refuse(&draft, in_order, self.overloaded(&draft.topic, why));
+        };
         let (reply, published) = match draft.ack {
             Ack::Committed => {
                 let (reply, response) = oneshot::channel();
@@ -321,6 +303,7 @@ impl PublishStream {
             draft: Box::new(draft.detached()),
             deadline: now.saturating_add(timeout),
             room,
+            place,
             reply,
             in_order,
         });
@@ -356,16 +339,24 @@ impl PublishStream {
         })
     }
 
-    /// Reserves memory for a message, submits it, and waits for its result.
-    pub async fn publish(
+    /// Submits the only message of a request. `timeout` includes its wait for admission.
+    pub async fn submit_only(
         &self,
         rights: &Rights,
         draft: Draft,
         timeout: Duration,
-    ) -> Result<Receipt, Refusal> {
-        let mut room = self.reserve(&draft.topic, draft.cost()).await?;
-        self.enter(&draft.topic, &mut room).await?;
-        self.submit(rights, room, draft, timeout, false).await
+    ) -> Result<Published, Refusal> {
+        // The time of the upload does not count as waiting.
+        self.on_request();
+        let start = self.limit_wait(timeout);
+        let room = self.reserve(&draft).await?;
+        let waited = self.shared.deps.clock.now().saturating_sub(start);
+        let left = timeout.saturating_sub(waited).max(timeout / 2);
+        let published = self.submit(rights, room, draft, left, false);
+        if matches!(published.0, State::Waiting(..)) {
+            admission::make_urgent();
+        }
+        Ok(published)
     }
 
     fn check(&self, rights: &Rights, draft: &Draft, now: Duration) -> Result<ShardId, Refusal> {

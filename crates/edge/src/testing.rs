@@ -7,5 +7,5 @@ mod fixture;
 mod subscriber;
 
 pub use cluster::{FakeCluster, LeaderBehavior, NODES, draft, neighbour};
-pub use fixture::{Fixture, view};
+pub use fixture::{Fixture, admission_queue, view};
 pub use subscriber::Subscriber;

@@ -4,11 +4,11 @@ use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
+use fanfare_edge::publish::Upload;
 use fanfare_host::within;
 use http::header::CONTENT_ENCODING;
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
-use tokio::sync::Semaphore;
 
 use crate::call::Call;
 
@@ -46,7 +46,7 @@ pub(crate) fn check_encoding(call: &Call) -> Result<(), Refusal> {
 /// Like [`read`], for a caller that checks the encoding and renders each kind of error itself.
 pub(crate) async fn collect(call: &Call, body: Body, max: usize) -> Result<Bytes, BodyError> {
     let edge = call.edge();
-    let whole = concatenate(body, max, &call.gateway().0.body_budget);
+    let whole = concatenate(body, max, edge.publisher().upload());
     let whole = within(
         &*edge.deps().clock,
         edge.config().publish.body_timeout,
@@ -56,20 +56,15 @@ pub(crate) async fn collect(call: &Call, body: Body, max: usize) -> Result<Bytes
     whole.ok_or(BodyError::TimedOut)?
 }
 
-async fn concatenate(mut body: Body, max: usize, budget: &Semaphore) -> Result<Bytes, BodyError> {
+async fn concatenate(mut body: Body, max: usize, mut upload: Upload) -> Result<Bytes, BodyError> {
     let too_large = || {
         let why = format!("the body can have at most {max} bytes");
         BodyError::Refused(Refusal::new(Code::PayloadTooLarge, why).field("body"))
-    };
-    let overloaded = |_| {
-        let why = "this node is receiving too many large bodies (`edge.publish_bytes`)";
-        BodyError::Refused(Refusal::new(Code::Overloaded, why).retry_after(1_000))
     };
     if body.size_hint().lower() > max as u64 {
         return Err(too_large());
     }
     let mut whole = BytesMut::new();
-    let mut reserved = budget.try_acquire_many(0).map_err(overloaded)?;
     while let Some(frame) = body.frame().await {
         // Trailers are ignored.
         let Ok(piece) = frame.map_err(|_| BodyError::Incomplete)?.into_data() else {
@@ -80,12 +75,26 @@ async fn concatenate(mut body: Body, max: usize, budget: &Semaphore) -> Result<B
             return Err(too_large());
         }
         if size > UNCOUNTED_BYTES {
-            let bytes = u32::try_from(piece.len()).unwrap_or(u32::MAX);
-            reserved.merge(budget.try_acquire_many(bytes).map_err(overloaded)?);
+            upload.add(piece.len()).map_err(BodyError::Refused)?;
         }
         whole.extend_from_slice(&piece);
     }
-    Ok(whole.freeze())
+    Ok(Bytes::from_owner(Counted {
+        bytes: whole,
+        _upload: upload,
+    }))
+}
+
+/// A body that counts against the budget until it is dropped, because its request may have to wait.
+struct Counted {
+    bytes: BytesMut,
+    _upload: Upload,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 #[cfg(test)]

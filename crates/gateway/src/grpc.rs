@@ -3,7 +3,6 @@
 mod history;
 mod publish;
 mod subscribe;
-mod turns;
 
 use std::sync::Arc;
 
@@ -18,21 +17,16 @@ use fanfare_rpc::public::{Caller, Gate, Presence, Purpose, Reply};
 use futures_util::FutureExt as _;
 
 use crate::middleware::guard::{self, Requester};
-use turns::Turns;
 
 /// Implements `Publisher`, `Subscriber`, `History` and `Presence` of `fanfare.v1`.
 #[derive(Clone)]
 pub struct GrpcApi {
     edge: Edge,
-    turns: Turns,
 }
 
 impl GrpcApi {
     pub fn new(edge: Edge) -> Self {
-        Self {
-            edge,
-            turns: Turns::new(),
-        }
+        Self { edge }
     }
 
     /// Returns the check of whether a caller may use a service at all, whatever its request is.

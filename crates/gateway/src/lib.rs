@@ -57,7 +57,6 @@ use fanfare_rpc::keys::KeyAdmin;
 use fanfare_rpc::public::TopicAdmin;
 use fanfare_rpc::quotas::QuotaAdmin;
 use fanfare_rpc::tenants::TenantAdmin;
-use tokio::sync::Semaphore;
 
 use config::{GatewayConfig, GatewayDeps};
 use dialect::{Dialect, Secret};
@@ -77,8 +76,6 @@ struct HttpState {
     /// The payload limit is a placeholder here, because the cluster decides it.
     limits: Limits,
     rejected_origins: RejectedOriginLog,
-    /// The bytes that large request bodies may take while they arrive.
-    body_budget: Semaphore,
     cluster: Cluster,
     pusher_apps: pusher::SharedApps,
     edge: OnceLock<Edge>,
@@ -115,7 +112,6 @@ impl Gateway {
             deps,
             limits,
             rejected_origins: RejectedOriginLog::default(),
-            body_budget: Semaphore::new(publish.bytes as usize),
             cluster: Cluster::default(),
             pusher_apps: pusher::SharedApps::default(),
             edge: OnceLock::new(),

@@ -122,6 +122,11 @@ impl Route {
         }
     }
 
+    /// Returns true if a request opens a session. Mercure also publishes on the route of its stream.
+    pub(crate) fn opens_session(&self, method: &Method) -> bool {
+        self.streaming && method != Method::POST
+    }
+
     pub(crate) fn for_console(mut self) -> Self {
         self.console = true;
         self

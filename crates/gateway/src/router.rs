@@ -14,6 +14,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use fanfare_core::receipt::Refusal;
+use fanfare_edge::auth::Client;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use http::header::{ACCEPT, CONTENT_LENGTH};
 use http::{HeaderValue, Method, Uri, Version};
@@ -116,23 +117,42 @@ struct Endpoint {
 }
 
 impl Endpoint {
-    fn respond(&self, request: Request) -> ResponseFuture {
-        let template = self.has_params.then(|| Arc::clone(&self.path));
+    fn respond(self: &Arc<Self>, request: Request) -> ResponseFuture {
         // axum accepts an empty parameter in the middle of a path.
-        if let Some(template) = &template
-            && path_params(template, request.uri().path()).any(|(_, value)| value.is_empty())
+        if self.has_params
+            && path_params(&self.path, request.uri().path()).any(|(_, value)| value.is_empty())
         {
             return no_route(&self.gateway, &request);
         }
         let reply = Reply::to(&self.gateway, &request, self.route.origins);
-        match middleware::check(&reply.context, &self.route, &request) {
-            ControlFlow::Break(response) => ready(Ok(reply.finish(response))).boxed(),
-            ControlFlow::Continue(client) => {
-                let (parts, body) = request.into_parts();
-                let call = Call::new(Arc::clone(&reply.context), client, parts, template);
-                (self.handler)(call, body, reply)
-            }
-        }
+        let client = match middleware::check(&reply.context, &self.route, &request) {
+            ControlFlow::Break(response) => return ready(Ok(reply.finish(response))).boxed(),
+            ControlFlow::Continue(client) => client,
+        };
+        let wait = || self.gateway.edge().session_wait(&client);
+        let Some(wait) = self
+            .route
+            .opens_session(request.method())
+            .then(wait)
+            .flatten()
+        else {
+            return self.handle(request, client, reply);
+        };
+        let this = Arc::clone(self);
+        Box::pin(async move {
+            let Err(why) = wait.await else {
+                return this.handle(request, client, reply).await;
+            };
+            let response = (this.route).refuse(&this.gateway, &reply.context.id, &request, &why);
+            Ok(reply.finish(response))
+        })
+    }
+
+    fn handle(&self, request: Request, client: Client, reply: Reply) -> ResponseFuture {
+        let template = self.has_params.then(|| Arc::clone(&self.path));
+        let (parts, body) = request.into_parts();
+        let call = Call::new(Arc::clone(&reply.context), client, parts, template);
+        (self.handler)(call, body, reply)
     }
 }
 

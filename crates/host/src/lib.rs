@@ -3,6 +3,7 @@
 //! This crate has the traits and their real implementations, which tests and simulations replace.
 //! It contains nothing specific to fanfare.
 
+mod client_tasks;
 mod clock;
 mod count;
 mod disk;
@@ -30,6 +31,7 @@ mod tls;
 mod usage;
 mod volatile;
 
+pub use client_tasks::{ClientTasks, TaskOrigin};
 pub use clock::{Clock, RealClock, within};
 pub use count::{Counter, Gauge, Histogram, HistogramSnapshot};
 #[cfg(unix)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_host::{Listener, LogThrottle, Stream};
+use fanfare_host::{Listener, LogThrottle, Stream, TaskOrigin};
 use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture, lazy};
 use tokio::sync::Semaphore;
 use tracing::{debug, warn};
@@ -73,6 +73,8 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
             ))
         });
         let whole = lazy(move |_| start()).flatten().then(OptionFuture::from);
+        let origin = TaskOrigin::Connection(from.ip());
+        let whole = context.clients.wrap(origin, whole.map(drop).boxed());
         let whole = context.abort.clone().run_until_cancelled_owned(whole);
         context.tracker.spawn(whole.map(move |_| drop(permit)));
     }

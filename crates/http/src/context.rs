@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_host::Clock;
+use fanfare_host::{ClientTasks, Clock};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -12,6 +12,8 @@ use tokio_util::task::TaskTracker;
 pub struct ListenerContext {
     pub clock: Arc<dyn Clock>,
     pub tracker: TaskTracker,
+    /// Wraps the tasks of connections and streams.
+    pub clients: ClientTasks,
     /// Cancelled to stop accepting connections. Requests in flight may finish.
     pub stop: CancellationToken,
     /// Cancelled to drop the connections that are still open.

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use fanfare_host::TaskOrigin;
 use http::header::{CONNECTION, EXPECT};
 use http::{HeaderValue, Request, Response, Version};
 use http_body_util::BodyExt as _;
@@ -232,7 +233,8 @@ impl BodyDrain {
 
     fn read_in_background(self: &Arc<Self>, rest: Incoming) {
         let this = Arc::clone(self);
-        let reading = async move { this.read(rest).await };
+        let reading = Box::pin(async move { _ = this.read(rest).await });
+        let reading = self.context.clients.wrap(TaskOrigin::Spawner, reading);
         let ListenerContext { tracker, abort, .. } = &*self.context;
         tracker.spawn(abort.clone().run_until_cancelled_owned(reading));
     }

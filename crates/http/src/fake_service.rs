@@ -26,6 +26,7 @@ pub(crate) fn test_limits(connections: usize) -> Limits {
 
 pub(crate) fn test_context(clock: Arc<dyn Clock>) -> ListenerContext {
     ListenerContext {
+        clients: Default::default(),
         clock,
         tracker: TaskTracker::new(),
         stop: CancellationToken::new(),

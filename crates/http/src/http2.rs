@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use fanfare_host::TaskOrigin;
 use hyper::rt::Executor;
 use hyper_util::rt::TokioExecutor;
 use tokio_util::sync::CancellationToken;
@@ -39,7 +40,8 @@ where
                 _ = stream => {}
             }
         };
-        TokioExecutor::new().execute(STREAM_RESET.scope(reset, run));
+        let run = Box::pin(STREAM_RESET.scope(reset, run));
+        TokioExecutor::new().execute(self.0.context.clients.wrap(TaskOrigin::Stream, run));
     }
 }
 

@@ -115,6 +115,7 @@ fn node(script: Script) -> Served {
         Arc::new(|_, _| Ok(())),
         Arc::new(|| "r".to_owned()),
         TaskTracker::new(),
+        Default::default(),
         1 << 20,
     );
     let router = TowerToHyperService::new(routes.into_axum_router());

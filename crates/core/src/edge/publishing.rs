@@ -18,7 +18,6 @@ use crate::link::{PublishReply, PublishRequest, Verdict};
 use crate::message::{Ack, Draft};
 use crate::receipt::{Receipt, Refusal};
 
-mod backlog;
 mod bursts;
 mod lane;
 mod leaders;
@@ -113,7 +112,6 @@ impl Publishing {
                 in_order,
             }),
         );
-        row.backlog.add();
         self.deadlines.insert((deadline, ticket, shard, stream));
         self.hold_if_busy(shard, ticket);
         self.mark_ready(shard, stream);
@@ -230,9 +228,6 @@ impl Publishing {
             }
             Verdict::Placed(receipt) => {
                 row.failures = if current { 0 } else { row.failures };
-                if let Some(pending) = lane.pending_drafts.get(&ticket) {
-                    row.backlog.on_ack(now, pending.submitted);
-                }
                 let result = self.check_receipt_order(shard, stream, ticket, receipt);
                 self.finish(ticket, shard, stream, |_| result);
             }
@@ -410,7 +405,6 @@ impl Publishing {
         let Some(pending) = lane.pending_drafts.remove(&ticket) else {
             return;
         };
-        row.backlog.remove();
         self.bursts.load -= bursts::weight(&pending.draft);
         self.deadlines
             .remove(&(pending.deadline, ticket, shard, stream));

@@ -56,7 +56,9 @@ impl Access {
             ));
         }
         self.check_not_held()?;
-        self.principal_of(validity.rights(subject.map(Arc::from), grants), client)
+        let subject = subject.map(Arc::from);
+        crate::admission::identify(subject.as_ref(), client.address);
+        self.principal_of(validity.rights(subject, grants), client)
     }
 
     pub(crate) fn principal_of(

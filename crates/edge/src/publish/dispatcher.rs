@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::budget::BytePermit;
 use super::in_flight::InFlight;
+use crate::admission::Place;
 use crate::config::EdgeDeps;
 use crate::directory::Directory;
 
@@ -51,6 +52,7 @@ pub(super) enum Input {
         draft: Box<Draft>,
         deadline: Duration,
         room: BytePermit,
+        place: Option<Place>,
         reply: Option<Reply>,
         /// True if the message must not overtake the previous one of its topic.
         in_order: bool,
@@ -77,8 +79,10 @@ pub(super) enum Input {
 pub(super) struct Inbox {
     waiting: Mutex<Waiting>,
     wake: Notify,
-    /// The latest result of [`Publishing::overloaded_shards`].
-    overloaded: Mutex<Vec<(ShardId, Duration)>>,
+    /// The latest result of [`Publishing::leaderless_shards`].
+    leaderless: Mutex<Vec<ShardId>>,
+    /// Notified when a shard gains, changes or loses its leader.
+    pub(super) leaders_changed: Notify,
 }
 
 #[derive(Default)]
@@ -90,17 +94,16 @@ struct Waiting {
 }
 
 impl Inbox {
-    /// Returns true if new messages for the shard must be refused.
-    pub(super) fn is_overloaded(&self, shard: ShardId, now: Duration) -> bool {
-        let overloaded = self.overloaded.lock();
-        let found = overloaded.binary_search_by_key(&shard, |(shard, _)| *shard);
-        found.is_ok_and(|at| now < overloaded[at].1)
+    pub(super) fn is_leaderless(&self, shard: ShardId) -> bool {
+        self.leaderless.lock().binary_search(&shard).is_ok()
     }
 
-    pub(super) fn set_overloaded(&self, shards: impl Iterator<Item = (ShardId, Duration)>) {
-        let mut overloaded = self.overloaded.lock();
-        overloaded.clear();
-        overloaded.extend(shards);
+    fn set_leaderless(&self, shards: Vec<ShardId>) {
+        let mut leaderless = self.leaderless.lock();
+        if *leaderless != shards {
+            *leaderless = shards;
+            self.leaders_changed.notify_waiters();
+        }
     }
 
     pub(super) fn put(&self, input: Input) {
@@ -136,7 +139,7 @@ pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<In
         }
         dispatcher.publishing.tick(now);
         dispatcher.perform();
-        inbox.set_overloaded(dispatcher.publishing.overloaded_shards());
+        inbox.set_leaderless(dispatcher.publishing.leaderless_shards().collect());
         let wake = dispatcher.publishing.next_wake();
         match (wake, &timer) {
             (Some(at), Some((set, _))) if *set <= at => {}
@@ -158,6 +161,7 @@ pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<In
                 Ok((shard, redirect)) => {
                     let now = dispatcher.deps.clock.now();
                     dispatcher.publishing.leader(now, shard, Some(redirect));
+                    inbox.leaders_changed.notify_waiters();
                 }
                 // Missed changes are learned from redirects.
                 Err(RecvError::Lagged(_)) => {}
@@ -187,6 +191,7 @@ struct Waiter {
     sending: Sending,
     /// Released together with the result.
     _room: BytePermit,
+    place: Option<Place>,
     reply: Option<Reply>,
 }
 
@@ -209,6 +214,7 @@ impl Dispatcher {
                 draft,
                 deadline,
                 room,
+                place,
                 reply,
                 in_order,
             } => {
@@ -223,6 +229,7 @@ impl Dispatcher {
                     since: now,
                     sending: Sending { of, topic, number },
                     _room: room,
+                    place,
                     reply,
                 };
                 self.replies.insert(ticket, waiter);
@@ -301,14 +308,21 @@ impl Dispatcher {
             metrics.quota_refusals.note(refusal);
         }
         let mut waiter = self.replies.remove(&ticket);
-        if let Some(waiter) = &waiter {
+        if let Some(waiter) = &mut waiter {
             // This is recorded before the reply, because the publisher may then send its next
             // message.
             let Sending { of, topic, number } = &waiter.sending;
             of.on_response(topic, *number, result.is_ok(), waiter.reply.is_some());
+            let now = self.deps.clock.now();
+            let took = now.saturating_sub(waiter.since);
             if result.is_ok() {
-                let took = self.deps.clock.now().saturating_sub(waiter.since);
                 metrics.acks.add(took);
+            }
+            // A quick refusal says nothing about the leader's queue.
+            let counts = result.is_ok() || took >= Publishing::LEADER_SILENCE_TIMEOUT;
+            if let Some(place) = waiter.place.take().filter(|_| counts) {
+                let is_commit = |ack: &Receipt| ack.class == Class::Durable && !ack.duplicate;
+                place.finish_at(now, result.as_ref().is_ok_and(is_commit));
             }
         }
         match waiter.as_mut().and_then(|waiter| waiter.reply.take()) {

@@ -7,6 +7,7 @@ use fanfare_core::message::Key;
 use fanfare_core::position::Position;
 use fanfare_core::testing::{draft, keyed, topic};
 use fanfare_core::view::View;
+use futures_util::FutureExt as _;
 
 use super::*;
 use crate::config::EdgeConfig;
@@ -35,11 +36,7 @@ fn submit(stream: &PublishStream, draft: Draft) -> Published {
 }
 
 fn submit_for(stream: &PublishStream, draft: Draft, time: Duration) -> Published {
-    let room = stream
-        .reserve(&draft.topic, draft.cost())
-        .now_or_never()
-        .unwrap()
-        .unwrap();
+    let room = Reservation::default();
     stream.submit(&open(), room, draft, time, false)
 }
 
@@ -253,21 +250,19 @@ async fn too_many_bytes_in_flight_cause_overload_until_they_are_released() {
     cluster.set_behavior(LeaderBehavior::Ignore);
     let stream = edge.publisher().stream();
     let first = submit(&stream, news(&"x".repeat(700)));
-    let room = stream.reserve(&topic("news"), 900).await;
-    assert_eq!(code(room), (Code::Overloaded, Outcome::NotPlaced));
+    let second = submit(&stream, news("second"));
+    assert_eq!(code(second.await), (Code::Overloaded, Outcome::NotPlaced));
     assert_eq!(code(first.await).0, Code::OutcomeUnknown);
-    assert!(stream.reserve(&topic("news"), 900).await.is_ok());
-    assert!(
-        stream.reserve(&topic("news"), u64::MAX).await.is_ok(),
-        "a draft above the limit takes all of it"
-    );
+    cluster.set_behavior(LeaderBehavior::default());
+    let larger_than_the_limit = submit(&stream, news(&"x".repeat(2_000)));
+    larger_than_the_limit.await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_locally_refused_draft_never_reaches_a_leader() {
     let (fixture, cluster, stream) = start().await;
     let submit_as = async |rights: &Rights, draft| {
-        let room = stream.reserve(&topic("news"), 1).await.unwrap();
+        let room = stream.reserve(&draft).await.unwrap();
         stream.submit(rights, room, draft, SECONDS(1), false).await
     };
     let ends = submit_as(&open(), draft("$sys.a", "x")).await;
@@ -386,54 +381,71 @@ async fn the_fast_path_overtakes_nothing() {
     );
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_overloaded_shard_refuses_messages_and_those_that_must_follow_them() {
-    let (fixture, cluster, stream) = start().await;
-    submit_next(&stream, news("first"), false).await.unwrap();
-    let Shared {
-        directory, inbox, ..
-    } = &*stream.shared;
-    let shard = directory.shard_of(&topic("news")).unwrap();
-    inbox.set_overloaded([(shard, fixture.now() + SECONDS(1))].into_iter());
-    let overloaded = (Code::Overloaded, Outcome::NotPlaced);
-    let result = submit_next(&stream, news("excess"), true).await;
-    assert_eq!(code(result), overloaded);
+/// Submits large messages that get no response, until the next one has to wait.
+fn fill_window(fixture: &Fixture, topic: &str) -> Draft {
+    fixture.cluster.set_behavior(LeaderBehavior::Ignore);
+    let (stream, large) = (
+        fixture.edge.publisher().stream(),
+        draft(topic, "x".repeat(60_000)),
+    );
+    while let Some(room) = stream.reserve_next(&large, false).now_or_never() {
+        drop(stream.submit(&open(), room.unwrap(), large.clone(), SECONDS(5), false));
+    }
+    large
+}
 
-    tokio::time::advance(SECONDS(2)).await;
+#[tokio::test(start_paused = true)]
+async fn a_message_that_has_waited_too_long_is_refused_with_those_that_must_follow_it() {
+    let (fixture, cluster, stream) = start().await;
+    let large = fill_window(&fixture, "news");
+    stream.limit_wait(SECONDS(1));
+    let overloaded = (Code::Overloaded, Outcome::NotPlaced);
+    assert_eq!(code(submit_next(&stream, large, true).await), overloaded);
+
+    fixture.edge.publisher().idle().await;
+    cluster.set_behavior(LeaderBehavior::default());
     let result = submit_next(&stream, news("behind it"), true).await;
     assert_eq!(code(result), overloaded);
     submit_next(&stream, news("again"), false).await.unwrap();
     submit_next(&stream, news("next"), true).await.unwrap();
-    assert_eq!(cluster.placed("news"), ["first", "again", "next"]);
+    assert_eq!(cluster.placed("news"), ["again", "next"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_that_fills_the_limits_on_messages_in_flight_is_refused_alone() {
-    let mut config = EdgeConfig::default();
-    config.publish.bytes = 2 << 20;
-    let fixture = Fixture::open(config).await;
-    fixture.cluster.set_behavior(LeaderBehavior::Ignore);
-    let stream = fixture.edge.publisher().stream();
-    let noisy = draft("t.noisy.log", "x".repeat(50_000));
-    let quiet = draft("t.quiet.chat", "hi");
-    let is_accepted = async |draft: &Draft| match stream.reserve_next(draft, false).await {
-        Ok(room) => {
-            let mut published = stream.submit(&open(), room, draft.clone(), SECONDS(30), false);
-            published.known().is_none()
-        }
-        Err(_) => false,
+async fn a_flood_under_one_prefix_does_not_delay_the_other_topics_of_its_credential() {
+    let (fixture, _, stream) = start().await;
+    fill_window(&fixture, "t.noisy.log");
+    let is_admitted = |topic| stream.reserve(&draft(topic, "hi")).now_or_never().is_some();
+    assert!(is_admitted("t.quiet.chat"));
+    assert!(!is_admitted("t.noisy.log"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_whose_first_message_is_refused_stores_none() {
+    let (fixture, _, request) = start().await;
+    let large = fill_window(&fixture, "t.noisy.log");
+    request.limit_wait(SECONDS(1));
+    request.begin(2, 0, None).await.unwrap();
+    for message in [large, draft("t.quiet.chat", "hi")] {
+        let result = submit_next(&request, message, true).await;
+        assert_eq!(code(result), (Code::Overloaded, Outcome::NotPlaced));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_upload_gives_its_place_to_the_next_request() {
+    let (fixture, _, next) = start().await;
+    let begin = || {
+        fixture
+            .edge
+            .publisher()
+            .stream()
+            .begin(1_000, 0, None)
+            .now_or_never()
     };
-    while is_accepted(&noisy).await {}
-    // Uploads that have not ended take the rest of the node's budget.
-    let mut uploads = Vec::new();
-    while let Ok(room) = stream.reserve(&noisy.topic, 1_000).await {
-        uploads.push(room);
+    let mut uploads = Vec::from_iter(std::iter::from_fn(begin).map(Result::unwrap));
+    tokio::select! {
+        () = uploads[0].receive(std::future::pending()) => unreachable!(),
+        begun = next.begin(1_000, 0, None) => assert!(begun.is_ok()),
     }
-    let shard = stream.shared.directory.shard_of(&quiet.topic).unwrap();
-    for _ in 0..500 {
-        let until = fixture.now() + SECONDS(1);
-        (stream.shared.inbox).set_overloaded([(shard, until)].into_iter());
-        assert!(is_accepted(&quiet).await);
-    }
-    assert!(!is_accepted(&noisy).await);
 }

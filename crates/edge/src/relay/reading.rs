@@ -28,6 +28,7 @@ use futures_util::future::Either;
 use tokio::sync::oneshot;
 
 use super::fetched_state::FetchedState;
+use crate::admission::{Class, Owner};
 use crate::state::EdgeState;
 pub(crate) use pages::{PageRead, is_unreadable};
 use polls::{OnDelay, PollCalls};
@@ -35,7 +36,7 @@ pub(crate) use polls::{PendingResume, shared_position};
 
 /// How long a read waits while no leader is known (protocol section 2).
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for one node, after which another attempt is made.
+/// A node that has not responded for this long is replaced, if another one can respond instead.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The initial and maximum backoff between attempts. When a node fails, all its subscribers retry
 /// at once, and must not overload the new leaders.
@@ -84,10 +85,10 @@ impl Reading {
         }
         let topic = request.topic.clone();
         let key = (topic.clone(), request.poll);
-        let reading = Arc::clone(self);
+        let (reading, owner) = (Arc::clone(self), Owner::current());
         let ask = move |_| {
             let (reading, request) = (Arc::clone(&reading), request.clone());
-            async move { reading.resume_alone(&request, Duration::ZERO).await }
+            owner.run(async move { reading.resume_alone(&request, Duration::ZERO).await })
         };
         let tasks = self.state.deps.tracker.without_panic_handler();
         let response = self.rounds.join(key, &tasks, ask);
@@ -109,7 +110,7 @@ impl Reading {
             response = response => response.unwrap_or_else(|_| Err(not_ready(topic))),
             // A late caller waits for the current request and the next, so it needs its own
             // timeout.
-            () = self.state.deps.clock.sleep(READY_TIMEOUT) => Err(not_ready(topic)),
+            () = self.state.deps.clock.sleep(READY_TIMEOUT) => Err(self.timed_out(topic)),
         }
     }
 
@@ -207,19 +208,35 @@ impl Reading {
         F: Future<Output = Option<Result<T, ReadError>>>,
     {
         let clock = &self.state.deps.clock;
-        let deadline = clock.now() + within;
+        let mut deadline = clock.now() + within;
+        let class = if leader { Class::Read } else { Class::CatchUp };
         let mut attempt = 0;
         loop {
             if let Some(shard) = self.state.directory.shard_of(topic)
                 && let Some(node) = self.target(shard, leader, attempt).await
                 && let Some(peer) = self.state.directory.peer(node)
             {
-                let respond_by = clock.now() + RESPONSE_TIMEOUT + extra_wait;
+                let queued = clock.now();
+                let place = self.state.deps.admission.read(class, node).await?;
+                let sent = clock.now();
+                deadline += sent.saturating_sub(queued);
+                // A request that the leader holds back costs nothing meanwhile.
+                let place = (extra_wait <= values::DISK_TIME).then_some(place);
+                let respond_by = sent + RESPONSE_TIMEOUT + extra_wait;
+                let replaced = async {
+                    clock.sleep_until(respond_by.min(deadline)).await;
+                    Box::pin(self.replaced(shard, node, leader, deadline)).await;
+                };
                 let response = tokio::select! {
                     biased;
                     response = call(shard, node, peer) => response,
-                    () = clock.sleep_until(respond_by.min(deadline)) => None,
+                    () = replaced => None,
                 };
+                // A redirect is quick however busy its sender is.
+                let is_redirect = matches!(response, Some(Err(ReadError::Reroute(_))));
+                if let Some(place) = place.filter(|_| !is_redirect) {
+                    place.finish_read(leader && matches!(response, Some(Ok(_))));
+                }
                 match response {
                     Some(Ok(read)) => return Ok(read),
                     Some(Err(ReadError::Refused(refusal))) => return Err(refusal),
@@ -238,11 +255,36 @@ impl Reading {
             attempt += 1;
             let now = clock.now();
             if now >= deadline || self.state.deps.stop.is_cancelled() {
-                return Err(not_ready(topic));
+                return Err(self.timed_out(topic));
             }
             let backoff = self.backoff(attempt);
             clock.sleep_until((now + backoff).min(deadline)).await;
         }
+    }
+
+    /// Completes at `deadline`, or when another node can take the place of a slow one. Asking the same
+    /// node again would only add to its work.
+    async fn replaced(&self, shard: ShardId, slow: NodeId, leader: bool, deadline: Duration) {
+        let (directory, clock) = (&self.state.directory, &self.state.deps.clock);
+        let found = async {
+            if !leader && directory.readers(shard) != [slow] {
+                return;
+            }
+            while (directory.seek(shard).await).is_none_or(|found| found.leader == Some(slow)) {
+                clock.sleep(MAX_BACKOFF).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = clock.sleep_until(deadline) => {}
+            () = found => {}
+        }
+    }
+
+    /// Returns the error of a read that took too long, which may have waited in the queue.
+    fn timed_out(&self, topic: &TopicName) -> Refusal {
+        let busy = self.state.deps.admission.refuse_if_queued();
+        busy.map_or_else(|| not_ready(topic), |refusal| refusal.topic(topic.clone()))
     }
 
     /// Returns an exponential backoff with up to 50% jitter.

@@ -15,7 +15,6 @@ use std::sync::atomic::Ordering;
 use fanfare_core::activity::session_id;
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
-use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::session::{Due, Limits, Session};
@@ -66,8 +65,8 @@ pub(crate) struct State {
     /// The serials of pending attachments that a `refresh` has disallowed.
     disallowed: BTreeSet<u64>,
     stream: Option<Arc<PublishStream>>,
-    /// The messages that wait for memory, each with its `id` and its `in_order` flag.
-    drafts: VecDeque<(u64, Draft, bool)>,
+    /// The messages that wait for admission.
+    drafts: VecDeque<publish::WaitingDraft>,
     /// Held while a closed connection waits for `drafts` to become empty.
     closing: Option<oneshot::Sender<()>>,
     /// The joined topics. Most sessions have none.
@@ -81,7 +80,8 @@ pub(crate) struct State {
 pub(crate) fn begin(args: Args) -> SessionRef {
     let deps = &args.common.state.deps;
     let (tasks, stop) = (deps.tracker.without_panic_handler(), deps.stop.clone());
-    Address::begin(tasks, stop, |myself| State::new(myself, args))
+    let admission = deps.admission.clone();
+    Address::begin(tasks, admission, stop, |myself| State::new(myself, args))
 }
 
 impl Handler for State {
@@ -89,6 +89,7 @@ impl Handler for State {
 
     fn handle(&mut self, myself: &SessionRef, msg: Msg) -> Option<Wait<Self>> {
         self.common.state.deps.tracker.fail_point();
+        self.stats.claim_task();
         if self.over {
             if matches!(msg, Msg::Tick) {
                 self.abort_if_stalled();
@@ -250,12 +251,7 @@ impl State {
                 id,
                 draft,
                 in_order,
-            } => {
-                self.drafts.push_back((id, draft, in_order));
-                if self.drafts.len() == 1 {
-                    self.reserve_next(myself);
-                }
-            }
+            } => self.publish(myself, id, draft, in_order),
             Command::SubscribePattern {
                 id,
                 pattern,

@@ -17,6 +17,7 @@ use super::pager::Pager;
 use super::registry::{Registration, Sessions};
 use super::stats::SessionStats;
 use super::wire::Wire;
+use crate::admission::{Class, set_class};
 
 /// An open session. Dropping it ends the session.
 pub struct Session<W> {
@@ -50,6 +51,7 @@ impl<W: Wire> Session<W> {
     /// Delivers pending messages, reading history if necessary, until the wire is full. Registers
     /// `cx` to be woken when there is more to do.
     pub fn poll_pump(&mut self, cx: &mut Context<'_>) -> Pumped {
+        self.handle.stats.claim_task();
         self.handle.delivery.poll_pump(cx, &mut self.pager)
     }
 
@@ -62,6 +64,12 @@ impl<W: Wire> Session<W> {
         command: Result<Command, BadCommand>,
         permit: OwnedSemaphorePermit,
     ) -> bool {
+        // The actor's task inherits the class.
+        set_class(match command {
+            Ok(Command::Publish { .. }) => Class::Publish,
+            Ok(Command::Ping { .. }) => Class::Live,
+            Ok(_) | Err(_) => Class::Read,
+        });
         self.registration.actor().send(match command {
             Ok(command) => Msg::Command(Box::new(command), permit),
             Err(bad) => Msg::Bad(bad, permit),

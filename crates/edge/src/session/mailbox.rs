@@ -11,6 +11,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::admission::{AdmissionQueue, checkpoint};
+
 /// An actor's message handler.
 pub(crate) trait Handler: Send + Sized + 'static {
     type Msg: Send;
@@ -43,6 +45,7 @@ struct Mailbox<S: Handler> {
     /// `None` before the start and after the end.
     state: Mutex<Option<S>>,
     tasks: Tasks,
+    admission: AdmissionQueue,
     stop: CancellationToken,
 }
 
@@ -57,6 +60,7 @@ impl<S: Handler> Address<S> {
     /// Starts an actor whose messages are handled on `tasks` until `stop` is cancelled.
     pub(crate) fn begin(
         tasks: Tasks,
+        admission: AdmissionQueue,
         stop: CancellationToken,
         begin: impl FnOnce(&Self) -> S,
     ) -> Self {
@@ -69,6 +73,7 @@ impl<S: Handler> Address<S> {
             waiting: Mutex::new(waiting),
             state: Mutex::new(None),
             tasks,
+            admission,
             stop,
         }));
         let state = begin(&me);
@@ -120,18 +125,16 @@ impl<S: Handler> Address<S> {
         if !self.has_more() {
             return;
         }
-        let (me, failed) = (self.clone(), self.clone());
-        self.0
-            .tasks
-            .spawn_with_callback(me.take_all(), move |done| {
-                if let Err(why) = done {
-                    tracing::error!(error = %why, "a session failed and was closed");
-                    drop(failed.close());
-                    if let Some(state) = &mut *failed.0.state.lock() {
-                        state.failed();
-                    }
+        let (task, failed) = (self.0.admission.task(self.clone().take_all()), self.clone());
+        self.0.tasks.spawn_with_callback(task, move |done| {
+            if let Err(why) = done {
+                tracing::error!(error = %why, "a session failed and was closed");
+                drop(failed.close());
+                if let Some(state) = &mut *failed.0.state.lock() {
+                    state.failed();
                 }
-            });
+            }
+        });
     }
 
     /// Returns false if the queue is empty, in which case the next sender spawns a task.
@@ -147,6 +150,7 @@ impl<S: Handler> Address<S> {
 
     async fn take_all(self) {
         while self.has_more() {
+            checkpoint().await;
             let Some(msg) = self.0.waiting.lock().messages.pop_front() else {
                 continue;
             };

@@ -9,7 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::attach::Attached;
 use super::command::{BadCommand, Command};
 use crate::pattern::AttachedPattern;
-use crate::publish::BytePermit;
+use crate::publish::Reservation;
 
 /// Held from a command's arrival until its response. The transport reads nothing without one.
 pub(crate) type Permit = OwnedSemaphorePermit;
@@ -30,8 +30,8 @@ pub(crate) enum Msg {
         pattern: TopicPattern,
         result: Result<Box<AttachedPattern>, Refusal>,
     },
-    /// The result of reserving memory for the first waiting message.
-    Reserved(Result<BytePermit, Refusal>),
+    /// The result of admitting the first waiting message.
+    Reserved(Result<Reservation, Refusal>),
     Published {
         id: u64,
         result: Result<Receipt, Refusal>,

@@ -199,7 +199,7 @@ impl Sessions {
     }
 
     pub(crate) fn pager(&self) -> Pager {
-        Pager::new(self.reading().clone(), self.state.deps.clock.clone())
+        Pager::new(Arc::clone(self.shared.common.relays.pages()))
     }
 
     /// Opens a session, which stays registered until its [`Registration`] is dropped. `cursor`

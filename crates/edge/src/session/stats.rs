@@ -132,6 +132,11 @@ impl SessionStats {
         &self.client
     }
 
+    /// Attributes the current task to the session's user, who may have logged in since it began.
+    pub(super) fn claim_task(&self) {
+        crate::admission::identify(self.subject.lock().as_ref(), self.client.address);
+    }
+
     /// Returns the identity under which the session's publishes are counted.
     pub(crate) fn who(&self) -> PublisherId {
         let mut client = self.client.clone();

@@ -104,6 +104,10 @@ pub(crate) async fn subscribe<W: Wire>(
     let admission = match request.mode {
         Mode::Interactive(admission) => {
             opening.open = !requests.is_empty() || !opening.patterns.is_empty();
+            if opening.open {
+                // Its first message is not the one that subscribes.
+                crate::admission::replace_unpaced(None);
+            }
             opening.cursor = request.cursor;
             opening.requests = requests;
             admission
@@ -140,6 +144,10 @@ async fn open_stream(
 ) -> Result<Admission, Refusal> {
     let (state, relays) = (&sessions.state, &sessions.common().patterns);
     let principal = &opening.principal;
+    // The transport has asked only about the address, but reads wait under the subject.
+    if let Some(wait) = state.deps.admission.first_request_wait() {
+        wait.await?;
+    }
     let admission = sessions.admit(&principal.client, principal.rights.subject.as_ref())?;
     check_topic_count(state, &requests)?;
     for AttachRequest { topic, .. } in &requests {

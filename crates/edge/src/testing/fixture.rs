@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{FakeCluster, NODES};
 use crate::Edge;
+use crate::admission::AdmissionQueue;
 use crate::config::{EdgeConfig, EdgeDeps};
 use crate::session::registry::Sessions;
 
@@ -21,6 +22,20 @@ pub struct Fixture {
     pub edge: Edge,
     pub deps: EdgeDeps,
     pub view: watch::Sender<Arc<View>>,
+}
+
+/// Starts an admission queue with the default election timeout.
+pub fn admission_queue(
+    clock: Arc<dyn fanfare_host::Clock>,
+    tasks: &Tasks,
+    stop: &CancellationToken,
+    publish_bytes: u32,
+) -> AdmissionQueue {
+    let (rng, election) = (Arc::new(SeededRng::new(8)), Duration::from_millis(500));
+    let (queue, run) =
+        AdmissionQueue::new(clock, rng, stop.clone(), election, publish_bytes.into());
+    tasks.spawn(run);
+    queue
 }
 
 impl Fixture {
@@ -33,14 +48,17 @@ impl Fixture {
     pub async fn open(config: EdgeConfig) -> Self {
         let cluster = FakeCluster::new();
         let (view, receiver) = watch::channel(Arc::new(view()));
+        let clock = Arc::new(PausedClock::starting_at(RealClock::new().wall_ms()));
+        let (tracker, stop) = (Tasks::default(), CancellationToken::new());
         let deps = EdgeDeps {
-            clock: Arc::new(PausedClock::starting_at(RealClock::new().wall_ms())),
+            admission: admission_queue(clock.clone(), &tracker, &stop, config.publish.bytes),
+            clock,
             rng: Arc::new(SeededRng::new(7)),
             node: NODES[0],
             view: receiver,
             peers: Arc::new(cluster.clone()),
-            tracker: Tasks::default(),
-            stop: CancellationToken::new(),
+            tracker,
+            stop,
             backlog: Arc::default(),
             pressure: Arc::default(),
             metrics: Arc::default(),

@@ -84,8 +84,12 @@ impl Backend {
 
     async fn run(&self, body: &[u8]) -> Result<Response, Refusal> {
         let method = self.call.raw_param("method");
+        let stream = self.call.edge().publish_stream(&self.principal);
+        let begun = stream
+            .begin(estimate_messages(method, body), 0, None)
+            .await?;
         let commands = params::commands(method, body)?;
-        let outcomes = sequence::run(self, &commands).await;
+        let outcomes = sequence::run(self, &commands, stream, begun).await;
         let body = if method == params::BATCH {
             let replies = commands.iter().zip(outcomes);
             let replies = replies.map(|(command, outcome)| envelope(&command.method, outcome));
@@ -107,6 +111,16 @@ impl Backend {
             Vec::from_iter(lines).join(&b'\n')
         };
         Ok(respond(StatusCode::OK, body))
+    }
+}
+
+/// Estimates how many messages a request publishes, without parsing it.
+fn estimate_messages(method: &str, body: &[u8]) -> u64 {
+    let count = |text: &str| memchr::memmem::find_iter(body, text).count() as u64;
+    match method {
+        "publish" => 1,
+        _ if count("\"channels\"") > 0 => count(","),
+        _ => count("\"channel\""),
     }
 }
 
@@ -201,6 +215,10 @@ fn render_error(request: &FailedRequest<'_>, why: &Refusal) -> Response {
     let error = reply::Error::from(why.clone());
     let body = if request.headers.is_some_and(wants_status) {
         to_json(&error)
+    } else if why.code == Code::Overloaded {
+        // Centrifugo's error cannot say that nothing was stored, or when to try again.
+        let (code, delay) = (why.code.as_str(), why.retry_after_ms);
+        to_json(&serde_json::json!({"error": error, "code": code, "retry_after_ms": delay}))
     } else {
         to_json(&member("error", &error))
     };

@@ -74,6 +74,7 @@ async fn accept(
     let serving = connection.serve_stream(call.gateway().clone(), session.control(), connect, wake);
     let ended = CancellationToken::new();
     let tasks = edge.deps().tracker.without_panic_handler();
+    let serving = edge.deps().admission.task(serving);
     tasks.spawn(ended.clone().run_until_cancelled_owned(serving));
     let body = stream::body(&call, session, ended.drop_guard());
     Ok(stream::response(body, sse::CONTENT_TYPE))

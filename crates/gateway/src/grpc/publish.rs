@@ -2,7 +2,8 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::Edge;
 use fanfare_edge::auth::Principal;
-use fanfare_edge::publish::{PublishStream, Published};
+use fanfare_edge::publish::{PublishStream, Published, Reservation};
 use fanfare_protocol::json::draft;
 use fanfare_rpc::public::{
     Caller, MAX_STREAM_DRAFTS, Publisher, Reply, StreamDraft, StreamReplies, StreamReply,
@@ -21,7 +22,6 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc;
 
 use super::GrpcApi;
-use super::turns::Turns;
 
 /// The number of messages with an immediate result that are handled in a row, before the stream
 /// checks for other events.
@@ -60,16 +60,16 @@ impl Publisher for GrpcApi {
             allowed.map_err(Refusal::as_publish)?;
             let (responses, receiver) = mpsc::channel(MAX_STREAM_DRAFTS);
             let tasks = api.edge.deps().tracker.without_panic_handler();
+            let admission = api.edge.deps().admission.clone();
             let work = Streaming {
-                stream: api.edge.publish_stream(&principal),
+                stream: Arc::new(api.edge.publish_stream(&principal)),
                 edge: api.edge,
-                turns: api.turns,
                 principal,
                 responses,
                 heads: FuturesUnordered::new(),
                 waiting: HashMap::new(),
             };
-            tasks.spawn(work.run(drafts));
+            tasks.spawn(admission.task(work.run(drafts)));
             Ok(receiver)
         })
     }
@@ -85,8 +85,7 @@ fn check_json(draft: &mut Draft) -> Result<(), Refusal> {
 /// other. `rpc` limits the number of messages in flight.
 struct Streaming {
     edge: Edge,
-    turns: Turns,
-    stream: PublishStream,
+    stream: Arc<PublishStream>,
     principal: Principal,
     responses: mpsc::Sender<Result<StreamReply, Refusal>>,
     /// The oldest pending message of each topic.
@@ -116,7 +115,7 @@ impl Streaming {
         let mut open = true;
         let edge = self.edge.clone();
         let rights = self.principal.rights.clone();
-        let mut over = std::pin::pin!(edge.access().ended(&rights));
+        let mut over = pin!(edge.access().ended(&rights));
         while open || !self.heads.is_empty() {
             tokio::select! {
                 biased;
@@ -131,12 +130,7 @@ impl Streaming {
                     return;
                 }
                 draft = drafts.recv(), if open => match draft {
-                    Some(draft) => {
-                        self.submit_all(draft, &mut drafts).await;
-                        if drafts.is_empty() {
-                            self.turns.caught_up();
-                        }
-                    }
+                    Some(draft) => self.submit_all(draft, &mut drafts).await,
                     None => open = false,
                 },
             }
@@ -157,6 +151,7 @@ impl Streaming {
         let mut next = Some(first);
         for _ in 0..MAX_IN_A_ROW {
             let Some(draft) = next else { return };
+            self.stream.set_backlog(drafts.len(), None);
             if !self.submit(draft).await {
                 return;
             }
@@ -177,7 +172,7 @@ impl Streaming {
         } = draft;
         let topic = draft.topic.clone();
         let published = match check_json(&mut draft) {
-            Ok(()) => match self.stream.reserve_next(&draft, in_order).await {
+            Ok(()) => match self.reserve(&draft, in_order).await {
                 Ok(room) => {
                     let rights = &self.principal.rights;
                     self.stream.submit(rights, room, draft, within, in_order)
@@ -195,19 +190,30 @@ impl Streaming {
             Entry::Occupied(younger) => younger.into_mut().push_back(head),
             Entry::Vacant(first) => {
                 if let Some(result) = head.published.known() {
-                    let is_refused = result.is_err();
                     self.send(StreamReply { seq, result }).await;
-                    if is_refused {
-                        self.turns.count().await;
-                    }
                     return true;
                 }
                 first.insert(VecDeque::new());
                 self.heads.push(head);
             }
         }
-        self.turns.count().await;
         false
+    }
+
+    /// Waits until a message is admitted, and meanwhile sends the results of earlier ones.
+    async fn reserve(&mut self, draft: &Draft, in_order: bool) -> Result<Reservation, Refusal> {
+        let stream = Arc::clone(&self.stream);
+        let mut reserving = pin!(stream.reserve_next(draft, in_order));
+        loop {
+            tokio::select! {
+                biased;
+                room = &mut reserving => return room,
+                Some((topic, response)) = self.heads.next() => {
+                    self.send(response).await;
+                    self.next_of(topic);
+                }
+            }
+        }
     }
 
     fn next_of(&mut self, topic: TopicName) {

@@ -36,6 +36,10 @@ const CHANNEL_CAPACITY: usize = 4;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Subscriber for GrpcApi {
+    fn wall_ms(&self) -> u64 {
+        self.edge.deps().clock.wall_ms()
+    }
+
     fn subscribe(
         &self,
         caller: Caller,
@@ -43,6 +47,9 @@ impl Subscriber for GrpcApi {
     ) -> Reply<mpsc::Receiver<public::Event>> {
         self.reply(|api| async move {
             let principal = api.authenticate_reader(&caller).await?;
+            if let Some(wait) = api.edge.session_wait(&principal.client) {
+                wait.await?;
+            }
             let mut wire = GrpcWire::default();
             if request.heartbeat.is_some() && request.cursors && request.client.is_none() {
                 wire.end_notice = EndNotice::for_call(caller.agent.as_deref());
@@ -51,7 +58,8 @@ impl Subscriber for GrpcApi {
             let session = api.edge.subscribe(principal, request, wire).await?;
             let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
             let tracker = api.edge.deps().tracker.without_panic_handler();
-            tracker.spawn(serve(api.edge, session, events));
+            let admission = api.edge.deps().admission.clone();
+            tracker.spawn(admission.task(serve(api.edge, session, events)));
             Ok(receiver)
         })
     }
@@ -84,6 +92,7 @@ fn parse_join(join: Join<String>) -> Result<Join, Refusal> {
         member: join.member,
         guest: join.guest,
         data_age_ms: join.data_age_ms,
+        data_set_ms: join.data_set_ms,
     })
 }
 

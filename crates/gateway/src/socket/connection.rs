@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use fanfare_edge::admission::checkpoint;
 use fanfare_edge::session::{Pumped, Session, Wire as _};
 use fanfare_host::{Stream, within};
 use futures_util::future::{BoxFuture, OptionFuture};
@@ -88,6 +89,7 @@ impl<P: Protocol> Connection<P> {
         // Set once `disconnect` has been queued, to limit how long the client has to read it.
         let mut closing: Option<BoxFuture<'static, ()>> = None;
         loop {
+            checkpoint().await;
             let (congested, has_sent_close) = handle.with_wire(|wire| {
                 let frames = wire.frames();
                 (frames.is_congested(), frames.is_closed())
@@ -144,6 +146,15 @@ impl<P: Protocol> Connection<P> {
                         Box::pin(self.finish(false)).await;
                         // This sends the Close that tungstenite has queued.
                         self.link.reader.flush().await;
+                    }
+                    let admission = &self.link.gateway.edge().deps().admission;
+                    if matches!(message, Some(Ok(Message::Binary(_))))
+                        && let Some(wait) = admission.first_request_wait()
+                        && let Err(why) = wait.await
+                    {
+                        self.link.is_reading = false;
+                        self.link.session.disconnect(why);
+                        continue;
                     }
                     self.take(message);
                 }

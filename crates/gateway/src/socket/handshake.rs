@@ -87,12 +87,17 @@ pub(crate) fn upgrade<F: Future<Output = ()> + Send + 'static>(
         let upgrade = extensions.get::<OnUpgrade>().cloned();
         let why = "a WebSocket needs HTTP/1.1";
         let upgrade = upgrade.ok_or_else(|| Refusal::new(Code::ProtocolError, why))?;
-        let tasks = &gateway.deps().tasks;
-        tasks.without_panic_handler().spawn(async move {
+        let serving = async move {
             if let Some((stream, handover)) = upgraded(upgrade).await {
                 serve(stream, handover).await;
             }
-        });
+        };
+        let tasks = gateway.deps().tasks.without_panic_handler();
+        // A node that is starting upgrades a connection only to refuse it.
+        match gateway.0.edge.get() {
+            Some(edge) => tasks.spawn(edge.deps().admission.task(serving)),
+            None => tasks.spawn(serving),
+        };
     }
     let mut response = response(StatusCode::SWITCHING_PROTOCOLS, Body::empty());
     let headers = response.headers_mut();

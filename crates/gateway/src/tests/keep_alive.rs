@@ -53,6 +53,7 @@ impl Publisher {
             head_bytes: 16 << 10,
         };
         let context = ListenerContext {
+            clients: Default::default(),
             clock: fixture.deps.clock.clone(),
             tracker: fixture.deps.tracker.unwatched(),
             stop: CancellationToken::new(),

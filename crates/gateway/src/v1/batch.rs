@@ -14,7 +14,7 @@ use bytes::Bytes;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::auth::Principal;
-use fanfare_edge::publish::{PublishStream, Published};
+use fanfare_edge::publish::{Begun, PublishStream, Published};
 use fanfare_edge::{Edge, Metrics};
 use fanfare_protocol::json::{draft, explain_bad_ndjson, strip_bom};
 use fanfare_protocol::limit::Limits;
@@ -44,6 +44,10 @@ const NDJSON_ALIASES: [&str; 4] = [
 ];
 /// The size at which available results are written without adding more.
 const WRITE_BYTES: usize = 16 << 10;
+/// The size of a short line, by which the lines of a request are estimated before it is read.
+const LINE_BYTES: u64 = 128;
+/// The size that is assumed for a request without `Content-Length`.
+const UNKNOWN_BYTES: u64 = 8 << 10;
 
 /// A submitted message, or the reason why its line was refused.
 type Line = Result<Published, Refusal>;
@@ -62,9 +66,12 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     // read before the request is complete.
     let (lines, responses) = mpsc::channel(limits.batch_lines.saturating_add(1));
     let edge = call.edge();
+    let stream = edge.publish_stream(&principal);
+    let bytes = content_length(&call.headers).unwrap_or(UNKNOWN_BYTES);
+    let begun = stream.begin(bytes / LINE_BYTES, bytes, None).await?;
     let reader = Reader {
         edge: edge.clone(),
-        stream: edge.publish_stream(&principal),
+        stream,
         principal,
         limits,
         timeout,
@@ -74,7 +81,7 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     edge.deps()
         .tracker
         .without_panic_handler()
-        .spawn(reader.run(body));
+        .spawn(edge.deps().admission.task(reader.run(body, begun)));
     let metrics = edge.deps().metrics.clone();
     let headers = [
         (header::CONTENT_TYPE, NDJSON),
@@ -127,7 +134,7 @@ struct Stop;
 impl Reader {
     /// Runs until the request ends, exceeds a limit or stalls. A truncated line is dropped. The
     /// client must treat lines without a result as unknown.
-    async fn run(mut self, mut body: Body) {
+    async fn run(mut self, mut body: Body, mut begun: Begun) {
         let clock = self.edge.deps().clock.clone();
         let pause = self.edge.config().publish.body_timeout;
         let mut lines = Lines::new(self.limits.frame);
@@ -135,7 +142,7 @@ impl Reader {
         loop {
             let frame = tokio::select! {
                 biased;
-                frame = body.frame() => frame,
+                frame = begun.receive(body.frame()) => frame,
                 () = clock.sleep(pause) => return,
             };
             let data = match frame {

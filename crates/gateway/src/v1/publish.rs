@@ -2,17 +2,13 @@
 
 mod shortcut;
 
-use std::sync::{Arc, LazyLock};
-
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::grant::Act;
-use fanfare_core::message::{Content, Meta};
-use fanfare_core::name::TopicName;
 use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_edge::publish::{BytePermit, PublishStream};
+use fanfare_edge::publish::{Begun, SMALL_BODY, Upload};
 use fanfare_http::PostShortcut;
 use fanfare_protocol::header::{KEY, KEY_AGE};
 use fanfare_protocol::json::ack::FullAck;
@@ -71,10 +67,14 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         return Err(too_large(limits.payload).into());
     }
     let stream = edge.publish_stream(&principal);
-    let mut room = stream.reserve(&query.topic, head_cost(&query)).await?;
+    stream.limit_wait(query.timeout);
+    let mut begun = stream
+        .begin(1, length.unwrap_or(0), Some(&query.topic))
+        .await?;
+    let mut upload = publisher.upload();
     let payload = tokio::select! {
         biased;
-        payload = collect(body, limits.payload, &stream, &query.topic, &mut room) => payload?,
+        payload = collect(body, limits.payload, &mut begun, &mut upload) => payload?,
         // The block delays setting the timer until the body has to be awaited.
         () = async { edge.deps().clock.sleep(edge.config().publish.body_timeout).await } => {
             return Ok(StatusCode::REQUEST_TIMEOUT.into_response());
@@ -86,8 +86,10 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     // The timeout starts only now, so that it does not include the upload.
     let timeout = query.timeout;
     let draft = draft::of_request(query, headers, payload, &limits)?;
-    stream.enter(&draft.topic, &mut room).await?;
-    let published = stream.submit(&principal.rights, room, draft, timeout, false);
+    let published = stream
+        .submit_only(&principal.rights, draft, timeout)
+        .await?;
+    drop((begun, upload));
     let mut response = acked(published.await?);
     // Each idempotency key is new, so the headers of such a request are not repeated.
     if headers.key.is_none() {
@@ -103,20 +105,6 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     Ok(response)
 }
 
-/// Returns an upper bound on a message's cost without its payload.
-fn head_cost(query: &PublishQuery) -> u64 {
-    const KEY_AND_TYPE: u64 = 256;
-    static PLAIN: LazyLock<Arc<Meta>> = LazyLock::new(Arc::default);
-    let mut meta = Arc::clone(&PLAIN);
-    if query.event.is_some() || !query.tags.is_empty() {
-        let meta = Arc::make_mut(&mut meta);
-        (meta.event, meta.tags) = (query.event.clone(), query.tags.clone());
-    }
-    let payload = Bytes::new();
-    let author = query.options.author.as_deref().map_or(0, str::len);
-    Content { payload, meta }.cost() + (query.topic.as_str().len() + author) as u64 + KEY_AND_TYPE
-}
-
 /// Reads the whole body, or returns `None` if it was cut off.
 ///
 /// Memory is reserved as the data arrives, and not by `Content-Length`, so that a client that sends
@@ -124,13 +112,12 @@ fn head_cost(query: &PublishQuery) -> u64 {
 async fn collect(
     body: Body,
     limit: usize,
-    stream: &PublishStream,
-    topic: &TopicName,
-    room: &mut BytePermit,
+    begun: &mut Begun,
+    upload: &mut Upload,
 ) -> Result<Option<Bytes>, Refusal> {
     let mut body = Limited::new(body, limit);
     let mut whole = Bytes::new();
-    while let Some(frame) = body.frame().await {
+    while let Some(frame) = begun.receive(body.frame()).await {
         let frame = match frame {
             Ok(frame) => frame,
             Err(why) if why.is::<LengthLimitError>() => return Err(too_large(limit)),
@@ -140,7 +127,9 @@ async fn collect(
         let Ok(piece) = frame.into_data() else {
             continue;
         };
-        stream.reserve_more(topic, room, piece.len() as u64).await?;
+        if (whole.len() + piece.len()) as u64 > SMALL_BODY {
+            upload.add(piece.len())?;
+        }
         if whole.is_empty() {
             whole = piece;
         } else {

@@ -109,6 +109,8 @@ pub struct PublicServices {
     pub request_ids: Arc<dyn Fn() -> String + Send + Sync>,
     /// The tracker for the tasks of publish streams.
     pub tasks: TaskTracker,
+    /// Wraps those tasks.
+    pub clients: fanfare_host::ClientTasks,
     /// The maximum request size in bytes. It must exceed the payload limit by at least 64 KiB, or
     /// an oversized payload is rejected without the protocol's error code.
     pub max_message: usize,
@@ -130,6 +132,7 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
         gate,
         request_ids,
         tasks,
+        clients,
         max_message,
     } = services;
     let calls = |purpose| call::CallContext {
@@ -152,7 +155,7 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
     };
     let unusable = |bad: tonic_reflection::server::Error| ReflectionError(bad.to_string());
     let (reporter, health) = health_reporter();
-    let routes = publisher_routes(publisher, gate, request_ids, tasks, max_message)
+    let routes = publisher_routes(publisher, gate, request_ids, tasks, clients, max_message)
         .add_service(pb::subscriber::subscriber_server::SubscriberServer::new(
             subscriber,
         ))
@@ -182,6 +185,7 @@ pub fn publisher_routes(
     gate: Gate,
     request_ids: Arc<dyn Fn() -> String + Send + Sync>,
     tasks: TaskTracker,
+    clients: fanfare_host::ClientTasks,
     max_message: usize,
 ) -> Routes {
     let calls = call::CallContext {
@@ -190,6 +194,7 @@ pub fn publisher_routes(
         purpose: Purpose::Publish,
     };
     let publisher = publisher::PublisherService {
+        clients,
         service,
         calls,
         tasks,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use fanfare_core::message::{Draft, Meta};
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
+use fanfare_host::{ClientTasks, TaskOrigin};
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
@@ -36,6 +37,7 @@ pub(super) struct PublisherService {
     pub(super) service: Arc<dyn Publisher>,
     pub(super) calls: CallContext,
     pub(super) tasks: TaskTracker,
+    pub(super) clients: ClientTasks,
 }
 
 #[tonic::async_trait]
@@ -82,7 +84,9 @@ impl Service for PublisherService {
             last_meta: None,
             out,
         };
-        self.tasks.spawn(stream.run(incoming, responses));
+        let run = Box::pin(stream.run(incoming, responses));
+        self.tasks
+            .spawn(self.clients.wrap(TaskOrigin::Spawner, run));
         Ok(Response::new(ReceiverStream::new(body).boxed()))
     }
 }

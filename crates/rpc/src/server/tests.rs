@@ -173,6 +173,10 @@ fn gap() -> Gap {
 }
 
 impl Subscriber for Arc<Script> {
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+
     fn subscribe(&self, caller: Caller, request: SubscribeRequest) -> Reply<mpsc::Receiver<Event>> {
         self.callers.lock().push(caller);
         let news = topic("news");
@@ -415,6 +419,7 @@ fn client(address: &str) -> PublicClient {
 async fn public() -> Public {
     let script = Arc::new(Script::default());
     let services = PublicServices {
+        clients: Default::default(),
         publisher: Arc::new(script.clone()),
         subscriber: Arc::new(script.clone()),
         history: Arc::new(script.clone()),

@@ -5,14 +5,17 @@ use std::time::Duration;
 
 use fanfare_core::fair::NodePool;
 use fanfare_core::pause::Backlog;
+use fanfare_edge::admission::AdmissionQueue;
 use fanfare_edge::limits::Pressure;
-use fanfare_host::{Clock, Panicked, PowerLost, Rng, Tasks, TlsConnector};
+use fanfare_host::{ClientTasks, Clock, Panicked, PowerLost, Rng, Tasks, TlsConnector};
 use fanfare_outbound::client::{Descriptors, Network};
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{Fatal, Mode};
+use crate::config::Config;
 use crate::deps::Deps;
 use crate::descriptors::DescriptorBudget;
 use crate::health::Health;
@@ -48,6 +51,8 @@ pub(crate) struct NodeContext {
     pub(crate) inspection: Inspection,
     /// Whether the node is short of memory.
     pub(crate) pressure: Arc<Pressure>,
+    /// Decides when the work of clients runs.
+    pub(crate) admission: AdmissionQueue,
     /// The ephemeral topics that the node leads. They have a limit only while memory is tight.
     pub(crate) ephemeral_topics: NodePool,
     /// The average delay that process pauses cause, or `None` if the process has never paused.
@@ -55,12 +60,14 @@ pub(crate) struct NodeContext {
 }
 
 impl NodeContext {
+    /// Also returns the future that runs the admission queue.
     pub(crate) fn new(
+        config: &Config,
         deps: &Deps,
         mode: &Mode,
         tls: TlsConnector,
         fatal: watch::Sender<Option<Fatal>>,
-    ) -> Self {
+    ) -> (Self, BoxFuture<'static, ()>) {
         let ends = fatal.clone();
         let metrics = Arc::<Metrics>::default();
         let tracker = Tasks::new(mode.fail_points.clone(), move |why| {
@@ -82,7 +89,15 @@ impl NodeContext {
         metrics
             .key_digests
             .register("push", move || providers.fingerprint());
-        Self {
+        let (admission, admitting) = AdmissionQueue::new(
+            Arc::clone(&deps.clock),
+            Arc::clone(&deps.rng),
+            stop.clone(),
+            config.raft.election,
+            config.edge.publish_bytes as u64,
+        );
+        let context = Self {
+            admission,
             clock: Arc::clone(&deps.clock),
             rng: Arc::clone(&deps.rng),
             health: Health::new(metrics.remarks.clone()),
@@ -100,7 +115,8 @@ impl NodeContext {
             pressure: Arc::default(),
             ephemeral_topics: NodePool::new(u64::MAX),
             pause_delay: watch::Sender::new(None),
-        }
+        };
+        (context, admitting)
     }
 
     /// Spawns a task that is cancelled when the node stops.
@@ -120,10 +136,11 @@ impl NodeContext {
     }
 
     /// Returns the context for the node's listeners.
-    pub(crate) fn listener_context(&self) -> ListenerContext {
+    pub(crate) fn listener_context(&self, clients: ClientTasks) -> ListenerContext {
         ListenerContext {
             clock: Arc::clone(&self.clock),
             tracker: self.connections.clone(),
+            clients,
             stop: self.close.clone(),
             abort: self.stop.clone(),
         }

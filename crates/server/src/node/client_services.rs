@@ -22,7 +22,7 @@ use crate::admin::{
     Admin, Inspector, RoleAdmin, Rules, SteadyTime, SubjectRevoker, report_hold, report_revocations,
 };
 use crate::config::Config;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, overload};
 
 /// Maximum size of a gRPC message: the largest payload plus its envelope.
 const MAX_MESSAGE: usize = fanfare_core::limit::MAX_PAYLOAD + (64 << 10);
@@ -75,11 +75,14 @@ impl ClientServices {
             metrics: Arc::clone(&node.metrics.edge),
             backlog: Arc::clone(&node.backlog),
             pressure: Arc::clone(&node.pressure),
+            admission: node.admission.clone(),
         };
         let edge = Edge::build(settings, deps).await;
         let edge = Arc::new(edge.context("the edge failed to start")?);
         node.outbound.set_edge(&edge);
         node.run(report_pools(Arc::clone(&edge), Arc::clone(&node.metrics)));
+        let (queue, metrics) = (node.admission.clone(), Arc::clone(&node.metrics));
+        node.run(overload::report(queue, Arc::clone(&edge), metrics));
         node.run(report_hold(role.clone(), Arc::clone(&node.metrics)));
         let admin = Arc::new(admin(node, &edge, peers, role));
         let (routes, grpc_health) = grpc_routes(node, &edge, Arc::clone(&admin))?;
@@ -190,6 +193,7 @@ fn grpc_routes(
         gate: api.gate(),
         request_ids: Arc::new(move || format!("r-{:016x}", rng.next_u64())),
         tasks: node.tracker.unwatched(),
+        clients: node.admission.client_tasks(),
         max_message: MAX_MESSAGE,
     };
     public_routes(services).context("the gRPC services")

@@ -102,7 +102,8 @@ impl Public {
             listeners::public_limits(sessions.saturating_add(EXTRA_CONNECTIONS), &config.edge);
         let limit = &base.connection_limit;
         let open = |name, listener, router: &DeferredRouter| {
-            listeners::open(base, name, listener, router.clone(), limits);
+            let clients = base.admission.client_tasks();
+            listeners::open(base, name, listener, router.clone(), limits, clients);
         };
         let addresses = settings::connections(&config.edge)?;
         open(
@@ -125,7 +126,9 @@ pub(crate) fn operators(
     let gate = ops::Gate::new(&config.ops);
     let router = DeferredRouter::new(|later| ops::early(base.health.clone(), later, gate));
     let limits = listeners::public_limits(DescriptorBudget::for_process().operators, &config.edge);
-    listeners::open(base, "ops", listener, router.clone(), limits);
+    // Health checks and metrics must not wait behind clients.
+    let clients = fanfare_host::ClientTasks::default();
+    listeners::open(base, "ops", listener, router.clone(), limits, clients);
     router
 }
 

@@ -9,7 +9,7 @@ use axum::response::Response;
 use fanfare_cluster::Cluster;
 use fanfare_edge::config::SessionLimits;
 use fanfare_gateway::PollShortcut;
-use fanfare_host::{Listener, PeerCertificate};
+use fanfare_host::{ClientTasks, Listener, PeerCertificate};
 use fanfare_http::{ClientLimits, Limits, accept};
 use fanfare_rpc::client::ClientSettings;
 use fanfare_rpc::edges::SharedCertificate;
@@ -66,7 +66,14 @@ pub(crate) fn serve_internal(
     };
     let peers = router(peers).layer(middleware::from_fn_with_state(Arc::new(check), verify_peer));
     let peers = DeferredRouter::new(|_| peers);
-    open(shared, "peer", peer, peers, peer_limits());
+    open(
+        shared,
+        "peer",
+        peer,
+        peers,
+        peer_limits(),
+        ClientTasks::default(),
+    );
     let cluster = Some(shared.cluster.clone());
     serve_ops(shared, &shared.config, cluster, operators, extra);
 }
@@ -180,8 +187,9 @@ pub(crate) fn open(
     listener: Box<dyn Listener>,
     service: DeferredRouter,
     limits: Limits,
+    clients: ClientTasks,
 ) {
-    let context = base.listener_context();
+    let context = base.listener_context(clients);
     // A panic in a connection ends only that connection, but one in the accept loop stops the node.
     let accepting = accept::<_, PollShortcut>(name, listener, service, limits, context);
     base.connections.spawn(base.tracker.watch(accepting));

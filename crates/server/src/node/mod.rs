@@ -126,7 +126,7 @@ impl Node {
         let (fatal_tx, fatal) = watch::channel(None);
         let (running_tx, running) = watch::channel(None);
         let tls = keys::outbound_tls(&config.outbound, &*deps.disk, Arc::clone(&deps.connector))?;
-        let base = NodeContext::new(&deps, &mode, tls, fatal_tx);
+        let (base, admitting) = NodeContext::new(&config, &deps, &mode, tls, fatal_tx);
         let providers = &base.outbound.providers;
         let push_keys = keys::PushReloader::load(&config.push, &deps.disk, providers).await?;
         let (keys_disk, keys_connector) = (Arc::clone(&deps.disk), base.outbound.tls.clone());
@@ -145,8 +145,9 @@ impl Node {
         )?;
         let (deps, certificates) = tls::enable(deps, &config, Arc::clone(&base.metrics))?;
         let (disk, connector, ports) = (deps.disk, deps.connector, deps.listeners);
-        let listener_context = base.listener_context();
+        let (close, stop) = (base.close.clone(), base.stop.clone());
         let public = Public::open(&base, &config, &mode, secrets, ports.edge, ports.grpc)?;
+        base.tracker.spawn(admitting);
         let operators = early::operators(&base, &config, ports.ops);
         let session_limit = u64::try_from(config.edge.max_sessions).unwrap_or(u64::MAX);
         base.metrics.gauges.sessions_limit.set(session_limit);
@@ -162,8 +163,8 @@ impl Node {
             Role::Storage => {
                 let shared = Shared::build(base, config, tokens, disk, connector, own, &mode).await;
                 let shared = Arc::new(shared.inspect_err(|_| {
-                    listener_context.stop.cancel();
-                    listener_context.abort.cancel();
+                    close.cancel();
+                    stop.cancel();
                 })?);
                 let cluster = shared.cluster.clone();
                 shared.health.set_cluster(cluster.clone());

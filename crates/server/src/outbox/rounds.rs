@@ -151,6 +151,7 @@ async fn publish(publisher: &Publisher, drafts: Vec<Draft>) -> Vec<Result<(), Re
     let rights = Rights::anonymous(Arc::new(Grants::open()));
     let stream = publisher.stream();
     let mut pending = Vec::with_capacity(drafts.len());
+    stream.set_backlog(drafts.len(), None);
     for mut draft in drafts {
         // PostgreSQL accepts deeper nesting than clients can parse.
         if let Err(refusal) = check_json(&mut draft.content) {

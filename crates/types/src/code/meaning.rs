@@ -144,8 +144,8 @@ impl Code {
             Self::Overloaded => (
                 "The node has no room for this now: too many unacknowledged messages, sessions or queued \
                  requests. If `field` is `quota`, the node is checking whether a tenant is still full.",
-                "Retry with random delays. If this continues, add a node, or raise `edge.max_sessions` or \
-                 `edge.publish_bytes`.",
+                "Retry with random delays. If this continues, `fanfare cluster status` names the cause: \
+                 add a node or CPU cores, or raise the limit that it names.",
             ),
             Self::StorageFull => (
                 "The free disk space of the node that leads the topic's shard is below its reserve, or what \

@@ -114,11 +114,17 @@ fn an_overloaded_cluster_keeps_its_leaders_and_its_throughput() {
                 .for_each(|place| place.disk.slow_log(by))
         };
         slow_logs(world, Duration::from_millis(200));
+        // The nodes learn from light traffic how long a commit takes.
+        offer(world, STREAMS)?;
         let (best, refusals) = offer(world, CAPACITY)?;
         ensure!(refusals.is_empty(), "at its capacity: {refusals:?}");
+        ensure!(best >= CAPACITY * 9 / 10, "{best} acks a second");
         let (acks, refusals) = offer(world, 2 * CAPACITY)?;
         ensure!(acks >= best * 9 / 10, "{acks} acks a second, from {best}");
-        let only_overloaded = refusals.keys().eq([&Code::Overloaded.as_str()]);
+        // A stream may be read more slowly instead of being refused.
+        let only_overloaded = refusals
+            .keys()
+            .all(|code| *code == Code::Overloaded.as_str());
         ensure!(only_overloaded, "at twice its capacity: {refusals:?}");
         ensure!(terms(world)? == before, "a shard has lost its leader");
         slow_logs(world, Duration::ZERO);

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::backlog::Backlog;
 use super::{Publishing, StreamId, Ticket};
 use crate::holds::Holds;
 use crate::id::{NodeId, ShardId, Term};
@@ -26,7 +25,6 @@ pub(super) struct Shard {
     pub(super) failures: u32,
     pub(super) check_at: Option<Duration>,
     pub(super) outstanding: Outstanding,
-    pub(super) backlog: Backlog,
     pub(super) lanes: BTreeMap<StreamId, Lane>,
     /// The lanes that wait for room in the window of unanswered drafts, or for a burst.
     pub(super) held: VecDeque<StreamId>,

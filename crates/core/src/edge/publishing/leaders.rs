@@ -8,6 +8,14 @@ use crate::id::{NodeId, ShardId, Term};
 use crate::link::Redirect;
 
 impl Publishing {
+    /// Returns the shards whose leader has failed and is being looked for, in ascending order.
+    pub fn leaderless_shards(&self) -> impl Iterator<Item = ShardId> {
+        let searching = [LeaderState::LookingUp, LeaderState::BackingOff];
+        let rows = self.shards.iter();
+        rows.filter(move |(_, row)| row.failures > 0 && searching.contains(&row.leader_state))
+            .map(|(shard, _)| *shard)
+    }
+
     /// Records a shard's leader, from a lookup or from another source. `None` means that the lookup
     /// found no leader.
     pub fn leader(&mut self, now: Duration, shard: ShardId, found: Option<Redirect>) {

@@ -93,6 +93,11 @@ impl Tenants {
             .map(move |end| &name[..end])
     }
 
+    /// Returns the prefix of the declared tenant that a topic belongs to.
+    pub(super) fn tenant_of<'a>(&self, topic: &'a str) -> Option<&'a str> {
+        self.patterns.matched_len(topic).map(|len| &topic[..len])
+    }
+
     /// Returns true if a cut of `prefix` reaches the topic, which it does not inside a tenant below it.
     pub fn is_under(&self, topic: &str, prefix: &str) -> bool {
         topic.starts_with(prefix) && self.path(topic).any(|branch| branch == payer(prefix))

@@ -54,13 +54,25 @@ impl Traffic {
     /// Returns how far a message of this topic may take a pool beyond its limit: an eighth for each
     /// heavy branch, among the first four, that the topic is not under.
     pub fn headroom(&mut self, topic: &TopicName, limit: u64) -> u64 {
+        self.refresh();
+        let depth = self.heavy.above(topic.as_str()).count();
+        Reserve::bound(limit, depth) - Reserve::bound(limit, self.heavy.depth())
+    }
+
+    /// Returns the branch that tells a topic's publishes apart from others of the same client: its
+    /// longest heavy branch, or else its declared tenant.
+    pub fn prefix<'a>(&mut self, topic: &'a TopicName) -> Option<&'a str> {
+        self.refresh();
+        let heavy = self.heavy.above(topic.as_str()).last();
+        heavy.or_else(|| self.tenants.tenant_of(topic.as_str()))
+    }
+
+    fn refresh(&mut self) {
         if self.new_samples >= REFRESH_SAMPLES {
             let holders = self.samples.iter().map(|name| (name.as_str(), 1));
             let scale = self.samples.len() as u64 * HEAVY_QUARTERS;
             self.heavy = Heavy::find(holders, scale, &self.tenants);
             self.new_samples = 0;
         }
-        let depth = self.heavy.above(topic.as_str()).count();
-        Reserve::bound(limit, depth) - Reserve::bound(limit, self.heavy.depth())
     }
 }

@@ -8,10 +8,11 @@ use fanfare_core::state::StateRequest;
 use fanfare_rpc::peer::Peer;
 
 use super::{READY_TIMEOUT, Read, Reading};
+use crate::admission::Owner;
 use crate::relay::fetched_state::FetchedState;
 
 /// The extra time for a leader that has to read all values from its disk.
-const DISK_TIME: Duration = Duration::from_secs(1);
+pub(super) const DISK_TIME: Duration = Duration::from_secs(1);
 
 impl Reading {
     /// Reads a state. Requests that wait together share one read, which starts after they arrived.
@@ -34,10 +35,10 @@ impl Reading {
 
     async fn shared_values(self: &Arc<Self>, request: StateRequest) -> Read<Arc<FetchedState>> {
         let (key, topic) = (request.clone(), request.topic.clone());
-        let reading = Arc::clone(self);
+        let (reading, owner) = (Arc::clone(self), Owner::current());
         let ask = move |_| {
             let (reading, request) = (Arc::clone(&reading), request.clone());
-            async move { reading.values_alone(&request).await }
+            owner.run(async move { reading.values_alone(&request).await })
         };
         let tasks = self.state.deps.tracker.without_panic_handler();
         let response = self.states.join(key, &tasks, ask);

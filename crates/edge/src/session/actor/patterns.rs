@@ -10,6 +10,7 @@ use fanfare_core::pattern::about;
 use fanfare_core::receipt::Refusal;
 
 use super::{Event, Msg, SessionRef, State};
+use crate::admission::continuation;
 use crate::pattern::{AttachedPattern, starter};
 
 impl State {
@@ -45,7 +46,7 @@ impl State {
                 .await
         };
         let tasks = self.common.state.deps.tracker.without_panic_handler();
-        tasks.spawn_with_callback(attached, move |result| {
+        let done = continuation(move |result: Result<Result<_, _>, _>| {
             let internal = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
             let result = result.unwrap_or_else(internal).map(Box::new);
             myself.send(Msg::PatternAttached {
@@ -55,6 +56,7 @@ impl State {
                 result,
             });
         });
+        tasks.spawn_with_callback(self.common.state.deps.admission.task(attached), done);
     }
 
     pub(super) fn pattern_attached(

@@ -1,40 +1,78 @@
-//! The command `publish`. Messages reserve memory one after another, which keeps their order.
+//! The command `publish`. Messages are admitted one after another, which keeps their order.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
+use fanfare_core::message::Draft;
 use fanfare_core::receipt::{Receipt, Refusal};
+use futures_util::FutureExt as _;
 
 use super::{Event, Msg, SessionRef, State};
-use crate::publish::{BytePermit, Published};
+use crate::admission::{arrival, continuation};
+use crate::publish::{Published, Reservation};
 
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A command whose message has not been submitted.
+pub(super) struct WaitingDraft {
+    id: u64,
+    draft: Draft,
+    in_order: bool,
+    since: Duration,
+}
+
 impl State {
-    pub(super) fn reserve_next(&mut self, myself: &SessionRef) {
-        let Some((_, draft, in_order)) = self.drafts.front().cloned() else {
-            self.closing = None;
-            return;
-        };
-        let publisher = &self.common.state.publisher;
-        let stream = self
-            .stream
-            .get_or_insert_with(|| Arc::new(publisher.stream().attributed_to(self.stats.who())))
-            .clone();
-        let myself = myself.clone();
-        let tasks = self.common.state.deps.tracker.without_panic_handler();
-        tasks.spawn_with_callback(
-            async move { stream.reserve_next(&draft, in_order).await },
-            move |room| {
-                let failed = |_| Err(Refusal::for_publish(Code::Internal, Code::Internal.title()));
-                myself.send(Msg::Reserved(room.unwrap_or_else(failed)));
-            },
-        );
+    pub(super) fn publish(&mut self, myself: &SessionRef, id: u64, draft: Draft, in_order: bool) {
+        let since = arrival(self.common.state.deps.clock.now());
+        self.drafts.push_back(WaitingDraft {
+            id,
+            draft,
+            in_order,
+            since,
+        });
+        if self.drafts.len() == 1 {
+            self.submit_waiting(myself);
+        }
     }
 
-    pub(super) fn on_reserved(&mut self, myself: &SessionRef, room: Result<BytePermit, Refusal>) {
-        let Some((id, draft, in_order)) = self.drafts.pop_front() else {
+    /// Submits messages until one has to wait, which it then does in a task.
+    fn submit_waiting(&mut self, myself: &SessionRef) {
+        while let Some(next) = self.drafts.front() {
+            let state = &self.common.state;
+            let open = || Arc::new(state.publisher.stream().attributed_to(self.stats.who()));
+            let stream = self.stream.get_or_insert_with(open).clone();
+            stream.set_backlog(self.drafts.len() - 1, Some(next.since));
+            let (draft, in_order) = (next.draft.clone(), next.in_order);
+            let mut reserving = async move { stream.reserve_next(&draft, in_order).await }.boxed();
+            if let Some(room) = (&mut reserving).now_or_never() {
+                self.submit_first(myself, room);
+                continue;
+            }
+            let (myself, tasks) = (myself.clone(), state.deps.tracker.without_panic_handler());
+            let done = continuation(move |room: Result<_, _>| {
+                let failed = |_| Err(Refusal::for_publish(Code::Internal, Code::Internal.title()));
+                myself.send(Msg::Reserved(room.unwrap_or_else(failed)));
+            });
+            tasks.spawn_with_callback(reserving, done);
+            return;
+        }
+        self.closing = None;
+    }
+
+    pub(super) fn on_reserved(&mut self, myself: &SessionRef, room: Result<Reservation, Refusal>) {
+        self.submit_first(myself, room);
+        self.submit_waiting(myself);
+    }
+
+    fn submit_first(&mut self, myself: &SessionRef, room: Result<Reservation, Refusal>) {
+        let Some(WaitingDraft {
+            id,
+            draft,
+            in_order,
+            ..
+        }) = self.drafts.pop_front()
+        else {
             return;
         };
         match (room, &self.stream) {
@@ -46,7 +84,6 @@ impl State {
             (Err(refusal), _) => self.published(id, Err(refusal)),
             (Ok(_), None) => {}
         }
-        self.reserve_next(myself);
     }
 
     fn await_result(&mut self, myself: &SessionRef, id: u64, mut published: Published) {
@@ -56,11 +93,12 @@ impl State {
         }
         let myself = myself.clone();
         let tasks = self.common.state.deps.tracker.without_panic_handler();
-        tasks.spawn_with_callback(published, move |result| {
+        let done = continuation(move |result: Result<_, _>| {
             let unknown = |_| Err(Refusal::for_publish(Code::OutcomeUnknown, "it failed"));
             let result = result.unwrap_or_else(unknown);
             myself.send(Msg::Published { id, result });
         });
+        tasks.spawn_with_callback(published, done);
     }
 
     pub(super) fn published(&mut self, id: u64, result: Result<Receipt, Refusal>) {

@@ -10,6 +10,7 @@ use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 
 use super::{Event, Msg, SessionRef, State};
+use crate::admission::continuation;
 use crate::session::attach::{AttachRequest, Attached, TopicStart, attach, try_attach};
 
 /// Returns the reason for a topic that ends after a `refresh`.
@@ -97,7 +98,7 @@ impl State {
         let (common, myself) = (self.common.clone(), myself.clone());
         let attached = async move { attach(&common, request).await.map(Box::new) };
         let tasks = self.common.state.deps.tracker.without_panic_handler();
-        tasks.spawn_with_callback(attached, move |result| {
+        let done = continuation(move |result: Result<Result<_, _>, _>| {
             let internal = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
             let result = result.unwrap_or_else(internal);
             // The result is dropped if the session has ended meanwhile.
@@ -108,6 +109,7 @@ impl State {
                 result,
             });
         });
+        tasks.spawn_with_callback(self.common.state.deps.admission.task(attached), done);
     }
 
     pub(super) fn attached(

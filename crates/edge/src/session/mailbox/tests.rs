@@ -44,7 +44,9 @@ fn forwarder() -> (Address<Forwarder>, mpsc::Receiver<String>) {
         Forwarder(sender)
     };
     let stop = CancellationToken::new();
-    (Address::begin(Tasks::default(), stop, begin), received)
+    let (tasks, clock) = (Tasks::default(), Arc::new(fanfare_host::RealClock::new()));
+    let admission = crate::testing::admission_queue(clock, &tasks, &stop, 1 << 20);
+    (Address::begin(tasks, admission, stop, begin), received)
 }
 
 #[tokio::test]

@@ -7,7 +7,8 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::message::{Content, Key};
 use fanfare_core::receipt::Refusal;
-use fanfare_edge::publish::{PublishStream, Published};
+use fanfare_edge::admission::checkpoint;
+use fanfare_edge::publish::{Begun, PublishStream, Published};
 use futures_util::future::{BoxFuture, FutureExt as _};
 
 use super::params::{Command, Method, Params};
@@ -28,6 +29,8 @@ const MAX_RESULT_BYTES: usize = 32 << 20;
 struct Sequence<'a> {
     backend: &'a Backend,
     stream: PublishStream,
+    /// Held until the request first waits for acks.
+    begun: Option<Begun>,
     deadline: Duration,
     broadcast_channels: usize,
     result_bytes: usize,
@@ -35,11 +38,17 @@ struct Sequence<'a> {
     in_flight: Vec<BoxFuture<'a, Outcome>>,
 }
 
-pub(super) async fn run(backend: &Backend, commands: &[Command<'_>]) -> Vec<Outcome> {
+pub(super) async fn run(
+    backend: &Backend,
+    commands: &[Command<'_>],
+    stream: PublishStream,
+    begun: Begun,
+) -> Vec<Outcome> {
     let edge = backend.call.edge();
     let mut sequence = Sequence {
         backend,
-        stream: edge.publish_stream(&backend.principal),
+        stream,
+        begun: Some(begun),
         deadline: edge.deps().clock.now() + START_TIMEOUT,
         broadcast_channels: 0,
         result_bytes: 0,
@@ -47,6 +56,7 @@ pub(super) async fn run(backend: &Backend, commands: &[Command<'_>]) -> Vec<Outc
         in_flight: Vec::new(),
     };
     for command in commands {
+        checkpoint().await;
         let started = sequence.start(command).await;
         sequence
             .in_flight
@@ -129,6 +139,7 @@ impl<'a> Sequence<'a> {
     }
 
     async fn settle(&mut self) {
+        self.begun = None;
         for outcome in std::mem::take(&mut self.in_flight) {
             self.outcomes.push(outcome.await);
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::{Code, Outcome};
+use fanfare_core::code::Outcome;
 use fanfare_core::message::{Ack, Draft};
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::publish::Published;
@@ -56,7 +56,11 @@ async fn publish(
     }
     let stream = request.call.edge().publish_stream(&request.principal);
     let clock = &request.call.edge().deps().clock;
-    let deadline = clock.now() + TIMEOUT;
+    // A request that began late could be stored only in part, and its retry would repeat that part.
+    let deadline = stream.limit_wait(TIMEOUT / 2) + TIMEOUT;
+    let topic = triggers.first().map(|first| first.channel.topic());
+    let begun = stream.begin(triggers.len() as u64, 0, topic).await?;
+    stream.limit_wait(TIMEOUT);
     let mut pending = Vec::with_capacity(triggers.len());
     for Trigger {
         channel, content, ..
@@ -70,18 +74,13 @@ async fn publish(
             ack: Ack::Committed,
             expect: None,
         };
-        // On an overloaded node, each of the events would otherwise wait for memory in turn.
-        let room = match clock.now() < deadline {
-            true => stream.reserve_next(&draft, true).await,
-            false => Err(Refusal::for_publish(
-                Code::Overloaded,
-                Code::Overloaded.title(),
-            )),
-        };
+        let room = stream.reserve_next(&draft, true).await;
+        let left = deadline.saturating_sub(clock.now()).max(TIMEOUT / 4);
         pending.push(room.map_or_else(Published::refused, |room| {
-            stream.submit(&request.principal.rights, room, draft, TIMEOUT, true)
+            stream.submit(&request.principal.rights, room, draft, left, true)
         }));
     }
+    drop(begun);
     let mut failures = Vec::new();
     for (index, published) in pending.into_iter().enumerate() {
         if let Err(why) = published.await {

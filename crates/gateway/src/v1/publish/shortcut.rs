@@ -44,8 +44,8 @@ impl PostHandler for NextPublish {
         admit(self.gateway.edge(), Requester::Repeating(&self.principal)).ok()?;
         let context = RequestContext::new(self.gateway.clone(), self.origin.clone());
         let reply = async move {
-            let stream = self.gateway.edge().publish_stream(&self.principal);
-            let response = match stream.publish(&self.principal.rights, draft, timeout).await {
+            let edge = self.gateway.edge();
+            let response = match edge.publish(&self.principal, draft, timeout).await {
                 Ok(receipt) if ack_status(&receipt) == self.status => {
                     return PostReply::Similar {
                         request_id: context.id.text,

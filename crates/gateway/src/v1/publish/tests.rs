@@ -24,8 +24,7 @@ async fn stalled_bodies_reserve_no_budget() {
         assert!(futures_util::poll!(&mut response).is_pending());
         idle.push(response);
     }
-    let held = fixture.edge.publisher().bytes_in_flight();
-    assert!((1_100..1 << 20).contains(&held), "{held} bytes");
+    assert_eq!(fixture.edge.publisher().bytes_in_flight(), 0);
     let honest = fixture.send(Request::post(NEWS), "hi").await;
     assert_eq!(honest.status, 200, "{}", honest.body);
     drop(idle);
@@ -34,14 +33,14 @@ async fn stalled_bodies_reserve_no_budget() {
 
 #[tokio::test(start_paused = true)]
 async fn a_body_in_pieces_is_one_payload_and_reserves_budget_incrementally() {
-    let fixture = Fixture::with(|config| config.edge.publish.bytes = 4_000).await;
+    let fixture = Fixture::with(|config| config.edge.publish.bytes = 30_000).await;
     let pieces = |count: usize| {
-        let piece = |n: usize| Ok::<_, Infallible>(Bytes::from(vec![b'a' + n as u8; 1_000]));
+        let piece = |n: usize| Ok::<_, Infallible>(Bytes::from(vec![b'a' + n as u8; 10_000]));
         Body::from_stream(stream::iter(0..count).map(piece))
     };
     let whole = fixture.send(Request::post(NEWS), pieces(3)).await;
     assert_eq!(whole.status, 200, "{}", whole.body);
-    let letters = ["a", "b", "c"].map(|letter| letter.repeat(1_000));
+    let letters = ["a", "b", "c"].map(|letter| letter.repeat(10_000));
     assert_eq!(fixture.cluster.placed("news"), [letters.concat()]);
 
     let large = fixture.send(Request::post(NEWS), pieces(5)).await;

@@ -1,3 +1,5 @@
+use fanfare_core::code::Code;
+
 use super::*;
 
 #[test]

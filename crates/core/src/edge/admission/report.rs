@@ -1,0 +1,61 @@
+//! Tells an operator which work waits, and whose it is.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Class;
+use super::fair_queue::FairQueue;
+use super::flow::{Flow, FlowId};
+use crate::id::NodeId;
+
+/// The state of the admission queue, and its events since the previous report.
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    /// In the order of [`Class::ALL`].
+    pub classes: [ClassReport; Class::ALL.len()],
+    pub target: Duration,
+    /// The leaders for which publishes wait, because even the smallest window misses the target.
+    pub slow_leaders: Vec<NodeId>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct ClassReport {
+    /// The longest wait for a turn or a place.
+    pub delay: Duration,
+    pub waiting: usize,
+    pub refused: u64,
+    /// The flow that has most of `waiting`, and its number.
+    pub largest: Option<(String, usize)>,
+    /// The number of flows that wait.
+    pub flows: usize,
+}
+
+/// Adds up the queues of one class.
+#[derive(Default)]
+pub(super) struct Tally {
+    delay: Duration,
+    flows: BTreeMap<FlowId, (Flow, usize)>,
+    pub(super) refused: u64,
+}
+
+impl Tally {
+    /// `longest_wait` is that of the items that have left the queue.
+    pub(super) fn add<T>(&mut self, now: Duration, queue: &FairQueue<T>, longest_wait: Duration) {
+        self.delay = self.delay.max(longest_wait).max(queue.round_time(now));
+        for (flow, count) in queue.flows() {
+            let row = self.flows.entry(flow.id());
+            row.or_insert_with(|| (flow.clone(), 0)).1 += count;
+        }
+    }
+
+    pub(super) fn finish(self) -> ClassReport {
+        let largest = self.flows.values().max_by_key(|(_, count)| *count);
+        ClassReport {
+            delay: self.delay,
+            waiting: self.flows.values().map(|(_, count)| count).sum(),
+            refused: self.refused,
+            largest: largest.map(|(flow, count)| (flow.to_string(), *count)),
+            flows: self.flows.len(),
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Orders the client tasks that wait for the CPU.
+//!
+//! A *pass* is one round through the runtime's run queue. Client tasks get a budget of time in each
+//! pass, and those beyond it wait here. A task of raft therefore waits for one budget at most.
+
+use std::time::Duration;
+
+use super::fair_queue::{FairQueue, Ticket};
+use super::report::Tally;
+use super::{Class, Flow};
+
+/// The range of a thread's budget. A commit takes dozens of passes, but shorter passes make all
+/// batches smaller.
+const BUDGET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(8));
+/// The assumed length of a turn before any has been measured.
+const TYPICAL_TURN: Duration = Duration::from_micros(50);
+/// A turn counts as at least this long, which limits the number of tasks in a pass.
+const SHORTEST_TURN: Duration = Duration::from_micros(10);
+/// A longer turn was probably interrupted by the kernel.
+const LONGEST_TURN: Duration = Duration::from_millis(10);
+/// A class's average follows about this many turns, which evens out those that the kernel interrupted.
+const AVERAGED_TURNS: u32 = 64;
+
+/// The tasks that wait for a turn. `T` wakes one of them.
+#[derive(Debug)]
+pub struct Turns<T> {
+    classes: [ClassQueue<T>; Class::ALL.len()],
+    /// The `served` time of the class that was chosen last.
+    virtual_time: Duration,
+}
+
+#[derive(Debug)]
+struct ClassQueue<T> {
+    tasks: FairQueue<T>,
+    /// The time that the class has received. The class with the least goes next.
+    served: Duration,
+    average_turn: Duration,
+    longest_wait: Duration,
+    /// Whether the last task was the newest of its flow, in a class that alternates.
+    took_newest: Option<bool>,
+}
+
+impl<T> ClassQueue<T> {
+    fn pop(&mut self, now: Duration) -> Option<(Ticket, T)> {
+        self.took_newest = self.took_newest.map(|took| !took);
+        match self.took_newest {
+            Some(true) => self.tasks.pop_newest(now),
+            Some(false) | None => self.tasks.pop(now),
+        }
+    }
+}
+
+impl<T> Default for Turns<T> {
+    fn default() -> Self {
+        Self {
+            classes: Class::ALL.map(|class| ClassQueue {
+                // Behind a proxy all handshakes are one flow. A client that connects after a wave
+                // must not wait for all of it.
+                took_newest: (class == Class::Handshake).then_some(true),
+                tasks: FairQueue::default(),
+                served: Duration::ZERO,
+                average_turn: TYPICAL_TURN,
+                longest_wait: Duration::ZERO,
+            }),
+            virtual_time: Duration::ZERO,
+        }
+    }
+}
+
+impl<T> Turns<T> {
+    /// Returns a thread's budget for a pass, given the time that the node's own tasks took in the last.
+    pub fn budget(&self, others: Duration) -> Duration {
+        let equal = others.clamp(BUDGET.0, BUDGET.1);
+        let waits = |class| !self.queue(class).is_empty();
+        // Brokers use up any time on small entries. Publishers get enough to fill their windows, which
+        // makes the entries large.
+        match waits(Class::Publish) && !waits(Class::Read) && !waits(Class::CatchUp) {
+            true => 2 * equal,
+            false => equal,
+        }
+    }
+
+    /// Queues a task. An urgent one continues work that has been admitted, and
+    /// goes before the others of its flow.
+    pub fn push(
+        &mut self,
+        now: Duration,
+        (class, flow): (Class, &Flow),
+        is_urgent: bool,
+        task: T,
+    ) -> Ticket {
+        let queue = &mut self.classes[class as usize];
+        // A class does not save up the time in which it was idle.
+        queue.served = queue.served.max(self.virtual_time);
+        let since = (!is_urgent).then_some(now);
+        queue.tasks.push(now, flow, since, 1, task)
+    }
+
+    /// Removes the tasks of the next pass, which are expected to take `budget` together.
+    pub fn next_pass(&mut self, now: Duration, mut budget: Duration) -> Vec<T> {
+        let mut tasks = Vec::new();
+        while !budget.is_zero()
+            && let waiting = self.classes.iter_mut().filter(|one| !one.tasks.is_empty())
+            && let Some(queue) = waiting.min_by_key(|one| one.served)
+            && let Some((ticket, task)) = queue.pop(now)
+        {
+            self.virtual_time = queue.served;
+            queue.served += queue.average_turn;
+            budget = budget.saturating_sub(queue.average_turn);
+            let waited = now.saturating_sub(ticket.since.unwrap_or(now));
+            queue.longest_wait = queue.longest_wait.max(waited);
+            tasks.push(task);
+        }
+        tasks
+    }
+
+    /// Records how long a task of a pass took.
+    pub fn on_turn(&mut self, class: Class, took: Duration) {
+        let average = &mut self.classes[class as usize].average_turn;
+        let took = took.clamp(SHORTEST_TURN, LONGEST_TURN);
+        *average = (*average * (AVERAGED_TURNS - 1) + took) / AVERAGED_TURNS;
+    }
+
+    pub fn is_waiting(&self, class: Class, ticket: Ticket) -> bool {
+        self.queue(class).contains(ticket)
+    }
+
+    /// Removes a task. Returns `None` if a pass has already taken it.
+    pub fn cancel(&mut self, class: Class, ticket: Ticket) -> Option<T> {
+        self.classes[class as usize].tasks.remove(ticket)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.classes.iter().all(|queue| queue.tasks.is_empty())
+    }
+
+    pub(super) fn queue(&self, class: Class) -> &FairQueue<T> {
+        &self.classes[class as usize].tasks
+    }
+
+    pub(super) fn report(&mut self, now: Duration, class: Class, tally: &mut Tally) {
+        let queue = &mut self.classes[class as usize];
+        tally.add(now, &queue.tasks, std::mem::take(&mut queue.longest_wait));
+    }
+}

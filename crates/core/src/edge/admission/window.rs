@@ -1,0 +1,250 @@
+//! Counts the work in flight at one stage, and adapts its limit to the response time.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use foldhash::fast::FixedState;
+
+use super::baseline::Baseline;
+use super::flow::FlowId;
+use super::{Class, Stage};
+use crate::injected::bug;
+
+/// Storing or sending this many bytes costs about as much as one more small message.
+const BYTES_PER_WEIGHT: u64 = 4 << 10;
+/// Smaller windows would make the entries of the log too small to be efficient.
+const MIN_LIMIT: u64 = 64;
+/// While sessions wait, all kinds of work compete for the brokers, and the windows give up that efficiency.
+const CONTENDED_MIN_LIMIT: u64 = 8;
+/// A flow is light while it has at most this weight in a window.
+const LIGHT: u64 = 8;
+/// Three nodes on one core work off their nine windows of this size in about one target.
+const INITIAL_LIMIT: u64 = 128;
+/// A leader stops reading a link that has twice as many messages.
+const MAX_LIMIT: u64 = 4_096;
+/// A stream that has waited may submit this weight in a row, so that it is not woken for each message.
+pub const QUANTUM: u64 = 64;
+/// A period lasts this many targets, which is as long as a leader's lease.
+const TARGETS_PER_PERIOD: u32 = 10;
+
+/// The size of a piece of work.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Load {
+    /// The number of small messages that take as much time.
+    pub weight: u64,
+    pub bytes: u64,
+}
+
+impl Load {
+    /// A large request counts as at most this weight, so that it never has its stage to itself.
+    pub const MAX_BULK: u64 = 512;
+
+    /// Returns the load of one message or read.
+    pub fn of(bytes: u64) -> Self {
+        let weight = 1 + bytes / BYTES_PER_WEIGHT;
+        Self { weight, bytes }
+    }
+}
+
+/// The result of a piece of work, whose duration adapts its window.
+#[derive(Clone, Copy, Debug)]
+pub struct Response {
+    pub sent: Duration,
+    /// True if the work has waited for a majority of the replicas.
+    pub needed_majority: bool,
+}
+
+/// The share of a window that a piece of work holds. It must be returned exactly once.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Place {
+    pub(super) stage: Stage,
+    flow: FlowId,
+    load: Load,
+    period: u64,
+    is_express: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Window {
+    stage: Stage,
+    target: Duration,
+    pub(super) limit: u64,
+    /// The part of the limit that gets its responses within one target.
+    pace: u64,
+    max_bytes: u64,
+    /// The places of the current period and of the previous one. Older places do not count, so that
+    /// a shard that has stopped responding does not block the other shards of its leader.
+    held: [Load; 2],
+    period: u64,
+    period_end: Duration,
+    /// The weight of the express places, which light flows take when the window is full.
+    express: u64,
+    by_flow: HashMap<FlowId, u64, FixedState>,
+    round: Round,
+    baseline: Baseline,
+    /// True if the window was full and too slow at its smallest limit, since the last report.
+    pub(super) was_too_slow: bool,
+}
+
+/// The responses since the limit was last adapted.
+#[derive(Debug, Default)]
+struct Round {
+    start: Duration,
+    total_time: Duration,
+    responses: u32,
+    peak: u64,
+}
+
+impl Window {
+    pub(super) fn new(stage: Stage, target: Duration, max_bytes: u64) -> Self {
+        Self {
+            stage,
+            target,
+            limit: if stage.is_adaptive() {
+                INITIAL_LIMIT
+            } else {
+                MAX_LIMIT
+            },
+            pace: INITIAL_LIMIT,
+            max_bytes,
+            held: Default::default(),
+            period: 0,
+            period_end: Duration::ZERO,
+            express: 0,
+            by_flow: HashMap::default(),
+            round: Round::default(),
+            baseline: Baseline::default(),
+            was_too_slow: false,
+        }
+    }
+
+    /// Begins a new period if one is due.
+    pub(super) fn advance(&mut self, now: Duration) {
+        if now < self.period_end || !self.stage.is_adaptive() {
+            return;
+        }
+        let length = self.target * TARGETS_PER_PERIOD;
+        if now >= self.period_end + length && self.by_flow.is_empty() {
+            // The limit says nothing about the load that follows a pause.
+            (self.limit, self.round) = (INITIAL_LIMIT, Round::default());
+        }
+        self.baseline.on_period();
+        self.held = [Load::default(), self.held[0]];
+        (self.period, self.period_end) = (self.period + 1, now + length);
+    }
+
+    /// Returns the weight that the window completes in one target, or 0 if it is not in use.
+    pub(super) fn pace(&self, now: Duration) -> u64 {
+        if now < self.period_end + self.target {
+            self.pace
+        } else {
+            0
+        }
+    }
+
+    fn weight(&self) -> u64 {
+        self.held[0].weight + self.held[1].weight
+    }
+
+    /// Returns true if the window is below its limit plus `slack`. Work of any size then fits.
+    pub(super) fn has_room(&self, slack: u64) -> bool {
+        let bytes = self.held[0].bytes + self.held[1].bytes;
+        self.weight() < self.limit + slack && bytes < self.max_bytes
+    }
+
+    /// Returns true if the flow has so little in flight that it need not wait for the others.
+    pub(super) fn has_express_room(&self, flow: FlowId, load: Load) -> bool {
+        let (of_flow, of_all) = match self.stage.is_adaptive() {
+            true => (LIGHT, 4 * LIGHT),
+            false => (Load::MAX_BULK / 8, Load::MAX_BULK),
+        };
+        self.held_by(flow) + load.weight <= of_flow && self.express < of_all
+    }
+
+    pub(super) fn held_by(&self, flow: FlowId) -> u64 {
+        self.by_flow.get(&flow).copied().unwrap_or(0)
+    }
+
+    pub(super) fn take(&mut self, flow: FlowId, load: Load, is_express: bool) -> Place {
+        self.held[0].weight += load.weight;
+        self.held[0].bytes += load.bytes;
+        self.express += if is_express { load.weight } else { 0 };
+        *self.by_flow.entry(flow).or_default() += load.weight;
+        self.round.peak = self.round.peak.max(self.weight());
+        self.baseline.was_full |= !self.has_room(0);
+        Place {
+            stage: self.stage,
+            flow,
+            load,
+            period: self.period,
+            is_express,
+        }
+    }
+
+    /// Frees all of a place but `kept`.
+    pub(super) fn reduce(&mut self, place: &mut Place, kept: Load) {
+        let before = std::mem::replace(&mut place.load, kept);
+        let weight = before.weight - kept.weight;
+        let age = usize::try_from(self.period - place.period).unwrap_or(usize::MAX);
+        if let Some(held) = self.held.get_mut(age) {
+            held.weight -= weight;
+            held.bytes -= before.bytes - kept.bytes;
+        }
+        self.express -= if place.is_express { weight } else { 0 };
+        if let Some(held) = self.by_flow.get_mut(&place.flow) {
+            *held -= weight;
+            if *held == 0 {
+                self.by_flow.remove(&place.flow);
+            }
+        }
+    }
+
+    /// Records a response. The limit is adapted once in each round
+    /// trip, by the mean: the fastest response may come from an idle shard of the same leader.
+    pub(super) fn on_response(&mut self, now: Duration, response: Response, sessions_wait: bool) {
+        let sent = response.sent;
+        if response.needed_majority {
+            self.baseline.on_response(now.saturating_sub(sent));
+        }
+        let round = &mut self.round;
+        round.total_time += now.saturating_sub(sent);
+        round.responses += 1;
+        if sent < round.start || now < round.start + self.target / 2 {
+            return;
+        }
+        let (mean, peak) = (round.total_time / round.responses, round.peak);
+        let target = self.baseline.target(self.target);
+        let least = match (sessions_wait, self.stage.class() == Class::Publish) {
+            (true, true) => CONTENDED_MIN_LIMIT,
+            // A returning user needs several reads at once.
+            (true, false) => 3 * CONTENDED_MIN_LIMIT,
+            (false, _) => MIN_LIMIT,
+        };
+        self.was_too_slow |=
+            peak >= self.limit && mean > target && self.limit == MIN_LIMIT && !sessions_wait;
+        // Injected: the window grows however slow the responses are.
+        let mean = if bug("O2") { Duration::ZERO } else { mean };
+        let fitting = (self.limit as f64 * target.div_duration_f64(mean)) as u64;
+        self.pace = fitting.min(self.limit).min(peak);
+        self.limit = self.next_limit(fitting, peak).clamp(least, MAX_LIMIT);
+        self.round = Round {
+            start: now,
+            peak: self.weight(),
+            ..Round::default()
+        };
+    }
+
+    /// `fitting` is the limit at which the last round would have met the target.
+    fn next_limit(&self, fitting: u64, peak: u64) -> u64 {
+        let limit = self.limit;
+        if fitting < limit || peak >= limit {
+            // This goes only half of the way, because the responses reflect an earlier limit.
+            limit.midpoint(fitting).min(limit + limit / 4)
+        } else if peak < limit / 2 && limit > INITIAL_LIMIT {
+            // A limit that is not used has not been shown to meet the target.
+            limit - limit / 8
+        } else {
+            limit
+        }
+    }
+}

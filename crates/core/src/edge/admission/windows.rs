@@ -1,0 +1,374 @@
+//! Grants and refuses the places in all windows of a node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::fair_queue::{FairQueue, Ticket};
+use super::flow::{Flow, FlowId};
+use super::refusals::{Demand, LateFlows, Overloaded, Wait};
+use super::report::{Report, Tally};
+use super::session_gate::SessionGate;
+use super::window::{Load, Place, QUANTUM, Response, Window};
+use super::{Class, Stage, Turns};
+use crate::injected::bug;
+
+/// At this many waiters in a stage, flows that already wait there are refused at once. Other flows
+/// are limited by the number of connections.
+const MAX_WAITING: usize = 32_768;
+/// While messages wait for places, large requests with the work of this many targets keep the
+/// windows full. More would only make each request slower.
+const BULK_TARGETS: u64 = 2;
+/// Otherwise there is room for several cores, and for uploads that take a while.
+const BULK: u64 = 8 * Load::MAX_BULK;
+
+/// A request for a place.
+#[derive(Clone, Copy, Debug)]
+pub struct Request<'a> {
+    pub stage: Stage,
+    pub flow: &'a Flow,
+    pub load: Load,
+    /// The number of further messages that its stream has ready.
+    pub backlog: u64,
+    /// True if its stream has waited, and has not yet used up its [`QUANTUM`].
+    pub has_quantum: bool,
+    pub wait: Wait,
+    /// When the work arrived at the node, which decides its order within the flow.
+    pub since: Duration,
+    /// The request is refused if it still waits at this time.
+    pub deadline: Duration,
+}
+
+impl<'a> Request<'a> {
+    /// Creates the request of one small piece of work.
+    pub fn new(stage: Stage, flow: &'a Flow, wait: Wait, since: Duration) -> Self {
+        Self {
+            stage,
+            flow,
+            load: Load::of(0),
+            backlog: 0,
+            has_quantum: false,
+            wait,
+            since,
+            deadline: since + wait.limit(),
+        }
+    }
+
+    /// Returns the weight that the request's stream may submit if it has to wait first.
+    pub fn quantum(&self) -> u64 {
+        let all = self.load.weight.saturating_mul(1 + self.backlog);
+        all.min(QUANTUM).max(self.load.weight)
+    }
+}
+
+/// The immediate result of a request.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Entry {
+    Admitted(Place),
+    Refused(Overloaded),
+    /// The decision will be among [`Windows::take_decisions`]. Its place has the weight of
+    /// [`Request::quantum`] until [`Windows::reduce`] is called.
+    Waiting(Ticket),
+}
+
+type Decision<T> = (T, Result<Place, Overloaded>);
+
+/// The windows of a node, and the requests that wait for them. `T` notifies one of those.
+#[derive(Debug)]
+pub struct Windows<T> {
+    target: Duration,
+    max_bytes: u64,
+    /// There are at most three for each node that has been a member.
+    stages: BTreeMap<Stage, StageQueue<T>>,
+    late: LateFlows,
+    gate: SessionGate,
+    /// Publishes count as congested until this time, because a message has had to wait.
+    congested_until: Duration,
+    decisions: Vec<Decision<T>>,
+}
+
+#[derive(Debug)]
+struct StageQueue<T> {
+    window: Window,
+    waiters: FairQueue<Waiter<T>>,
+    demand: Demand,
+    longest_wait: Duration,
+}
+
+#[derive(Debug)]
+struct Waiter<T> {
+    load: Load,
+    wait: Wait,
+    queued_at: Duration,
+    deadline: Duration,
+    notify: T,
+}
+
+impl<T> Windows<T> {
+    /// The interval of [`tick`](Self::tick), which is a tenth of the shortest wait before a refusal.
+    pub const TICK: Duration = Duration::from_millis(25);
+
+    /// `publish_bytes` is the node's memory budget for messages in flight.
+    pub fn new(target: Duration, publish_bytes: u64) -> Self {
+        Self {
+            target,
+            // Messages then wait fairly for a window long before the budget refuses anybody.
+            max_bytes: (publish_bytes / 8).max(1),
+            stages: BTreeMap::new(),
+            late: LateFlows::default(),
+            gate: SessionGate::default(),
+            congested_until: Duration::ZERO,
+            decisions: Vec::new(),
+        }
+    }
+
+    /// Admits, queues or refuses a request. `notify` is called only if the request has to wait.
+    pub fn enter(
+        &mut self,
+        now: Duration,
+        request: &Request<'_>,
+        notify: impl FnOnce() -> T,
+    ) -> Entry {
+        let Request {
+            stage,
+            load,
+            wait,
+            since,
+            deadline,
+            ..
+        } = *request;
+        let (flow, bulk_limit) = (request.flow.id(), self.bulk_limit(now, stage));
+        let queue = self.stages.entry(stage).or_insert_with(|| StageQueue {
+            window: Window::new(stage, self.target, self.max_bytes),
+            waiters: FairQueue::default(),
+            demand: Demand::default(),
+            longest_wait: Duration::ZERO,
+        });
+        queue.window.advance(now);
+        queue.window.limit = bulk_limit.unwrap_or(queue.window.limit);
+        let is_late =
+            wait == Wait::Request && self.late.refuses_unread(now, self.target, (flow, since));
+        if !is_late && let Some(place) = queue.try_admit(request) {
+            queue.demand.on_admitted(now);
+            return Entry::Admitted(place);
+        }
+        let is_crowded = queue.waiters.len() >= MAX_WAITING && queue.waiters.has_flow(flow);
+        // Waiting for a lost shard would hold up the stream's messages for all other shards.
+        if is_late || is_crowded || stage == Stage::Leaderless || deadline <= now {
+            return Entry::Refused(queue.demand.refuse(now, wait, queue.waiters.len()));
+        }
+        let weight = request.quantum();
+        let waiter = Waiter {
+            load: Load { weight, ..load },
+            wait,
+            queued_at: now,
+            deadline,
+            notify: notify(),
+        };
+        let ticket = (queue.waiters).push(now, request.flow, Some(since), weight, waiter);
+        if matches!(stage, Stage::Publish(_)) {
+            self.congested_until = now + Wait::Request.limit();
+        }
+        self.fill(now, stage);
+        Entry::Waiting(ticket)
+    }
+
+    /// Refuses a read that has timed out, if it may have spent its time in one of the queues.
+    pub fn refuse_if_queued(&mut self, now: Duration) -> Option<Overloaded> {
+        let mut stages = self.stages.iter_mut();
+        let (_, queue) = stages
+            .find(|(stage, queue)| stage.class() != Class::Publish && !queue.waiters.is_empty())?;
+        Some(queue.demand.refuse(now, Wait::Long, queue.waiters.len()))
+    }
+
+    /// Withdraws a request, unless it has been decided.
+    pub fn cancel(&mut self, stage: Stage, ticket: Ticket) {
+        if let Some(queue) = self.stages.get_mut(&stage) {
+            queue.waiters.remove(ticket);
+        }
+    }
+
+    /// Frees all of a place but `kept`, for the next messages of the same stream.
+    pub fn reduce(&mut self, place: &mut Place, kept: Load) {
+        if let Some(queue) = self.stages.get_mut(&place.stage) {
+            queue.window.reduce(place, kept);
+        }
+    }
+
+    /// Returns a place.
+    pub fn leave(&mut self, now: Duration, mut place: Place, response: Option<Response>) {
+        let sessions_wait = self.do_sessions_wait();
+        let Some(queue) = self.stages.get_mut(&place.stage) else {
+            return;
+        };
+        queue.window.reduce(&mut place, Load::default());
+        if let Some(response) = response.filter(|_| place.stage.is_adaptive()) {
+            queue.window.on_response(now, response, sessions_wait);
+        }
+        if !queue.waiters.is_empty() {
+            self.fill(now, place.stage);
+        }
+    }
+
+    /// Returns true if a new session of this flow has to enter [`Stage::Session`].
+    pub fn must_session_wait<W>(&self, now: Duration, turns: &Turns<W>, flow: &Flow) -> bool {
+        self.do_sessions_wait() || self.are_reads_slow(now, turns, flow.id())
+    }
+
+    /// Opens waiting sessions, and refuses the requests that have waited too long. Call this at
+    /// every [`TICK`](Self::TICK) unless [`is_idle`](Self::is_idle).
+    pub fn tick<W>(&mut self, now: Duration, turns: &Turns<W>) {
+        self.open_sessions(now, turns);
+        for stage in Vec::from_iter(self.stages.keys().copied()) {
+            self.fill(now, stage);
+            self.refuse_overdue(now, stage);
+        }
+    }
+
+    /// Returns true if no request waits.
+    pub fn is_idle(&self) -> bool {
+        self.stages.values().all(|queue| queue.waiters.is_empty())
+    }
+
+    pub fn take_decisions(&mut self) -> Vec<Decision<T>> {
+        std::mem::take(&mut self.decisions)
+    }
+
+    /// Describes the time since the previous call.
+    pub fn take_report<W>(&mut self, now: Duration, turns: &mut Turns<W>) -> Report {
+        self.late.forget_old(now);
+        let mut tallies = Class::ALL.map(|_| Tally::default());
+        let mut slow_leaders = Vec::new();
+        for (stage, queue) in &mut self.stages {
+            let tally = &mut tallies[stage.class() as usize];
+            tally.add(now, &queue.waiters, std::mem::take(&mut queue.longest_wait));
+            tally.refused += std::mem::take(&mut queue.demand.unreported);
+            if let Stage::Publish(leader) = stage
+                && std::mem::take(&mut queue.window.was_too_slow)
+            {
+                slow_leaders.push(*leader);
+            }
+        }
+        for (class, tally) in Class::ALL.into_iter().zip(&mut tallies) {
+            turns.report(now, class, tally);
+        }
+        Report {
+            classes: tallies.map(Tally::finish),
+            target: self.target,
+            slow_leaders,
+        }
+    }
+
+    fn do_sessions_wait(&self) -> bool {
+        let sessions = self.stages.get(&Stage::Session);
+        sessions.is_some_and(|queue| !queue.waiters.is_empty())
+    }
+
+    /// Returns the limit of [`Stage::Bulk`]. The windows of other stages find their own.
+    fn bulk_limit(&self, now: Duration, stage: Stage) -> Option<u64> {
+        let is_publish = |(stage, _): &(&Stage, _)| matches!(stage, Stage::Publish(_));
+        let windows = self.stages.iter().filter(is_publish);
+        let paces = windows.map(|(_, queue)| queue.window.pace(now));
+        (stage == Stage::Bulk).then(|| match now < self.congested_until {
+            true => (BULK_TARGETS * paces.sum::<u64>()).clamp(1, BULK),
+            false => BULK,
+        })
+    }
+
+    /// Gives the free room of a window to those that wait.
+    fn fill(&mut self, now: Duration, stage: Stage) {
+        let bulk_limit = self.bulk_limit(now, stage);
+        let Some(queue) = self.stages.get_mut(&stage) else {
+            return;
+        };
+        queue.window.advance(now);
+        queue.window.limit = bulk_limit.unwrap_or(queue.window.limit);
+        while stage != Stage::Session
+            && queue.window.has_room(0)
+            && let Some(next) = queue.waiters.pop(now)
+        {
+            self.decisions.push(queue.admit(now, next));
+        }
+    }
+
+    /// A session needs several turns and reads in a row, so each may wait for only one target.
+    fn are_reads_slow<W>(&self, now: Duration, turns: &Turns<W>, flow: FlowId) -> bool {
+        let is_read = |(stage, _): &(&Stage, _)| stage.class() == Class::Read;
+        let reads = self.stages.iter().filter(is_read);
+        let delays = reads.map(|(_, queue)| queue.waiters.delay_for(now, flow));
+        let for_turn = turns.queue(Class::Read).delay_for(now, flow);
+        delays.fold(for_turn, Duration::max) > self.target
+    }
+
+    fn open_sessions<W>(&mut self, now: Duration, turns: &Turns<W>) {
+        let Some(mut queue) = self.stages.remove(&Stage::Session) else {
+            return;
+        };
+        let mut opened = 0;
+        while opened < self.gate.quota() {
+            let may_open = |flow| {
+                (opened == 0 && self.gate.is_starved()) || !self.are_reads_slow(now, turns, flow)
+            };
+            let Some(next) = queue.waiters.pop_among(now, may_open) else {
+                break;
+            };
+            self.decisions.push(queue.admit(now, next));
+            opened += 1;
+        }
+        match queue.waiters.is_empty() {
+            true => self.gate = SessionGate::default(),
+            false => self.gate.on_tick(opened),
+        }
+        self.stages.insert(Stage::Session, queue);
+    }
+
+    fn refuse_overdue(&mut self, now: Duration, stage: Stage) {
+        let Some(queue) = self.stages.get_mut(&stage) else {
+            return;
+        };
+        let (mut overdue, mut previous) = (Vec::new(), None);
+        for (ticket, waiter) in queue.waiters.iter() {
+            let is_first = previous.replace(ticket.flow) != Some(ticket.flow)
+                && queue.window.held_by(ticket.flow) == 0;
+            let request = (ticket.flow, ticket.since.unwrap_or(now));
+            let is_late = waiter.wait == Wait::Request
+                && self.late.refuses(now, self.target, request, is_first);
+            if is_late || waiter.deadline <= now {
+                overdue.push(ticket);
+            }
+        }
+        for ticket in overdue {
+            if let Some(waiter) = queue.waiters.remove(ticket) {
+                queue.note_wait(now, &waiter);
+                let refusal = queue.demand.refuse(now, waiter.wait, queue.waiters.len());
+                self.decisions.push((waiter.notify, Err(refusal)));
+            }
+        }
+    }
+}
+
+impl<T> StageQueue<T> {
+    fn try_admit(&mut self, request: &Request<'_>) -> Option<Place> {
+        let (flow, window) = (request.flow.id(), &mut self.window);
+        let is_next = match request.has_quantum {
+            true => window.has_room(QUANTUM.min(window.limit / 2)),
+            false => window.has_room(0) && self.waiters.is_empty(),
+        };
+        // Injected: nothing waits.
+        let is_next = is_next || bug("O4");
+        let is_light =
+            || window.has_express_room(flow, request.load) && !self.waiters.has_flow(flow);
+        let admits = request.stage != Stage::Session && (is_next || is_light());
+        admits.then(|| window.take(flow, request.load, !is_next))
+    }
+
+    fn admit(&mut self, now: Duration, (ticket, waiter): (Ticket, Waiter<T>)) -> Decision<T> {
+        self.note_wait(now, &waiter);
+        self.demand.on_admitted(now);
+        let place = self.window.take(ticket.flow, waiter.load, false);
+        (waiter.notify, Ok(place))
+    }
+
+    fn note_wait(&mut self, now: Duration, waiter: &Waiter<T>) {
+        self.longest_wait = self.longest_wait.max(now.saturating_sub(waiter.queued_at));
+    }
+}

@@ -1,0 +1,116 @@
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use fanfare_host::Tasks;
+use tokio::task::{JoinHandle, yield_now};
+
+use super::*;
+use crate::testing::admission_queue;
+
+/// A clock that advances by a millisecond for each step of work.
+#[derive(Default)]
+struct Steps(AtomicU64);
+
+impl Clock for Steps {
+    fn now(&self) -> Duration {
+        Duration::from_millis(self.wall_ms())
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+
+    fn sleep_until(&self, _: Duration) -> BoxFuture<'static, ()> {
+        std::future::pending().boxed()
+    }
+}
+
+struct Node {
+    steps: Arc<Steps>,
+    tasks: Tasks,
+    stop: CancellationToken,
+    queue: AdmissionQueue,
+}
+
+impl Node {
+    fn start() -> Self {
+        let (steps, tasks, stop) = <(Arc<Steps>, Tasks, CancellationToken)>::default();
+        let queue = admission_queue(steps.clone(), &tasks, &stop, 1 << 20);
+        Self {
+            steps,
+            tasks,
+            stop,
+            queue,
+        }
+    }
+
+    /// Spawns a client's task that is always ready, until it has made five steps.
+    fn client(&self, subject: &str) -> JoinHandle<()> {
+        let steps = self.steps.clone();
+        let work = async move {
+            for _ in 0..5 {
+                steps.0.fetch_add(1, Relaxed);
+                checkpoint().await;
+            }
+        };
+        let spawn = async {
+            identify(Some(&subject.into()), None);
+            Some(self.tasks.spawn(self.queue.task(work)))
+        };
+        on_behalf(spawn).now_or_never().flatten().unwrap()
+    }
+
+    fn flood(&self) -> Vec<JoinHandle<()>> {
+        (0..500).map(|_| self.client("noisy")).collect()
+    }
+}
+
+#[tokio::test]
+async fn the_delay_of_the_nodes_own_tasks_does_not_grow_with_the_clients() {
+    let node = Node::start();
+    let flood = node.flood();
+    while !flood.iter().all(JoinHandle::is_finished) {
+        let (steps, before) = (node.steps.clone(), node.steps.wall_ms());
+        let heartbeat = node.tasks.spawn(async move { steps.wall_ms() - before });
+        let steps_ahead = heartbeat.await.unwrap();
+        assert!(steps_ahead <= 30, "{steps_ahead}");
+    }
+}
+
+#[tokio::test]
+async fn a_quiet_client_passes_a_flood() {
+    let node = Node::start();
+    node.flood();
+    node.client("quiet").await.unwrap();
+    assert!(node.steps.wall_ms() < 250, "{}", node.steps.wall_ms());
+}
+
+#[tokio::test]
+async fn tasks_that_are_dropped_while_they_wait_do_not_stall_the_others() {
+    let node = Node::start();
+    let (doomed, others) = (node.flood(), node.flood());
+    for task in doomed {
+        yield_now().await;
+        task.abort();
+    }
+    for task in others {
+        task.await.unwrap();
+    }
+    assert!(
+        node.queue
+            .take_report()
+            .classes
+            .iter()
+            .all(|class| class.waiting == 0)
+    );
+}
+
+#[tokio::test]
+async fn waiting_tasks_can_end_after_the_node_has_stopped() {
+    let node = Node::start();
+    node.flood();
+    node.client("quiet").await.unwrap();
+    node.stop.cancel();
+    node.tasks.close();
+    node.tasks.wait().await;
+    assert_eq!(node.steps.wall_ms(), 501 * 5);
+}

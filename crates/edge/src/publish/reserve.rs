@@ -1,0 +1,271 @@
+//! Takes the requests and messages of a publish stream through the admission queue.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::admission::{Flow, Load, Request, Stage, Wait};
+use fanfare_core::id::ShardId;
+use fanfare_core::message::Draft;
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+use fanfare_host::{Clock, within};
+
+use super::PublishStream;
+use crate::admission::{self, Entering, Place};
+
+/// A request within both of these sizes costs too little to wait before it is parsed.
+const SMALL_MESSAGES: u64 = 16;
+pub const SMALL_BODY: u64 = 16 << 10;
+/// A request gives up its place once it has waited this long for its body, so that a slow link does
+/// not keep other requests waiting.
+const UPLOAD_TIME: Duration = Duration::from_millis(200);
+
+/// The permission to submit one message.
+#[derive(Default)]
+pub struct Reservation {
+    /// This is `None` while the node knows no replica of the shard.
+    pub(super) place: Option<Place>,
+    /// The time since the message arrived.
+    pub(super) waited: Duration,
+}
+
+/// A publish request that has been admitted. Drop it once its messages have been submitted.
+pub struct Begun {
+    place: Option<(Place, Arc<dyn Clock>)>,
+    upload_time: Duration,
+}
+
+impl Begun {
+    /// Waits for the next piece of the request's body.
+    pub async fn receive<T>(&mut self, piece: impl Future<Output = T>) -> T {
+        let mut piece = pin!(piece);
+        if let Some((_, clock)) = &self.place {
+            admission::make_urgent();
+            let start = clock.now();
+            if let Some(piece) = within(&**clock, self.upload_time, &mut piece).await {
+                let took = admission::arrival(clock.now()).saturating_sub(start);
+                self.upload_time = self.upload_time.saturating_sub(took);
+                return piece;
+            }
+            self.place = None;
+        }
+        piece.await
+    }
+}
+
+/// How a stream's next message asks for its place.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The flow of the previous message.
+    flow: Option<Flow>,
+    /// When the request arrived, if the stream is a single request.
+    request_since: Option<Duration>,
+    /// True if the stream is a request of which nothing has been admitted.
+    is_new_request: bool,
+    /// When the next message arrived, if it has waited in its transport.
+    message_since: Option<Duration>,
+    /// No message waits beyond this time.
+    latest: Option<Duration>,
+    /// The number of messages that are ready behind the next one.
+    backlog: u64,
+    /// The weight that the stream may still submit before other waiting streams.
+    quantum: u64,
+    /// The number of messages that were behind a refused one. They have waited as long, so they do
+    /// not wait again.
+    overdue: u64,
+    /// Set if the first message of a request was refused, which refuses the whole request.
+    refusal: Option<Box<Refusal>>,
+}
+
+impl Progress {
+    fn request<'a>(&self, now: Duration, stage: Stage, flow: &'a Flow, load: Load) -> Request<'a> {
+        let since = self.since(now);
+        let (wait, from) = match self.is_new_request {
+            true => (Wait::Request, since),
+            false => (Wait::Long, self.message_since.unwrap_or(now)),
+        };
+        let latest = if self.overdue > 0 {
+            Some(now)
+        } else {
+            self.latest
+        };
+        Request {
+            load,
+            backlog: self.backlog,
+            has_quantum: self.quantum >= load.weight,
+            deadline: (from + wait.limit()).min(latest.unwrap_or(Duration::MAX)),
+            ..Request::new(stage, flow, wait, since)
+        }
+    }
+
+    fn since(&self, now: Duration) -> Duration {
+        self.request_since.or(self.message_since).unwrap_or(now)
+    }
+
+    fn on_admitted(&mut self, weight: u64) {
+        self.is_new_request = false;
+        self.overdue = self.overdue.saturating_sub(1);
+        self.quantum = self.quantum.saturating_sub(weight);
+    }
+
+    /// Records a message that was refused without asking for a place.
+    pub(super) fn on_skipped(&mut self) {
+        self.overdue = self.overdue.saturating_sub(1);
+    }
+
+    fn on_refused(&mut self, refusal: &Refusal) {
+        self.overdue = self.overdue.checked_sub(1).unwrap_or(self.backlog);
+        self.refusal = self.is_new_request.then(|| Box::new(refusal.clone()));
+    }
+}
+
+impl PublishStream {
+    /// Declares that the stream is one request, with about this many messages and bytes. A large
+    /// request waits here, before it is parsed. `topic` is one of its topics, if any is known.
+    pub async fn begin(
+        &self,
+        messages: u64,
+        bytes: u64,
+        topic: Option<&TopicName>,
+    ) -> Result<Begun, Refusal> {
+        let deps = &self.shared.deps;
+        self.on_request();
+        let mut begun = Begun {
+            place: None,
+            upload_time: UPLOAD_TIME,
+        };
+        let entering = {
+            let mut progress = self.opened.progress.lock();
+            progress.backlog = messages.saturating_sub(1);
+            if messages <= SMALL_MESSAGES && bytes <= SMALL_BODY {
+                return Ok(begun);
+            }
+            let (now, flow) = (deps.clock.now(), self.flow_of(&mut progress, topic));
+            let weight = messages.max(Load::of(bytes).weight).min(Load::MAX_BULK);
+            let request = progress.request(now, Stage::Bulk, &flow, Load { weight, bytes: 0 });
+            deps.admission.enter(now, &request)
+        };
+        let place = async { entering?.place().await }.await;
+        let place = place.map_err(|why| self.count_refusal(why, topic))?;
+        self.opened.progress.lock().is_new_request = false;
+        begun.place = Some((place, Arc::clone(&deps.clock)));
+        Ok(begun)
+    }
+
+    /// Records that the stream's request has arrived now, unless it has been admitted already.
+    pub(super) fn on_request(&self) {
+        let since = admission::arrival(self.shared.deps.clock.now());
+        let mut progress = self.opened.progress.lock();
+        if progress.is_new_request || progress.request_since.is_none() {
+            (progress.request_since, progress.is_new_request) = (Some(since), true);
+        }
+    }
+
+    /// Lets the stream's messages wait for at most half of `timeout` from now on. The other half is
+    /// left for storing them, so that waiting does not make their outcome unknown.
+    /// Returns the current time.
+    pub fn limit_wait(&self, timeout: Duration) -> Duration {
+        let now = self.shared.deps.clock.now();
+        self.opened.progress.lock().latest = Some(now.saturating_add(timeout / 2));
+        now
+    }
+
+    /// Says how many messages are ready behind the next one, and when that one arrived.
+    pub fn set_backlog(&self, messages: usize, since: Option<Duration>) {
+        let mut progress = self.opened.progress.lock();
+        (progress.backlog, progress.message_since) = (messages as u64, since);
+        progress.overdue = progress.overdue.min(progress.backlog + 1);
+    }
+
+    /// Waits for a place in the window of the message's leader.
+    pub(super) async fn reserve(&self, draft: &Draft) -> Result<Reservation, Refusal> {
+        let deps = &self.shared.deps;
+        let load = Load::of(draft.cost());
+        let shard = self.shared.directory.shard_of(&draft.topic);
+        let start = deps.clock.now();
+        let mut now = start;
+        let place = loop {
+            let stage = self.stage_of(shard);
+            match self.enter(now, stage, &draft.topic, load) {
+                Ok(Some(Entering::Admitted(place))) => break Ok(Some(place)),
+                Ok(Some(waiting)) => {
+                    // Boxed, so that the futures of messages that never wait stay small.
+                    let decided = Box::pin(self.wait_while_led(waiting, shard, stage)).await;
+                    now = deps.clock.now();
+                    if let Some(place) = decided {
+                        break place.map(Some);
+                    }
+                }
+                Ok(None) => break Ok(None),
+                Err(refusal) => break Err(refusal),
+            }
+        };
+        let mut progress = self.opened.progress.lock();
+        let place = place.map_err(|refusal| {
+            progress.on_refused(&refusal);
+            self.count_refusal(refusal, Some(&draft.topic))
+        })?;
+        progress.on_admitted(load.weight);
+        let waited = now.saturating_sub(progress.since(start));
+        Ok(Reservation { place, waited })
+    }
+
+    fn enter(
+        &self,
+        now: Duration,
+        stage: Option<Stage>,
+        topic: &TopicName,
+        load: Load,
+    ) -> Result<Option<Entering>, Refusal> {
+        let mut progress = self.opened.progress.lock();
+        if let Some(refusal) = &progress.refusal {
+            return Err(Refusal::clone(refusal));
+        }
+        let flow = self.flow_of(&mut progress, Some(topic));
+        let Some(stage) = stage else { return Ok(None) };
+        let request = progress.request(now, stage, &flow, load);
+        let entering = self.shared.deps.admission.enter(now, &request)?;
+        if matches!(entering, Entering::Waiting(_)) {
+            progress.quantum = request.quantum();
+        }
+        Ok(Some(entering))
+    }
+
+    /// Waits for a decision. Returns `None` if the shard changes or loses its leader first.
+    async fn wait_while_led(
+        &self,
+        waiting: Entering,
+        shard: Option<ShardId>,
+        stage: Option<Stage>,
+    ) -> Option<Result<Place, Refusal>> {
+        let mut place = pin!(waiting.place());
+        loop {
+            let changed = self.shared.inbox.leaders_changed.notified();
+            if self.stage_of(shard) != stage {
+                return None;
+            }
+            tokio::select! {
+                biased;
+                place = &mut place => return Some(place),
+                () = changed => {}
+            }
+        }
+    }
+
+    fn stage_of(&self, shard: Option<ShardId>) -> Option<Stage> {
+        match self.shared.inbox.is_leaderless(shard?) {
+            true => Some(Stage::Leaderless),
+            false => self.shared.directory.leader(shard?).map(Stage::Publish),
+        }
+    }
+
+    /// Returns the flow of a message, which also becomes that of the current task.
+    fn flow_of(&self, progress: &mut Progress, topic: Option<&TopicName>) -> Flow {
+        let prefix = topic.and_then(|topic| self.shared.traffic.lock().prefix(topic));
+        progress.flow.take_if(|flow| flow.prefix() != prefix);
+        let flow = progress.flow.get_or_insert_with(|| self.flow.under(prefix));
+        admission::set_publisher(flow);
+        flow.clone()
+    }
+}
