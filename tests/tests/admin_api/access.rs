@@ -113,8 +113,10 @@ fn the_document_lists_the_parameters_that_each_route_supports() -> Result<()> {
                         .as_str()
                         .map_or(Some(row), |to| document.pointer(&to[1..]))
                 })
-                .filter(|row| row["in"] == "query" && row["name"] != "_client")
+                .filter(|row| row["in"] == "query")
                 .filter_map(|row| row["name"].as_str())
+                // Errors do not list the parameters that nodes may ignore.
+                .filter(|name| !name.starts_with('_'))
                 .collect();
             ensure!(
                 described == supported,

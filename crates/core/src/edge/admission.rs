@@ -103,8 +103,8 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// Returns true if the stage's work is a call to one node, whose response time sets the limit.
-    fn is_adaptive(self) -> bool {
+    /// Returns true if the stage's work is a call to one node.
+    fn is_call(self) -> bool {
         matches!(self, Self::Publish(_) | Self::Read(_) | Self::Page(_))
     }
 

@@ -19,7 +19,7 @@ const SMALL_MESSAGES: u64 = 16;
 pub const SMALL_BODY: u64 = 16 << 10;
 /// A request gives up its place once it has waited this long for its body, so that a slow link does
 /// not keep other requests waiting.
-const UPLOAD_TIME: Duration = Duration::from_millis(200);
+const UPLOAD_TIME: Duration = Duration::from_millis(150);
 
 /// The permission to submit one message.
 #[derive(Default)]
@@ -48,9 +48,21 @@ impl Begun {
                 self.upload_time = self.upload_time.saturating_sub(took);
                 return piece;
             }
-            self.place = None;
+            self.leave();
         }
         piece.await
+    }
+
+    fn leave(&mut self) {
+        if let Some((place, clock)) = self.place.take() {
+            place.finish_at(clock.now(), false);
+        }
+    }
+}
+
+impl Drop for Begun {
+    fn drop(&mut self) {
+        self.leave();
     }
 }
 

@@ -416,6 +416,9 @@ async fn a_flood_under_one_prefix_does_not_delay_the_other_topics_of_its_credent
     let (fixture, _, stream) = start().await;
     fill_window(&fixture, "t.noisy.log");
     let is_admitted = |topic| stream.reserve(&draft(topic, "hi")).now_or_never().is_some();
+    // The flood has become a flow of its own only with its last message.
+    let noisy = draft("t.noisy.log", "hi");
+    let _express = Vec::from_iter(std::iter::from_fn(|| stream.reserve(&noisy).now_or_never()));
     assert!(is_admitted("t.quiet.chat"));
     assert!(!is_admitted("t.noisy.log"));
 }

@@ -11,6 +11,7 @@ use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::Edge;
+use fanfare_edge::admission::checkpoint;
 use fanfare_edge::auth::Principal;
 use fanfare_edge::publish::{PublishStream, Published, Reservation};
 use fanfare_protocol::json::draft;
@@ -179,7 +180,10 @@ impl Streaming {
                 }
                 Err(refusal) => Published::refused(refusal),
             },
-            Err(refusal) => Published::refused(refusal),
+            Err(refusal) => {
+                checkpoint().await;
+                Published::refused(refusal)
+            }
         };
         let mut head = Head {
             topic,

@@ -14,7 +14,7 @@ use crate::injected::bug;
 const BYTES_PER_WEIGHT: u64 = 4 << 10;
 /// Smaller windows would make the entries of the log too small to be efficient.
 const MIN_LIMIT: u64 = 64;
-/// While sessions wait, all kinds of work compete for the brokers, and the windows give up that efficiency.
+/// While sessions wait, publishes give up that efficiency, because the brokers serve both.
 const CONTENDED_MIN_LIMIT: u64 = 8;
 /// A flow is light while it has at most this weight in a window.
 const LIGHT: u64 = 8;
@@ -36,7 +36,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// A large request counts as at most this weight, so that it never has its stage to itself.
+    /// A large request counts as at most this weight, because it submits its messages a window at a time.
     pub const MAX_BULK: u64 = 512;
 
     /// Returns the load of one message or read.
@@ -69,8 +69,6 @@ pub(super) struct Window {
     stage: Stage,
     target: Duration,
     pub(super) limit: u64,
-    /// The part of the limit that gets its responses within one target.
-    pace: u64,
     max_bytes: u64,
     /// The places of the current period and of the previous one. Older places do not count, so that
     /// a shard that has stopped responding does not block the other shards of its leader.
@@ -95,17 +93,20 @@ struct Round {
     peak: u64,
 }
 
+fn initial_limit(stage: Stage) -> u64 {
+    match stage {
+        Stage::Leaderless | Stage::Session => MAX_LIMIT,
+        Stage::Bulk => Load::MAX_BULK,
+        Stage::Publish(_) | Stage::Read(_) | Stage::Page(_) => INITIAL_LIMIT,
+    }
+}
+
 impl Window {
     pub(super) fn new(stage: Stage, target: Duration, max_bytes: u64) -> Self {
         Self {
             stage,
             target,
-            limit: if stage.is_adaptive() {
-                INITIAL_LIMIT
-            } else {
-                MAX_LIMIT
-            },
-            pace: INITIAL_LIMIT,
+            limit: initial_limit(stage),
             max_bytes,
             held: Default::default(),
             period: 0,
@@ -120,25 +121,19 @@ impl Window {
 
     /// Begins a new period if one is due.
     pub(super) fn advance(&mut self, now: Duration) {
-        if now < self.period_end || !self.stage.is_adaptive() {
+        if now < self.period_end {
             return;
         }
         let length = self.target * TARGETS_PER_PERIOD;
         if now >= self.period_end + length && self.by_flow.is_empty() {
             // The limit says nothing about the load that follows a pause.
-            (self.limit, self.round) = (INITIAL_LIMIT, Round::default());
+            (self.limit, self.round) = (initial_limit(self.stage), Round::default());
         }
-        self.baseline.on_period();
-        self.held = [Load::default(), self.held[0]];
-        (self.period, self.period_end) = (self.period + 1, now + length);
-    }
-
-    /// Returns the weight that the window completes in one target, or 0 if it is not in use.
-    pub(super) fn pace(&self, now: Duration) -> u64 {
-        if now < self.period_end + self.target {
-            self.pace
-        } else {
-            0
+        self.period_end = now + length;
+        if self.stage.is_call() {
+            self.baseline.on_period();
+            self.held = [Load::default(), self.held[0]];
+            self.period += 1;
         }
     }
 
@@ -154,7 +149,7 @@ impl Window {
 
     /// Returns true if the flow has so little in flight that it need not wait for the others.
     pub(super) fn has_express_room(&self, flow: FlowId, load: Load) -> bool {
-        let (of_flow, of_all) = match self.stage.is_adaptive() {
+        let (of_flow, of_all) = match self.stage.is_call() {
             true => (LIGHT, 4 * LIGHT),
             false => (Load::MAX_BULK / 8, Load::MAX_BULK),
         };
@@ -213,19 +208,21 @@ impl Window {
             return;
         }
         let (mean, peak) = (round.total_time / round.responses, round.peak);
-        let target = self.baseline.target(self.target);
-        let least = match (sessions_wait, self.stage.class() == Class::Publish) {
-            (true, true) => CONTENDED_MIN_LIMIT,
-            // A returning user needs several reads at once.
-            (true, false) => 3 * CONTENDED_MIN_LIMIT,
-            (false, _) => MIN_LIMIT,
+        let target = match self.stage == Stage::Bulk {
+            // A large request may take a few round trips to submit. More of them at a time would only
+            // make each one slower.
+            true => self.target * 5 / 2,
+            false => self.baseline.target(self.target),
+        };
+        let least = match sessions_wait && self.stage.class() == Class::Publish {
+            true => CONTENDED_MIN_LIMIT,
+            false => MIN_LIMIT,
         };
         self.was_too_slow |=
             peak >= self.limit && mean > target && self.limit == MIN_LIMIT && !sessions_wait;
         // Injected: the window grows however slow the responses are.
         let mean = if bug("O2") { Duration::ZERO } else { mean };
         let fitting = (self.limit as f64 * target.div_duration_f64(mean)) as u64;
-        self.pace = fitting.min(self.limit).min(peak);
         self.limit = self.next_limit(fitting, peak).clamp(least, MAX_LIMIT);
         self.round = Round {
             start: now,
@@ -240,7 +237,7 @@ impl Window {
         if fitting < limit || peak >= limit {
             // This goes only half of the way, because the responses reflect an earlier limit.
             limit.midpoint(fitting).min(limit + limit / 4)
-        } else if peak < limit / 2 && limit > INITIAL_LIMIT {
+        } else if peak < limit / 2 && limit > initial_limit(self.stage) {
             // A limit that is not used has not been shown to meet the target.
             limit - limit / 8
         } else {

@@ -15,11 +15,6 @@ use crate::injected::bug;
 /// At this many waiters in a stage, flows that already wait there are refused at once. Other flows
 /// are limited by the number of connections.
 const MAX_WAITING: usize = 32_768;
-/// While messages wait for places, large requests with the work of this many targets keep the
-/// windows full. More would only make each request slower.
-const BULK_TARGETS: u64 = 2;
-/// Otherwise there is room for several cores, and for uploads that take a while.
-const BULK: u64 = 8 * Load::MAX_BULK;
 
 /// A request for a place.
 #[derive(Clone, Copy, Debug)]
@@ -81,8 +76,6 @@ pub struct Windows<T> {
     stages: BTreeMap<Stage, StageQueue<T>>,
     late: LateFlows,
     gate: SessionGate,
-    /// Publishes count as congested until this time, because a message has had to wait.
-    congested_until: Duration,
     decisions: Vec<Decision<T>>,
 }
 
@@ -116,7 +109,6 @@ impl<T> Windows<T> {
             stages: BTreeMap::new(),
             late: LateFlows::default(),
             gate: SessionGate::default(),
-            congested_until: Duration::ZERO,
             decisions: Vec::new(),
         }
     }
@@ -136,7 +128,7 @@ impl<T> Windows<T> {
             deadline,
             ..
         } = *request;
-        let (flow, bulk_limit) = (request.flow.id(), self.bulk_limit(now, stage));
+        let flow = request.flow.id();
         let queue = self.stages.entry(stage).or_insert_with(|| StageQueue {
             window: Window::new(stage, self.target, self.max_bytes),
             waiters: FairQueue::default(),
@@ -144,7 +136,6 @@ impl<T> Windows<T> {
             longest_wait: Duration::ZERO,
         });
         queue.window.advance(now);
-        queue.window.limit = bulk_limit.unwrap_or(queue.window.limit);
         let is_late =
             wait == Wait::Request && self.late.refuses_unread(now, self.target, (flow, since));
         if !is_late && let Some(place) = queue.try_admit(request) {
@@ -165,9 +156,6 @@ impl<T> Windows<T> {
             notify: notify(),
         };
         let ticket = (queue.waiters).push(now, request.flow, Some(since), weight, waiter);
-        if matches!(stage, Stage::Publish(_)) {
-            self.congested_until = now + Wait::Request.limit();
-        }
         self.fill(now, stage);
         Entry::Waiting(ticket)
     }
@@ -201,7 +189,7 @@ impl<T> Windows<T> {
             return;
         };
         queue.window.reduce(&mut place, Load::default());
-        if let Some(response) = response.filter(|_| place.stage.is_adaptive()) {
+        if let Some(response) = response.filter(|_| place.stage != Stage::Leaderless) {
             queue.window.on_response(now, response, sessions_wait);
         }
         if !queue.waiters.is_empty() {
@@ -263,25 +251,12 @@ impl<T> Windows<T> {
         sessions.is_some_and(|queue| !queue.waiters.is_empty())
     }
 
-    /// Returns the limit of [`Stage::Bulk`]. The windows of other stages find their own.
-    fn bulk_limit(&self, now: Duration, stage: Stage) -> Option<u64> {
-        let is_publish = |(stage, _): &(&Stage, _)| matches!(stage, Stage::Publish(_));
-        let windows = self.stages.iter().filter(is_publish);
-        let paces = windows.map(|(_, queue)| queue.window.pace(now));
-        (stage == Stage::Bulk).then(|| match now < self.congested_until {
-            true => (BULK_TARGETS * paces.sum::<u64>()).clamp(1, BULK),
-            false => BULK,
-        })
-    }
-
     /// Gives the free room of a window to those that wait.
     fn fill(&mut self, now: Duration, stage: Stage) {
-        let bulk_limit = self.bulk_limit(now, stage);
         let Some(queue) = self.stages.get_mut(&stage) else {
             return;
         };
         queue.window.advance(now);
-        queue.window.limit = bulk_limit.unwrap_or(queue.window.limit);
         while stage != Stage::Session
             && queue.window.has_room(0)
             && let Some(next) = queue.waiters.pop(now)

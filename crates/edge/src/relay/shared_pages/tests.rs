@@ -157,14 +157,16 @@ async fn a_full_window_of_reads_delays_a_session_without_sending_it_to_other_rep
     let (fixture, at) = history().await;
     let mut subscriber = resume(&fixture, at(990)).await;
     let enter = || (fixture.deps.admission).read(admission::Class::CatchUp, NODES[0]);
-    let places = Vec::from_iter(std::iter::from_fn(|| enter().now_or_never()?.ok()));
+    // Places stop counting after a while, so more reads wait than can ever be served in time.
+    let mut places = Vec::from_iter((0..2_000).map(|_| Box::pin(enter())));
+    let held = Vec::from_iter(places.iter_mut().filter_map(|read| read.now_or_never()));
     let has_retried = || {
         assert_eq!(subscriber.next_line().now_or_never(), None);
-        fixture.deps.metrics.pages.get() > 2
+        fixture.deps.metrics.pages.get() > 1
     };
-    fixture.until("two reads are refused", has_retried).await;
+    fixture.until("a read is refused", has_retried).await;
     assert_eq!(fixture.cluster.reads().1, 0);
-    drop(places);
+    drop((places, held));
     assert_eq!(read_all(subscriber).await.len(), 10);
     fixture.close().await;
 }

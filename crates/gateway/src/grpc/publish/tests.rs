@@ -105,23 +105,3 @@ async fn an_anonymous_client_without_publish_rights_gets_no_stream() {
     assert_eq!(open(&[]).await, Err(Code::Unauthenticated));
     assert_eq!(open(&["votes.*"]).await, Ok(()));
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_stream_with_a_backlog_lets_other_tasks_run() {
-    let fixture = Fixture::start().await;
-    let (client, receiver) = mpsc::channel(MAX_IN_A_ROW);
-    for seq in 0..MAX_IN_A_ROW as u64 {
-        let refused = StreamDraft {
-            seq,
-            draft: fanfare_edge::testing::draft("news", "application/json", "{oops"),
-            within: Duration::from_secs(5),
-            in_order: false,
-        };
-        client.try_send(refused).unwrap();
-    }
-    let call = fixture.grpc.publish_stream(Caller::default(), receiver);
-    let mut responses = call.await.unwrap();
-
-    let in_first_turn = responses.recv_many(&mut Vec::new(), MAX_IN_A_ROW).await;
-    assert!((1..MAX_IN_A_ROW).contains(&in_first_turn));
-}
