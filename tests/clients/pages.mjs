@@ -30,6 +30,7 @@ export const ROWS = [
     "docs/contributing/chaos.md",
     "docs/contributing/testing.md",
     "docs/contributing/test-tools.md",
+    "docs/contributing/overload-tests.md",
     "CONTRIBUTING.md",
     "clients/conformance/README.md",
     "docs/admin-api.md",
