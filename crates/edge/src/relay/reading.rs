@@ -60,7 +60,7 @@ pub(crate) struct Reading {
 impl Reading {
     pub(crate) fn new(state: Arc<EdgeState>) -> Arc<Self> {
         Arc::new(Self {
-            polls: PollCalls::new(Arc::clone(&state), RESPONSE_TIMEOUT),
+            polls: PollCalls::new(Arc::clone(&state), READY_TIMEOUT),
             state,
             rounds: RequestCoalescer::new(usize::MAX),
             states: RequestCoalescer::new(usize::MAX),

@@ -22,11 +22,11 @@ pub struct ClientSettings {
     pub keep_alive: Duration,
     /// How long to wait for the reply to a ping before closing the connection. Default: 5 s.
     pub keep_alive_timeout: Duration,
-    /// The timeout for short requests: a leader lookup, a resume (in addition to its own wait),
-    /// opening a link, and any response to heartbeats. Default: 2 s.
+    /// The timeout for short requests: a leader lookup, opening a link, and any response to
+    /// heartbeats. Default: 2 s.
     pub short_timeout: Duration,
-    /// The timeout for a history page, a topic change, an adoption, and any response to
-    /// batched appends. Default: 10 s.
+    /// The timeout for a resume (in addition to its own wait), a history page, a topic change, an
+    /// adoption, and any response to batched appends. Default: 10 s.
     pub long_timeout: Duration,
 }
 

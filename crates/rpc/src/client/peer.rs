@@ -138,8 +138,9 @@ impl Peer for Remote {
         let remote = self.clone();
         async move {
             let count = requests.len();
+            // The caller decides when to ask another node. A failure would make it ask this one again.
             let within =
-                remote.dialer.settings.short_timeout + Duration::from_millis(wait_ms.into());
+                remote.dialer.settings.long_timeout + Duration::from_millis(wait_ms.into());
             let call_result = async {
                 let call = pb::StandRequests {
                     shard: shard.0,

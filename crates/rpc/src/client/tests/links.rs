@@ -119,6 +119,15 @@ async fn reads_return_one_result_per_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_slow_resume_stays_open_for_as_long_as_an_edge_waits() {
+    let pair = pair();
+    let request = resume_request("news", Since::Latest);
+    let slow = pair.peer(2).resume_from(ShardId(99), vec![request], 0);
+    let ended = tokio::time::timeout(Duration::from_secs(5), slow).await;
+    assert!(ended.is_err(), "the edge would repeat the call: {ended:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_to_a_hung_node_times_out_at_the_deadline() {
     let pair = pair();
     let peer = pair.peer(2);

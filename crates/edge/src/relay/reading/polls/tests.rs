@@ -1,7 +1,7 @@
 //! Checks when shared calls start, and which polls they serve.
 
 use super::*;
-use crate::relay::reading::RESPONSE_TIMEOUT;
+use crate::relay::reading::READY_TIMEOUT;
 use crate::testing::Fixture;
 
 /// Clients that poll one topic at its head.
@@ -19,7 +19,7 @@ impl Clients {
         let state = &fixture.edge.sessions.common().state;
         let shard = state.directory.shard_of(&topic).unwrap();
         Self {
-            calls: PollCalls::new(Arc::clone(state), RESPONSE_TIMEOUT),
+            calls: PollCalls::new(Arc::clone(state), READY_TIMEOUT),
             target: (shard, state.directory.leader(shard).unwrap()),
             topic,
             at,
@@ -85,6 +85,6 @@ async fn a_slow_call_releases_only_the_polls_that_give_up() {
     assert!(clients.join(OnDelay::GiveUp).await.is_err());
     assert_eq!(clock.now() - began, 2 * MAX_DELAY);
     assert!(patient.await.is_err());
-    assert_eq!(clock.now() - began, RESPONSE_TIMEOUT);
+    assert_eq!(clock.now() - began, READY_TIMEOUT);
     fixture.close().await;
 }
