@@ -14,6 +14,9 @@ use fanfare_core::admission::{Class, Flow};
 
 use super::AdmissionQueue;
 
+/// The first request of an older session is not part of its handshake. No library waits longer.
+const NEW_FOR: Duration = Duration::from_secs(10);
+
 thread_local! {
     static CURRENT: RefCell<Option<Label>> = const { RefCell::new(None) };
 }
@@ -26,7 +29,7 @@ pub(super) struct Label {
     pub(super) urgent_turns: u8,
     /// How long the task has waited for this turn, or for all turns of its handshake.
     pub(super) waited_ms: u32,
-    /// When the task's session arrived, if it has neither waited to open nor asked for anything yet.
+    /// When the task's session arrived, if it has not asked for anything yet.
     pub(super) unpaced_since: Option<Duration>,
     /// The task's queue, and the time at which its turn began. `None` if it needs no turns.
     pub(super) turn: Option<(AdmissionQueue, Duration)>,
@@ -41,6 +44,17 @@ impl Label {
             waited_ms: 0,
             unpaced_since: None,
             turn: None,
+        }
+    }
+
+    /// Returns the class of the task's next turn, and whether that turn is urgent.
+    pub(super) fn next_turn(&self, now: Duration) -> (Class, bool) {
+        let is_opening = self.unpaced_since.is_some_and(|at| now < at + NEW_FOR);
+        // A wait for a turn has no deadline, so a new session must not wait behind the reads of others
+        // before it can be refused.
+        match self.class == Class::Read && is_opening {
+            true => (Class::Handshake, true),
+            false => (self.class, self.urgent_turns > 0),
         }
     }
 
@@ -137,9 +151,15 @@ pub(crate) fn make_urgent() {
     with(|label| label.urgent_turns = 1);
 }
 
-/// Replaces the time at which the task's session opened without waiting, and returns the old value.
+/// Replaces the time at which the task's new session arrived, and returns the old value.
 pub(crate) fn replace_unpaced(since: Option<Duration>) -> Option<Duration> {
     with(|label| std::mem::replace(&mut label.unpaced_since, since)).flatten()
+}
+
+/// Records that the task's session has sent a request. Returns when the session arrived, if the
+/// session is new and the request is its first.
+pub(super) fn take_opening(now: impl FnOnce() -> Duration) -> Option<Duration> {
+    replace_unpaced(None).filter(|since| arrival(now()) < *since + NEW_FOR)
 }
 
 pub(super) fn flow() -> Flow {

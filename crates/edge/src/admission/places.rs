@@ -147,27 +147,24 @@ impl AdmissionQueue {
     pub(crate) fn session_wait(&self, flow: &Flow) -> Option<SessionWait> {
         let now = self.0.clock.now();
         let since = current::arrival(now);
-        let wait = self.pace_session(now, flow, since);
-        current::replace_unpaced(wait.is_none().then_some(since));
-        wait
+        current::replace_unpaced(Some(since));
+        self.pace_session(now, &Request::new(Stage::Session, flow, Wait::Long, since))
     }
 
     /// Returns the wait of a session's request, if that is the first of a new session. A whole storm
     /// may complete its handshakes before any of its requests shows that the node is busy.
     pub fn first_request_wait(&self) -> Option<SessionWait> {
-        let (since, now) = (current::replace_unpaced(None)?, self.0.clock.now());
-        let arrival = current::arrival(now);
-        let is_new = arrival < since + Wait::Long.limit();
-        is_new.then(|| self.pace_session(now, &current::flow(), arrival))?
+        let since = current::take_opening(|| self.0.clock.now())?;
+        let (now, flow) = (self.0.clock.now(), current::flow());
+        self.pace_session(now, &Request::first_of_session(&flow, since, now))
     }
 
-    fn pace_session(&self, now: Duration, flow: &Flow, since: Duration) -> Option<SessionWait> {
+    fn pace_session(&self, now: Duration, request: &Request<'_>) -> Option<SessionWait> {
         let must_wait = {
             let windows = self.0.windows.lock();
-            windows.must_session_wait(now, &self.0.scheduler.turns(), flow)
+            windows.must_session_wait(now, &self.0.scheduler.turns(), request.flow)
         };
-        let request = Request::new(Stage::Session, flow, Wait::Long, since);
-        let entering = must_wait.then(|| self.enter(now, &request))?;
+        let entering = must_wait.then(|| self.enter(now, request))?;
         // The turn in which a session is refused must not wait behind the reads of the others.
         current::set_class(Class::Handshake);
         Some(Box::pin(async move {

@@ -24,6 +24,15 @@ impl Clock for Steps {
     }
 }
 
+/// Runs `work` as a task of the class `Read`.
+fn as_reader<T>(work: impl Future<Output = T>) -> T {
+    let labelled = async {
+        set_class(Class::Read);
+        work.await
+    };
+    on_behalf(labelled).now_or_never().unwrap()
+}
+
 struct Node {
     steps: Arc<Steps>,
     tasks: Tasks,
@@ -56,7 +65,7 @@ impl Node {
             identify(Some(&subject.into()), None);
             Some(self.tasks.spawn(self.queue.task(work)))
         };
-        on_behalf(spawn).now_or_never().flatten().unwrap()
+        as_reader(spawn).unwrap()
     }
 
     fn flood(&self) -> Vec<JoinHandle<()>> {
@@ -81,6 +90,23 @@ async fn a_quiet_client_passes_a_flood() {
     let node = Node::start();
     node.flood();
     node.client("quiet").await.unwrap();
+    assert!(node.steps.wall_ms() < 250, "{}", node.steps.wall_ms());
+}
+
+#[tokio::test]
+async fn new_sessions_behind_a_proxy_do_not_wait_for_the_reads_of_all_users() {
+    let node = Node::start();
+    for user in 0..500 {
+        node.client(&format!("user{user}"));
+    }
+    let upgrade = async {
+        identify(None, Some([127, 0, 0, 1].into()));
+        assert!(node.queue.session_wait(&current::flow()).is_none());
+        Vec::from_iter((0..20).map(|_| node.tasks.spawn(node.queue.task(async {}))))
+    };
+    for first_turn in as_reader(upgrade) {
+        first_turn.await.unwrap();
+    }
     assert!(node.steps.wall_ms() < 250, "{}", node.steps.wall_ms());
 }
 

@@ -206,8 +206,9 @@ impl<T> ClientTask<T> {
         if state.is_stopped || (before.is_some() && !scheduler.is_overdrawn()) {
             return Poll::Ready(before);
         }
-        let (now, class) = (self.queue.0.clock.now(), label.class);
-        let is_urgent = label.urgent_turns > 0 || before.is_some();
+        let now = self.queue.0.clock.now();
+        let (class, is_urgent) = label.next_turn(now);
+        let is_urgent = is_urgent || before.is_some();
         let (owner, waker) = ((class, &label.flow), cx.waker().clone());
         self.parked = Some(Box::new(Parked {
             class,

@@ -15,6 +15,9 @@ use crate::injected::bug;
 /// At this many waiters in a stage, flows that already wait there are refused at once. Other flows
 /// are limited by the number of connections.
 const MAX_WAITING: usize = 32_768;
+/// A session that has used up its wait before its handshake may wait this long after it. The sum is
+/// below the 5 s that the libraries allow.
+const FIRST_REQUEST_WAIT: Duration = Duration::from_millis(750);
 
 /// A request for a place.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +48,16 @@ impl<'a> Request<'a> {
             wait,
             since,
             deadline: since + wait.limit(),
+        }
+    }
+
+    /// Creates the request for the first message of a session that arrived at `since`. The session
+    /// keeps its place in the order, and its earlier wait counts towards the limit.
+    pub fn first_of_session(flow: &'a Flow, since: Duration, now: Duration) -> Self {
+        let request = Self::new(Stage::Session, flow, Wait::Long, since);
+        Self {
+            deadline: request.deadline.max(now + FIRST_REQUEST_WAIT),
+            ..request
         }
     }
 
