@@ -1,17 +1,21 @@
 // Resumable streams of text for Vercel's AI SDK (docs/ai.md). Each stream is a topic that ends: ai/writing.js publishes it,
-// ai/reading.js resumes it, and ai/signals.js tells the model of a Stop.
+// ai/reading.js resumes it, and ai/signals.js tells the model of a Stop. Chats build on them: see ai/chat/log.js.
 
 import { resume, statusOf } from "./ai/reading.js";
 import { signalsOf } from "./ai/signals.js";
-import { publishStream } from "./ai/writing.js";
-import { defer, failure } from "./failure.js";
+import { checkClient, publishStream } from "./ai/writing.js";
+import { defer } from "./failure.js";
 import { segment } from "./token.js";
+
+export { createChatRoutes } from "./ai/chat/routes.js";
+export { createChatTransport } from "./ai/chat/transport.js";
+export { withHeartbeats } from "./ai/heartbeats.js";
 
 /** @typedef {import("../types/ai.js").ResumableStreamContext} Context */
 
 /** @type {typeof import("../types/ai.js").createResumableStreamContext} */
 export function createResumableStreamContext({ fanfare, waitUntil, prefix = "run", replay = false }) {
-  if (!fanfare?.open) throw failure({ code: "invalid_argument", field: "fanfare", detail: "pass the result of connect() as `fanfare`" });
+  checkClient(fanfare);
   const signals = signalsOf(fanfare);
   /** @param {string} id */
   const topicOf = (id) => `${prefix}.${segment(id)}`;
@@ -46,12 +50,7 @@ export function createResumableStreamContext({ fanfare, waitUntil, prefix = "run
       const { exists, end } = await statusOf(fanfare, topicOf(id));
       return end ? "DONE" : exists || null;
     },
-    async stop(id) {
-      const topic = topicOf(id), end = await fanfare.stop(topic);
-      // A writer in this process need not wait for the refusal of its next message.
-      if (end === "stopped") signals.abort(topic, end);
-      return end;
-    },
+    stop: async (id) => signals.stop(topicOf(id)),
     signal: (id) => signals.get(topicOf(id)),
   };
 }

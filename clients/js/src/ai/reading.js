@@ -18,12 +18,12 @@ export function errorOf(end, topic) {
 
 /**
  * Asks whether a topic has begun and whether it has ended. Only `latest` includes every acked message, on any node.
- * @param {Fanfare} fanfare @param {string} topic @returns {Promise<{ exists: boolean, end?: EndReason }>}
+ * @param {Fanfare} fanfare @param {string} topic @returns {Promise<{ exists: boolean, head: string, end?: EndReason }>}
  */
 export async function statusOf(fanfare, topic) {
   const status = (await fanfare._call("poll", topic, { from: "latest" }, "topics")).topics[topic];
   if (!status) throw failure({ code: "bad_response", topic });
-  return { exists: Boolean(status.end) || !status.head.endsWith("-0"), end: status.end };
+  return { exists: Boolean(status.end) || !status.head.endsWith("-0"), head: status.head, end: status.end };
 }
 
 /** Returns a client that has room for another topic, and a function that gives it back. @param {Fanfare} fanfare */

@@ -58,6 +58,14 @@ function newSignals(fanfare) {
     abort,
 
     /** @param {string} topic */
+    async stop(topic) {
+      const end = await fanfare.stop(topic);
+      // A writer in this process need not wait for the refusal of its next message.
+      if (end === "stopped") abort(topic, end);
+      return end;
+    },
+
+    /** @param {string} topic */
     get(topic) {
       const entry = entries.get(topic) ?? { controller: new AbortController() };
       if (!entries.has(topic)) watch(topic, entry, FIRST_INTERVAL, 0);

@@ -12,6 +12,11 @@ const MAX_UNITS = 16_384;
 /** How long a source may take to close after its signal has aborted. */
 const ABORT_GRACE = 1e3;
 
+/** @param {import("../../types/index.js").Fanfare | undefined} fanfare */
+export function checkClient(fanfare) {
+  if (!fanfare?.open) throw failure({ code: "invalid_argument", field: "fanfare", detail: "pass the result of connect() as `fanfare`" });
+}
+
 /** Returns whether text ends in the first half of a character. @param {string} text */
 const endsInSurrogate = (text) => /[\ud800-\udbff]/.test(text.slice(-1));
 

@@ -1,0 +1,106 @@
+// Reads the chunks of a run, and lets the application's AI SDK build a message from them.
+
+import { isContent } from "../../content.js";
+import { defer, failure, guard } from "../../failure.js";
+import { sleep } from "../../wake.js";
+import { statusOf } from "../reading.js";
+
+/**
+ * @typedef {import("./log.js").Message} Message @typedef {{ toolCallId: string }} ToolCall
+ * @typedef {{ message(message: Message): void, data(part: unknown): unknown }} Progress
+ */
+
+/** The pause before asking again whether a run exists. The client has already retried for its whole timeout. */
+const RECHECK_PAUSE = 1e3;
+
+/**
+ * Passes on the value of each line of a run. Resolves with the reason of its end, or with `expired` if a part is no longer retained.
+ * @param {import("../../../types/index.js").Fanfare} client @param {string} topic @param {AbortSignal} signal
+ * @param {(value: any) => void} onValue @param {() => void} [onLive] Called when it turns out that the run had not ended yet.
+ * @returns {Promise<string>}
+ */
+export async function readRun(client, topic, signal, onValue, onLive) {
+  signal.throwIfAborted();
+  const { promise, resolve, reject } = defer();
+  let rest = "", isOver = false;
+  /** @param {string} reason */
+  const end = (reason) => {
+    isOver = true;
+    resolve(reason);
+  };
+  const subscription = client.subscribe(topic, (item) => {
+    if (isOver) return;
+    if (!item.backlog || (!item.end && item.position === subscription.head)) onLive?.();
+    if (item.end || !isContent(item)) return;
+    try {
+      const lines = item.data.split("\n");
+      lines[0] = rest + lines[0];
+      rest = lines.pop();
+      for (const line of lines) onValue(JSON.parse(line));
+    } catch {
+      end("failed");
+    }
+  }, { from: "first", gap: () => end("expired"), end, _keepalives: true });
+
+  // A run has a message before it is announced. So an empty one was forgotten or deleted, unless this node is behind.
+  subscription.ready.then(async () => {
+    while (!isOver && subscription.head?.endsWith("-0")) {
+      const status = await statusOf(client, topic).catch(() => undefined);
+      if (!status) await sleep(RECHECK_PAUSE);
+      else if (status.exists) break;
+      else end("expired");
+    }
+  }, reject);
+  subscription.done.then(() => reject(failure({ code: "closed", topic })), reject);
+  signal.addEventListener("abort", reject);
+  try {
+    return await promise;
+  } finally {
+    isOver = true;
+    signal.removeEventListener("abort", reject);
+    subscription.close();
+  }
+}
+
+/**
+ * Builds a reply in a chat of its own, which runs no tools and sends nothing.
+ * @param {import("../../../types/ai.js").ChatClass} Chat @param {import("./transport.js").Options} options
+ * @param {string} id The id of the reply, unless its chunks have one. @param {Message | undefined} continued @param {Progress} on
+ */
+export function newBuilder(Chat, { messageMetadataSchema, dataPartSchemas }, id, continued, on) {
+  /** It is unset once the SDK has stopped reading. @type {ReadableStreamDefaultController | undefined} */
+  let input;
+  const chunks = new ReadableStream({ start: (controller) => void (input = controller), cancel: () => (input = undefined) });
+  /** @type {{ calls: ToolCall[], error?: Error, finishReason?: string }} */
+  const result = { calls: [] };
+  const chat = new Chat({
+    messageMetadataSchema,
+    dataPartSchemas,
+    generateId: () => id,
+    transport: { sendMessages: async () => chunks },
+    sendAutomaticallyWhen: undefined,
+    onData: (/** @type {unknown} */ part) => guard(() => on.data(part)),
+    onToolCall: (/** @type {{ toolCall: ToolCall }} */ { toolCall }) => void result.calls.push(toolCall),
+    onError: (/** @type {Error} */ error) => (result.error = error),
+    onFinish: (/** @type {{ finishReason?: string }} */ { finishReason }) => (result.finishReason = finishReason),
+  });
+  // The SDK changes the parts in place. A reply without any is left out, because models refuse an empty message.
+  const write = (/** @type {Message} */ message) => message.parts.length && on.message({ ...message, id: continued?.id ?? message.id, parts: message.parts.map((part) => ({ ...part })) });
+  chat.state = {
+    status: "ready",
+    messages: continued ? [continued] : [],
+    pushMessage: write,
+    replaceMessage: (/** @type {number} */ _index, /** @type {Message} */ message) => write(message),
+    snapshot: (/** @type {unknown} */ value) => value && JSON.parse(JSON.stringify(value)),
+  };
+  const built = chat.sendMessage();
+  return {
+    /** @param {unknown} chunk */
+    add: (chunk) => input?.enqueue(chunk),
+    async finish() {
+      input?.close();
+      await built;
+      return result;
+    },
+  };
+}

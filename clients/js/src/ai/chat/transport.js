@@ -1,0 +1,92 @@
+// Connects a `Chat` of the AI SDK to a session. The SDK's `ChatTransport` can only deliver the reply to a request of the same page,
+// so this one creates its chat, and sets the messages and the status itself.
+
+import { failure } from "../../failure.js";
+import { checkClient } from "../writing.js";
+import { addOutput, approve, ask, proceed, rewrite } from "./actions.js";
+import { Session } from "./session.js";
+
+/**
+ * @typedef {import("./log.js").Message} Message @typedef {import("../../../types/ai.js").ChatClass} ChatClass
+ * @typedef {Partial<Record<typeof CALLBACKS[number], (argument: any) => unknown>>} Callbacks
+ * @typedef {import("../../../types/ai.js").ChatConnection & Callbacks & { messageMetadataSchema?: unknown, dataPartSchemas?: unknown }} Options
+ */
+
+/** The session calls these instead of the SDK, because it knows what the other pages do. */
+const CALLBACKS = /** @type {const} */ (["onToolCall", "onData", "onFinish", "onError", "sendAutomaticallyWhen"]);
+
+/** Returns the action for the messages that the SDK wants a reply to. @param {import("./follower.js").State} seen @param {Message[]} messages @param {string} trigger */
+function turnFor(seen, messages, trigger) {
+  const last = messages.at(-1);
+  if (last && !seen.messages.some(({ id }) => id === last.id)) return ask(last);
+  return last?.role === "assistant" && trigger === "submit-message" ? proceed(seen) : rewrite("turn", seen.messages, messages);
+}
+
+/** @param {ChatClass} Chat @param {() => Options} options Returns the newest options. @returns {import("../../../types/ai.js").ChatTransport<any>} */
+export function newTransport(Chat, options) {
+  checkClient(options().fanfare);
+  if (typeof Chat !== "function" || !options().id) throw failure({ code: "invalid_argument", detail: "pass the class Chat of the AI SDK, and an `id` that all devices share" });
+
+  /** @type {Omit<import("../../../types/ai.js").ChatTransport<unknown>, "chat">} */
+  const transport = {
+    connect: () => session.connect(),
+    async sendMessages({ messages, trigger, headers, body, metadata }) {
+      if (messages !== chat.messages) throw failure({ code: "invalid_argument", detail: "a transport serves only its own chat: call useChat({ chat: transport.chat })" });
+      const done = session.submit(turnFor(session.expected(), [...messages], trigger), { headers, body });
+      if (metadata instanceof AbortSignal && metadata.aborted) session.stop();
+      return new ReadableStream({ pull: (controller) => done.then(() => controller.close()) });
+    },
+    async reconnectToStream() {
+      session.resume();
+      return null;
+    },
+  };
+
+  class SharedChat extends Chat {
+    /** The SDK reads a message's files before it calls the transport, and a Stop in between must apply too. */
+    #preparing = new AbortController();
+    #send = Reflect.get(this, "sendMessage");
+
+    /** @type {(message?: unknown, request?: object) => Promise<void>} */
+    sendMessage = (message, request) => this.#send(message, { ...request, metadata: this.#preparing.signal });
+    stop = () => {
+      this.#preparing.abort();
+      this.#preparing = new AbortController();
+      return session.stop();
+    };
+    clearError = () => session.clearError();
+    addToolOutput = async (/** @type {any} */ result) => void session.submit(addOutput(session.expected().messages, result), result.options);
+    addToolResult = this.addToolOutput;
+    addToolApprovalResponse = async (/** @type {any} */ response) => void session.submit(approve(session.expected().messages, response), response.options);
+
+    /** @returns {Message[]} */
+    get messages() {
+      return super.messages;
+    }
+
+    set messages(messages) {
+      session.submit(rewrite("edit", session.expected().messages, messages));
+    }
+
+    /** The SDK reports the status of its own request here, which is not that of the chat. */
+    setStatus() {}
+
+    /** @param {import("./session.js").View} view */
+    show({ messages, status, error }) {
+      const shown = this.messages;
+      if (messages.length !== shown.length || messages.some((message, at) => message !== shown[at])) super.messages = [...messages];
+      super.setStatus({ status, error });
+    }
+  }
+
+  const chat = /** @type {any} */ (new SharedChat({ ...options(), transport, experimental_queue: false }));
+  // They are taken from the chat, because a subclass of the application may have added some.
+  const callbacks = Object.fromEntries(CALLBACKS.map((name) => [name, chat[name]]));
+  for (const name of CALLBACKS) chat[name] = undefined;
+  /** @type {Session} */
+  const session = new Session(Chat, () => ({ ...callbacks, ...options() }), [...chat.messages], (view) => chat.show(view));
+  return { ...transport, chat };
+}
+
+/** @type {typeof import("../../../types/ai.js").createChatTransport} */
+export const createChatTransport = (Chat, options) => newTransport(Chat, () => options);
