@@ -1,110 +1,88 @@
-// The code of docs/ai.md, with the real AI SDK in Chromium. One backend process writes the replies, and another resumes and stops them.
+// The code of docs/ai.md, with the real AI SDK in Chromium. One backend process writes the replies, and another stops them.
 
 import assert from "node:assert/strict";
-import { fork } from "node:child_process";
-import { once } from "node:events";
 import { after, before, test } from "node:test";
 import { admin } from "../../src/admin.js";
 import { connect } from "../../src/index.js";
 import { grant } from "../../src/token.js";
-import { eventually } from "../users.js";
+import { allShow, blocks, chatPage, openChat, SDKS, startBackend } from "./ai-app.js";
 import { SECRET } from "./closed.js";
-import { blocksOf, linesOf, startNode } from "./node.js";
-import { bundledPage, launch, open, serve } from "./site.js";
+import { linesOf, startNode } from "./node.js";
+import { launch, serve } from "./site.js";
 
-const blocks = Object.fromEntries(blocksOf("docs/ai.md").map(({ label, code }) => [label, code]));
-
-const app = (token) => `
-import { useChat } from "@ai-sdk/react";
-import { connect } from "fanfare-client";
-import { FanfareProvider, useTopicState } from "fanfare-client/react";
-import { StrictMode, useEffect } from "react";
-import { createRoot } from "react-dom/client";
-
-function Chat({ id }) {
-  ${blocks["jsx chat.jsx"]}
-  const replies = chat.messages.filter(({ role }) => role === "assistant").map(({ parts }) => parts.map(({ text }) => text).join(""));
-  return <>
-    <output>{JSON.stringify([chat.status, ...replies])}</output>
-    <button id="ask" onClick={() => chat.sendMessage({ text: "Well?" })}>Ask</button>
-    <button id="stop" onClick={stop}>Stop</button>
-  </>;
-}
-const client = connect("/", { token: "${token}" });
-createRoot(document.getElementById("root")).render(<StrictMode><FanfareProvider client={client}><Chat id={location.hash.slice(1)} /></FanfareProvider></StrictMode>);`;
-
-let node, site, browser, writer, other, operator;
-
-async function backend() {
-  const child = fork(new URL("ai-backend.js", import.meta.url), [node.url], { execArgv: [] }), said = [];
-  const [url] = await Promise.race([once(child, "message"), once(child, "exit").then(() => assert.fail("the backend did not start"))]);
-  child.on("message", (word) => said.push(word));
-  return { child, url, reported: (word) => eventually(() => said, [word]).then(() => said.pop()) };
-}
+let node, browser, operator;
 
 before(async () => {
   node = await startNode(blocks.sh);
   operator = connect(node.url, { token: await grant(SECRET, "operator", { admin: true, publish: [">"], subscribe: [">"] }) });
-  writer = await backend();
-  other = await backend();
-  const page = await bundledPage(app(await grant(SECRET, "anna", { subscribe: ["ai.*"] })));
-  site = await serve([node.url], { chat: () => page }, ({ method }) => (method === "POST" ? writer : other).url);
   browser = await launch();
 });
 after(async () => {
   await browser?.close();
   await operator?.close();
-  site?.close();
-  for (const one of [writer, other]) one?.child.kill("SIGKILL");
   await node?.stop();
 });
-
-/** Opens a chat in a browser profile of its own. */
-async function device(t, chat) {
-  const { page, context } = await open(browser, `${site.url}/chat#${chat}`);
-  t.after(() => context.close());
-  return { page, shows: (...expected) => eventually(async () => JSON.parse(await page.textContent("output")), expected) };
-}
-
-async function ask({ page }, firstWords) {
-  await page.click("#ask");
-  await writer.reported("asked");
-  writer.child.send({ say: firstWords });
-}
 
 test("the application has at most 15 lines besides its imports", () => {
   assert.ok(linesOf(blocks["js route.js"] + blocks["jsx chat.jsx"]) <= 15);
 });
 
-test("a reply survives a reload, and appears on a second device", async (t) => {
-  const [laptop, phone] = [await device(t, "reload"), await device(t, "reload")];
-  await ask(laptop, "To be, ");
-  for (const one of [laptop, phone]) await one.shows("streaming", "To be, ");
-  await laptop.page.reload();
-  writer.child.send({ say: "or not " });
-  await laptop.shows("streaming", "To be, or not ");
-  writer.child.send({ say: "to be.", finish: true });
-  for (const one of [laptop, phone]) await one.shows("ready", "To be, or not to be.");
+test("a response is written and read without the SDK", async () => {
+  const words = [], given = { fanfare: operator, topic: "run.plain", announce() {}, model: () => ["To ", "be"], show: (word) => words.push(word) };
+  await new Function(...Object.keys(given), `return (async () => { ${blocks["js write.js"]} ${blocks["js read.js"]} })()`)(...Object.values(given));
+  assert.deepEqual(words, ["To ", "be"]);
 });
 
-test("Stop on either device ends the reply on both, and aborts the model", async (t) => {
-  const [laptop, phone] = [await device(t, "stop"), await device(t, "stop")], replies = [];
-  for (const stopping of [laptop, phone]) {
-    replies.push(`Reply ${replies.length}`);
-    await ask(laptop, replies.at(-1));
-    for (const one of [laptop, phone]) await one.shows("streaming", ...replies);
-    await stopping.page.click("#stop");
-    await writer.reported("aborted");
-    for (const one of [laptop, phone]) await one.shows("ready", ...replies);
-  }
-});
+for (const sdk of SDKS) {
+  test(`ai ${sdk.version}: two devices share a chat`, async (t) => {
+    const [writer, other, page] = await Promise.all([startBackend(t, sdk, [node.url]), startBackend(t, sdk, [node.url]), chatPage(sdk)]);
+    const site = await serve([node.url], { chat: () => page }, ({ method }) => (method === "POST" ? writer : other).url);
+    t.after(site.close);
+    const both = await Promise.all([1, 2].map(() => openChat(t, browser, site.url, `anna.${sdk.version}`)));
+    const [laptop, phone] = both.map(({ page }) => page), show = (status, reply) => allShow(both, status, "Well?", reply);
 
-test("a reply whose writer is killed fails on both devices", async (t) => {
-  // The 30 s of the guide would only make the test longer.
-  await admin(operator).setRule("run.*", { end_after: "5s", inherit: true });
-  const [laptop, phone] = [await device(t, "kill"), await device(t, "kill")];
-  await ask(laptop, "To be");
-  for (const one of [laptop, phone]) await one.shows("streaming", "To be");
-  writer.child.kill("SIGKILL");
-  for (const one of [laptop, phone]) await one.shows("error", "To be");
-});
+    await t.test("a reply survives a reload", async () => {
+      await laptop.click("#ask");
+      await writer.replies({ say: "To be, " });
+      await show("streaming", "To be, ");
+      await laptop.reload();
+      writer.child.send({ say: "or not " });
+      await show("streaming", "To be, or not ");
+      writer.child.send({ say: "to be.", finish: true });
+      await show("ready", "To be, or not to be.");
+      assert.deepEqual(both.flatMap(({ said }) => said), []);
+    });
+
+    await t.test("a regenerated reply replaces the old one, and Stop on the other device aborts its model", async () => {
+      await laptop.click("#again");
+      await writer.replies({ say: "Alas" });
+      await show("streaming", "Alas");
+      await phone.click("#stop");
+      await show("ready", "Alas");
+      writer.child.send({ say: ", poor" });
+      await writer.reported("aborted");
+    });
+
+    await t.test("a tool in the page runs once, and the other device approves the next", async () => {
+      await laptop.click("#again");
+      await writer.replies({ say: "Milk.", call: "addToCart", finish: true });
+      await writer.replies({ say: "Pay?", call: "pay", finish: true });
+      await show("ready", "Milk.<output-available>Pay?<approval-requested>");
+      await phone.click("#approve");
+      await writer.replies({ say: "Paid.", finish: true });
+      await laptop.reload();
+      await show("ready", "Milk.<output-available>Pay?<output-available>Paid.");
+      assert.equal((await Promise.all([laptop, phone].map((one) => one.evaluate(() => localStorage.cart)))).join(""), "1");
+    });
+
+    await t.test("a reply whose writer is killed fails on both", async () => {
+      // The 30 s of the guide would only make the test longer.
+      await admin(operator).setRule(`run.anna%2E${sdk.version}.*`, { end_after: "5s", inherit: true });
+      await laptop.click("#again");
+      await writer.replies({ say: "To be" });
+      await show("streaming", "To be");
+      writer.child.kill("SIGKILL");
+      await show("error", "To be");
+    });
+  });
+}

@@ -45,5 +45,5 @@ export async function startClosed(count, settings = {}) {
     const operator = { FANFARE_URL: `http://${edges[0]}`, FANFARE_GRPC: `http://${grpcs[0]}`, FANFARE_TOKEN: await grant(SECRET, "operator", { admin: true }) };
     await promisify(execFile)(process.env.FANFARE_BIN, words, { env: { ...process.env, ...operator } });
   }
-  return { edges: edges.map((edge) => `http://${edge}`), command, stop };
+  return { edges: edges.map((edge) => `http://${edge}`), command, stop, kill: (index) => nodes[index].kill("SIGKILL") };
 }
