@@ -8,6 +8,7 @@ import { fits, shows, startExample } from "./example.js";
 
 const SUBJECT = "The printer is on fire";
 const LINES = ".line[data-state=sent] p";
+const REPLY = ".assistant[data-status=ready] .reply p";
 const TICKETS = "aside .item b";
 
 async function submit(page, label, text) {
@@ -31,6 +32,8 @@ test("two companies use the desk while a node is killed", async (t) => {
     return page;
   }
   const [anna, ben, bensPhone, cleo] = [await signIn("Anna"), await signIn("Ben"), await signIn("Ben"), await signIn("Cleo")];
+  /** The address of a node that survives. */
+  let node;
 
   await t.test("a ticket rings the bell on both devices, and one of them clears it", async () => {
     await submit(anna, "New ticket", SUBJECT);
@@ -55,21 +58,24 @@ test("two companies use the desk while a node is killed", async (t) => {
   await t.test("the chat and an AI reply are complete after a kill and a reload", async () => {
     await click(anna, "Ask AI");
     await ben.locator(".reply", { hasText: "Thank you" }).waitFor();
-    await desk.killNodeOf(ben);
+    node = `http://${desk.cluster.edge((await desk.killNodeOf(ben)) === 1 ? 2 : 1)}`;
     await submit(ben, "Message", "On my way, with <b>water</b>");
     for (const page of [anna, ben]) await shows(page, LINES, [SUBJECT, "On my way, with <b>water</b>"]);
     await anna.reload();
-    const reply = await ben.textContent(".reply[data-end=done] p");
+    const reply = await ben.textContent(REPLY);
     assert.match(reply, /^Thank you for reporting “The printer is on fire”\. .* every step in this ticket\.$/);
-    await shows(anna, ".reply[data-end=done] p", [reply]);
+    await shows(anna, REPLY, [reply]);
     await shows(anna, ".receipts", ["Read by Ben"]);
     await fits(anna, "chat");
     await fits(bensPhone, "tickets");
   });
 
   await t.test("a colleague stops an AI reply", async () => {
-    await Promise.all([click(ben, "Stop"), click(anna, "Ask AI")]);
-    await anna.waitForSelector(".reply[data-end=stopped]");
+    await Promise.all([click(ben, "Stop"), click(anna, "Regenerate")]);
+    for (const page of [ben, anna]) await page.waitForSelector(".assistant[data-status=ready]");
+    const replies = await ben.locator(REPLY).allTextContents();
+    assert.doesNotMatch(replies.join(), /every step in this ticket/);
+    await shows(anna, REPLY, replies);
   });
 
   await t.test("another company sees nothing, and its quota refuses only its own tickets", async () => {
@@ -91,9 +97,22 @@ test("two companies use the desk while a node is killed", async (t) => {
     await shows(ben, TICKETS, ["The scanner is fine", SUBJECT]);
   });
 
-  await t.test("a solved ticket leaves the list", async () => {
+  await t.test("a user of the full company can still clear the bell", async () => {
+    await click(cleo, "Sign out Cleo");
+    await click(cleo, "Dan");
+    await cleo.click(".bell b");
+    await until("the stored position", async () => {
+      const page = await (await fetch(`${node}/v1/poll?topic=t.birch.user.dan.seen&from=last:1`)).json();
+      return page.items?.at(-1)?.data;
+    });
+    await shows(cleo, ".bell b", []);
+  });
+
+  await t.test("a solved ticket leaves the list, and would not be erased with a user", async () => {
     await click(ben, "Solve");
     await shows(anna, TICKETS, ["The scanner is fine"]);
+    const { items } = await (await fetch(`${node}/v1/state?topic=t.acme.tickets`)).json();
+    assert.deepEqual(items.map(({ by }) => by), ["desk", "desk"]);
   });
 
   assert.deepEqual(desk.errors, []);

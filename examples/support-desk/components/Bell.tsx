@@ -1,5 +1,6 @@
 import type { Position } from "fanfare-client";
 import { useTopic } from "fanfare-client/react";
+import { describe } from "@/lib/api";
 import { nameOf, type User } from "@/lib/people";
 import { topicsOf, type Notice } from "@/lib/topics";
 
@@ -9,6 +10,7 @@ export function Bell({ me, show }: { me: User; show(ticket: string): void }) {
   const seen = useTopic<Position>(topicsOf(me).seen, { last: 1 });
   const unread = inbox.state === "live" && seen.state === "live" ? inbox.unread(seen.latest) : 0;
   const notices = inbox.rows.filter((row) => row.type === "message").slice(-20).reverse();
+  const failure = seen.rows.at(-1)?.why;
   return (
     <>
       <button className="quiet bell" aria-label={`Notifications: ${unread} new`} popoverTarget="notices" onClick={() => unread > 0 && seen.send(inbox.head)}>
@@ -16,6 +18,7 @@ export function Bell({ me, show }: { me: User; show(ticket: string): void }) {
         {unread > 0 && <b>{unread}</b>}
       </button>
       <div id="notices" popover="auto">
+        {failure && <p className="error" role="alert">Not marked as read. {describe(failure)}</p>}
         {notices.map(({ id, by, data }) => (
           <button key={id} className="item" popoverTarget="notices" onClick={() => show(data.ticket)}>
             <b>{nameOf(by)}</b>

@@ -4,9 +4,9 @@ import { useState } from "react";
 import { api } from "@/lib/api";
 import { nameOf, type User } from "@/lib/people";
 import { topicsOf, type Line, type Ticket } from "@/lib/topics";
+import { Assistant, useAssistant } from "./Assistant";
 import { Reactions } from "./Reactions";
 import { Receipts } from "./Receipts";
-import { Reply } from "./Reply";
 import { useAction } from "./useAction";
 
 export function Chat({ me, id, ticket, back }: { me: User; id: string; ticket: Ticket; back(): void }) {
@@ -17,6 +17,12 @@ export function Chat({ me, id, ticket, back }: { me: User; id: string; ticket: T
   const { members } = usePresence<{ typing: boolean }>(topic, { join: { data: { typing: text !== "" } } });
   const others = members.filter((member) => member.id !== me.id);
   const { act, busy, error } = useAction();
+  const assistant = useAssistant(me, id);
+
+  function ask() {
+    assistant.sendMessage({ text: text.trim() || ticket.subject });
+    setText("");
+  }
 
   function send() {
     if (text.trim()) chat.send({ text: text.trim() });
@@ -42,10 +48,11 @@ export function Chat({ me, id, ticket, back }: { me: User; id: string; ticket: T
           <Receipts me={me} ticket={id} last={chat.rows.filter((row) => row.state === "sent").at(-1)?.position} />
         </div>
       </div>
+      <Assistant chat={assistant} />
       {error && <p className="error" role="alert">{error}</p>}
       <form className="row" onSubmit={(event) => { event.preventDefault(); send(); }}>
         <input aria-label="Message" placeholder="Write a message" maxLength={2000} value={text} onChange={(event) => setText(event.target.value)} />
-        <button type="button" className="quiet" disabled={busy} onClick={() => act(() => api("POST", `tickets/${id}/reply`))}>Ask AI</button>
+        <button type="button" className="quiet" onClick={ask}>Ask AI</button>
         <button>Send</button>
       </form>
     </main>
@@ -54,7 +61,6 @@ export function Chat({ me, id, ticket, back }: { me: User; id: string; ticket: T
 
 function ChatRow({ me, ticket, row }: { me: User; ticket: string; row: Row<Line> }) {
   if (row.type === "gap") return <p className="empty">Some messages are no longer kept.</p>;
-  if ("run" in row.data) return <Reply me={me} run={row.data.run} />;
   // A row that this page has sent has no `by` until the message itself arrives.
   const mine = row.by === me.id || row.by === undefined;
   return (

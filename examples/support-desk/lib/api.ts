@@ -8,6 +8,10 @@ export async function api<T = unknown>(method: string, path: string, body?: unkn
   return result;
 }
 
+/** Returns a sentence for an error of the library. */
+export const describe = (error: Error & { code?: string }): string =>
+  error.code === "limit_exceeded" ? "Your workspace has used up its quota." : "That did not work. Please try again.";
+
 /** Fetches a token for the cluster. `null` tells the client that the user has signed out. */
 export async function token(): Promise<string | null> {
   const response = await fetch("/api/token");

@@ -11,12 +11,13 @@ export class Refusal extends Error {
   }
 }
 
-/** Responds with the result of `handle` as JSON. */
+/** Responds with the result of `handle` as JSON, unless it is a response. */
 export async function asUser(handle: (user: User) => Promise<unknown>): Promise<Response> {
   try {
     const user = await currentUser();
     if (!user) throw new Refusal(401, "Please sign in again.");
-    return Response.json((await handle(user)) ?? null);
+    const result = await handle(user);
+    return result instanceof Response ? result : Response.json(result ?? null);
   } catch (error) {
     const { status, message } = explain(error);
     return Response.json({ error: message }, { status });

@@ -18,6 +18,13 @@ export async function findTicket(user: User, id: string): Promise<Ticket> {
   return found.data;
 }
 
+/** Creates a user's `seen` topic along with the inbox, because a full tenant could not create it when the bell is clicked. */
+async function prepareBell(user: User): Promise<void> {
+  await fanfare.publish(topicsOf(user).seen, null, { expect: "0-0" }).catch((error) => {
+    if (error.code !== "expectation_failed") console.error(error);
+  });
+}
+
 /** Publishes a user's message, and rings the bells of the others. With the same `key`, a retry repeats neither. */
 export async function say(user: User, ticket: string, text: string, key: string): Promise<Ack> {
   const draft = { author: user.id, key: `${user.id}:${key}` };
@@ -28,5 +35,6 @@ export async function say(user: User, ticket: string, text: string, key: string)
   const others = USERS.filter(({ id, tenant }) => tenant === user.tenant && id !== user.id);
   // The message is stored, so a bell that fails must not make it look unsent.
   await fanfare.publishMany(others.map((other) => ({ topic: topicsOf(other).inbox, data: notice, ...draft }))).catch(console.error);
+  await Promise.all(others.map(prepareBell));
   return ack;
 }

@@ -10,8 +10,10 @@ export interface Ticket {
   solved: boolean;
 }
 
-/** A message of `chat`: what a user wrote, or the id of an AI reply. */
-export type Line = { text: string } | { run: string };
+/** A message of `chat`. */
+export interface Line {
+  text: string;
+}
 
 /** A message of `inbox`. */
 export interface Notice {
@@ -27,7 +29,6 @@ export function topicsOf(user: User) {
     chat: (ticket: string) => `${tenant}.ticket.${segment(ticket)}.chat`,
     receipts: (ticket: string) => `${tenant}.ticket.${segment(ticket)}.receipts`,
     reactions: (ticket: string) => `${tenant}.ticket.${segment(ticket)}.reactions`,
-    run: (run: string) => `${tenant}.run.${segment(run)}`,
     inbox: `${tenant}.user.${segment(user.id)}.inbox`,
     seen: `${tenant}.user.${segment(user.id)}.seen`,
   };
@@ -37,7 +38,7 @@ export function topicsOf(user: User) {
 export function rightsOf(user: User): Rights {
   const { tenant, tickets, inbox, seen } = topicsOf(user);
   return {
-    subscribe: [tickets, `${tenant}.ticket.>`, `${tenant}.run.*`, inbox, seen],
+    subscribe: [tickets, `${tenant}.ticket.>`, `${tenant}.ai.*`, `${tenant}.run.>`, inbox, seen],
     publish: [`${tenant}.ticket.*.receipts`, `${tenant}.ticket.*.reactions`, seen],
     presence: [`${tenant}.ticket.*.chat`],
   };

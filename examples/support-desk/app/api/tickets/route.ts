@@ -13,6 +13,7 @@ export const POST = (request: Request) => asUser(async (user) => {
   // The chat comes first: if the quota refuses its topic, no ticket is listed.
   await say(user, id, subject, id);
   const ticket: Ticket = { subject, opened: Date.now(), solved: false };
-  await fanfare.publish(topicsOf(user).tickets, ticket, { set: id, author: user.id });
+  // The ticket belongs to the company, so it has no `author` with whom it would be erased.
+  await fanfare.publish(topicsOf(user).tickets, ticket, { set: id });
   return id;
 });

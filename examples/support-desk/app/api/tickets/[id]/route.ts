@@ -9,5 +9,6 @@ const Body = z.object({ solved: z.boolean() });
 export const PATCH = (request: Request, { params }: { params: Promise<{ id: string }> }) => asUser(async (user) => {
   const { id } = await params;
   const { solved } = Body.parse(await request.json());
-  await fanfare.publish(topicsOf(user).tickets, { ...(await findTicket(user, id)), solved }, { set: id, author: user.id });
+  // It names no `author`, because erasing that user would then remove the ticket.
+  await fanfare.publish(topicsOf(user).tickets, { ...(await findTicket(user, id)), solved }, { set: id });
 });
