@@ -1,14 +1,59 @@
 // Keeps displayed data consistent with the user's permissions. A refused topic is requested again with each new token, and data
 // loaded for one user is not shown to the next.
 
+import { failure, guard } from "./failure.js";
+import { coreOf, linger, onRoom } from "./room.js";
+
 /** @typedef {import("../types/index.js").Fanfare} Fanfare @typedef {import("../types/index.js").Failure} Failure */
 /** @typedef {{ ready: Promise<void>, done: Promise<void>, close(): void }} Handle */
 
 /** The errors that another token can resolve. */
 const REFUSALS = ["forbidden", "unauthenticated", "signed_out"];
 
-/** @param {Fanfare} client @param {Failure} error */
-export const needsNewToken = (client, error) => REFUSALS.includes(error.code) && client.status.state !== "closed";
+/** The refused topics of a client's stores, each of which waits for a token other than `text`. The client retries after each turn. */
+export class Refused {
+  /** @type {Set<{ topic: string, text?: string, retry(): void }>} */
+  #entries = new Set();
+  #core;
+
+  /** @param {import("./index.js").Core} core */
+  constructor(core) {
+    this.#core = core;
+  }
+
+  topics = () => [...this.#entries].map(({ topic }) => topic);
+
+  retry = () => {
+    const token = !this.#core.closed() && this.#core.tokens.token();
+    for (const entry of [...this.#entries]) if (token && entry.text !== token.text && this.#entries.delete(entry)) guard(entry.retry);
+  };
+
+  /** @param {string} topic @param {() => void} retry */
+  add(topic, retry) {
+    const entry = { topic, retry, text: this.#core.tokens.token()?.text };
+    this.#entries.add(entry);
+    return () => void this.#entries.delete(entry);
+  }
+}
+
+/**
+ * Calls `retry` once there is another token, and names the topic to the token function until then. Returns a function that cancels that.
+ * @param {Fanfare} client @param {string} topic @param {() => void} retry
+ */
+export function onNewToken(client, topic, retry) {
+  const core = coreOf(client);
+  return core && (core.refused ??= new Refused(core)).add(topic, retry);
+}
+
+/**
+ * Calls `retry` once the cause of an error may be gone. Returns a function that cancels that, or nothing if the error is permanent.
+ * @param {Fanfare} client @param {string} topic @param {Failure} error @param {() => void} retry
+ */
+export function retryLater(client, topic, { code }, retry) {
+  const isFull = code === "limit_exceeded";
+  if (!(isFull || REFUSALS.includes(code)) || client.status.state === "closed") return undefined;
+  return isFull ? onRoom(client, retry) : onNewToken(client, topic, retry);
+}
 
 /**
  * The logouts of a client. `closed` is true if the last one also ended the client.
@@ -68,6 +113,9 @@ export function newReader(client, topic, on) {
   /** @type {H | undefined} */
   let current;
   let cancelRetry = () => {};
+  /** Set while the reader lingers. @type {(() => void) | undefined} */
+  let cancelStop;
+  const isClosed = () => coreOf(client)?.closed();
 
   function close() {
     cancelRetry();
@@ -82,21 +130,26 @@ export function newReader(client, topic, on) {
     current = handle;
     handle.ready.then(
       () => {
-        if (current !== handle) return;
+        // A subscription is also ready if its client was closed before it began.
+        if (current !== handle || isClosed()) return;
         accepted = true;
         hidden = false;
         on.ready(handle);
       },
       () => {},
     );
-    handle.done.catch((error) => {
+    /** @param {Failure} error */
+    const fail = (error) => {
       if (current !== handle) return;
       current = undefined;
-      if (needsNewToken(client, error)) cancelRetry = client._onNewToken?.(topic, open) ?? cancelRetry;
+      cancelRetry = retryLater(client, topic, error, open) ?? cancelRetry;
+      // Closing a client after its work is normal, but before a watched store has loaded it is a mistake.
+      if (error.code === "closed" && !accepted && !cancelStop) console.error(error);
       if (hidden) on.discard();
       hidden = false;
       on.failed(error);
-    });
+    };
+    handle.done.then(() => isClosed() && fail(failure({ code: "closed", topic })), fail);
   }
 
   /** Applies the logouts that have happened since the last call. */
@@ -111,19 +164,33 @@ export function newReader(client, topic, on) {
     else if (started) open();
   }
 
+  function stop() {
+    started = false;
+    logouts.listeners.delete(sync);
+    close();
+  }
+
   return {
     sync,
+    stop,
     /** Subscribes, unless it is subscribed already. */
     start() {
+      cancelStop?.();
+      cancelStop = undefined;
       sync();
       started = true;
       logouts.listeners.add(sync);
       if (!current) open();
     },
-    stop() {
-      started = false;
-      logouts.listeners.delete(sync);
-      close();
+    /** Replaces the subscription with a new one. */
+    reopen: open,
+    /** Unsubscribes in a moment, unless it is started again. @param {() => void} [onStop] */
+    linger(onStop) {
+      cancelStop?.();
+      cancelStop = linger(client, () => {
+        stop();
+        onStop?.();
+      });
     },
   };
 }

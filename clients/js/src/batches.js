@@ -2,12 +2,10 @@
 
 import { byteLength } from "./content.js";
 import { advice } from "./course.js";
+import { MAX_BATCH_BYTES, MAX_BATCH_LINES } from "./limits.js";
 import { ending, request } from "./request.js";
 
 /** @typedef {{ id: number, topic: string, text: string, size: number }} BatchLine */
-
-/** Many proxies accept bodies of up to 1 MB, and a node accepts 1,000 lines. */
-const MAX_BYTES = 900e3, MAX_LINES = 1000;
 
 /**
  * Returns a function that sends `publish` frames in batches. Each frame gets a response, unless the connection ends.
@@ -17,7 +15,7 @@ const MAX_BYTES = 900e3, MAX_LINES = 1000;
 export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signal) {
   /** @type {BatchLine[]} */
   let queue = [];
-  let maxBytes = MAX_BYTES, running = false;
+  let maxBytes = MAX_BATCH_BYTES, running = false;
 
   /**
    * Reports an error. If the message may be retried or was forbidden, the queued messages of its topic fail
@@ -39,14 +37,13 @@ export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signa
   async function post(lines) {
     const unanswered = new Set(lines), used = token();
     const body = new Blob([lines.map(({ text }) => text).join("\n")], { type: "application/x-ndjson" });
-    // `keepalive` lets a request outlive its page, but only up to 64 KiB.
-    const init = { method: "POST", body, keepalive: body.size <= 65536, signal };
     try {
-      const response = await request(fetchFn, `${url}/v1/publish/batch`, used, init);
+      // `keepalive` lets a request outlive its page, but only up to 64 KiB.
+      const response = await request(fetchFn, `${url}/v1/publish/batch`, used, { method: "POST", body, keepalive: body.size <= 65536, signal });
       for (const text of (await response.text()).trim().split("\n")) {
         const { index, ack, error } = JSON.parse(text), line = lines[index];
         unanswered.delete(line);
-        if (ack) onFrame(Object.assign(ack, { type: "ack", id: line.id }));
+        if (ack) onFrame({ ...ack, type: "ack", id: line.id });
         else refuse(line, { ...error });
       }
       for (const line of unanswered) refuse(line, {});
@@ -74,7 +71,7 @@ export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signa
   async function run() {
     while (queue.length && !signal.aborted) {
       let count = 1;
-      for (let bytes = queue[0].size; count < Math.min(queue.length, MAX_LINES) && (bytes += queue[count].size) <= maxBytes; ) count++;
+      for (let bytes = queue[0].size; count < Math.min(queue.length, MAX_BATCH_LINES) && (bytes += queue[count].size) <= maxBytes; ) count++;
       await post(queue.splice(0, count));
     }
     running = false;

@@ -4,6 +4,7 @@ import { advice, blockedByProxy, newCourse, retryAfter } from "./course.js";
 import { expiresIn } from "./credentials.js";
 import { failure } from "./failure.js";
 import { http } from "./http.js";
+import { FAST_PING_TIMEOUT, IDLE_TIMEOUT, MAX_STALLS, PING_DELAY, PING_TIMEOUT, REQUEST_TIMEOUT } from "./limits.js";
 import { randomInt, clock } from "./wake.js";
 import { ws } from "./ws.js";
 
@@ -12,31 +13,25 @@ import { ws } from "./ws.js";
  * @typedef {import("../types/index.js").Failure} Failure @typedef {Parameters<import("../types/index.js").Open>[0]} To
  * @typedef {ReturnType<typeof newConnection>} Connection
  * @typedef {[since: number, backoff: number, asked: number]} Delay When a connection failed, and the two parts of the wait after it.
+ * @typedef {(end: End, refused: Token | false) => void} OnLost `refused` is the token with which all topics count as refused.
  *
  * One transport connection. `subs` maps its topics to the id of the `subscribe` (0 once the node has responded) and the token
- * that it was sent with. `works` is set once it has delivered something. `lastPing` is the time of the last ping, whose timeout
- * is `grace` milliseconds; until `lastReceived` is later, the status is `checking`, unless the ping was `routine`. `offer` is a
+ * that it was sent with. `works` is set once it has delivered something. `pinged` is the time of the last ping, which may take
+ * `timeout` milliseconds; until `received` is later, the status is `checking`, unless the ping was `routine`. `offer` is a
  * `refresh` that awaits its response. Once no message is in flight, the connection closes if it is `retiring`, and gets a new
  * token if it is `draining`.
  * @typedef {{ via: To["via"], to: To, wire: import("../types/index.js").Wire, subs: Map<import("./subscriptions.js").Topic, { id: number, token: Token, ended?: End }>,
- *   lastReceived: number, works?: boolean, lastPing: number, grace: number, routine?: boolean, welcome?: any,
+ *   received: number, works?: boolean, pinged: number, timeout: number, routine?: boolean, welcome?: any,
  *   token: Token, offer?: { id: number, token: Token, sent: number }, offerAt: number, retiring?: boolean, draining?: boolean }} Line
  */
 
-/** The delay between a missed heartbeat and a ping, and the timeout of that ping. */
-const PING_DELAY = 3e3, PING_TIMEOUT = 5e3;
-/** The ping timeout after a network change, when the connection is likely to be broken. */
-const FAST_PING_TIMEOUT = 1500;
-/** The timeout of a `publish` or `refresh`, and the time after which an unused connection closes. */
-const REQUEST_TIMEOUT = 10e3, IDLE_TIMEOUT = 10e3;
-
 /**
+ * @param {import("./credentials.js").Tokens} tokens @param {import("./scheduler.js").Scheduler} scheduler
  * @param {Pick<To, "urls" | "heartbeat" | "fetch" | "WebSocket" | "name" | "pattern"> & { transports: To["via"][], share: NonNullable<import("../types/index.js").Options["share"]> }} settings
- * @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
- * @param {{ joins(): import("./presence/joins.js").Joins | undefined, onFrame(line: Line, frame: any): void, onLost(line: Line, end: End): void,
- *   onEnd(why: Failure): void }} client
+ * @param {(why: Failure) => void} onEnd @param {(line: Line, frame: any) => void} onFrame @param {OnLost} onLost
+ * @param {() => import("./presence/joins.js").Joins | undefined} [joins]
  */
-export function newConnection({ transports, share, ...settings }, { due, soon, id }, tokens, client) {
+export function newConnection(tokens, { soon, due, id }, { transports, share, ...settings }, onEnd, onFrame, onLost, joins) {
   const { urls, heartbeat, name } = settings, course = newCourse(urls.length);
   /** How often a transport may fail before it has ever worked. */
   const allowedMisses = Math.min(2, urls.length);
@@ -51,32 +46,15 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
   /** @type {Delay | undefined} */
   let delay;
   let address = 0, rank = 0, misses = 0, attempt = 0, reconnectAt = 0, upgrade = 0, upgradePause = 0, idleSince = 0, lastGoodRank = -1;
+  /**
+   * How many connections in a row have timed out, until one receives something well after its start. A WebSocket shows nothing of a
+   * large message before it is complete, so each stall triples the ping timeout. Otherwise a slow link would never get past it.
+   */
+  let stalls = 0;
 
   const lines = () => /** @type {Line[]} */ ([line, candidate].filter(Boolean));
   const url = () => urls[address % urls.length];
-  const hasJoins = () => Boolean(client.joins()?.size());
-
-  /** @param {To["via"]} via @param {Token} token */
-  function open(via, token) {
-    /** @type {To} */
-    const to = {
-      ...settings, url: url(), via, user: token.text && token.claims.sub, onEnd: (end) => ended(created, end),
-      onFrame(frame) {
-        try {
-          if (created === line || created === candidate) handleFrame(created, frame);
-        } catch (cause) {
-          ended(created, { code: "bad_response", cause });
-        }
-      },
-    };
-    /** @type {Line} */
-    const created = {
-      via, to, wire: guarded(() => share(via === "ws" ? ws : http)(to), to),
-      subs: new Map(), lastReceived: clock(), lastPing: 0, grace: 0, token, offerAt: 0,
-    };
-    created.wire.send({ type: "hello", id: id(), token: token.text || undefined, heartbeat_ms: heartbeat, client: name });
-    return created;
-  }
+  const hasJoins = () => Boolean(joins?.()?.size());
 
   /** Closes a connection. The next one may open immediately. @param {Line} conn @param {End} [end] */
   function drop(conn, end = {}) {
@@ -84,7 +62,8 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     soon();
     if (conn === candidate) return void (candidate = undefined);
     line = undefined;
-    client.onLost(conn, end);
+    // Nodes without public topics refuse an anonymous connection as a whole.
+    onLost(end, !tokens.fixed && end.code === "unauthenticated" && !conn.token.text && conn.token);
   }
 
   /** @param {Line} conn @param {End} end */
@@ -99,11 +78,11 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     if (proxied || (conn.via === "ws" && !conn.works)) blocked.add(conn.via);
     const untried = proxied && transports.some((via) => !blocked.has(via));
     const next = course.end(untried ? {} : end, now, randomInt());
-    if (!next || (next.renew && tokens.refuse(conn.token, end))) return client.onEnd(why);
+    if (!next || (next.renew && tokens.refuse(conn.token, end))) return onEnd(why);
     // A token may expire while it waits for the network.
     if (!next.renew) conn.token.stale = true;
     if (next.elsewhere) address++;
-    reconnectAt = now + Math.min(next.after, client.joins()?.longest(end) ?? Infinity);
+    reconnectAt = now + Math.min(next.after, joins?.()?.longest(end) ?? Infinity);
     const asked = next.after && retryAfter(end);
     delay = [now, next.after - asked, asked];
     const missed = (conn.subs.size || hasJoins()) && !conn.works && !end.advice && !end.local && !next.renew;
@@ -135,11 +114,14 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
       conn.offer = undefined;
       if (type !== "error") conn.token = offer.token;
       else if (!/give_up|reauthenticate/.test(advice(frame))) conn.offerAt = clock() + 1e3 + retryAfter(frame);
-      else if (tokens.refuse(offer.token, frame)) client.onEnd(failure(frame));
+      else if (tokens.refuse(offer.token, frame)) onEnd(failure(frame));
     }
     // Over HTTP this frame is generated locally, so it does not show that the node is alive.
     if (type === "refreshed" && conn.via !== "ws") return;
-    conn.lastReceived = clock();
+    conn.received = clock();
+    // These bytes may be a proxy's page, so they do not show that the transport works.
+    if (type === "progress") return;
+    if (clock() > reconnectAt + REQUEST_TIMEOUT) stalls = 0;
     if (type === "welcome") conn.welcome = frame;
     // The refusal of a topic proves that the transport works.
     const served = type !== "error" || code === "forbidden" || (code === "unauthenticated" && !conn.token.text);
@@ -149,10 +131,10 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
       if (conn === line) markHealthy();
     }
     if (frame.expires_in_ms && !tokens.fixed) expiresIn(conn.token, frame.expires_in_ms);
-    client.onFrame(conn, frame);
+    onFrame(conn, frame);
   }
 
-  /** Sends the newest token to the connection. @param {Line} conn @param {Token | undefined} token @param {boolean} inFlight */
+  /** Sends the newest token to the connection. @param {Line} conn @param {Token | undefined} token @param {boolean} [inFlight] */
   function refresh(conn, token, inFlight) {
     conn.draining = false;
     if (conn.offer) return due(conn.offer.sent + REQUEST_TIMEOUT) && ended(conn, {});
@@ -166,10 +148,34 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     conn.wire.send({ type: "refresh", id: conn.offer.id, token: token.text });
   }
 
-  /** @param {Line} conn @param {number} grace @param {boolean} [routine] */
-  function ping(conn, grace, routine) {
-    Object.assign(conn, { lastPing: clock(), grace, routine });
+  /** @param {Line} conn @param {number} timeout @param {boolean} [routine] */
+  function ping(conn, timeout, routine) {
+    conn.pinged = clock();
+    conn.timeout = timeout;
+    conn.routine = routine;
     conn.wire.send({ type: "ping", id: id() });
+  }
+
+  /** @param {To["via"]} via @param {Token} token */
+  function open(via, token) {
+    /** @type {To} */
+    const to = {
+      ...settings, url: url(), via, user: token.text && token.claims.sub, onEnd: (end) => ended(created, end),
+      onFrame(frame) {
+        try {
+          if (created === line || created === candidate) handleFrame(created, frame);
+        } catch (cause) {
+          ended(created, { code: "bad_response", cause });
+        }
+      },
+    };
+    /** @type {Line} */
+    const created = {
+      via, to, wire: guarded(() => share(via === "ws" ? ws : http)(to), to),
+      subs: new Map(), received: clock(), pinged: 0, timeout: 0, token, offerAt: 0,
+    };
+    created.wire.send({ type: "hello", id: id(), token: token.text || undefined, heartbeat_ms: heartbeat, client: name });
+    return created;
   }
 
   /** Returns how long a healthy node may be silent. @param {Line} conn @returns {number} */
@@ -177,17 +183,20 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
 
   /** Checks whether a connection is alive. @param {Line} conn @param {number} sent When the oldest message in flight was sent. */
   function check(conn, sent) {
-    const { works, lastReceived, via } = conn;
+    const { works, received, via } = conn;
     // A member must move away from a silent node before its grace period ends.
     const early = via === "ws" && hasJoins();
-    const isLate = () => due(lastReceived + (early ? 3e3 : silence(conn)) + PING_DELAY) || (conn.lastPing < sent && due(sent + PING_DELAY));
-    if (works && conn.lastPing <= lastReceived && isLate()) {
-      ping(conn, PING_TIMEOUT, early && sent > clock());
+    if (works && conn.pinged <= received
+      && (due(received + (early ? 3e3 : silence(conn)) + PING_DELAY) || (conn.pinged < sent && due(sent + PING_DELAY)))) {
+      ping(conn, PING_TIMEOUT * 3 ** Math.min(stalls, MAX_STALLS), early && sent > clock());
     }
     // A node that has sent `welcome` is alive, but a busy one lets subscriptions wait.
-    const limit = !works ? lastReceived + (conn.welcome ? 15e3 : 5e3) + attempt * 500 : conn.lastPing > lastReceived ? conn.lastPing + conn.grace : Infinity;
+    const limit = !works ? received + (conn.welcome ? 15e3 : 5e3) + attempt * 500 : conn.pinged > received ? conn.pinged + conn.timeout : Infinity;
     // A publish-only request is limited only by the request timeout.
-    if ((via !== "post" && due(limit)) || due(sent + REQUEST_TIMEOUT)) ended(conn, works || sent < Infinity ? {} : { code: "unreachable" });
+    if ((via !== "post" && due(limit)) || due(sent + REQUEST_TIMEOUT)) {
+      if (works) stalls++;
+      ended(conn, works || sent < Infinity ? {} : { code: "unreachable" });
+    }
   }
 
   return {
@@ -202,10 +211,10 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
 
     /**
      * Opens, replaces and closes connections.
-     * @param {{ busy: boolean, held: boolean, inFlight: boolean }} needs `held` is true if there are subscriptions or joins.
+     * @param {boolean} busy @param {boolean} held There are subscriptions or joins. @param {boolean} [inFlight]
      * @param {(delay: Delay) => number} [neededAt] Shortens the backoff for messages that would time out.
      */
-    reconcile({ busy, held, inFlight }, neededAt) {
+    sync(busy, held, inFlight, neededAt) {
       const token = busy || line ? tokens.get() : undefined;
       idleSince = busy ? 0 : idleSince || clock();
       if (!line && delay && neededAt) reconnectAt = Math.min(reconnectAt, neededAt(delay));
@@ -238,8 +247,7 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
       if (!line || line.retiring || line.draining) return undefined;
       // If all topics are paused or wait for a token, nothing will arrive to show that the connection works.
       const empty = !line.subs.size && !hasJoins();
-      if (line.via === "ws") return line.works || (empty && line.welcome) ? line : undefined;
-      return (line.works || empty) && line.token === tokens.get() ? line : undefined;
+      return (line.via === "ws" ? line.works || (empty && line.welcome) : (line.works || empty) && line.token === tokens.get()) && line;
     },
 
     /** @param {number} sent When the oldest message in flight was sent. */
@@ -252,7 +260,7 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
      * @param {"online" | "retry" | "slept" | "shown"} reason
      */
     wake(reason) {
-      const now = clock(), silent = now - (line?.lastReceived ?? now);
+      const now = clock(), silent = now - (line?.received ?? now);
       if (reason !== "shown") course.reset();
       if (reason === "online" || reason === "retry") upgrade = 0;
       reconnectAt = reason === "retry" ? 0 : Math.min(reconnectAt, Math.max(now, delay ? delay[0] + delay[2] : 0) + Math.random() * 1e3);
@@ -264,8 +272,8 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
       ping(line, reason === "shown" ? PING_TIMEOUT : FAST_PING_TIMEOUT);
     },
 
-    /** Closes all connections, because the next one is for another user. */
-    restart() {
+    /** Closes all connections. If one is still needed, as after a login, it opens at once. */
+    close() {
       for (const conn of lines()) drop(conn);
       reconnectAt = 0;
     },
@@ -282,16 +290,11 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
       return (line = token && open("post", token));
     },
 
-    close() {
-      for (const conn of lines()) conn.wire.close();
-      line = candidate = undefined;
-    },
-
     /** Returns the status without `since`. @param {boolean} busy */
     status(busy) {
-      const problem = tokens.problem();
+      const problem = tokens.error();
       if (!line?.works) return busy ? { state: "connecting", attempt, next: line ? undefined : reconnectAt, why: problem ?? why } : { state: "idle" };
-      if (line.lastPing > line.lastReceived && !line.routine) return { state: "checking" };
+      if (line.pinged > line.received && !line.routine) return { state: "checking" };
       return { state: "live", via: line.via === "post" ? "poll" : line.via, node: line.welcome?.node, ...(problem && { why: problem }) };
     },
   };

@@ -1,40 +1,34 @@
 // Validates what the application publishes, and converts it to the fields of a `publish` frame.
 
 import { failure } from "./failure.js";
-
-/** The highest limits that a rule can give a payload, and a frame or the line of a batch. */
-const MAX_PAYLOAD = 2 ** 20, MAX_FRAME = 2 ** 21 - 128;
-/** What every topic accepts. Only a node knows whether a topic accepts more. */
-const DEFAULT_PAYLOAD = 65536, DEFAULT_FRAME = 262144 - 128;
-const SHORT_TEXT = 1e4, DATA_MEMBER = ',"data":';
+import { DEFAULT_FRAME, DEFAULT_PAYLOAD, MAX_FRAME, MAX_PAYLOAD, SHORT_TEXT } from "./limits.js";
 
 /** The event with which a silent run shows that its writer is alive. */
 export const KEEPALIVE = "fanfare.keepalive";
 
 /** Returns whether an item is for the application, which does not get keepalives. @param {any} item */
-export const isContent = (item) => item.event !== KEEPALIVE || Boolean(item.end || item.set || item.unset);
+export const isContent = (item) => item.event !== KEEPALIVE || item.end || item.set || item.unset;
 
 /** Printable ASCII is not encoded, because that allocates a buffer. @param {string} text */
 export const byteLength = (text) => (/[^ -~]/.test(text) ? new TextEncoder().encode(text) : text).length;
 
 /** Unlike `instanceof`, this works for values of another realm, such as an iframe or Jest. @param {unknown} value */
-const kindOf = (value) => Object.prototype.toString.call(value).slice(8, -1);
+const kindOf = (value) => ({}).toString.call(value).slice(8, -1);
 
 /** Returns whether the data is published as bytes. @param {unknown} data */
 export const isBinary = (data) => ArrayBuffer.isView(data) || /^((Shared)?ArrayBuffer|Blob|File)$/.test(kindOf(data));
 
 /** Returns a random idempotency key. `randomUUID` is the fastest, but pages without HTTPS lack it, and React Native has no `crypto`. */
 export function newKey() {
-  if (typeof globalThis.crypto?.randomUUID === "function") return crypto.randomUUID().replace(/-/g, "");
-  const words = globalThis.crypto?.getRandomValues?.(new Uint32Array(4)) ?? [1, 2, 3, 4].map(() => Math.floor(Math.random() * 2 ** 32));
-  return Array.from(words, (word) => word.toString(16).padStart(8, "0")).join("");
+  if (globalThis.crypto?.randomUUID) return globalThis.crypto.randomUUID().replace(/-/g, "");
+  const bytes = new Uint8Array(32).map(() => Math.random() * 16);
+  globalThis.crypto?.getRandomValues?.(bytes);
+  return bytes.reduce((key, byte) => key + (byte % 16).toString(16), "");
 }
 
 /** @param {any} data An `ArrayBuffer` or a view of one. */
-function base64(data) {
-  const bytes = ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data);
-  return btoa(bytes.reduce((text, byte) => text + String.fromCharCode(byte), ""));
-}
+const base64 = (data) =>
+  btoa(new Uint8Array(data.buffer ?? data, data.byteOffset, data.byteLength).reduce((text, byte) => text + String.fromCharCode(byte), ""));
 
 /**
  * A JSON replacer that rejects values which would be serialized as `{}` or as an object with numeric keys.
@@ -55,10 +49,10 @@ export function refuseLossy(_, value) {
  * @returns {{ frame: any, size: number, large: boolean, loading?: Promise<unknown> }}
  */
 export function toFrame(topic, data, options) {
-  // The words of a stream need no copy, and are below every limit even if each character is escaped.
+  // The words of a stream need no copy.
   if (!options && typeof topic === "string" && typeof data === "string" && topic.length + data.length < SHORT_TEXT) {
     const frame = { topic, key: newKey(), data };
-    return { frame, size: byteLength(JSON.stringify(frame)) - DATA_MEMBER.length, large: false };
+    return { frame, size: byteLength(JSON.stringify(frame)) - ',"data":'.length, large: false };
   }
   /** @param {import("./course.js").End} why */
   const refused = (why) => failure({ ...why, topic }, "not_placed");
@@ -73,11 +67,14 @@ export function toFrame(topic, data, options) {
   if (json === undefined) throw refused({ code: "invalid_argument", field: "data", detail: "a message needs data: JSON, a string or bytes" });
 
   const payload = binary ? data.byteLength ?? data.size : byteLength(typeof data === "string" ? data : json);
-  if (payload > MAX_PAYLOAD) throw refused({ code: "payload_too_large", detail: `a payload can have at most 64 KiB, or 1 MiB with a rule, and this one has ${payload} bytes` });
+  if (payload > MAX_PAYLOAD) throw refused({ code: "payload_too_large", detail: `a payload can have at most 64 KiB, or 1 MiB with a rule, not ${payload} bytes` });
   const size = byteLength(text) + (binary ? Math.ceil((payload * 4) / 3) : byteLength(json));
   if (size > MAX_FRAME) throw refused({ code: "payload_too_large", detail: "a message can have at most 2 MiB as JSON, with its tags" });
 
   const frame = JSON.parse(text), large = payload > DEFAULT_PAYLOAD || size > DEFAULT_FRAME;
-  if (blob) return { frame, size, large, loading: (data.arrayBuffer ? data : new Response(data)).arrayBuffer().then((/** @type {ArrayBuffer} */ bytes) => (frame.data_base64 = base64(bytes))) };
-  return { frame: Object.assign(frame, binary ? { data_base64: base64(data) } : { data: JSON.parse(json) }), size, large };
+  /** @param {unknown} bytes */
+  const attach = (bytes) => (frame.data_base64 = base64(bytes));
+  if (!binary) frame.data = JSON.parse(json);
+  else if (!blob) attach(data);
+  return { frame, size, large, loading: blob ? (data.arrayBuffer ? data : new Response(data)).arrayBuffer().then(attach) : undefined };
 }

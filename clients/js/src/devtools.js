@@ -97,7 +97,7 @@ export function inspect() {
     let over = false;
     const handleFrame = (/** @type {Json} */ frame) => {
       if (silent || over) return;
-      show("←", frame);
+      if (frame.type !== "progress") show("←", frame);
       to.onFrame(frame);
       // A pattern may match too many topics for the table.
       note(to.pattern ? {} : frame);

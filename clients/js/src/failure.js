@@ -18,23 +18,14 @@ const DETAILS = /** @type {Record<string, string>} */ ({
 export class Failure extends Error {
   /** @param {string} [message] @param {Partial<import("../types/index.js").Failure>} [members] */
   constructor(message, { cause, ...members } = {}) {
-    super(message);
+    // The built-in `cause` is not enumerable, so that the error can be serialized.
+    super(message, cause === undefined ? {} : { cause });
     Object.assign(this, members);
-    // Like the built-in `cause` it is not enumerable, so that the error can be serialized.
-    if (cause !== undefined) Object.defineProperty(this, "cause", { value: cause, writable: true, configurable: true });
   }
 }
 
 /** Returns an error and its chain of causes, because `fetch` wraps the actual reason. @param {any} error @returns {any[]} */
-export function causes(error, depth = 4) {
-  return error && depth ? [error, ...causes(error.cause ?? error.errors?.[0], depth - 1)] : [];
-}
-
-/** @param {any} cause */
-function describe(cause) {
-  const chain = cause instanceof Failure ? [cause] : causes(cause);
-  return chain.map((error) => (typeof error === "string" ? error : error.message || error.code)).filter(Boolean).join(": ");
-}
+export const causes = (error, depth = 4) => (error && depth ? [error, ...causes(error.cause ?? error.errors?.[0], depth - 1)] : []);
 
 /**
  * Creates the error for the application. Given a `Failure`, it returns a copy with this outcome.
@@ -42,7 +33,8 @@ function describe(cause) {
  */
 export function failure(end, outcome = "none") {
   const { code = "cut", detail, field, topic, head, value, cause } = end;
-  const reason = (code === "topic_not_found" && topic) || (detail === "unknown member" && field) || describe(cause);
+  const reason = (code === "topic_not_found" && topic) || (detail === "unknown member" && field)
+    || (cause instanceof Failure ? [cause] : causes(cause)).map((error) => (typeof error === "string" ? error : error.message || error.code)).filter(Boolean).join(": ");
   const text = `${code}: ${detail || DETAILS[code] || "no reason was given"}${reason && ` (${reason})`}`;
   const error = new Failure(end instanceof Failure ? end.message : text, { code, outcome, field, topic, head, value, end: end.end, cause });
   return /** @type {import("../types/index.js").Failure} */ (error);

@@ -81,8 +81,6 @@ class Feed {
   #ready = false;
   /** @type {Set<{ fn: (view: any) => void }>} */
   #listeners = new Set();
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #closing;
   /** @type {Promise<void> | undefined} */
   #loading;
   #changed = coalesced(() => this.#notify());
@@ -124,13 +122,12 @@ class Feed {
   /** @param {(view: any) => void} fn */
   subscribe(fn) {
     const listener = { fn };
-    clearTimeout(this.#closing);
     // Only the first listener repeats a refused request, since each attempt may fetch a token.
     if (!this.#listeners.size) this.#start();
     this.#listeners.add(listener);
     fn(this.#view);
     return () => {
-      if (this.#listeners.delete(listener) && !this.#listeners.size) this.#closing = later(this.#reader.stop, LINGER);
+      if (this.#listeners.delete(listener) && !this.#listeners.size) this.#reader.linger();
     };
   }
 

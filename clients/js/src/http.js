@@ -1,17 +1,16 @@
 // The transport for event streams, long polls and publishing over HTTP (docs/protocol.md, sections 3, 5 and 6). It exchanges the
-// same frames with the client as a WebSocket does.
+// same frames with the client as a WebSocket does, and reports `progress` while a large one is arriving.
 
 import { newBatches } from "./batches.js";
 import { finalIfOversized, newGroups } from "./groups.js";
-import { ending, nameParameter, parseFrame, readLines, request } from "./request.js";
+import { PATTERN_LIMIT } from "./limits.js";
+import { valid } from "./position.js";
+import { ending, fromParameter, nameParameter, parseFrame, readJson, readLines, request, toQuery } from "./request.js";
 
 export { ending, request };
 
-/** The values of `from` that every release of the nodes understands. */
-const KNOWN_FROM = /^(latest|earliest|last:([1-9]\d{0,2}|1000)|(0|[1-9]\d{0,18})-(0|[1-9]\d{0,18}))$/;
-
-/** The number of items in a poll of a pattern, which also limits the length of their cursors. */
-const PATTERN_LIMIT = 250;
+/** Returns whether every release of the nodes understands a start. @param {string} from */
+const isKnownFrom = (from) => valid(from) || /^(latest|earliest|last:([1-9]\d{0,2}|1000))$/.test(from);
 
 /** @type {import("../types/index.js").Open} */
 export function http(to) {
@@ -26,8 +25,30 @@ export function http(to) {
   /** @param {string} topic */
   function parameters(topic) {
     const { from, cursor } = topics.get(topic);
-    if (pattern) return `${new URLSearchParams({ pattern, ...(cursor && { cursor }) })}`;
-    return `${new URLSearchParams({ topic })}&from=${encodeURIComponent(from).replace("%3A", ":")}`;
+    if (pattern) return toQuery({ pattern, ...(cursor && { cursor }) });
+    return `${toQuery({ topic })}&${fromParameter(from)}`;
+  }
+
+  /** @param {string[]} names @param {string} target @param {any} end */
+  function failed(names, target, end) {
+    if (groups.shorten(end, target, names.length)) return restart();
+    const why = finalIfOversized(end, target);
+    // Without a token, some topics may be public and others not.
+    const isPrivate = why.code === "unauthenticated" && !token && (why.topic !== undefined || topics.size > 1);
+    if (why.type === "disconnect" && why.code === "topic_not_found") {
+      // A disconnect does not name the deleted topic, but the refusal of the next request does.
+      if (names.length > 1) return onEnd({ ...why, advice: "retry_later" });
+    } else if (why.type === "disconnect" || (why.advice !== "give_up" && !isPrivate)) return onEnd(why);
+    if (why.field === "from" && why.topic === undefined && names.length > 1 && names.every((topic) => isKnownFrom(topics.get(topic).from))) {
+      // The earliest releases accept only one position in a request.
+      onePerStream = true;
+    } else {
+      for (const topic of groups.blame(names, why)) {
+        topics.delete(topic);
+        onFrame({ ...why, type: "error", topic });
+      }
+    }
+    restart();
   }
 
   /** Opens new streams from the current positions. Changes in one tick are combined. */
@@ -67,16 +88,17 @@ export function http(to) {
       if (line[0] === ":") emit({ type: "heartbeat" });
       if (!line) eventId = undefined;
       if (pattern && line.startsWith("id: ")) eventId = { cursor: line.slice(4).trim() };
-      if (line.startsWith("data: {")) emit(Object.assign(parseFrame(line.slice(6)), eventId));
+      if (line.startsWith("data: {")) emit({ ...parseFrame(line.slice(6)), ...eventId });
     };
+    const onProgress = () => emit({ type: "progress" });
     let target = "";
     try {
       for (let wait = 0; !signal.aborted && names.length; ) {
         const how = via === "sse" ? `heartbeat=${heartbeat / 1e3}${nameParameter(name)}` : `limit=${pattern ? PATTERN_LIMIT : 1000}&wait=${wait}`;
         target = `${url}/v1/${via}?${names.map(parameters).join("&")}&${how}`;
         const response = await request(fetchFn, target, token, { signal });
-        if (via === "sse") await readLines(response, (lines) => lines.forEach(emitLine));
-        const { topics: all, patterns, items, more, cursor } = await response.json();
+        if (via === "sse") await readLines(response, (lines) => (lines.length ? lines.forEach(emitLine) : onProgress()));
+        const { topics: all, patterns, items, more, cursor } = await readJson(response, onProgress);
         if (!(pattern ? patterns?.[pattern] : all) || !items) throw { code: "bad_response" };
         for (const topic in all) emit({ ...all[topic], type: "subscribed", topic });
         if (pattern) emit({ ...patterns[pattern], type: "subscribed", pattern, cursor });
@@ -88,28 +110,6 @@ export function http(to) {
       // A node closes a stream whose topics have all ended.
       if (!signal.aborted && names.length) failed(names, target, ending(error));
     }
-  }
-
-  /** @param {string[]} names @param {string} target @param {any} end */
-  function failed(names, target, end) {
-    if (groups.shorten(end, target, names.length)) return restart();
-    const why = finalIfOversized(end, target);
-    // Without a token, some topics may be public and others not.
-    const isPrivate = why.code === "unauthenticated" && !token && (why.topic !== undefined || topics.size > 1);
-    if (why.type === "disconnect" && why.code === "topic_not_found") {
-      // A disconnect does not name the deleted topic, but the refusal of the next request does.
-      if (names.length > 1) return onEnd({ ...why, advice: "retry_later" });
-    } else if (why.type === "disconnect" || (why.advice !== "give_up" && !isPrivate)) return onEnd(why);
-    if (why.field === "from" && why.topic === undefined && names.length > 1 && names.every((topic) => KNOWN_FROM.test(topics.get(topic).from))) {
-      // The earliest releases accept only one position in a request.
-      onePerStream = true;
-    } else {
-      for (const topic of groups.blame(names, why)) {
-        topics.delete(topic);
-        onFrame({ ...why, type: "error", topic });
-      }
-    }
-    restart();
   }
 
   return {

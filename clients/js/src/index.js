@@ -1,92 +1,86 @@
 // Assembles the client, and manages its status and shutdown. All pending work is decided in one function, `turn`, which runs
 // after each event and at the next deadline.
 
+// The order of these imports affects the compressed size, which test/size.js limits.
 import { addresses } from "./addresses.js";
-import { newConnection } from "./connection.js";
+import { newScheduler } from "./scheduler.js";
 import { newTokens } from "./credentials.js";
 import { defer, Failure, failure, guard } from "./failure.js";
-import { newPatterns } from "./patterns.js";
-import { above, distance } from "./position.js";
+import { CLOSE_WAIT, SUBSCRIBE_WAIT } from "./limits.js";
 import { newPublishing } from "./publishing.js";
-import { newReading } from "./reading.js";
-import { newReceipts } from "./receipts.js";
-import { newRuns } from "./runs.js";
-import { newScheduler } from "./scheduler.js";
-import { newSubscriptions } from "./subscriptions.js";
-import { clock, onWake } from "./wake.js";
 import { newWriter, publishMany } from "./writers.js";
+import { newReceipts } from "./receipts.js";
+import { above, distance } from "./position.js";
+import { newRuns } from "./runs.js";
+import { newConnection } from "./connection.js";
+import { newReading } from "./reading.js";
+import { newSubscriptions } from "./subscriptions.js";
+import { newPatterns } from "./patterns.js";
+import { clock, onWake } from "./wake.js";
 
 export { above, distance, Failure };
 
 /** @typedef {import("../types/index.js").Status} Status @typedef {import("../types/index.js").Failure} Failed */
 
-/** How long a publish waits for earlier subscriptions to be ready, and how long `close` waits for the last ack. */
-const SUBSCRIBE_WAIT = 5e3, CLOSE_WAIT = 5e3;
+/**
+ * What the optional modules use of a client, and what they add to it. `topics` are those of push notifications. `onFull` is called when
+ * a node has no room for a topic or a join, and returns whether to repeat that request. `onRoom` is called when one was given up.
+ * @typedef {{ scheduler: import("./scheduler.js").Scheduler, tokens: import("./credentials.js").Tokens, timeout: number,
+ *   get: import("./reading.js").Reading["get"], closed(): unknown, topics: string[], joins?: import("./presence/joins.js").Joins,
+ *   onFull?(request: object): boolean, onRoom?(): void, refused?: import("./access.js").Refused }} Core
+ */
 
 /** @type {typeof import("../types/index.js").connect} */
 export function connect(url, options = {}) {
   const { patience = 30e3, heartbeat = 15e3, token = "", name, share = (open) => open, WebSocket = globalThis.WebSocket, fetch = globalThis.fetch } = options;
   // `patience` is the deprecated name of `timeout`.
   const timeout = options.timeout ?? patience;
-  const { urls, error: addressError } = addresses(url);
+  const [urls, addressError] = addresses(url);
   const transports = (options.transports ?? ["ws", "sse", "poll"]).filter((via) => via !== "ws" || WebSocket);
 
   /** @type {Set<(status: Status) => void>} */
   const watchers = new Set();
+  /** `closing` is the time when `close` was called. */
+  let closed = false, closing = 0;
   /** @type {Set<() => void>} */
   const signOutWatchers = new Set();
   const finished = defer();
-  /** The client's joins, once `fanfare-client/presence` is used. @type {import("./presence/joins.js").Joins | undefined} */
-  let joins;
   /** The error that ended the client. @type {Failed | undefined} */
   let fatal;
   /** @type {Status} */
   let status = { state: "idle", since: Date.now() };
-  /** `closing` is the time when `close` was called. */
-  let closed = false, closing = 0;
 
-  const scheduler = newScheduler({
-    turn,
-    after() {
-      tokens.reconcile(lines().length > 0);
-      notifyStatus();
-    },
-    onError: (cause) => finish(failure({ code: "internal", detail: "an unexpected error in the client", cause })),
-  });
+  const scheduler = newScheduler(turn, () => {
+    tokens.sync(lines().length > 0);
+    tokens.retry(core.refused?.retry);
+    notifyStatus();
+  }, (cause) => finish(failure({ code: "internal", detail: "the client has failed", cause })));
   /** @type {import("./credentials.js").Tokens} */
-  const tokens = newTokens(token, scheduler, {
-    held: () => [...subscriptions.topics(), ...(joins?.topics() ?? []), ...push.topics],
-    waiting: () => [...reading.topics(), ...publishing.topics()],
-    onLogin: restart,
-    onLogout,
-    onEnd: finish,
-  });
+  const tokens = newTokens(
+    token, scheduler,
+    () => [...subscriptions.topics(), ...(core.joins?.topics() ?? []), ...core.topics, ...(core.refused?.topics() ?? [])],
+    () => [...reading.topics(), ...publishing.topics()],
+    restart, onLogout, finish,
+  );
   const settings = { urls, transports, share, heartbeat, name, fetch, WebSocket };
   /** @type {import("./connection.js").Connection} */
-  const connection = newConnection(settings, scheduler, tokens, {
-    joins: () => joins,
-    onFrame: (line, frame) => void (publishing.handleFrame(frame) || joins?.handleFrame(line, frame) || subscriptions.handleFrame(line, frame)),
-    onLost(line, end) {
-      publishing.broken(end);
-      // Nodes without public topics refuse an anonymous connection as a whole.
-      if (tokens.fixed || line.token.text || end.code !== "unauthenticated") return;
-      subscriptions.refuseAll(line.token, end);
-      joins?.refuseAll(line.token, end);
-    },
-    onEnd: finish,
-  });
-  const reading = newReading({ fetch, timeout }, scheduler, tokens, connection, () => addressError ?? endReason());
-  const patterns = newPatterns(scheduler, tokens, (pattern, on) => newConnection({ ...settings, pattern }, scheduler, tokens, { ...on, joins: () => undefined, onEnd: finish }));
-  const subscriptions = newSubscriptions(scheduler, tokens, connection, reading, patterns);
-  const publishing = newPublishing(timeout, scheduler, tokens, { connectionError: connection.why, onAck: subscriptions.acked });
+  const connection = newConnection(
+    tokens, scheduler, settings, finish,
+    (line, frame) => publishing.onFrame(frame) || core.joins?.onFrame(line, frame) || subscriptions.onFrame(line, frame),
+    onLost, () => core.joins,
+  );
+  const reading = newReading(tokens, scheduler, fetch, timeout, connection, () => addressError ?? endReason());
+  const patterns = newPatterns(tokens, scheduler, (pattern, ...handlers) => newConnection(tokens, scheduler, { ...settings, pattern }, finish, ...handlers));
+  /** @type {Core} */
+  const core = { scheduler, tokens, timeout, get: reading.get, closed: () => closing, topics: [] };
+  const subscriptions = newSubscriptions(tokens, scheduler, connection, reading, patterns, core);
+  const publishing = newPublishing(tokens, scheduler, timeout, connection.why, subscriptions.acked);
   const runs = newRuns(publishing, scheduler);
   const receipts = newReceipts(tokens, reading);
-  /** @type {import("./push.js").PushLink} */
-  const push = { topics: [], get: reading.get, logouts: tokens.logouts, timeout };
   const stopListening = onWake(wake, suspend);
 
   /** Returns whether a subscription or join needs a persistent connection. */
-  const held = () => Boolean(subscriptions.size() || joins?.size());
+  const held = () => Boolean(subscriptions.size() || core.joins?.size());
   const busy = () => held() || publishing.size() > 0;
   const connections = () => [connection, ...patterns.connections()];
   const lines = () => connections().flatMap((one) => one.lines());
@@ -94,37 +88,45 @@ export function connect(url, options = {}) {
 
   /** Performs all pending work. Returns whether the client is busy. @param {boolean} slept */
   function turn(slept) {
-    if ((busy() || patterns.size()) && addressError) finish(addressError);
-    if ((held() || patterns.size()) && !transports.length) {
+    if ((busy() || patterns.connections().length) && addressError) finish(addressError);
+    if ((held() || patterns.connections().length) && !transports.length) {
       finish(failure({ code: "invalid_argument", field: "transports", detail: "none can be used: pass a `WebSocket`, or allow `sse` or `poll`" }));
     }
     if (closed) return false;
     if (slept) wake("slept");
     publishing.expire();
-    connection.reconcile({ busy: busy(), held: held(), inFlight: publishing.oldestSent() < Infinity }, publishing.retryAt);
-    subscriptions.reconcile();
-    patterns.reconcile();
-    joins?.reconcile(connection.lines());
+    connection.sync(busy(), held(), publishing.sentAt() < Infinity, publishing.retryAt);
+    subscriptions.sync();
+    patterns.sync();
+    core.joins?.sync(connection.lines());
     const line = publishing.size() && connection.writable();
     if (line) publishing.send(line, subscriptions.unreadySince(Math.min(SUBSCRIBE_WAIT, timeout / 2)));
-    connection.check(publishing.oldestSent());
+    connection.check(publishing.sentAt());
     if (closing && (!publishing.size() || scheduler.due(closing + CLOSE_WAIT))) finish();
-    return busy() || patterns.size() > 0;
+    return busy() || patterns.connections().length > 0;
+  }
+
+  /** @type {import("./connection.js").OnLost} */
+  function onLost(end, refused) {
+    publishing.broken(end);
+    if (!refused) return;
+    subscriptions.refuse(refused, end);
+    core.joins?.refuse(refused, end);
   }
 
   function restart() {
-    for (const one of connections()) one.restart();
+    for (const one of connections()) one.close();
   }
 
   /** @param {"online" | "retry" | "slept" | "shown"} reason */
   function wake(reason) {
     // In a hidden page, every throttled timer looks like a sleep.
     if (reason !== "shown" && !(reason === "slept" && globalThis.document?.hidden)) {
-      tokens.resetBackoff();
-      reading.resetBackoff();
+      tokens.reset();
+      reading.reset();
     }
     for (const one of connections()) one.wake(reason);
-    receipts.release();
+    receipts.wake();
   }
 
   /** Saves positions and sends the last messages when the page is left. */
@@ -133,25 +135,25 @@ export function connect(url, options = {}) {
     for (const one of patterns.connections()) one.suspend();
     if (!busy() && !connection.lines().length) return;
     const line = connection.suspend();
-    if (line) publishing.sendLast(line);
+    if (line) publishing.suspend(line);
   }
 
   /** Fails the user's pending messages and joins, so that none is sent with a later token. */
   function onLogout() {
     const why = failure({ code: "signed_out" });
-    push.topics = [];
-    subscriptions.checkLoading();
+    core.topics = [];
+    subscriptions.check();
     for (const watcher of [...signOutWatchers]) guard(watcher);
-    publishing.failAll(why);
+    publishing.abort(why);
     runs.abort(why);
-    joins?.end(why, true);
+    core.joins?.end(why, true);
     restart();
   }
 
   /** Reports the status if it has changed. */
   function notifyStatus() {
     // The connection in the worst state stands for all.
-    const all = [connection.status(busy()), ...patterns.statuses()];
+    const all = [connection.status(busy()), ...patterns.status()];
     const [worst] = ["connecting", "checking", "live", "idle"].flatMap((wanted) => all.filter(({ state }) => state === wanted));
     /** @type {any} */
     const next = { ...(closed ? { state: "closed", why: fatal } : worst), since: status.since };
@@ -169,11 +171,11 @@ export function connect(url, options = {}) {
     stopListening();
     tokens.end(reason);
     subscriptions.end(reason);
-    joins?.end(reason);
+    core.joins?.end(reason);
     publishing.close();
-    publishing.failAll(reason ?? { code: "closed" });
+    publishing.abort(reason ?? { code: "closed" });
     runs.abort(reason);
-    for (const one of connections()) one.close();
+    restart();
     scheduler.stop();
     notifyStatus();
     finished.resolve();
@@ -182,7 +184,7 @@ export function connect(url, options = {}) {
   /** @param {string} topic @param {import("../types/index.js").Start & import("../types/index.js").Receipts} start */
   function listen(topic, start) {
     const listener = subscriptions.listen(topic, start);
-    listener.prepareReceipt = (item) => (start.seen ? receipts.prepare(item, listener) : undefined);
+    listener.receipt = (item) => (start.seen ? receipts.receipt(item, listener) : undefined);
     if (closing) listener.end(failure({ code: "closed" }));
     else if (typeof topic !== "string") listener.end(failure({ code: "invalid_topic", field: "topic", detail: `a topic is a string, not ${typeof topic}` }));
     return listener;
@@ -217,11 +219,7 @@ export function connect(url, options = {}) {
     stream: (topic) => newWriter(publishing, scheduler, topic),
     open: runs.open,
     stop: runs.stop,
-    page: reading.page,
-    history: reading.history,
-    deleteMessage: reading.deleteMessage,
-    deleteTopic: reading.deleteTopic,
-    trim: reading.trim,
+    ...reading.calls,
     get status() {
       notifyStatus();
       return status;
@@ -235,16 +233,16 @@ export function connect(url, options = {}) {
       if (closed) throw endReason();
       if (tokens.fixed) return;
       const after = tokens.mark(), logouts = tokens.logouts(), deadline = clock() + timeout;
-      tokens.resetBackoff();
-      const applied = () => tokens.newerThan(after) && lines().every((line) => line.token.call.number > after);
+      tokens.reset();
+      const applied = () => tokens.after(after) && lines().every((line) => line.token.call.id > after);
       if (!(await scheduler.until(applied, deadline))) {
-        throw endReason() ?? tokens.problem() ?? failure({ code: "token_failed", detail: "no new token was in use within the timeout" });
+        throw endReason() ?? tokens.error() ?? failure({ code: "token_failed", detail: "no new token was in use in time" });
       }
       // A client whose subscriptions are all still loading may never have fetched the user's token, and then sees no logout.
-      if (tokens.user() === "" && logouts === tokens.logouts()) subscriptions.checkLoading();
+      if (tokens.token()?.text === "" && logouts === tokens.logouts()) subscriptions.check();
       // A logout waits until the private subscriptions have ended, so that the next login does not inherit them. It has already
       // taken effect in the client, so it also succeeds if no node can check them.
-      await scheduler.until(() => tokens.user() !== "" || (patterns.allChecked() && (subscriptions.allChecked() || connection.offline())), deadline);
+      await scheduler.until(() => tokens.token()?.text !== "" || (patterns.checked() && (subscriptions.checked() || connection.offline())), deadline);
       // The `done` promises of refused subscriptions settle a few microtasks later, and must do so before this one.
       for (let ticks = 0; ticks < 3; ticks++) await null;
     },
@@ -253,20 +251,15 @@ export function connect(url, options = {}) {
       closing ||= clock();
       publishing.close();
       subscriptions.end();
-      joins?.end();
+      core.joins?.end();
       scheduler.soon();
       return finished.promise;
     },
-    _call: reading.call,
     _another: () => connect(url, options),
-    _push: push,
-    _user: tokens.user,
-    _onNewToken: tokens.onNewToken,
+    _core: core,
     _onSignOut(watcher) {
       signOutWatchers.add(watcher);
       return () => void signOutWatchers.delete(watcher);
     },
-    // @ts-expect-error Only presence.js calls it, so that a page without presence does not load that code.
-    _presence: (make) => (joins ??= make(scheduler, tokens, { get: reading.get, closing: () => closing })),
   };
 }

@@ -10,14 +10,17 @@ export function credential(value) {
 /** Returns the claims of a JSON Web Token. An API key has none. @param {string} token @returns {Claims} */
 export function claimsOf(token) {
   try {
-    const bytes = atob(token.split(".")[1].replace(/-/g, "+").replace(/_/g, "/"));
-    const { sub, iat, exp } = JSON.parse(decodeURIComponent(bytes.replace(/[^]/g, (byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, "0")}`)));
+    // React Native has no `TextDecoder`, so this decodes the UTF-8.
+    const claims = JSON.parse(decodeURIComponent(escape(atob(token.split(".")[1].replace(/-/g, "+").replace(/_/g, "/")))));
     const time = (/** @type {unknown} */ seconds) => (typeof seconds === "number" ? seconds * 1e3 : undefined);
-    return { sub: sub?.toString(), iat: time(iat), exp: time(exp) };
+    return { ...claims, sub: claims.sub?.toString(), iat: time(claims.iat), exp: time(claims.exp) };
   } catch {
     return {};
   }
 }
+
+/** Returns the `sub`: `""` if anonymous, and nothing without a JWT. @param {{ text: string, claims: Claims }} [token] */
+export const userOf = (token) => token?.text && token.claims.sub;
 
 /**
  * Returns the remaining lifetime of a token that was just fetched, in milliseconds. The device's clock may be wrong and the token

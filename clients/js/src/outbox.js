@@ -1,14 +1,15 @@
 // The outbox of unacknowledged messages: which is sent next and how old its key is, which is retried, and when it fails
 // (docs/protocol.md, section 11, rule 4). The time and random numbers are arguments, and times are in milliseconds.
 
-import { advice, backOff, needsToken, retryAfter, retryAt } from "./course.js";
+import { backOff, needsToken, retryAfter, retryAt } from "./course.js";
+import { UNLIMITED_WINDOW } from "./limits.js";
 
 /**
  * @typedef {import("./course.js").End} End
  *
- * The messages of one topic. After a refusal only the first is sent, and the window grows by one with each ack. `lastAck` is the
+ * The messages of one topic. After a refusal only the first is sent, and the window grows by one with each ack. `acked` is the
  * time of the last ack, and `throttled` the total delay that rate limits have requested since then.
- * @typedef {{ drafts: number, out: number, window: number, held?: boolean, lastAck: number, throttled: number }} Lane
+ * @typedef {{ size: number, out: number, window: number, held?: boolean, acked: number, throttled: number }} Lane
  *
  * One message. `at` is when it is due or was sent, and `first` the earliest time at which it may have been stored. `hole` is why
  * it failed if the message itself was not at fault, in which case later messages would leave a hole in the topic. `behind` is the
@@ -16,9 +17,6 @@ import { advice, backOff, needsToken, retryAfter, retryAt } from "./course.js";
  * @typedef {{ id: number, frame: any, lane: Lane, queuedAt: number, at: number, first?: number, out?: boolean, unknown?: boolean,
  *   tries: number, message: any, why?: End, hole?: "timeout" | "other", behind?: Row }} Row
  */
-
-/** A window of this size or more counts as unlimited. */
-const UNLIMITED_WINDOW = 256;
 
 /** @param {number} timeout */
 export function newOutbox(timeout) {
@@ -29,12 +27,12 @@ export function newOutbox(timeout) {
 
   /** Returns the time after which a row is no longer retried. @param {Row} row */
   const deadline = ({ unknown, first, queuedAt, lane }) =>
-    unknown ? /** @type {number} */ (first) + 60e3 : Math.max(queuedAt, lane.lastAck) + lane.throttled + timeout;
+    unknown ? /** @type {number} */ (first) + 60e3 : Math.max(queuedAt, lane.acked) + lane.throttled + timeout;
 
   /** Removes a row that will not be sent again. @param {Row} row */
   const end = (row) => {
     rows.delete(row.id);
-    if (!--row.lane.drafts) lanes.delete(row.frame.topic);
+    if (!--row.lane.size) lanes.delete(row.frame.topic);
     return row;
   };
 
@@ -74,7 +72,7 @@ export function newOutbox(timeout) {
   };
 
   /** Makes the rows behind a failed one in its topic fail, too. @param {Row} failed @param {(row: Row) => boolean} [which] */
-  const cancelBehind = (failed, which = () => true) => {
+  const cancel = (failed, which = () => true) => {
     for (const row of rows.values()) if (row.lane === failed.lane && row.id > failed.id && which(row)) row.behind ??= failed;
   };
 
@@ -82,18 +80,18 @@ export function newOutbox(timeout) {
     rows,
     broken,
     expire,
-    cancelBehind,
+    cancel,
     topics: () => [...lanes.keys()],
     /** Returns when the waiting messages need the next connection. @param {import("./connection.js").Delay} delay */
     retryAt: (delay) => (rows.size ? retryAt(timeout, Math.min(...[...rows.values()].map(deadline)), ...delay) : Infinity),
     /** Returns the longest delay that a rate limit has added to the timeout of a topic. */
-    longestThrottle: () => Math.max(0, ...[...lanes.values()].map((lane) => lane.throttled)),
+    throttled: () => Math.max(0, ...[...lanes.values()].map((lane) => lane.throttled)),
 
     /** @param {number} id Ascending. @param {any} frame @param {number} now @param {any} [message] */
     push(id, frame, now, message) {
-      const lane = lanes.get(frame.topic) ?? { drafts: 0, out: 0, window: UNLIMITED_WINDOW, lastAck: 0, throttled: 0 };
+      const lane = lanes.get(frame.topic) ?? { size: 0, out: 0, window: UNLIMITED_WINDOW, acked: 0, throttled: 0 };
       lanes.set(frame.topic, lane);
-      lane.drafts++;
+      lane.size++;
       rows.set(id, { id, frame, message, lane, queuedAt: now, at: now, tries: 0 });
     },
 
@@ -122,9 +120,9 @@ export function newOutbox(timeout) {
     /**
      * Handles the ack or error of an attempt. Returns the row if it will not be sent again.
      * @param {number} id @param {End | undefined} why @param {number} now @param {number} random
-     * @param {(why: End) => boolean} [isFinal] Decides whether a refusal is permanent, since a new token may fix it.
+     * @param {(why: End) => unknown} isFinal Decides whether a refusal is permanent, since a new token may fix it.
      */
-    answer(id, why, now, random, isFinal = (why) => advice(why) === "give_up") {
+    answer(id, why, now, random, isFinal) {
       const row = rows.get(id);
       if (!row?.out) return undefined;
       const { lane } = row;
@@ -132,7 +130,7 @@ export function newOutbox(timeout) {
       row.out = false;
       row.why = why;
       if (!why) {
-        lane.lastAck = now;
+        lane.acked = now;
         lane.throttled = 0;
         if (!lane.held) lane.window++;
         return end(row);
@@ -145,7 +143,7 @@ export function newOutbox(timeout) {
       if (!row.unknown) row.first = undefined;
       if (!unknown && isFinal(why)) {
         if (row.unknown || (why.advice !== "give_up" && why.status !== 413)) row.hole = "other";
-        if (row.hole) cancelBehind(row);
+        if (row.hole) cancel(row);
         return end(row);
       }
       row.at = now;

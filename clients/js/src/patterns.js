@@ -3,9 +3,9 @@
 // keep up with it.
 
 import { needsToken } from "./course.js";
-import { failure } from "./failure.js";
+import { HIGH_WATERMARK, LOW_WATERMARK } from "./limits.js";
 import { isCursor, newProgress } from "./progress.js";
-import { HIGH_WATERMARK, LOW_WATERMARK } from "./topic.js";
+import { reject } from "./topic.js";
 
 /**
  * @typedef {import("./course.js").End} End @typedef {import("./connection.js").Line} Line @typedef {import("./credentials.js").Token} Token
@@ -17,16 +17,15 @@ import { HIGH_WATERMARK, LOW_WATERMARK } from "./topic.js";
  *   active?: { id: number, token: Token }, shared: boolean, lost?: boolean }} Stream
  */
 
-/** Another node may already be upgraded, so this is temporary. */
-const TOO_OLD = { code: "unsupported", advice: "reroute", detail: "the node is too old for patterns: upgrade the cluster" };
-
 /**
- * @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
- * @param {(pattern: string, on: { onFrame(line: Line, frame: any): void, onLost(line: Line, end: End): void }) => Stream["connection"]} connect
+ * @param {import("./credentials.js").Tokens} tokens @param {import("./scheduler.js").Scheduler} scheduler
+ * @param {(pattern: string, onFrame: (line: Line, frame: any) => void, onLost: import("./connection.js").OnLost) => Stream["connection"]} connect
  */
-export function newPatterns({ soon, id }, tokens, connect) {
+export function newPatterns(tokens, { soon, id }, connect) {
   /** @type {Set<Stream>} */
   const streams = new Set();
+  /** Another node may already be upgraded, so this is temporary. */
+  const tooOld = { code: "unsupported", advice: "reroute", detail: "the node is too old for patterns: upgrade the cluster" };
 
   /** Returns false from a logout until a node has accepted the pattern again. @param {Stream} stream */
   const checked = (stream) => stream.logouts === tokens.logouts();
@@ -40,14 +39,10 @@ export function newPatterns({ soon, id }, tokens, connect) {
     const shared = from === "latest";
     /** @type {Stream} */
     const stream = {
-      name, from, shared, listeners: new Set(), access: { ...tokens.access(name, true), after }, at: 0, logouts: previous?.logouts ?? 0,
+      name, from, shared, listeners: new Set(), access: tokens.access(name, true, after), at: 0, logouts: previous?.logouts ?? 0,
       progress: newProgress(shared ? "" : from),
-      connection: connect(name, {
-        onFrame: (line, frame) => handleFrame(stream, line, frame),
-        onLost({ token }, end) {
-          // Nodes without public topics refuse an anonymous connection as a whole.
-          if (!tokens.fixed && !token.text && end.code === "unauthenticated" && tokens.isFinal(stream.access, token, end)) reject(stream, end);
-        },
+      connection: connect(name, (line, frame) => handleFrame(stream, line, frame), (end, token) => {
+        if (token && tokens.isFinal(stream.access, token, end)) reject(stream, end);
       }),
     };
     streams.add(stream);
@@ -57,34 +52,26 @@ export function newPatterns({ soon, id }, tokens, connect) {
   /** @param {Listener} listener @param {string} from */
   function attach(listener, from) {
     if (from !== "latest" && !isCursor(from)) {
-      const end = { code: "invalid_argument", field: "from", detail: 'a pattern starts at "latest", or after the `cursor` of one of its items' };
-      return reject({ name: listener.name, listeners: new Set([listener]) }, end);
+      return reject({ ...listener, listeners: [listener] }, { code: "invalid_argument", field: "from", detail: 'a pattern starts at "latest", or after a `cursor`' });
     }
-    const fits = (/** @type {Stream} */ one) => from === "latest" && one.shared && one.name === listener.name && (isLive(one) || !one.progress.cursor());
-    const stream = [...streams].find(fits) ?? open(listener, from);
+    const stream = [...streams].find((one) => from === "latest" && one.shared && one.name === listener.name && (isLive(one) || !one.progress.cursor()))
+      ?? open(listener, from);
     stream.listeners.add(listener);
     stream.access.after = Math.max(stream.access.after, listener.after);
-    listener.topic = stream;
+    Object.assign(listener, { topic: stream, from });
     if (isLive(stream)) listener.begin(stream.progress.text(), "0-0");
     return soon();
   }
 
-  /** @param {Pick<Stream, "name" | "listeners">} stream @param {End} end */
-  function reject({ name, listeners }, end) {
-    const error = failure({ ...end, topic: name });
-    console.error(error);
-    for (const listener of [...listeners]) listener.end(error);
-  }
-
   /** @param {Stream} stream @param {Line} line @param {Token} token @param {End} given */
   function refused(stream, line, token, given) {
-    const end = given.code === "invalid_argument" && /^(topic|pattern)$/.test(given.field ?? "") ? TOO_OLD : given;
+    const end = given.code === "invalid_argument" && /^(topic|pattern)$/.test(given.field ?? "") ? tooOld : given;
     line.subs.delete(stream);
     if (end.code === "bad_cursor" && stream.progress.cursor() && [...stream.listeners].every((listener) => listener.keep || listener.start)) {
       // The application did not choose this cursor, so it could not recover from an error.
       stream.progress = newProgress();
       stream.lost = true;
-      stream.connection.restart();
+      stream.connection.close();
     } else if (tokens.isFinal(stream.access, token, end)) reject(stream, end);
     else if (!needsToken(end)) stream.connection.ended(line, end);
   }
@@ -106,7 +93,7 @@ export function newPatterns({ soon, id }, tokens, connect) {
       listener.begin(progress.text(), "0-0");
       listener.resume();
     }
-    return isNew && stream.lost ? deliver(stream, [{ type: "gap", pattern: stream.name, reason: "bad_cursor" }]) : undefined;
+    if (isNew && stream.lost) deliver(stream, [{ type: "gap", pattern: stream.name, reason: "bad_cursor" }]);
   }
 
   /** @param {Stream} stream @param {Line} line @param {any} frame */
@@ -157,15 +144,17 @@ export function newPatterns({ soon, id }, tokens, connect) {
     });
   }
 
+  const connections = () => [...streams].map(({ connection }) => connection);
+  const status = () => [...streams].map((stream) => stream.connection.status(wanted(stream)));
+
   return {
     attach,
-    size: () => streams.size,
-    connections: () => [...streams].map(({ connection }) => connection),
-    statuses: () => [...streams].map((stream) => stream.connection.status(wanted(stream))),
+    connections,
+    status,
     /** Returns whether every pattern was accepted or refused since the last logout, or cannot reach a node. */
-    allChecked: () => [...streams].every((stream) => checked(stream) || stream.connection.offline()),
+    checked: () => [...streams].every((stream) => checked(stream) || stream.connection.offline()),
 
-    reconcile() {
+    sync() {
       for (const stream of streams) {
         const { connection } = stream;
         if (!stream.listeners.size) {
@@ -174,7 +163,7 @@ export function newPatterns({ soon, id }, tokens, connect) {
           continue;
         }
         throttle(stream);
-        connection.reconcile({ busy: wanted(stream), held: wanted(stream), inFlight: false });
+        connection.sync(wanted(stream), wanted(stream));
         connection.lines().forEach((line, index) => sync(stream, line, !index));
         connection.check(Infinity);
       }

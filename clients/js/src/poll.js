@@ -2,25 +2,17 @@
 // request, which is the same for all readers at that position. Browsers add `If-None-Match` automatically.
 
 import { isContent, refuseLossy } from "./content.js";
-import { guard } from "./failure.js";
+import { failure, guard } from "./failure.js";
 import { isPattern } from "./progress.js";
+import { ending, readJson, untilAborted, untilSilent } from "./request.js";
 
 const MAX_DELAY = 60_000;
 /** A member's maximum delay after a failure, unless its normal interval is longer. */
 const MEMBER_RETRY_DELAY = 4000;
-/** The request timeout. */
+/** How long a request may be silent. */
 const TIMEOUT = 15_000;
 /** The smallest random factor of a delay. */
 const MIN_JITTER = 0.9;
-
-/** Parses a body. A proxy's error page is not JSON and becomes an empty object. @param {string} text */
-function parse(text) {
-  try {
-    return JSON.parse(text) ?? {};
-  } catch {
-    return {};
-  }
-}
 
 /**
  * Returns the query parameters with which each poll joins.
@@ -69,26 +61,32 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, end: onEnd,
     }
   }
 
-  /** Counts a failure and returns the next delay, which is at least the one that the node requested. */
-  function failed(retryAfter = 0) {
+  /**
+   * Counts a failure, and logs the first of an outage. Returns the next delay, which is at least the one that the node requested.
+   * @param {string} reason
+   */
+  function failed(reason, retryAfter = 0) {
+    if (!failures && !end.signal.aborted) console.warn(`fanfare: ${reason}`);
     failures += 1;
     return Math.max(Math.min(every * 2 ** failures, join ? Math.max(every, MEMBER_RETRY_DELAY) : MAX_DELAY), retryAfter / MIN_JITTER);
   }
+
+  /** @param {import("./course.js").End} why */
+  const retrying = (why) => `a poll of ${topic} has failed, and will be repeated (${failure(why).message})`;
 
   async function request() {
     const age = sendsAge && joinedAt !== undefined ? `&data_age_ms=${Math.max(Date.now() - joinedAt, 0)}` : "";
     const time = dataTime ? `&_data_set=${dataTime}` : "";
     joinedAt ??= Date.now();
-    const attempt = new AbortController(), abort = () => attempt.abort(), timeout = setTimeout(abort, TIMEOUT);
-    end.signal.addEventListener("abort", abort);
-    try {
-      const response = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}${joins}${age}${time}`, { signal: attempt.signal });
+    return untilSilent(TIMEOUT, (silent, onProgress) => untilAborted([silent, end.signal], async (signal) => {
+      const response = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}${joins}${age}${time}`, { signal });
       if (sendsAge) dataTime ??= response.headers.get("fanfare-data-set");
-      return { response, body: parse(await response.text()) };
-    } finally {
-      clearTimeout(timeout);
-      end.signal.removeEventListener("abort", abort);
-    }
+      const body = await readJson(response, onProgress).catch((error) => {
+        // A proxy's error page is not JSON.
+        if (error?.name !== "SyntaxError") throw error;
+      });
+      return { response, body: body ?? {} };
+    }));
   }
 
   /** Polls once, and returns the delay until the next poll. */
@@ -120,19 +118,18 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, end: onEnd,
     }
     if (target.pattern && body.code === "invalid_argument" && /^(topic|pattern)$/.test(body.field)) {
       // The next poll may reach a node that is already upgraded.
-      if (!failures) console.warn(`fanfare: the node is too old for the pattern ${topic}: upgrade the cluster`);
-      return failed();
+      return failed(`the node is too old for the pattern ${topic}: upgrade the cluster`);
     }
     if (status >= 400 && status < 500 && ![408, 425, 429].includes(status)) {
       end.abort();
       refused(Object.assign(new Error(body.detail ?? `the response had status ${status}`), { code: body.code ?? `http_${status}`, outcome: /** @type {const} */ ("none"), topic }));
     }
-    return failed(body.retry_after_ms || Number(response.headers.get("Retry-After")) * 1000 || 0);
+    return failed(retrying({ code: ok ? "bad_response" : `http_${status}`, ...body }), body.retry_after_ms || Number(response.headers.get("Retry-After")) * 1000 || 0);
   }
 
   async function next() {
     timer = undefined;
-    const wait = await pollOnce().catch(() => failed());
+    const wait = await pollOnce().catch((why) => failed(retrying(ending(why))));
     // The jitter keeps visitors from polling at the same moment.
     if (!end.signal.aborted) timer = setTimeout(next, wait * (MIN_JITTER + Math.random() / 5));
   }

@@ -11,8 +11,11 @@ import { newRoster } from "./presence/roster.js";
 /** The space that a URL of `who` reserves for the address, the topic and the options. */
 const URL_BASE = 1000;
 
-/** @param {Fanfare} client @returns {import("./presence/joins.js").Joins} */
-const joinsOf = (client) => /** @type {any} */ (client)._presence(newJoins);
+/** The joins are created here, so that a page without presence does not load their code. @param {Fanfare} client */
+function joinsOf(client) {
+  const core = /** @type {import("./index.js").Core} */ (client._core);
+  return (core.joins ??= newJoins(core));
+}
 
 /** Returns false for a list or change whose data is not a JSON object. @param {import("../types/index.js").Message} message */
 const readable = ({ event, data }) => (event !== "$members" && event !== "$change") || (typeof data === "object" && data !== null && !ArrayBuffer.isView(data));

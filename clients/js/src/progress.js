@@ -8,10 +8,8 @@
 // restored node reuses positions. The gap does not name the topics, so each position is saved with the latest time of its topic's
 // messages, as `POSITION@MS`, or as `POSITION~MS` after such a gap.
 
+import { MAX_AHEAD } from "./limits.js";
 import { above, positionAfter, valid } from "./position.js";
-
-/** How many positions are read from a cursor. They accumulate if their messages expire before they are sent again. */
-const MAX_AHEAD = 4000;
 
 /** Returns whether a name is a valid pattern with a wildcard. Nodes refuse other names with `*` or `>` as topics. @param {unknown} name */
 export const isPattern = (name) =>
@@ -58,8 +56,8 @@ export function newProgress(saved = "") {
         } else if (type === "message" || type === "gap") {
           const [known, sign, knownTime = 0] = ahead.get(topic)?.split(/([@~])/) ?? [], predatesLoss = sign === "~";
           const last = predatesLoss && above(position, known) ? `${position.split("-")[0]}-${known.split("-")[1]}` : known;
-          const time = Math.max(Date.parse(item.time) || 0, Number(knownTime));
-          const isNew = !known || above(position, last) || (knownTime && time > Number(knownTime)) || reason === "position_ahead";
+          const time = Math.max(Date.parse(item.time) || 0, +knownTime);
+          const isNew = !known || above(position, last) || (knownTime && time > +knownTime) || reason === "position_ahead";
           if (isNew) {
             ahead.set(topic, time ? `${position}@${time}` : position);
             line += ` ${ahead.get(topic)} ${topic}`;

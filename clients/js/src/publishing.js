@@ -3,6 +3,10 @@
 import { toFrame } from "./content.js";
 import { retryAfter } from "./course.js";
 import { failure } from "./failure.js";
+import {
+  HOLE_TTL, MAX_BULK, MAX_HOLES, MAX_QUEUED, MAX_SLOW, MAX_UPLOAD_TIME, MAX_WAITING, SLOW_BYTES_PER_MS, SLOW_RESPONSE, SLOW_WINDOW_BYTES,
+  WINDOW_BYTES, WINDOW_HTTP, WINDOW_WS,
+} from "./limits.js";
 import { newOutbox } from "./outbox.js";
 import { randomInt, clock } from "./wake.js";
 
@@ -11,39 +15,27 @@ import { randomInt, clock } from "./wake.js";
  * @typedef {import("../types/index.js").Ack} Ack @typedef {import("../types/index.js").Failure} Failure
  * @typedef {import("../types/index.js").Draft} Draft @typedef {ReturnType<typeof newPublishing>} Publishing
  *
- * The messages of one writer or `publishMany` call. `login` identifies the login under which it began, and `sticky` means that
+ * The messages of one writer or `publishMany` call. `logouts` is their number when it began, and `stream` means that
  * any failure stops the later messages. `stopped` returns the failure that blocks further messages to a topic. `gate` is a
  * writer's latest conditional or large message. A node may refuse that one alone, so later ones wait for its ack.
- * @typedef {{ login: number, sticky?: boolean, gate?: Row, stopped(topic: string): Failure | undefined }} Group
+ * @typedef {{ logouts: number, stream?: boolean, gate?: Row, stopped(topic: string): Failure | undefined }} Group
  *
  * Receives the result of a message. `hole` is why it failed if the message itself was not at fault.
  * @typedef {(result: Ack | Failure, hole?: Row["hole"]) => void} Done
  *
  * `token` is the token that the message was last sent with, and `queued` is called when it stops waiting for space. `forwarded`
- * means that it was part of a batch that a proxy rejected, and `conditional` that it has a key or condition of the application.
+ * means that it was part of a batch that a proxy rejected, and `alone` that it has a key or condition of the application.
  * @typedef {ReturnType<typeof toFrame> & { access: import("./credentials.js").Access, since: number, done: Done, group?: Group,
- *   queued?(): void, token?: import("./credentials.js").Token, error?: Failure, forwarded?: boolean, conditional?: unknown }} Message
+ *   queued?(): void, token?: import("./credentials.js").Token, error?: Failure, forwarded?: boolean, alone?: unknown }} Message
  *
  * A failure that left a hole in a topic, and whether the application has seen it. From `until` on it stops only messages that the
  * application awaits, so that a program that awaits none can publish again.
  * @typedef {{ error: Failure, until: number, seen?: boolean }} Hole
  */
 
-/** How many messages the outbox holds, and how many it may hold before writers and `publishMany` wait. */
-const MAX_QUEUED = 1000, MAX_BULK = 500;
-/** How many messages may wait for space. The limit is reached only if `write` is not awaited. */
-const MAX_WAITING = 10e3;
-/** The limits on messages and bytes in flight. */
-const WINDOW_WS = 64, WINDOW_HTTP = 256, WINDOW_BYTES = 512e3;
-/** How long an unobserved failure blocks all messages of its topic, and for how many topics such failures are remembered. */
-const HOLE_TTL = 60e3, MAX_HOLES = 1000;
-
-/** How long other responses may postpone the timeout of a message in flight. Time must remain to repeat it elsewhere. */
-const MAX_SLOW = 20e3;
-
 /** A promise that knows whether it was awaited or handled. @template T @extends {Promise<T>} */
 class Observed extends Promise {
-  observed = false;
+  seen = false;
   /** @type {Hole | undefined} */
   hole;
 
@@ -53,32 +45,34 @@ class Observed extends Promise {
 
   /** @param {any} [onAck] @param {any} [onError] @returns {Promise<any>} */
   then(onAck, onError) {
-    this.observed = true;
+    this.seen = true;
     if (this.hole) this.hole.seen = true;
     return super.then(onAck, onError);
   }
 }
 
 /**
- * @param {number} timeout @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
- * @param {{ connectionError(): Failure | undefined, onAck(ack: Ack): void }} client
+ * @param {import("./credentials.js").Tokens} tokens @param {import("./scheduler.js").Scheduler} scheduler @param {number} timeout
+ * @param {() => Failure | undefined} connectionError @param {(ack: Ack) => void} onAck
  */
-export function newPublishing(timeout, { due, soon, id }, tokens, client) {
+export function newPublishing(tokens, { soon, due, id }, timeout, connectionError, onAck) {
   const outbox = newOutbox(timeout);
   /** The messages of groups that wait for space, in order. @type {Set<Message>} */
   const waiting = new Set();
   /** @type {Map<string, Hole>} */
   const holes = new Map();
-  let login = 0, lastAck = 0, lastResponse = 0, closed = false;
+  let lastAck = 0, lastResponse = 0, closed = false;
   /** Nothing is sent before this time, because a node has refused a whole batch. */
   let pausedUntil = 0;
   /** True while nothing can be sent before the next response. That starts a turn, so a new message needs none. */
   let windowFull = false;
+  /** The limit on bytes in flight. It shrinks on a slow link, where a full batch would never arrive in time. */
+  let windowBytes = WINDOW_BYTES;
 
   /** Returns why a message timed out. @param {End} [last] The last error of the message itself. @returns {End} */
   function timeoutReason(last) {
-    const lost = client.connectionError();
-    return tokens.explain(last) ?? { code: "unreachable", cause: lost?.code === "unreachable" ? lost.cause : lost };
+    const lost = connectionError();
+    return tokens.reason(last) ?? { code: "unreachable", cause: lost?.code === "unreachable" ? lost.cause : lost };
   }
 
   /** Reports the failure of a row. @param {Row} row @param {End} [reason] */
@@ -91,7 +85,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
     const unknown = row.unknown || (message.forwarded && (row.hole || reason));
     message.error = unknown ? failure({ code: "outcome_unknown", cause: error }, "unknown") : error;
     message.error.topic ??= row.frame.topic;
-    if (message.group?.sticky && !row.behind) outbox.cancelBehind(row, (other) => other.message.group === message.group);
+    if (message.group?.stream && !row.behind) outbox.cancel(row, (other) => other.message.group === message.group);
     message.done(message.error, row.hole);
   }
 
@@ -124,14 +118,14 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
     // `await` calls `then` in a later microtask, and the row must not be sent before that.
     for (let ticks = 0; ticks < 3; ticks++) await null;
     row.at = 0;
-    if (promise.observed && outbox.rows.has(row.id)) outbox.end(row).message.done(earlierFailed(row.frame.topic, hole.error), "other");
+    if (promise.seen && outbox.rows.has(row.id)) outbox.end(row).message.done(earlierFailed(row.frame.topic, hole.error), "other");
     soon();
   }
 
   /** @param {string} topic @param {unknown} data @param {Draft | undefined} options @param {Done} done @param {Group} [group] @returns {Message} */
   function prepare(topic, data, options, done, group) {
-    if (closed || (group && group.login !== login)) throw failure({ code: closed ? "closed" : "signed_out", topic }, "not_placed");
-    const message = Object.assign(toFrame(topic, data, options), { access: tokens.access(topic), since: clock(), done, group, conditional: options?.key ?? options?.expect ?? options?.set ?? options?.unset });
+    if (closed || (group && group.logouts !== tokens.logouts())) throw failure({ code: closed ? "closed" : "signed_out", topic }, "not_placed");
+    const message = Object.assign(toFrame(topic, data, options), { access: tokens.access(topic), since: clock(), done, group, alone: options?.key ?? options?.expect ?? options?.set ?? options?.unset });
     // The message may be refused before `push` attaches a handler.
     message.loading?.catch(() => {});
     return message;
@@ -146,15 +140,15 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
       if (hole) hole.seen = true;
       if (cause) message.done(earlierFailed(topic, cause), "other");
       else if (outbox.rows.size < MAX_BULK) push(message, since);
-      else if (due(since + timeout) && due(since + timeout + outbox.longestThrottle())) message.done(failure(timeoutReason(), "not_placed"), "timeout");
+      else if (due(since + timeout) && due(since + timeout + outbox.throttled())) message.done(failure(timeoutReason(), "not_placed"), "timeout");
       else return;
       waiting.delete(message);
       message.queued?.();
     }
   }
 
-  /** @param {Line} line @param {number} before Later messages wait. @param {number} bytes The limit for what is in flight. */
-  function send(line, before, bytes) {
+  /** @param {Line} line @param {number} before Later messages wait. @param {number} bytes The limit for what is in flight. @param {number} largest What a larger message counts as. */
+  function send(line, before, bytes, largest) {
     const sent = outbox.sent(), ws = line.via === "ws";
     windowFull = sent.length >= (ws ? WINDOW_WS : 1);
     // A message that the old token does not allow must not be overtaken by one that the new token allows.
@@ -163,10 +157,10 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
     /** @param {Row} row */
     const ready = ({ message }) => message.since < before && !message.loading && !message.group?.gate?.out
       // A message that is larger than the window would otherwise never be sent.
-      && Math.min(message.size, WINDOW_BYTES / 2) <= room && tokens.allows(message.access, line.token);
+      && Math.min(message.size, largest) <= room && tokens.allows(message.access, line.token);
     for (let count = sent.length, frame; count < (ws ? WINDOW_WS : WINDOW_HTTP) && (frame = outbox.next(clock(), ready)); count++) {
       const row = /** @type {Row} */ (outbox.rows.get(frame.id)), { message } = row;
-      if ((message.conditional || message.large) && message.group?.sticky) message.group.gate = row;
+      if ((message.alone || message.large) && message.group?.stream) message.group.gate = row;
       message.token = line.token;
       room -= message.size;
       if (!line.welcome?.features?.includes("in_order")) delete frame.in_order;
@@ -179,30 +173,33 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
     topics: outbox.topics,
     retryAt: outbox.retryAt,
     /** Returns since when a response is awaited. A busy node reads a connection slowly, so each response restarts the wait. */
-    oldestSent() {
-      const at = outbox.sent()[0]?.at ?? Infinity;
-      return Math.max(at, Math.min(lastResponse, at + MAX_SLOW));
+    sentAt() {
+      const sent = outbox.sent(), at = sent[0]?.at ?? Infinity;
+      return Math.max(at, Math.min(lastResponse, at + MAX_SLOW), ...sent.map((row) =>
+        (row.unknown ? Math.min(at + row.message.size / SLOW_BYTES_PER_MS, /** @type {number} */ (row.first) + MAX_UPLOAD_TIME) : 0)));
     },
     /** Returns whether nothing has been acked for half the timeout. */
     stalled: () => clock() - lastAck >= timeout / 2,
-    login: () => login,
+    logouts: tokens.logouts,
 
     /** @param {string} topic @param {unknown} data @param {Draft} [options] @returns {Promise<Ack>} */
     publish(topic, data, options) {
-      /** @type {{ resolve(ack: Ack): void, reject(error: unknown): void }} */
-      let settle;
-      const promise = new Observed((resolve, reject) => (settle = { resolve, reject }));
+      /** @type {(ack: Ack) => void} */
+      let resolve;
+      /** @type {(error: unknown) => void} */
+      let reject;
+      const promise = new Observed((...settlers) => ([resolve, reject] = settlers));
       /** @type {Done} */
       const done = (result, hole) => {
-        if (!(result instanceof Error)) return settle.resolve(result);
+        if (!(result instanceof Error)) return resolve(result);
         if (hole) {
           promise.hole = holes.get(topic) ?? { error: result, until: clock() + HOLE_TTL };
           if (result.code !== "earlier_failed") promise.hole.until = clock() + HOLE_TTL;
-          promise.hole.seen ||= promise.observed;
+          promise.hole.seen ||= promise.seen;
           holes.set(topic, promise.hole);
           if (holes.size > MAX_HOLES) holes.delete(/** @type {string} */ (holes.keys().next().value));
         }
-        settle.reject(result);
+        reject(result);
       };
       try {
         const message = prepare(topic, data, options, done), hole = unseenHole(topic);
@@ -220,7 +217,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
      * Queues a message of a group. Resolves once the message has entered the outbox or has failed.
      * @param {Group} group @param {string} topic @param {unknown} data @param {Draft | undefined} options @param {Done} done @returns {Promise<void>}
      */
-    enqueue: (group, topic, data, options, done) => new Promise((queued) => {
+    write: (group, topic, data, options, done) => new Promise((queued) => {
       try {
         if (waiting.size >= MAX_WAITING) throw failure({ code: "too_many", topic, detail: "too many messages are waiting: await write()" }, "not_placed");
         waiting.add(Object.assign(prepare(topic, data, options, done, group), { queued }));
@@ -242,12 +239,12 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
     },
 
     /** @param {Line} line @param {number} before Messages from this time on wait. */
-    send: (line, before) => due(pausedUntil) && send(line, before, WINDOW_BYTES),
+    send: (line, before) => due(pausedUntil) && send(line, before, windowBytes, windowBytes / 2),
     /** Sends as much as fits in a `keepalive` request, which outlives its page. @param {Line} line */
-    sendLast: (line) => send(line, Infinity, 55e3),
+    suspend: (line) => send(line, Infinity, 55e3, Infinity),
 
     /** Handles a frame if it is the response to a message, and returns whether it was. @param {any} frame */
-    handleFrame(frame) {
+    onFrame(frame) {
       /** @type {Message | undefined} */
       const message = outbox.rows.get(frame.id)?.message;
       if (!message) return false;
@@ -261,16 +258,17 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
       if (row?.why) fail(row);
       else if (row) {
         const { topic, position, reached, duplicate, end_after_ms } = frame;
-        const ack = { topic, position, reached, duplicate, ...(end_after_ms && { end_after_ms }) };
         lastAck = clock();
-        client.onAck(ack);
-        message.done(ack);
+        if (clock() < row.at + SLOW_RESPONSE / 2) windowBytes = Math.min(windowBytes + message.size, WINDOW_BYTES);
+        onAck(frame);
+        message.done({ topic, position, reached, duplicate, ...(end_after_ms && { end_after_ms }) });
       }
       return true;
     },
 
     /** Handles the loss of the connection. @param {End} end */
     broken(end) {
+      if (clock() > outbox.sent()[0]?.at + SLOW_RESPONSE) windowBytes = SLOW_WINDOW_BYTES;
       for (const row of outbox.broken(clock(), end)) fail(row);
     },
 
@@ -283,8 +281,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
      * Fails all messages, including later ones of existing groups, because the client has ended or the user has logged out.
      * @param {End} why
      */
-    failAll(why) {
-      login++;
+    abort(why) {
       for (const row of [...outbox.rows.values()]) fail({ ...outbox.end(row), unknown: row.unknown || row.out, hole: undefined }, why);
       for (const message of waiting) {
         message.done(failure(why, "not_placed"));

@@ -2,12 +2,10 @@
 // the state is kept in the module.
 
 import { failure, guard } from "./failure.js";
+import { userOf } from "./jwt.js";
 import { clock } from "./wake.js";
 
-/**
- * What this module needs from a client. Every call of the token function names `topics`.
- * @typedef {{ topics: string[], get: import("./reading.js").Reading["get"], logouts(): number, timeout: number }} PushLink
- */
+/** @typedef {import("./index.js").Core} Core */
 
 const SCOPE = "/fanfare-push/";
 /** The key in `localStorage` of the user who last registered this browser. */
@@ -42,7 +40,7 @@ const within = (ms, result) => new Promise((resolve, reject) => {
   Promise.resolve(result).then(resolve, reject).finally(() => clearTimeout(timer));
 });
 
-/** @param {PushLink} link @param {string[]} topics @param {PushSubscription} web @param {import("./reading.js").Limits} limits */
+/** @param {Core} link @param {string[]} topics @param {PushSubscription} web @param {import("./reading.js").Limits} limits */
 const register = (link, topics, web, limits) => link.get("push/device", topics[0], () => "", { method: "POST", json: { topics, web }, ...limits });
 
 /** @param {string} key */
@@ -51,18 +49,18 @@ const decode = (key) => Uint8Array.from(atob(key.replace(/-/g, "+").replace(/_/g
 /** @param {PushSubscription} web @param {string} key */
 const hasKey = (web, key) => `${new Uint8Array(web.options?.applicationServerKey ?? decode(key).buffer)}` === `${decode(key)}`;
 
-/** Returns whether a subscription may be the cluster's. If no node responds, the user's privacy comes first. @param {PushLink} link @param {PushSubscription} web */
+/** Returns whether a subscription may be the cluster's. If no node responds, the user's privacy comes first. @param {Core} link @param {PushSubscription} web */
 const mayBeOurs = (link, web) =>
   link.get("push", undefined, () => "", { deadline: clock() + REMOVE_TIMEOUT }).then((all) => all.web && hasKey(web, all.web.key), () => true);
 
-/** Ends a subscription in the browser and in the cluster. Either stops the notifications. @param {PushLink} link @param {PushSubscription} web */
+/** Ends a subscription in the browser and in the cluster. Either stops the notifications. @param {Core} link @param {PushSubscription} web */
 async function remove(link, web) {
   const steps = [register(link, [], web, { deadline: clock() + REMOVE_TIMEOUT }), within(REMOVE_TIMEOUT, web.unsubscribe())];
   await Promise.allSettled(steps);
   await steps[1].catch(() => steps[0]);
 }
 
-/** Returns a subscription for the cluster's current key. @param {PushLink} link @param {ServiceWorkerRegistration} registration @param {string} key */
+/** Returns a subscription for the cluster's current key. @param {Core} link @param {ServiceWorkerRegistration} registration @param {string} key */
 async function subscribe(link, registration, key) {
   for (let worker; !registration.active && (worker = registration.installing ?? registration.waiting); ) await within(link.timeout, stateChange(worker));
   const old = await within(link.timeout, registration.pushManager.getSubscription());
@@ -78,8 +76,8 @@ const stateChange = (worker) => new Promise((done) => worker.addEventListener("s
 export async function enablePush(client, topics, { ask = true, registration } = {}) {
   if (!Array.isArray(topics)) throw failure({ code: "invalid_argument", field: "topics", detail: "`topics` must be a list" });
   if (!globalThis.navigator?.serviceWorker || !globalThis.PushManager || !globalThis.Notification) return "unsupported";
-  const link = /** @type {PushLink} */ (client._push), cancellations = disabled + link.logouts();
-  const wanted = () => cancellations === disabled + link.logouts();
+  const link = /** @type {Core} */ (client._core), cancellations = disabled + link.tokens.logouts();
+  const wanted = () => cancellations === disabled + link.tokens.logouts();
   ownWorker = registration;
   // Browsers prompt only during a click, so nothing may be awaited before this.
   const permission = ask && Notification.permission === "default" ? await Notification.requestPermission() : Notification.permission;
@@ -98,7 +96,7 @@ export async function enablePush(client, topics, { ask = true, registration } = 
       const worker = registration ?? (await within(link.timeout, serviceWorker.register("/fanfare-sw.js", { scope: SCOPE })));
       /** @param {boolean} mayRepeat @returns {Promise<void>} */
       const attempt = async (mayRepeat) => {
-        const current = (subscription = await subscribe(link, worker, web.key)), user = `${client._user()}`;
+        const current = (subscription = await subscribe(link, worker, web.key)), user = `${userOf(link.tokens.token())}`;
         try {
           await register(link, topics, current, { wanted });
         } catch (/** @type {any} */ error) {
@@ -129,7 +127,7 @@ export async function enablePush(client, topics, { ask = true, registration } = 
 
 /** @type {typeof import("../types/push.js").disablePush} */
 export function disablePush(client, { registration = ownWorker } = {}) {
-  const link = /** @type {PushLink} */ (client._push);
+  const link = /** @type {Core} */ (client._core);
   disabled++;
   link.topics = [];
   // This does not wait for earlier calls, which may be waiting for the network.

@@ -4,8 +4,9 @@ import { isContent } from "./content.js";
 import { advice, backOff, needsToken, retryAfter, retryAt } from "./course.js";
 import { failure } from "./failure.js";
 import { tooLong } from "./groups.js";
+import { MAX_ATTEMPT_TIMEOUT, MIN_ATTEMPT_TIMEOUT } from "./limits.js";
 import { above, minPosition, positionAfter, withTime } from "./position.js";
-import { ending, request } from "./request.js";
+import { fromParameter, readJson, request, toQuery, untilSilent } from "./request.js";
 import { toPublicItem } from "./topic.js";
 import { randomInt, clock } from "./wake.js";
 
@@ -17,46 +18,21 @@ import { randomInt, clock } from "./wake.js";
  * @typedef {{ deadline?: number, wanted?(): boolean, method?: "DELETE" | "PUT" | "POST", json?: unknown, extra?: number }} Limits
  */
 
-/** The bounds of the timeout of one attempt. */
-const MIN_ATTEMPT_TIMEOUT = 1e3, MAX_ATTEMPT_TIMEOUT = 15e3;
-
 /**
- * @param {{ fetch: typeof fetch, timeout: number }} settings
- * @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
+ * @param {import("./credentials.js").Tokens} tokens @param {import("./scheduler.js").Scheduler} scheduler
+ * @param {typeof fetch} fetchFn @param {number} timeout
  * @param {{ url(): string, rotate(): void }} nodes @param {() => End | undefined} ended Why the client cannot make requests.
  */
-export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, nodes, ended) {
+export function newReading(tokens, { until, due }, fetchFn, timeout, nodes, ended) {
   /** The pending requests, and the time of each one's next attempt. @type {Set<{ topic: string, at: number }>} */
   const pending = new Set();
-
-  /**
-   * Makes one attempt, including reading the body.
-   * @param {string} path @param {string} token @param {number} deadline @param {Limits["method"]} method @param {unknown} json @param {number} extra
-   */
-  async function attempt(path, token, deadline, method, json, extra) {
-    const abort = new AbortController(), body = JSON.stringify(json);
-    /** @type {any} */
-    let timer;
-    // A replacement of `fetch` may ignore the signal.
-    const timedOut = new Promise((_, reject) => {
-      timer = setTimeout(reject, Math.min(Math.max(deadline - clock(), MIN_ATTEMPT_TIMEOUT), MAX_ATTEMPT_TIMEOUT) + extra, { code: "unreachable", detail: "no node responded in time" });
-    });
-    try {
-      return await Promise.race([timedOut, request(fetchFn, `${nodes.url()}/v1/${path}`, token, { method, body, signal: abort.signal }).then((response) => response.status === 204 || response.json())]);
-    } catch (error) {
-      abort.abort();
-      throw ending(error);
-    } finally {
-      clearTimeout(timer);
-    }
-  }
 
   /**
    * Repeats a request about a topic until a node responds. An admin request has no topic.
    * @param {string} route @param {string | undefined} topic @param {(last?: End) => string} query Receives the last error. @param {Limits} [limits]
    */
   async function get(route, topic, query, { deadline = clock() + timeout, wanted = () => true, method, json, extra = 0 } = {}) {
-    const entry = { topic: topic ?? "", at: 0 }, access = tokens.access(entry.topic), logouts = tokens.logouts();
+    const entry = { topic: topic ?? "", at: 0 }, access = tokens.access(entry.topic), logouts = tokens.logouts(), sent = JSON.stringify(json);
     /** @type {import("./credentials.js").Token | undefined} */
     let token;
     /** @type {End | undefined} */
@@ -70,7 +46,12 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
         // One user's deletion is never sent with another user's token.
         if (method && logouts !== tokens.logouts()) throw failure({ code: "signed_out", topic });
         try {
-          const body = await attempt(`${route}?${topic === undefined || json ? "" : `${new URLSearchParams({ topic })}&`}${query(last)}`.replace(/[?&]$/, ""), used.text, deadline, method, json, extra);
+          const url = `${nodes.url()}/v1/${route}?${topic === undefined || json ? "" : `${toQuery({ topic })}&`}${query(last)}`.replace(/[?&]$/, "");
+          const body = await untilSilent(Math.min(Math.max(deadline - clock(), MIN_ATTEMPT_TIMEOUT), MAX_ATTEMPT_TIMEOUT) + extra, async (signal, onProgress) => {
+            const response = await request(fetchFn, url, used.text, { method, body: sent, signal });
+            // A download that nobody waits for any more counts as silent.
+            return response.status === 204 || readJson(response, () => wanted() && !ended() && onProgress());
+          });
           // This response is for a user who has logged out, so the request is repeated for the current one.
           if (!method && used.logouts !== tokens.logouts()) continue;
           tokens.accept(used);
@@ -89,8 +70,7 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
           if (clock() >= deadline) break;
         }
       }
-      const error = failure(ended() ?? tokens.explain(last) ?? { code: "token_failed" });
-      throw Object.assign(error, { topic });
+      throw Object.assign(failure(ended() ?? tokens.reason(last) ?? { code: "token_failed" }), { topic });
     } finally {
       pending.delete(entry);
     }
@@ -105,7 +85,7 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
     const query = (last) => {
       const position = minPosition(minHead()), wait = last?.code === "not_ready" ? "&wait=1" : "";
       // `wait` also delays an empty page, so it is used only for a node that is behind.
-      return `from=${encodeURIComponent(from).replace("%3A", ":")}&limit=${limit}${position ? `&min_position=${position}${wait}` : ""}`;
+      return `${fromParameter(from)}&limit=${limit}${position ? `&min_position=${position}${wait}` : ""}`;
     };
     const body = await get("poll", topic, query, limits);
     if (!body?.topics?.[topic] || !body.items) throw failure({ code: "bad_response", topic });
@@ -118,17 +98,17 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
    * @param {unknown} [json] @param {number} [extra] @param {Limits} [limits] @returns {Promise<any>}
    */
   async function call(route, topic, params, field, method, json, extra, limits) {
-    const body = await get(route, topic, () => `${new URLSearchParams(params)}`, { ...limits, method, json, extra }).catch((error) => {
+    const body = await get(route, topic, () => toQuery(params), { ...limits, method, json, extra }).catch((error) => {
       throw /^(no_route|method_not_allowed)$/.test(error.code) ? failure({ code: "unsupported", topic, detail: "the node is too old for this: upgrade the cluster" }) : error;
     });
-    if ((body?.[field] ?? null) === null) throw failure({ code: "bad_response", topic });
+    if (body?.[field] == null) throw failure({ code: "bad_response", topic });
     return body;
   }
 
   /** @type {import("../types/index.js").Fanfare["page"]} */
   async function page(topic, { last = 50, before, atLeast } = {}) {
     // For example, the 50 messages before 7-300 follow 7-249, but there are only 29 before 7-30.
-    const [epoch, offset] = (before ?? "0-0").split("-"), start = Number(offset) - last - 1;
+    const [epoch, offset] = (before ?? "0-0").split("-"), start = +offset - last - 1;
     const limit = before && start < 0 ? last + start || 1 : last;
     let from = before ? `${epoch}-${Math.max(start, 0)}` : `last:${last}`, response;
     /** @type {any[]} */
@@ -151,17 +131,10 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
     return { ...found, items: older.items.slice(-last), more: older.more || older.items.length > last };
   }
 
-  return {
-    get,
-    read,
-    call,
+  /** The methods of the client. */
+  const calls = {
+    _call: call,
     page,
-    topics: () => [...pending].map(({ topic }) => topic),
-
-    /** Skips the remaining backoff. */
-    resetBackoff() {
-      for (const one of pending) one.at = 0;
-    },
 
     /** @type {import("../types/index.js").Fanfare["history"]} */
     async history(topic, { limit = 50, before } = {}) {
@@ -184,5 +157,17 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
       if (error.code !== "topic_not_found") throw error;
       return false;
     }),
+  };
+
+  return {
+    calls,
+    get,
+    read,
+    topics: () => [...pending].map(({ topic }) => topic),
+
+    /** Skips the remaining backoff. */
+    reset() {
+      for (const one of pending) one.at = 0;
+    },
   };
 }

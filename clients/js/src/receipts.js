@@ -1,5 +1,6 @@
 // The option `seen`: reports the notifications that a visible page has handled, so that they are not pushed.
 
+import { RECEIPT_DELAY } from "./limits.js";
 import { above } from "./position.js";
 import { sleep } from "./wake.js";
 
@@ -9,9 +10,6 @@ import { sleep } from "./wake.js";
  * A handled message. `logouts` is the number of logouts before it, so that it is never reported for the next user.
  * @typedef {{ position: import("../types/index.js").Position, logouts: number, listener: Listener, sent?: boolean }} Receipt
  */
-
-/** How long a receipt waits for further messages, so that a burst needs only one. */
-const DELAY = 200;
 
 /** @param {import("./credentials.js").Tokens} tokens @param {import("./reading.js").Reading} reading */
 export function newReceipts(tokens, reading) {
@@ -29,7 +27,7 @@ export function newReceipts(tokens, reading) {
     }
     queue.set(topic, receipt);
     if (queue === held) return;
-    await sleep(DELAY);
+    await sleep(RECEIPT_DELAY);
     receipt.sent = true;
     const wanted = () => pending.get(topic) === receipt && receipt.logouts === tokens.logouts();
     const json = { topic, position: receipt.position };
@@ -43,7 +41,7 @@ export function newReceipts(tokens, reading) {
      * Returns the function to call once the application has handled an item, if that needs a receipt.
      * @param {Message & { data_base64?: string }} item @param {Listener} listener
      */
-    prepare({ topic, position, data, data_base64: raw }, listener) {
+    receipt({ topic, position, data, data_base64: raw }, listener) {
       const logouts = tokens.logouts();
       // JSON that was published with another content type is pushed too, and arrives as text or bytes.
       const text = raw ? atob(raw) : data;
@@ -52,7 +50,7 @@ export function newReceipts(tokens, reading) {
     },
 
     /** Sends the held receipts if the page is visible. The user never saw those of a subscription that has ended since. */
-    release() {
+    wake() {
       for (const [topic, receipt] of [...held]) {
         held.delete(topic);
         if (!receipt.listener.over) report(topic, receipt);

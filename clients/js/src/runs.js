@@ -3,15 +3,13 @@
 
 import { KEEPALIVE } from "./content.js";
 import { failure } from "./failure.js";
+import { KEEPALIVE_INTERVAL } from "./limits.js";
 import { newWriter } from "./writers.js";
 
 /**
  * @typedef {import("../types/index.js").Ack} Ack @typedef {import("../types/index.js").Failure} Failure
  * @typedef {import("../types/index.js").Draft} Draft @typedef {import("../types/index.js").EndReason} EndReason
  */
-
-/** The longest silence of a run, which is also how long it may take to notice a Stop. */
-const KEEPALIVE_INTERVAL = 5e3;
 
 /** Returns the reason if an error says that the topic has ended, and otherwise throws it. @param {Failure} error */
 function reasonOf(error) {
@@ -36,7 +34,7 @@ export function newRuns(publishing, scheduler) {
 
     /** @param {string} topic @returns {Promise<import("../types/index.js").Run>} */
     async open(topic) {
-      const login = publishing.login(), controller = new AbortController();
+      const logouts = publishing.logouts(), controller = new AbortController();
       const first = await newWriter(publishing, scheduler, topic).end("", { event: KEEPALIVE, expect: "0-0" });
       if (!first?.end_after_ms) throw failure({ code: "unsupported", topic, detail: "the topic needs a rule: fanfare topic set PATTERN --end-after 30s" });
       /** @type {any} */
@@ -53,16 +51,16 @@ export function newRuns(publishing, scheduler) {
         controller.abort(Object.assign(failure(why), { name: "AbortError" }));
       };
       /** @param {Ack | Failure} result */
-      const onResult = (result) => {
+      const done = (result) => {
         if (result instanceof Error) return abort(result);
         // A message with `ack: "none"` is never refused, so it does not replace a keepalive.
         if (!result.position || !open.has(abort)) return;
         clearTimeout(timer);
         timer = setTimeout(() => writer.write("", { event: KEEPALIVE }).catch(() => {}), Math.min(KEEPALIVE_INTERVAL, (result.end_after_ms ?? Infinity) / 3));
       };
-      const owner = { login, onResult }, writer = newWriter(publishing, scheduler, topic, owner);
+      const owner = { logouts, done }, writer = newWriter(publishing, scheduler, topic, owner);
       open.add(abort);
-      onResult(first);
+      done(first);
 
       /** @param {EndReason} reason @returns {import("../types/index.js").Run["end"]} */
       const endAs = (reason) => async (data, options) => {

@@ -1,20 +1,16 @@
 // Runs the client's `turn` after each event, and at the next deadline.
 
+import { SLEEP_THRESHOLD, TICK_INTERVAL } from "./limits.js";
 import { clock } from "./wake.js";
 
 /** @typedef {ReturnType<typeof newScheduler>} Scheduler */
 
-/** A busy client checks the clock at this interval, because timers may stop while the machine sleeps. */
-const TICK_INTERVAL = 1e3;
-/** A timer that fires this late means that the machine has slept. */
-const SLEEP_THRESHOLD = 3e3;
-
 /**
- * @param {{ turn(slept: boolean): boolean, after(): void, onError(error: unknown): void }} client
- *   `turn` returns whether the client is busy. `after` runs once the waiting calls have been checked.
+ * @param {(slept: boolean) => boolean} turn Returns whether the client is busy.
+ * @param {() => void} after Runs once the waiting calls have been checked. @param {(error: unknown) => void} onError
  */
-export function newScheduler({ turn, after, onError }) {
-  /** @type {Set<{ test(): unknown, deadline: number, resolve(passed: boolean): void }>} */
+export function newScheduler(turn, after, onError) {
+  /** @type {Set<[test: () => unknown, deadline: number, resolve: (passed: boolean) => void]>} */
   const waiters = new Set();
   /** @type {any} */
   let timer;
@@ -40,10 +36,10 @@ export function newScheduler({ turn, after, onError }) {
     try {
       const busy = turn(clock() - expected > SLEEP_THRESHOLD);
       for (const waiter of waiters) {
-        const passed = Boolean(waiter.test());
-        if (!passed && !due(waiter.deadline)) continue;
+        const [test, deadline, resolve] = waiter, passed = Boolean(test());
+        if (!passed && !due(deadline)) continue;
         waiters.delete(waiter);
-        waiter.resolve(passed);
+        resolve(passed);
       }
       after();
       const active = busy || waiters.size > 0, now = clock();
@@ -72,14 +68,14 @@ export function newScheduler({ turn, after, onError }) {
     until: (test, deadline = Infinity) => new Promise((resolve) => {
       if (test()) return resolve(true);
       if (stopped) return resolve(false);
-      waiters.add({ test, deadline, resolve });
+      waiters.add([test, deadline, resolve]);
       soon();
     }),
 
     stop() {
       stopped = true;
       clearTimeout(timer);
-      for (const { resolve } of waiters) resolve(false);
+      for (const [, , resolve] of waiters) resolve(false);
       waiters.clear();
     },
   };

@@ -2,11 +2,13 @@
 // gap may hide any change, so after each one it loads again.
 
 import { newReader } from "./access.js";
+import { toFrame } from "./content.js";
 import { backOff } from "./course.js";
-import { deletedPosition } from "./deletions.js";
 import { defer, failure, guard } from "./failure.js";
 import { above, minPosition } from "./position.js";
-import { coalesced, later, LINGER } from "./timing.js";
+import { Turns } from "./state/turns.js";
+import { Values } from "./state/values.js";
+import { coalesced } from "./timing.js";
 import { toPublicItem } from "./topic.js";
 import { clock, randomInt, sleep } from "./wake.js";
 
@@ -37,6 +39,17 @@ async function load(client, topic, { name, prefix, atLeast }, limits) {
 /** Returns a value that the application may modify without changing the map. @param {any} data */
 const copyOf = (data) => (data instanceof Uint8Array ? data.slice() : data && JSON.parse(JSON.stringify(data)));
 
+/**
+ * Copies the arguments of a write that has to wait, as `publish` would have done.
+ * @param {string} topic @param {unknown} data @param {Draft} draft @returns {[unknown, Draft]}
+ */
+function copyOfWrite(topic, data, draft) {
+  const { frame, loading } = toFrame(topic, data, draft);
+  // A `Blob` cannot change, and `publish` reports one that cannot be read.
+  loading?.catch(() => {});
+  return [loading ? data : toPublicItem(frame, false).data, copyOf(draft)];
+}
+
 /** Throws unless a name is a string. Without it, the message would be published and change no value. @param {unknown} name @param {string} field */
 function checkName(name, field) {
   if (typeof name !== "string") throw failure({ code: "invalid_argument", field, detail: `a name is a string, not ${typeof name}` }, "not_placed");
@@ -52,8 +65,7 @@ class State {
   #client;
   #topic;
   #reader;
-  /** @type {Map<string, Message>} */
-  #values = new Map();
+  #values = new Values();
   /** The position that `values` reflects. @type {Position | undefined} */
   #head;
   /** @type {StateView["state"]} */
@@ -72,12 +84,11 @@ class State {
   #written;
   /** The calls that wait for the map to reach a position. @type {Set<{ position: Position, resolve(): void }>} */
   #waiting = new Set();
-  /** The last pending `update` of each name. @type {Map<string, Promise<unknown>>} */
-  #updates = new Map();
+  #turns = new Turns();
+  /** The name whose `update` is calling its function. @type {string | undefined} */
+  #changing;
   /** @type {Set<{ fn(view: StateView): void }>} */
   #listeners = new Set();
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  #closing;
   /** The view, until something changes. @type {StateView | undefined} */
   #view;
   /** The map of the view, until a value changes. @type {Map<string, Message> | undefined} */
@@ -110,66 +121,84 @@ class State {
   /** @returns {StateView} */
   get = () => {
     this.#reader.sync();
-    this.#shown ??= new Map(this.#accepted ? [...this.#values].sort(([a], [b]) => (a < b ? -1 : 1)) : []);
+    this.#shown ??= this.#accepted ? this.#values.toMap() : new Map();
     return (this.#view ??= { values: this.#shown, state: this.#state, why: this.#why, set: this.set, unset: this.unset, update: this.update });
   };
 
   /** @param {(view: StateView) => void} fn */
   subscribe = (fn) => {
     const listener = { fn };
-    clearTimeout(this.#closing);
     // Only the first listener repeats a refused request, since each attempt may fetch a token.
     if (!this.#listeners.size) this.#reader.start();
     this.#listeners.add(listener);
     fn(this.get());
     return () => {
-      if (!this.#listeners.delete(listener) || this.#listeners.size) return;
-      this.#closing = later(() => {
-        this.#reader.stop();
-        this.#enter("loading");
-      }, LINGER);
+      if (this.#listeners.delete(listener) && !this.#listeners.size) this.#reader.linger(() => this.#enter("loading"));
     };
   };
 
   /** @type {StateView["set"]} */
   set = async (name, data, options) => {
     checkName(name, "set");
-    return this.#write(data, { ...options, set: name });
+    return this.#assign(name, data, { ...options, set: name });
   };
 
   /** @type {StateView["unset"]} */
   unset = async (name, options) => {
     checkName(name, "unset");
-    return this.#write("", { ...options, unset: name });
+    return this.#assign(name, "", { ...options, unset: name });
   };
 
   /** @type {StateView["update"]} */
   update = async (name, change, options) => {
     checkName(name, "set");
-    let signedOut = false;
-    const stopWatching = this.#client._onSignOut(() => (signedOut = true));
-    // Updates of one name take turns, because all but one of them would fail their condition.
-    const run = () => this.#update(name, change, options, () => signedOut);
-    const mine = this.#updates.get(name)?.then(run, run) ?? run();
-    this.#updates.set(name, mine);
-    try {
-      return await mine;
-    } finally {
-      stopWatching();
-      if (this.#updates.get(name) === mine) this.#updates.delete(name);
-    }
+    return this.#inTurn(name, true, (checkUser) => this.#update(name, change, options, checkUser));
   };
 
-  /** @param {string} name @param {(old: any) => unknown} change @param {Draft | undefined} options @param {() => boolean} signedOut */
-  async #update(name, change, options, signedOut) {
-    const topic = this.#topic;
+  /** @param {string} name @param {unknown} data @param {Draft} draft */
+  #assign(name, data, draft) {
+    // The function of an update would wait for itself.
+    if (this.#changing === name) return this.#write(data, draft);
+    if (this.#turns.isBlocked(name)) [data, draft] = copyOfWrite(this.#topic, data, draft);
+    return this.#inTurn(name, false, () => this.#write(data, draft));
+  }
+
+  /**
+   * Runs a write in its turn, unless its user has logged out by then.
+   * @template T @param {string} name @param {boolean} exclusive @param {(checkUser: () => void) => Promise<T>} write
+   */
+  async #inTurn(name, exclusive, write) {
+    let signedOut = false;
+    const stopWatching = this.#client._onSignOut?.(() => (signedOut = true));
     const checkUser = () => {
-      if (signedOut()) throw failure({ code: "signed_out", topic }, "not_placed");
+      if (signedOut) throw failure({ code: "signed_out", topic: this.#topic }, "not_placed");
     };
+    try {
+      return await this.#turns.take(name, exclusive, async () => {
+        checkUser();
+        return write(checkUser);
+      });
+    } finally {
+      stopWatching?.();
+    }
+  }
+
+  /** @param {string} name @param {(old: any) => unknown} change @param {Message} [old] */
+  #callChange(name, change, old) {
+    this.#changing = name;
+    try {
+      return change(copyOf(old?.data));
+    } finally {
+      this.#changing = undefined;
+    }
+  }
+
+  /** @param {string} name @param {(old: any) => unknown} change @param {Draft | undefined} options @param {() => void} checkUser */
+  async #update(name, change, options, checkUser) {
     for (let tries = 0, atLeast = this.#written; ; tries++) {
       const old = await this.#read(name, atLeast);
       checkUser();
-      const data = await change(copyOf(old?.data));
+      const data = await this.#callChange(name, change, old);
       checkUser();
       try {
         return await this.#write(data, { ...options, set: name, expect_value: old?.position ?? "0-0" });
@@ -245,8 +274,7 @@ class State {
         }
         if (gapEnd && !closed) {
           // No node has the position of the gap, or the topic is refused now. A new start finds out which.
-          this.#reader.stop();
-          this.#reader.start();
+          this.#reader.reopen();
         }
         close();
         return "latest";
@@ -282,7 +310,7 @@ class State {
 
   /** @param {{ values: Map<string, Message>, head?: Position }} snapshot */
   #replace({ values, head }) {
-    this.#values = values;
+    this.#values = new Values(values);
     this.#head = head;
     this.#reloading = false;
     this.#shown = undefined;
@@ -292,11 +320,8 @@ class State {
 
   /** @param {Message} message */
   #apply(message) {
-    const deleted = deletedPosition(message);
-    const removed = deleted ? [...this.#values.values()].find(({ position }) => position === deleted)?.set : message.unset;
     this.#head = message.position;
-    if (message.set !== undefined) this.#values.set(message.set, message);
-    if (message.set !== undefined || (removed !== undefined && this.#values.delete(removed))) {
+    if (this.#values.apply(message)) {
       this.#shown = undefined;
       this.#changed();
     } else this.#notify();

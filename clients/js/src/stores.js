@@ -1,36 +1,35 @@
 // The stores behind `useFold` and `usePresence`. They do not depend on React, and do nothing until they have a listener.
 
-import { needsNewToken, newReader } from "./access.js";
+import { newReader, onNewToken, retryLater } from "./access.js";
 import { deletedPosition, remember } from "./deletions.js";
 import { guard } from "./failure.js";
+import { userOf } from "./jwt.js";
 import { patternFold } from "./wildcards.js";
 import { above, positionAfter } from "./position.js";
 import { join, members } from "./presence.js";
 import { isPattern } from "./progress.js";
-import { coalesced, later, LINGER } from "./timing.js";
+import { coreOf, linger } from "./room.js";
+import { coalesced } from "./timing.js";
 
 /**
  * @typedef {import("../types/index.js").Fanfare} Fanfare @typedef {import("../types/index.js").Failure} Failure
  * @typedef {import("../types/presence.js").JoinOptions} JoinOptions @typedef {import("../types/react.js").PresenceView} PresenceView
  */
 
-/** Runs a reader while a store has its one listener, and for a moment after that. @param {{ start(): void, stop(): void }} reader */
+/** Runs a reader while a store has its one listener, and for a moment after that. @param {{ start(): void, linger(): void }} reader */
 function listening(reader) {
   /** @type {(() => void) | undefined} */
   let notify;
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  let closing;
   return {
     changed: () => notify?.(),
     isWatched: () => Boolean(notify),
     /** @param {() => void} fn */
     subscribe(fn) {
-      clearTimeout(closing);
       notify = coalesced(fn);
       reader.start();
       return () => {
         notify = undefined;
-        closing = later(reader.stop, LINGER);
+        reader.linger();
       };
     },
   };
@@ -74,8 +73,7 @@ export function foldStore(client, topic, from, fold, start, onError, seen) {
     if (isFolded) {
       previous ??= { result, until: position };
       reset();
-      reader.stop();
-      reader.start();
+      reader.reopen();
       return;
     }
     received = position;
@@ -113,7 +111,7 @@ export function foldStore(client, topic, from, fold, start, onError, seen) {
       }
       // The node is from a release that does not support `first`.
       from = "earliest";
-      reader.start();
+      reader.reopen();
     },
     hide: () => setHidden(true),
     discard() {
@@ -149,14 +147,15 @@ function membership(client, topic, { member, guest, data }, report) {
   let cancelRetry;
   /** The user who has logged out, for as long as `member` or `data` belongs to that user. @type {{ user?: string } | undefined} */
   let previous;
-  let user = client._user?.();
+  const currentUser = () => userOf(coreOf(client)?.tokens.token());
+  let user = currentUser();
   const stopWatching = client._onSignOut?.(() => (previous ??= { user }));
 
-  const waitForToken = () => (cancelRetry = client._onNewToken?.(topic, open));
+  const waitForToken = () => (cancelRetry = onNewToken(client, topic, open));
 
   function open() {
     cancelRetry = undefined;
-    user = client._user?.();
+    user = currentUser();
     if (previous?.user && previous.user === user) previous = undefined;
     // The component still names the user who has logged out.
     if (previous && member !== undefined) return void waitForToken();
@@ -165,7 +164,7 @@ function membership(client, topic, { member, guest, data }, report) {
     handle.ready.then(
       () => {
         if (current !== handle) return;
-        user = client._user?.();
+        user = currentUser();
         report();
       },
       () => {},
@@ -173,7 +172,7 @@ function membership(client, topic, { member, guest, data }, report) {
     handle.done.catch((error) => {
       if (current !== handle) return;
       current = undefined;
-      if (needsNewToken(client, error)) waitForToken();
+      cancelRetry = retryLater(client, topic, error, open);
       report(error);
     });
   }
@@ -251,7 +250,7 @@ export function presenceStore(client, topic) {
         const leave = joined.release();
         const old = { topic, who, leave: () => (gone.delete(old), leave()) };
         gone.add(old);
-        later(old.leave, LINGER);
+        linger(client, old.leave);
       };
     },
     /** @param {unknown} data */

@@ -2,10 +2,10 @@
 // delivers, or is too slow for it, reads pages until it has caught up.
 
 import { advice, needsToken, retryAfter } from "./course.js";
-import { failure } from "./failure.js";
+import { HIGH_WATERMARK, LOW_WATERMARK } from "./limits.js";
 import { above, positionAfter, receive, valid } from "./position.js";
 import { isPattern } from "./progress.js";
-import { HIGH_WATERMARK, LOW_WATERMARK, newListener } from "./topic.js";
+import { newListener, reject } from "./topic.js";
 import { clock } from "./wake.js";
 
 /**
@@ -20,16 +20,16 @@ import { clock } from "./wake.js";
  */
 
 /**
- * @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
+ * @param {import("./credentials.js").Tokens} tokens @param {import("./scheduler.js").Scheduler} scheduler
  * @param {import("./connection.js").Connection} connection @param {import("./reading.js").Reading} reading
- * @param {import("./patterns.js").Patterns} patterns
+ * @param {import("./patterns.js").Patterns} patterns @param {import("./index.js").Core} core
  */
-export function newSubscriptions({ due, soon, until, id }, tokens, connection, reading, patterns) {
+export function newSubscriptions(tokens, { soon, due, id, until }, connection, reading, patterns, core) {
   /** @type {Map<string, Topic>} */
   const topics = new Map();
   /** All listeners, including those whose start position is not known yet. @type {Set<Listener>} */
   const listeners = new Set();
-  /** The temporary listeners of `checkLoading`. @type {Set<Listener>} */
+  /** The temporary listeners of `check`. @type {Set<Listener>} */
   const probes = new Set();
 
   /** Returns false from a logout until a node has accepted the topic again. @param {Topic} topic */
@@ -39,7 +39,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
 
   /** @param {string} name @param {import("../types/index.js").Start} options */
   function listen(name, options) {
-    const listener = newListener(name, options, { attach: isPattern(name) ? patterns.attach : attach, leave, soon, checked });
+    const listener = newListener(name, options, isPattern(name) ? patterns.attach : attach, leave, soon, checked);
     listener.after = tokens.mark();
     listeners.add(listener);
     return listener;
@@ -48,7 +48,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
   /** @param {Listener} listener @param {string} from */
   function attach(listener, from) {
     const { name, after } = listener;
-    const topic = topics.get(name) ?? { name, from, listeners: new Set(), access: { ...tokens.access(name, true), after }, at: 0, logouts: 0 };
+    const topic = topics.get(name) ?? { name, from, listeners: new Set(), access: tokens.access(name, true, after), at: 0, logouts: 0 };
     topics.set(name, topic);
     topic.listeners.add(listener);
     topic.access.after = Math.max(topic.access.after, listener.after);
@@ -66,6 +66,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
     if (!topic?.listeners.delete(listener) || isPattern(topic.name)) return;
     const others = [...topic.listeners];
     if (others.length && (topic.position || others.some(({ from }) => from === topic.from))) return;
+    if (topic.position) core.onRoom?.();
     // The stream was to start where this listener wanted, which suits none of the others.
     topics.delete(listener.name);
     topic.listeners.clear();
@@ -91,7 +92,6 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
 
   /** Reads pages until the listener has reached the shared stream. @param {Listener} listener @param {Topic} topic @param {string} from */
   async function catchUp(listener, topic, from) {
-    const limits = { deadline: Infinity, wanted: () => !listener.over };
     // The stream may have begun at a position that the nodes do not have.
     const reached = () => (above(/** @type {Position} */ (topic.position), /** @type {Position} */ (topic.head)) ? topic.head : topic.position);
     listener.late = [];
@@ -99,7 +99,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
       for (let more = true; more; ) {
         await until(() => listener.over || listener.size() < LOW_WATERMARK);
         listener.late = [];
-        const page = await reading.read(listener.name, from, HIGH_WATERMARK, reached, limits);
+        const page = await reading.read(listener.name, from, HIGH_WATERMARK, reached, { deadline: Infinity, wanted: () => !listener.over });
         listener.begin(page.from ?? page.head, page.head);
         listener.push(page.items);
         from = page.items.length ? positionAfter(page.items.at(-1)) : page.from ?? page.head;
@@ -143,17 +143,9 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
     for (const listener of topic.listeners) {
       listener.resume();
       if (first && listener.from === topic.from) listener.begin(topic.position, head);
-      else if (listener.late) reading.resetBackoff();
+      else if (listener.late) reading.reset();
       else if (!listener.start) start(listener, topic, true);
     }
-  }
-
-  /** Ends the listeners of a topic. @param {Topic} topic @param {End} end */
-  function reject(topic, end) {
-    const error = failure({ ...end, topic: topic.name });
-    console.error(error);
-    // An invalid `from` concerns only the listeners that specified it.
-    for (const listener of [...topic.listeners]) if (end.field !== "from" || topic.position || listener.from === topic.from) listener.end(error);
   }
 
   /**
@@ -162,6 +154,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
    */
   function refused(line, topic, token, end) {
     line.subs.delete(topic);
+    if (end.code === "limit_exceeded" && core.onFull?.(topic)) return;
     if (tokens.isFinal(topic.access, token, end)) return reject(topic, end);
     if (needsToken(end)) return;
     topic.at = clock() + Math.random() * 2e3 + retryAfter(end);
@@ -194,12 +187,12 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
     size: () => topics.size,
     topics: () => [...listeners].map(({ name }) => name),
     /** Returns whether nodes have accepted or refused every topic since the last logout. */
-    allChecked: () => [...probes].every(({ name, topic }) => topic && isPattern(name)) && [...topics.values()].every(checked),
+    checked: () => [...probes].every(({ name, topic }) => topic && isPattern(name)) && [...topics.values()].every(checked),
 
     listen,
 
     /** Has a node check the listeners whose start position is not known yet, through a temporary listener for each. */
-    checkLoading() {
+    check() {
       for (const listener of [...listeners]) {
         if (listener.topic) continue;
         const probe = listen(listener.name, {}), stop = () => probe.end();
@@ -209,7 +202,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
       }
     },
 
-    reconcile() {
+    sync() {
       for (const topic of topics.values()) throttle(topic);
       for (const line of connection.lines()) sync(line);
     },
@@ -217,22 +210,22 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
     /** Returns the start time of the oldest subscription that later publishes must wait for. @param {number} longest The longest wait. */
     unreadySince(longest) {
       let since = Infinity;
-      for (const { start, topic, subscribedAt } of listeners) {
-        if (!start && !topic?.access.denied && !due(subscribedAt + longest)) since = Math.min(since, subscribedAt);
+      for (const listener of listeners) {
+        if (!listener.start && !listener.topic?.access.denied && !due(listener.since + longest)) since = Math.min(since, listener.since);
       }
       return since;
     },
 
     /** Handles items, and responses about topics. @param {Line} line @param {any} frame */
-    handleFrame(line, frame) {
+    onFrame(line, frame) {
       const { type, id } = frame;
       if (!/^(subscribed|unsubscribed|error)$/.test(type)) {
         for (const item of frame.items ?? [frame]) take(line, item);
         return;
       }
-      const found = [...line.subs].find(([topic, sub]) => (id ? sub.id === id : topic.name === frame.topic));
-      if (!found) return;
-      const [topic, sub] = found, newest = line.offer?.token ?? line.token;
+      const [topic, sub] = [...line.subs].find(([topic, sub]) => (id ? sub.id === id : topic.name === frame.topic)) ?? [];
+      if (!topic || !sub) return;
+      const newest = line.offer?.token ?? line.token;
       if (type === "subscribed") {
         sub.id = 0;
         subscribed(topic, frame);
@@ -258,7 +251,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
     },
 
     /** Applies the refusal of a connection to each topic. @param {import("./credentials.js").Token} token @param {End} end */
-    refuseAll(token, end) {
+    refuse(token, end) {
       for (const topic of [...topics.values()]) if (tokens.isFinal(topic.access, token, end)) reject(topic, end);
     },
 

@@ -6,10 +6,11 @@
 
 import { newKey } from "./content.js";
 import { advice } from "./course.js";
+import { claimsOf } from "./jwt.js";
 import { above, minPosition } from "./position.js";
 import { withJoins } from "./presence/requests.js";
 import { sharedJoins } from "./presence/shared.js";
-import { ending, request } from "./request.js";
+import { ending, readJson, request, untilAborted, untilSilent } from "./request.js";
 import { sharedPattern } from "./tabs/pattern.js";
 
 /** @typedef {import("../types/index.js").Open} Open @typedef {Parameters<Open>[0]} To @typedef {Record<string, any>} Json */
@@ -18,26 +19,26 @@ import { sharedPattern } from "./tabs/pattern.js";
 const LEADER_TIMEOUT = 2000;
 /** How long a tab keeps the lock when no client is left. */
 const LINGER = 5000;
-/** How long a request for older messages may take. */
+/** How long a request for older messages may be silent. */
 const READ_TIMEOUT = 15_000;
-const RIGHTS = ["subscribe", "publish", "history", "presence", "delete", "author", "admin", "member_data"];
+/** The claims that differ between two tokens of one login: those of JWT and OpenID Connect, of Microsoft Entra, and of Clerk. */
+const VOLATILE_CLAIMS = ["iat", "exp", "nbf", "jti", "auth_time", "nonce", "at_hash", "c_hash", "aio", "rh", "uti", "fva"];
+
+/** Returns JSON as a text that does not depend on the order of its members and lists. @param {unknown} value @returns {string} */
+function canonical(value) {
+  if (Array.isArray(value)) return `[${value.map(canonical).sort()}]`;
+  if (!value || typeof value !== "object") return JSON.stringify(value);
+  return `{${Object.entries(value).map(([name, member]) => `${JSON.stringify(name)}:${canonical(member)}`).sort()}}`;
+}
 
 /**
- * Returns the permissions in a token as a comparable string. The name of their claim is configurable, so all claims are searched.
+ * Returns the permissions in a token as a comparable string. The nodes' settings decide which claims hold the grants and the tenant,
+ * so all of them count.
  * @param {string} [token]
  */
 function permissions(token = "") {
-  /** @type {unknown[]} */
-  const found = [];
-  try {
-    JSON.parse(atob(token.split(".")[1].replaceAll("-", "+").replaceAll("_", "/")), (name, value) => {
-      if (RIGHTS.includes(name)) found.push(JSON.stringify([name, Array.isArray(value) ? [...value].sort() : value]));
-      return value;
-    });
-  } catch {
-    // It is not a JWT.
-  }
-  return found.sort().join();
+  const claims = claimsOf(token);
+  return canonical(Object.fromEntries(Object.entries(claims).filter(([name]) => !VOLATILE_CLAIMS.includes(name))));
 }
 
 /**
@@ -158,17 +159,13 @@ function member(open, to, name, stopSharing) {
   async function read(topic, from, position) {
     const least = minPosition(position);
     const url = `${to.url}/v1/poll?${new URLSearchParams({ topic, from, limit: "1000", ...(least && { min_position: least }) })}`;
-    const stop = new AbortController();
-    const timer = setTimeout(() => stop.abort(), READ_TIMEOUT);
-    gone.signal.addEventListener("abort", () => stop.abort(), { signal: stop.signal });
-    const get = async (/** @type {string} */ wait) => (await request(to.fetch, url + wait, token, { signal: stop.signal })).json();
-    try {
-      // `wait` also delays an empty page, so it is used only for a node that is behind.
-      return await get("").catch((error) => (error.code === "not_ready" ? get("&wait=5") : Promise.reject(error)));
-    } finally {
-      clearTimeout(timer);
-      stop.abort();
-    }
+    const get = (/** @type {string} */ wait) => untilSilent(READ_TIMEOUT, (silent, onProgress) => untilAborted([silent, gone.signal], async (signal) =>
+      readJson(await request(to.fetch, url + wait, token, { signal }), () => {
+        onProgress();
+        to.onFrame({ type: "progress" });
+      })));
+    // `wait` also delays an empty page, so it is used only for a node that is behind.
+    return get("").catch((error) => (error.code === "not_ready" ? get("&wait=5") : Promise.reject(error)));
   }
 
   /**
@@ -363,6 +360,7 @@ function hub(open, to, name) {
 
   /** Distributes a frame from the node to the tabs. @param {Json} message */
   function distribute(message) {
+    if (message.type === "progress") return post({ frame: message });
     // Event streams deliver their items one by one.
     const frame = message.type === "message" || message.type === "gap" ? { type: "items", items: [message] } : cloneable(message);
     const { type, id, items = [] } = frame;

@@ -2,7 +2,7 @@
 
 import { isContent } from "./content.js";
 import { backOff } from "./course.js";
-import { defer, guard, report } from "./failure.js";
+import { defer, failure, guard, report } from "./failure.js";
 import { keeper } from "./keep.js";
 import { above, distance, positionAfter, receive, valid, withTime } from "./position.js";
 import { isPattern } from "./progress.js";
@@ -11,14 +11,31 @@ import { randomInt, clock, sleep } from "./wake.js";
 /**
  * @typedef {import("../types/index.js").Position} Position @typedef {import("../types/index.js").Start} Start
  * @typedef {ReturnType<typeof newListener>} Listener
+ *
+ * @typedef {object} Progress The fields that a listener gets after it was created.
+ * @property {import("./subscriptions.js").Topic} [topic]
+ * @property {Position} [start] The actual start position.
+ * @property {string} [cursor] For a pattern, the cursor after the last item that the application has received.
+ * @property {any[]} [late] The items that the shared stream has delivered while this listener reads older messages.
+ * @property {string} [endReason] Why its topic has ended. It finishes once it has caught up, and its queue is empty.
+ * @property {boolean} [over]
+ * @property {(item: any) => (() => void) | undefined} [receipt] Returns what reports an item as seen.
  */
-
-/** The watermarks of a listener's queue: delivery pauses at the first and resumes below the second. */
-export const HIGH_WATERMARK = 1000, LOW_WATERMARK = 500;
 
 /** Converts an item to the form that the application receives. @param {any} item @param {boolean} backlog */
 export const toPublicItem = ({ data_base64: raw, ...item }, backlog) =>
   item.type === "gap" ? item : { ...item, ...(raw !== undefined && { data: Uint8Array.from(atob(raw), (byte) => byte.charCodeAt(0)) }), backlog };
+
+/**
+ * Ends the listeners of a refused topic or pattern.
+ * @param {{ name: string, from: string, position?: Position, listeners: Iterable<Listener> }} topic @param {import("./course.js").End} end
+ */
+export function reject(topic, end) {
+  const error = failure({ ...end, topic: topic.name });
+  console.error(error);
+  // An invalid `from` concerns only the listeners that specified it.
+  for (const listener of [...topic.listeners]) if (end.field !== "from" || topic.position || listener.from === topic.from) listener.end(error);
+}
 
 /**
  * Returns the part of a gap that concerns a listener, because the shared stream may be behind that listener.
@@ -32,10 +49,10 @@ function partOf({ base, seen }, gap) {
 
 /**
  * @param {string} name @param {Start} start
- * @param {{ attach(listener: any, from: string): void, leave(listener: any): void, soon(): void, checked(topic: any): boolean }} client
- *   `checked` returns false from a logout until a node has accepted the topic again.
+ * @param {(listener: any, from: string) => void} attach @param {(listener: any) => void} leave @param {() => void} soon
+ * @param {(topic: any) => boolean} checked Returns false from a logout until a node has accepted the topic again.
  */
-export function newListener(name, { from = "latest", keep, store, end: onEnd, _keepalives }, { attach, leave, soon, checked }) {
+export function newListener(name, { from = "latest", keep, store, end: onEnd, _keepalives }, attach, leave, soon, checked) {
   const ready = defer(), ofPattern = isPattern(name);
   /** @type {any[]} */
   let queue = [];
@@ -102,7 +119,7 @@ export function newListener(name, { from = "latest", keep, store, end: onEnd, _k
           continue;
         }
         const given = toPublicItem(item, !above(positionAfter(item), firstHead));
-        const sendReceipt = listener.prepareReceipt?.(item);
+        const sendReceipt = listener.receipt?.(item);
         try {
           if (handle) await handle(given);
           else yield given;
@@ -131,17 +148,12 @@ export function newListener(name, { from = "latest", keep, store, end: onEnd, _k
   items.return = (value) => (listener.end(), back(value));
 
   const listener = {
+    .../** @type {Progress} */ ({}),
     name, items, ready, read, keep,
-    /** For a pattern, the cursor after the last item that the application has received. @type {string | undefined} */
-    cursor: undefined,
-    /** Returns what reports an item as seen. @type {((item: any) => (() => void) | undefined) | undefined} */
-    prepareReceipt: undefined,
     /** Resumes a reader whose queue was held. */
     resume: () => wake(),
     /** The requested start, once it is known. */
     from: "",
-    /** The actual start position. @type {Position | undefined} */
-    start: undefined,
     /** The last position that was queued, or is part of what the application loaded. @type {Position} */
     seen: "0-0",
     /**
@@ -149,16 +161,9 @@ export function newListener(name, { from = "latest", keep, store, end: onEnd, _k
      * @type {Position}
      */
     base: "0-0",
-    /** The items that the shared stream has delivered while this listener reads older messages. @type {any[] | undefined} */
-    late: undefined,
-    /** Why its topic has ended. It finishes once it has caught up, and its queue is empty. @type {string | undefined} */
-    endReason: undefined,
-    /** @type {import("./subscriptions.js").Topic | undefined} */
-    topic: undefined,
     /** When the application subscribed, and the number of calls of the token function until then. */
-    subscribedAt: clock(),
+    since: clock(),
     after: 0,
-    over: false,
     /** Returns the number of queued items. */
     size: () => queue.length,
     save() {

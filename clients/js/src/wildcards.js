@@ -4,7 +4,7 @@
 import { newReader } from "./access.js";
 import { deletedPosition } from "./deletions.js";
 import { failure, guard } from "./failure.js";
-import { coalesced, later, LINGER } from "./timing.js";
+import { coalesced } from "./timing.js";
 
 /**
  * @typedef {import("../types/index.js").Fanfare} Fanfare @typedef {import("../types/index.js").Failure} Failure
@@ -30,8 +30,6 @@ function patternStore(client, pattern, { start, fold, show, onError, seen }) {
   let cursor;
   /** The view, until something changes. @type {{ view: V } | undefined} */
   let cached;
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  let closing;
   /** @type {Set<{ fn(view: V): void }>} */
   const listeners = new Set();
 
@@ -85,12 +83,11 @@ function patternStore(client, pattern, { start, fold, show, onError, seen }) {
     /** @param {(view: V) => void} fn */
     subscribe(fn) {
       const listener = { fn };
-      clearTimeout(closing);
       if (!listeners.size) reader.start();
       listeners.add(listener);
       fn(get());
       return () => {
-        if (listeners.delete(listener) && !listeners.size) closing = later(reader.stop, LINGER);
+        if (listeners.delete(listener) && !listeners.size) reader.linger();
       };
     },
   };

@@ -1,13 +1,13 @@
 // Publishing with backpressure: a writer for the messages of one stream, and `publishMany`.
 
-import { Failure, failure } from "./failure.js";
+import { failure } from "./failure.js";
 
 /**
  * @typedef {import("../types/index.js").Ack} Ack @typedef {import("../types/index.js").Failure} Failed
  * @typedef {import("./publishing.js").Publishing} Publishing @typedef {import("./scheduler.js").Scheduler} Scheduler
  *
- * The run that a writer belongs to: the login under which it began, and what receives the result of each message.
- * @typedef {{ login: number, onResult(result: Ack | Failed): void }} Owner
+ * The run that a writer belongs to: the number of logouts when it began, and what receives the result of each message.
+ * @typedef {{ logouts: number, done(result: Ack | Failed): void }} Owner
  */
 
 /** @param {Publishing} publishing @param {Scheduler} scheduler @param {string} topic @param {Owner} [owner] @returns {import("../types/index.js").Writer} */
@@ -19,17 +19,17 @@ export function newWriter(publishing, { until }, topic, owner) {
   /** @type {Promise<Ack | undefined> | undefined} */
   let ending;
   let pending = 0;
-  const group = { login: owner?.login ?? publishing.login(), sticky: true, stopped: () => error };
+  const group = { logouts: owner?.logouts ?? publishing.logouts(), stream: true, stopped: () => error };
 
   /** @param {unknown} data @param {import("../types/index.js").Draft} [options] */
   async function send(data, options) {
     if (error) throw error;
     pending++;
-    await publishing.enqueue(group, topic, data, options, (result) => {
+    await publishing.write(group, topic, data, options, (result) => {
       pending--;
       if (result instanceof Error) error ??= result;
       else last = result;
-      owner?.onResult(result);
+      owner?.done(result);
     });
     if (error) throw error;
   }
@@ -66,13 +66,13 @@ export async function publishMany(publishing, { until }, messages) {
   /** A timeout while nothing at all was acked. Without this, each further chunk would wait for its own timeout. @type {Failed | undefined} */
   let outage;
   let count = 0, pending = 0;
-  const group = { login: publishing.login(), stopped: (/** @type {string} */ topic) => holes.get(topic) ?? outage };
+  const group = { logouts: publishing.logouts(), stopped: (/** @type {string} */ topic) => holes.get(topic) ?? outage };
 
   try {
     for await (const message of messages) {
       const { topic, data, ...options } = { ...message }, index = count++;
       pending++;
-      await publishing.enqueue(group, topic, data, options, (result, hole) => {
+      await publishing.write(group, topic, data, options, (result, hole) => {
         pending--;
         results[index] = result;
         if (!hole || !(result instanceof Error) || outage) return;
@@ -87,6 +87,5 @@ export async function publishMany(publishing, { until }, messages) {
   const errors = results.filter((result) => result instanceof Error);
   if (!errors.length) return /** @type {Ack[]} */ (results);
   const outcome = errors.some((error) => error.outcome === "unknown") ? "unknown" : errors.length === count ? "not_placed" : "none";
-  const text = `some_failed: ${errors.length} of ${count} messages failed, see \`results\` (${errors[0].message})`;
-  throw new Failure(text, { code: "some_failed", outcome, results, cause: errors[0] });
+  throw Object.assign(failure({ code: "some_failed", detail: `${errors.length} of ${count} messages failed, see \`results\``, cause: errors[0] }, outcome), { results });
 }

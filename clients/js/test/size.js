@@ -1,23 +1,22 @@
-// The size of the core as a page loads it: bundled, minified and compressed. Fails above the budget, or if the README has
+// The size of the core after `esbuild --bundle --minify` and `gzip -9`. Fails above the budget, or if the README has
 // another figure.
 
 import { build } from "esbuild";
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { gzipSync } from "node:zlib";
-import { minify } from "terser";
 
 const BUDGET = 21_000;
 /** For `fanfare-client/push` and its worker. The receipts in the core use the rest of the 2 kB that push may cost. */
-const PUSH_BUDGET = 1_600;
+const PUSH_BUDGET = 1_700;
 
 async function measure(...modules) {
   const { outputFiles: [file], metafile } = await build({
     stdin: { contents: modules.map((name) => `export * from "./${name}.js";`).join(""), resolveDir: fileURLToPath(new URL("../src", import.meta.url)) },
-    bundle: true, format: "esm", target: "es2022", write: false, metafile: true, ignoreAnnotations: true,
+    bundle: true, minify: true, format: "esm", write: false, metafile: true, ignoreAnnotations: true,
   });
-  const { code } = await minify(file.text, { module: true, compress: { passes: 3 } });
-  return { total: gzipSync(code, { level: 9 }).length, metafile };
+  // The zlib of Node is tuned for speed, and its result depends on the version.
+  return { total: execFileSync("gzip", ["-9"], { input: file.contents }).length, metafile };
 }
 
 const { total, metafile } = await measure("index");

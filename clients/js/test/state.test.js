@@ -60,6 +60,37 @@ test("an update is not repeated after an unknown outcome, and cannot modify the 
   assert.deepEqual([store.shown(), change.mock.callCount()], [["live", { list: [1] }], 1]);
 });
 
+test("the writes of a name keep their order and their data, and only an update holds others back", async (t) => {
+  const server = fakeServer({ rules }), store = watched(t, open(t, server)), list = [10];
+  const more = () => store.update("a", (count = 0) => count + 1), stored = () => server.messages("board").map(({ data }) => data);
+  const writes = [more(), more(), store.unset("a"), more(), store.set("a", list)];
+  list.push("later");
+  await Promise.all(writes);
+  assert.deepEqual(stored(), [1, 2, "", 1, [10]]);
+
+  server.hold("acks");
+  const sets = [store.set("a", 3), store.set("a", 4)];
+  await eventually(() => stored().slice(-2), [3, 4]);
+  server.release();
+  await Promise.all(sets);
+});
+
+test("a write that waits for its turn is not sent for the next user", async (t) => {
+  const server = fakeServer({ rules, auth: {} }), app = session(t, server, { user: "anna", rooms: ["board"] }), store = state(app.client, "board");
+  const writes = [store.update("a", () => app.change({ user: "" }).then(() => app.change({ user: "ben" }))), store.set("a", 1)];
+  assert.deepEqual((await Promise.allSettled(writes)).map(({ reason }) => reason?.code), ["signed_out", "signed_out"]);
+});
+
+test("a change keeps the names in order without sorting them", async (t) => {
+  const server = fakeServer({ rules }), store = watched(t, open(t, server));
+  await store.set("m", 0);
+  const original = Array.prototype.sort, sort = (Array.prototype.sort = t.mock.fn(original));
+  t.after(() => (Array.prototype.sort = original));
+  for (const name of ["z", "a", "n", "m", "b"]) await store.set(name, 1);
+  for (const name of ["n", "c"]) await store.unset(name);
+  assert.deepEqual([[...store.get().values.keys()], sort.mock.calls.some(({ result }) => result.flat().includes("m"))], [["a", "b", "m", "z"], false]);
+});
+
 test("a logout clears the map and ends an update, and only a public state returns", async (t) => {
   t.mock.method(console, "error", () => {});
   const server = fakeServer({ rules, auth: { anonymous: { subscribe: ["news"] } } }), app = session(t, server, { user: "anna", rooms: ["board"] });

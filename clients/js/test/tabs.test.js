@@ -6,6 +6,7 @@ import { connect } from "../src/index.js";
 import { tabs } from "../src/tabs.js";
 import { fakeServer } from "../src/testing.js";
 import "./locks.js";
+import { jwt } from "./scripted.js";
 import { eventually, session } from "./users.js";
 
 let users = 0;
@@ -20,9 +21,9 @@ function browser(t, transports) {
       this.addEventListener("close", () => open.delete(this));
     }
   }
-  const start = (from = "earliest", topic = "news") => {
+  const start = (from = "earliest", topic = "news", token) => {
     const seen = [];
-    const client = connect("http://fake", { ...server.options, WebSocket: Counted, share: tabs(user), transports });
+    const client = connect("http://fake", { ...server.options, WebSocket: Counted, share: tabs(user), transports, token });
     t.after(() => client.close());
     const subscription = client.subscribe(topic, ({ data }) => seen.push(data), { from, gap: ({ reason }) => seen.push(reason) });
     return { client, seen, subscription };
@@ -217,4 +218,14 @@ test("a tab that was there before the leader keeps the connection from closing a
   assert.notEqual(lingering.length, 0);
   for (const [expire] of lingering) expire();
   assert.equal(closes.mock.callCount(), 0);
+});
+
+test("tabs of two tenants do not share a socket, but two tokens of one login do", async (t) => {
+  const { tab, open } = browser(t);
+  const tabOf = (claims) => tab("latest", "news", jwt({ sub: "anna", ...claims }));
+  await tabOf({ org: "acme", roles: ["a", "b"], jti: "1", iat: 1 });
+  await tabOf({ roles: ["b", "a"], org: "acme", jti: "2", iat: 2 });
+  assert.equal(open.size, 1);
+  await tabOf({ org: "birch", roles: ["a", "b"] });
+  assert.equal(open.size, 2);
 });

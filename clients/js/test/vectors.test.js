@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { backOff, newCourse } from "../src/course.js";
+import { advice, backOff, newCourse } from "../src/course.js";
 import { newOutbox } from "../src/outbox.js";
 import { above, distance, receive, valid } from "../src/position.js";
 import { isCursor, newProgress } from "../src/progress.js";
@@ -62,7 +62,7 @@ for (const { name, steps } of read("outbox")) {
         assert.equal(outbox.next(at), undefined);
       } else if (step.answer) {
         const acked = step.with.position && { outcome: "acked", position: step.with.position };
-        const row = outbox.answer(step.answer, acked ? undefined : ending(step.with), at, step.chance);
+        const row = outbox.answer(step.answer, acked ? undefined : ending(step.with), at, step.chance, (why) => advice(why) === "give_up");
         const { id, ...report } = row ? told(row) : {};
         assert.deepEqual(row ? acked ?? report : null, step.report);
       } else if (step.broken) assert.deepEqual(outbox.broken(at).map(told), step.broken);

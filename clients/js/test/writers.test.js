@@ -283,7 +283,7 @@ test("a message that finds the window full is sent with the next ack, and a late
 });
 
 test("a text without options becomes the same frame as one with empty options", () => {
-  const keyless = ({ frame, ...rest }) => ({ ...rest, frame: { ...frame, key: frame.key.length } });
+  const keyless = ({ frame, size, large, loading }) => ({ size, large, loading, frame: { ...frame, key: frame.key.length } });
   for (const text of ["", "word ", '"\n\\', "größer 🎺", "\ud83c", "\0".repeat(9990), "\0".repeat(50_000), "€".repeat(30_000)]) {
     assert.deepEqual(keyless(toFrame("run.1", text)), keyless(toFrame("run.1", text, {})));
   }

@@ -55,7 +55,7 @@ export interface View<T = any> {
    * private topic.
    */
   state: "loading" | "live" | "refused";
-  /** Why the topic was refused, or why older messages could not be loaded. */
+  /** Why the topic was refused, or why older messages could not be loaded. The code is `closed` once the client is. */
   why?: Failure;
   /** Why the topic has ended, once the feed has all of its messages. */
   end?: EndReason;

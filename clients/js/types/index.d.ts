@@ -52,6 +52,7 @@ export type Open = (to: {
   pattern?: string;
   fetch: typeof fetch;
   WebSocket: any;
+  /** Receives the frames of a node, and `{ type: "progress" }` while one is arriving over HTTP. */
   onFrame(frame: any): void;
   /** Called once when the connection ends, unless `close` was called first. */
   onEnd(why: { code?: string; [member: string]: any }): void;
@@ -137,18 +138,10 @@ export interface Fanfare {
   retry(): void;
   /** Closes the client after the last ack, or after 5 s. Then messages in flight fail with `unknown`, and unsent ones with `closed`. */
   close(): Promise<void>;
-  /**
-   * @internal Used by hooks and feeds. Lists a refused topic in calls of the token function, and calls `retry` once, when a new
-   * token is in use. A subscription or join that `retry` starts synchronously does not request yet another token if it is
-   * refused. Returns a function that cancels the wait.
-   */
-  _onNewToken(topic: string, retry: () => void): () => void;
   /** @internal Used by hooks and feeds. Calls `fn` at each logout, before pending publishes fail. Returns a function that stops that. */
   _onSignOut(fn: () => void): () => void;
-  /** @internal Used by hooks. Returns the token's `sub`: `""` if anonymous, `undefined` without a token yet or if it is not a JWT. */
-  _user(): string | undefined;
-  /** @internal Used by `fanfare-client/push`. */
-  _push?: unknown;
+  /** @internal What other modules use of the client. */
+  _core?: unknown;
   /** @internal Used by other modules. Repeats a request until a node responds. `field` is a member of every valid response. */
   _call(
     route: string, topic: string | undefined, params: Record<string, any>, field: string, method?: "DELETE" | "PUT" | "POST", json?: unknown, extra?: number,

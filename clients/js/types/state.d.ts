@@ -41,13 +41,14 @@ export interface StateView<T = any> extends Writes<T> {
    * the store retries with each new token.
    */
   state: "loading" | "live" | "refused";
-  /** Why the topic was refused. */
+  /** Why the topic was refused. The code is `closed` once the client is. */
   why?: Failure;
 }
 
 /**
  * A name has the syntax of a topic, and at most 128 bytes. These functions reject as `publish` does. While the store is subscribed,
- * they resolve once its map has the change, or 10 s after the ack.
+ * they resolve once its map has the change, or 10 s after the ack. The writes of one name take effect in the order of their
+ * calls, so a write waits for an earlier `update`, whose `change` must therefore not await one.
  */
 export interface Writes<T = any> {
   set(name: string, data: T, options?: WriteOptions): Promise<Ack>;

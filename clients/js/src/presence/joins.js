@@ -1,5 +1,5 @@
 // The joins of one client: the state that the application wants, the state that each connection has sent, and the frames that
-// reconcile the two. The client calls `reconcile` at each turn, so a new connection rejoins automatically.
+// reconcile the two. The client calls `sync` at each turn, so a new connection rejoins automatically.
 
 import { refuseLossy } from "../content.js";
 import { needsToken, retryAfter } from "../course.js";
@@ -48,11 +48,9 @@ function lossyData(topic, data) {
 /** Returns whether the node has reported that it lacks presence. Over HTTP a node reports no features. @param {Line} [line] */
 const lacks = (line) => Boolean(line?.welcome) && !line?.welcome.features?.includes("presence");
 
-/**
- * @param {import("../scheduler.js").Scheduler} scheduler @param {import("../credentials.js").Tokens} tokens
- * @param {{ closing(): unknown, get: import("../reading.js").Reading["get"] }} client
- */
-export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
+/** @param {import("../index.js").Core} core */
+export function newJoins(core) {
+  const { scheduler: { soon, due, id: nextId }, tokens, get } = core;
   /** @type {Map<string, Join>} */
   const joins = new Map();
   /** @type {WeakMap<Line, SentJoins>} */
@@ -64,6 +62,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
   function drop(join, why, expected) {
     if (joins.get(join.topic) !== join) return;
     joins.delete(join.topic);
+    if (join.accepted) core.onRoom?.();
     if (why && !expected) console.error(why);
     settle(join, Infinity, why);
     for (const end of join.handles) end(why);
@@ -96,8 +95,9 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
   /** @param {Line} line @param {SentJoins} requests @param {SentJoin} request @param {End} end */
   function refused(line, { byTopic: all }, request, end) {
     const { join } = request, { topic, accepted } = join;
+    const hasRoom = end.code === "limit_exceeded" && core.onFull?.(join);
     // A node that has just started may not know its cluster's features yet.
-    const final = tokens.isFinal(join.access, request.token, end) && !(accepted && lacks(line));
+    const final = !hasRoom && tokens.isFinal(join.access, request.token, end) && !(accepted && lacks(line));
     if (!request.joined || (request.leaving && final)) all.delete(topic);
     if (!final) {
       request.version = -1;
@@ -130,7 +130,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
   }
 
   /** @param {Line} line */
-  function reconcileLine(line) {
+  function syncLine(line) {
     const { token } = line;
     let requests = byLine.get(line);
     if (!requests) {
@@ -188,7 +188,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
         soon();
       };
       const lossy = lossyData(topic, data);
-      if (closing()) end(failure({ code: "closed", topic }));
+      if (core.closed()) end(failure({ code: "closed", topic }));
       else if (lossy || join.member !== member || join.guest !== guest) {
         const why = lossy ?? failure({ code: "invalid_argument", field: "member", topic, detail: "this client has already joined the topic as another member" });
         console.error(why);
@@ -215,13 +215,13 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
     },
 
     /** @param {Line[]} lines */
-    reconcile(lines) {
+    sync(lines) {
       if (lines[0]?.welcome) lacking = lacks(lines[0]);
-      for (const line of lines) if (line.via === "ws" ? line.welcome : line.via !== "post") reconcileLine(line);
+      for (const line of lines) if (line.via === "ws" ? line.welcome : line.via !== "post") syncLine(line);
     },
 
     /** Handles a frame if it concerns a join, and returns whether it did. @param {Line} line @param {any} frame */
-    handleFrame(line, frame) {
+    onFrame(line, frame) {
       const { type, id, topic } = frame, requests = byLine.get(line);
       if (!requests || !/^(joined|left|error)$/.test(type)) return false;
       const request = id ? [...requests.byTopic.values()].find((one) => one.id === id) : type === "left" && requests.byTopic.get(topic);
@@ -240,7 +240,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
     },
 
     /** Applies the refusal of a connection to each join. @param {import("../credentials.js").Token} token @param {End} end */
-    refuseAll(token, end) {
+    refuse(token, end) {
       for (const join of joins.values()) if (tokens.isFinal(join.access, token, end)) drop(join, failure({ ...end, topic: join.topic }));
     },
 
