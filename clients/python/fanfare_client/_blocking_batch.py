@@ -131,12 +131,13 @@ class Batch:
             time.sleep(max(10, min(wake_at - now(), 250)) / 1000)
 
     def _send(self, batch: list[Due], used: Credential) -> None:
-        waiting = dict(enumerate(batch))
+        waiting, began = dict(enumerate(batch)), now()
         self._asked, self._jitter = 0, chance()
         try:
             ending = self._try_nodes(waiting, used)
         except (KeyError, TypeError) as error:
             ending = cut(NOT_A_NODE, error)
+        self._nodes.limit.adapt(now() - began, bool(waiting) and ending.kind == "cut")
         if self._nodes.limit.shrinks(batch, ending):
             self._fail(self._outbox.on_too_large(ending, now()), True)
             return
@@ -150,10 +151,11 @@ class Batch:
         """Removes the drafts that get a response from `waiting`, and returns why the others got none."""
         nodes, sending = self._nodes, self._outbox.timeouts.sending
         lines = [due.line for due in waiting.values()]
+        allowed = sending + max(due.draft.upload_time(due.age) for due in waiting.values())
         # An unreachable node is skipped immediately.
         for _ in nodes.urls:
             url = f"{nodes.url}/v1/publish/batch?timeout={max(1, sending // 1000)}"
-            request_timeout = min(sending, max(_GRACE * 1000, self._deadline - now())) / 1000 + _GRACE
+            request_timeout = min(allowed, max(_GRACE * 1000, self._deadline - now())) / 1000 + _GRACE
             try:
                 for line in nodes.http.post_lines(url, lines, used.text, request_timeout):
                     answer = line["ack"] if "ack" in line else nodes.fail_over(server_error(line["error"]))

@@ -30,6 +30,7 @@ NOT_A_NODE = "the response is not from a fanfare node"
 MAX_QUERY_LENGTH = 7_000
 Params = Sequence[tuple[str, str]]
 Method = Literal["GET", "DELETE", "PUT", "POST"]
+OnBytes = Callable[[], None]
 _T = TypeVar("_T")
 
 
@@ -231,6 +232,22 @@ class _Lines:
         return (_read_object(line) for line in lines if line.strip())
 
 
+class _WatchedBody(httpx.AsyncByteStream):
+    """The body of a response, which reports each chunk."""
+
+    def __init__(self, body: httpx.AsyncByteStream, on_bytes: OnBytes) -> None:
+        self._body = body
+        self._on_bytes = on_bytes
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        async for chunk in self._body:
+            self._on_bytes()
+            yield chunk
+
+    async def aclose(self) -> None:
+        await self._body.aclose()
+
+
 class AsyncHttp:
     """Asynchronous requests, which raise only `Ended`."""
 
@@ -245,16 +262,28 @@ class AsyncHttp:
             self._client = httpx.AsyncClient(limits=limits, **_options(self._context))
         return self._client
 
-    async def get(self, url: str, params: Params, token: str | None, timeout: float) -> Json:
-        return await self.send("GET", url, params, token, timeout)
+    async def get(
+        self, url: str, params: Params, token: str | None, timeout: float, on_bytes: OnBytes | None = None
+    ) -> Json:
+        return await self.send("GET", url, params, token, timeout, on_bytes)
 
     async def send(
-        self, method: Method, url: str, params: Params, token: str | None, timeout: float, **body: Any
+        self,
+        method: Method,
+        url: str,
+        params: Params,
+        token: str | None,
+        timeout: float,
+        on_bytes: OnBytes | None = None,
+        **body: Any,
     ) -> Json:
         progress = _Progress()
         request = _request(token, timeout, timeout, progress.note_async)
         try:
-            response = await self._open().request(method, url, params=list(params), **body, **request)
+            async with self._open().stream(method, url, params=list(params), **body, **request) as response:
+                if on_bytes is not None and isinstance(response.stream, httpx.AsyncByteStream):
+                    response.stream = _WatchedBody(response.stream, on_bytes)
+                await response.aread()
         except Exception as error:
             raise progress.ended(url, error) from error
         return _read_response(url, response)

@@ -91,6 +91,8 @@ class Request:
         self._policy = ReconnectPolicy(addresses)
         self._params = params
         self._is_node_behind = False
+        # The error of the previous attempt, if a node refused that for a temporary reason.
+        self._refusal: Ending | None = None
         # The failure to raise at the deadline, if no further attempt fits before it.
         self._final: Failure | None = None
 
@@ -122,7 +124,10 @@ class Request:
             # The next attempt waits for a new token.
             again, ending = Retry(0), awaiting_token(ending)
         if again is None or (self.deadline is not None and now >= self.deadline - LAST_ATTEMPT):
-            raise ending.failure(topic=self.topic)
+            # The last attempt may have had too little time for a node that is only busy.
+            reason = self._refusal if self._refusal is not None and ending.kind == "cut" else ending
+            raise reason.failure(topic=self.topic)
+        self._refusal = ending if ending.is_from_node and verdict is None else None
         if self.deadline is None:
             return again
         left = self.deadline - now

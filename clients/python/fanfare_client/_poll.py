@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from ._clock import now
 from ._credentials import Credential
 from ._http import MAX_QUERY_LENGTH, NOT_A_NODE, AsyncHttp, Ended, Params, query_length, split
 from ._poll_joins import PollJoins, is_about_topics, too_long
@@ -41,6 +42,7 @@ class PollLink:
     def __init__(
         self, http: AsyncHttp, url: str, credential: Credential, on_frame: OnFrame, on_end: OnEnd
     ) -> None:
+        self.received_at = 0
         self._http = http
         self._url = f"{url}/v1/poll"
         self._token = credential.text
@@ -100,6 +102,9 @@ class PollLink:
     def _emit(self, frame: Json) -> None:
         if not self._is_closed:
             self._on_frame(frame)
+
+    def _on_bytes(self) -> None:
+        self.received_at = now()
 
     def _on_alive(self) -> None:
         """Reports that the node has responded to a poll."""
@@ -183,7 +188,7 @@ class PollLink:
         while True:
             token = self._token
             try:
-                body = await self._http.get(self._url, params, token, request_timeout)
+                body = await self._http.get(self._url, params, token, request_timeout, self._on_bytes)
             except Ended:
                 if token == self._token:
                     raise

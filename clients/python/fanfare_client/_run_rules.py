@@ -34,5 +34,8 @@ def end_of(error: BaseException | None) -> str | None:
 
 
 def is_stop(error: BaseException | None, topic: str) -> bool:
-    """Returns whether an error only says that this topic was stopped."""
+    """Returns whether an error only says that this topic was stopped. A `TaskGroup` wraps it in a group."""
+    # Python 3.10 has no `ExceptionGroup`, and AnyIO brings its own there.
+    if isinstance(members := getattr(error, "exceptions", None), tuple) and members:
+        return all(is_stop(member, topic) for member in members)
     return isinstance(error, Failure) and error.topic == topic and end_of(error) == "stopped"

@@ -169,7 +169,7 @@ class Sender:
 
     async def _send(self, batch: list[Due], credential: Credential) -> None:
         """Sends one POST, and gives each of its drafts a response."""
-        waiting = dict(enumerate(batch))
+        waiting, began = dict(enumerate(batch)), now()
         try:
             ending = await self._try_nodes(waiting, credential)
         except (KeyError, TypeError) as error:
@@ -179,6 +179,7 @@ class Sender:
         if self._post is not asyncio.current_task():
             return
         self._post = None
+        self._limit.adapt(now() - began, bool(waiting) and ending.kind == "cut")
         if self._limit.shrinks(batch, ending):
             self._results.settle_all(self._outbox.on_too_large(ending, now()), True)
         elif ending.kind == "told" or not waiting:
@@ -206,6 +207,7 @@ class Sender:
         lines = [due.line for due in waiting.values()]
         timeouts, began = self._outbox.timeouts, now()
         request_timeout, connect_timeout = timeouts.sending / 1000 + 5, max(1, timeouts.refused / 1000)
+        request_timeout += max(due.draft.upload_time(due.age) for due in waiting.values()) / 1000
         # An unreachable node is skipped immediately, because a backoff after each would delay failover.
         for _ in self._urls:
             url = f"{self._urls[self._url]}/v1/publish/batch"

@@ -170,6 +170,8 @@ class Session:
 
         `unanswered_for` is how long the oldest draft in flight has waited.
         """
+        if self.link.received_at > max(self._received_at, self._pinged_at or 0) and not self._awaits_welcome:
+            self._received_at, self._pinged_at, self.is_checked = self.link.received_at, None, False
         if self._awaits_welcome and now - self._began > _RESPONSE_TIMEOUT:
             return cut("the node did not respond in time")
         if self._pinged_at is not None and now - self._pinged_at > _RESPONSE_TIMEOUT:

@@ -13,7 +13,7 @@ from ._history import explaining_old_nodes
 from ._signal import Signal
 from ._values import STATE_PATH, Values, read_snapshot, snapshot_after, state_params
 from .course import back_off
-from .failure import Failure
+from .failure import CLOSED, Failure
 from .message import Gap, Message, Snapshot
 from .position import above
 from .subscription import Subscription
@@ -33,6 +33,8 @@ class StateFollower:
         # Whether it has been live for the current user.
         self.was_live = False
         self.is_over = False
+        # The application has closed the client, which is the normal end of a loop over the values.
+        self.was_closed_while_live = False
         # This counts the changes of the values and of the phase.
         self.version = 0
         self.changed = Signal()
@@ -71,8 +73,11 @@ class StateFollower:
     def _on_done(self, task: asyncio.Task[None]) -> None:
         # A client that ends cancels its tasks.
         failure = self._engine.state.failure if task.cancelled() else task.exception()
-        if task is self._task:
-            self._end(failure)
+        if task is not self._task:
+            return
+        if failure is None and not self.is_over and self._engine.state.ending is CLOSED:
+            failure, self.was_closed_while_live = CLOSED.failure(topic=self._topic), self.was_live
+        self._end(failure)
 
     def _end(self, failure: BaseException | None) -> None:
         if not self.is_over:

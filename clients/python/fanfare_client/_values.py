@@ -6,7 +6,7 @@ from copy import deepcopy
 from typing import Any
 
 from ._http import NOT_A_NODE, Params
-from .failure import Failure, Json
+from .failure import Failure, Json, Outcome
 from .message import Gap, Message, Snapshot, read_item
 from .position import above, follows_a_message
 
@@ -15,6 +15,14 @@ _NO_VALUE = "0-0"
 # Each conflict means that another writer has succeeded, so this is reached only by one that starves.
 _MAX_CONFLICTS = 1_000
 _MAX_CONFLICT_DELAY = 100
+
+
+def check_name(topic: str, name: object, field: str) -> None:
+    """Raises unless a name is a string. With `None`, a message would be published and change no value."""
+    if not isinstance(name, str):
+        detail = f"a name is a string, not {type(name).__name__}"
+        outcome: Outcome = "none" if field == "name" else "not_placed"
+        raise Failure("invalid_argument", detail, outcome=outcome, field=field, topic=topic)
 
 
 def state_params(topic: str, name: str | None, prefix: str | None, at_least: str | None) -> Params:

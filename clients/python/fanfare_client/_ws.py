@@ -12,6 +12,7 @@ from typing import Any, Protocol
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidHandshake, InvalidStatus
 
+from ._clock import now
 from ._http import AGENT, authorization, connect_error, refusal
 from ._json import read_json
 from .failure import Ending, Json, cut, server_error, unexpected
@@ -20,6 +21,8 @@ from .message import Via, to_json
 OnFrame = Callable[[Json], None]
 OnEnd = Callable[[Ending], None]
 _OPEN_TIMEOUT = 5.0
+# The size of the largest ping. A proxy may send those even if its node is dead.
+_MAX_CONTROL_FRAME = 127
 # At the level DEBUG, `websockets` logs headers and frames, which contain the token.
 _socket_log = logging.getLogger("fanfare_client.websockets")
 _socket_log.setLevel(logging.INFO)
@@ -30,6 +33,10 @@ class Link(Protocol):
 
     via: Via
 
+    @property
+    def received_at(self) -> int:
+        """When the last part of a large frame arrived, which may be long before the frame is complete."""
+
     def send(self, frame: Json | str) -> None:
         """Sends a frame, or its JSON."""
 
@@ -38,6 +45,17 @@ class Link(Protocol):
 
     async def closed(self) -> None:
         """Waits until its connections are closed."""
+
+
+class _Socket(ClientConnection):
+    """A WebSocket that notes when data arrives."""
+
+    received_at = 0
+
+    def data_received(self, data: bytes) -> None:
+        if len(data) > _MAX_CONTROL_FRAME:
+            self.received_at = now()
+        super().data_received(data)
 
 
 class WsLink:
@@ -57,7 +75,12 @@ class WsLink:
         self._out: deque[str] = deque()
         self._more = asyncio.Event()
         self._is_closed = False
+        self._socket: ClientConnection | None = None
         self._task = asyncio.create_task(self._run())
+
+    @property
+    def received_at(self) -> int:
+        return self._socket.received_at if isinstance(self._socket, _Socket) else 0
 
     def send(self, frame: Json | str) -> None:
         self._out.append(frame if isinstance(frame, str) else to_json(frame))
@@ -83,8 +106,9 @@ class WsLink:
         if self._context is not None and self._url.startswith("wss:"):
             options["ssl"] = self._context
         try:
-            socket = await connect(
+            socket = self._socket = await connect(
                 self._url,
+                create_connection=_Socket,
                 subprotocols=["fanfare.v1"],  # type: ignore[list-item]
                 additional_headers=authorization(self._token),
                 user_agent_header=AGENT,

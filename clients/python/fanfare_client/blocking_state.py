@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ._clock import chance
-from ._values import Update
+from ._values import Update, check_name
 from .failure import Failure
 from .message import Ack, Message, Snapshot
 
@@ -24,18 +24,22 @@ class BlockingState:
 
     def get(self, name: str, *, at_least: str | None = None) -> Message | None:
         """Returns the value of a name, if there is one. `Publisher.read_state` returns all of them."""
+        check_name(self.topic, name, "name")
         return self._read(self.topic, name=name, at_least=at_least).values.get(name)
 
     def set(self, name: str, data: Any, **options: Any) -> Ack:
         """Publishes a message that becomes the value of a name."""
+        check_name(self.topic, name, "set")
         return self._bind(self.topic)(data, set=name, **options)
 
     def unset(self, name: str, **options: Any) -> Ack:
         """Publishes an empty message that removes the value of a name, if there is one."""
+        check_name(self.topic, name, "unset")
         return self._bind(self.topic)("", unset=name, **options)
 
     def update(self, name: str, fn: Callable[[Any], Any], *, default: Any = None, **options: Any) -> Ack:
         """Sets a value to `fn(old)`. See `TopicState.update`. Each attempt has the publisher's timeout."""
+        check_name(self.topic, name, "set")
         publish, update = self._bind(self.topic), Update(default)
         while True:
             old, expected = update.begin(self.get(name, at_least=update.at_least))

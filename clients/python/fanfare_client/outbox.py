@@ -10,7 +10,16 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 
 from .course import back_off, before_deadline, longest_back_off, without_network
-from .failure import Ending, Failure, Json, Verdict, awaiting_token, earlier_failed, not_connected
+from .failure import (
+    Ending,
+    Failure,
+    Json,
+    Verdict,
+    awaiting_token,
+    client_error,
+    earlier_failed,
+    not_connected,
+)
 
 # The network delay that a response may have on top of the server's timeout.
 _GRACE = 5_000
@@ -19,6 +28,13 @@ _UNLIMITED_WINDOW = 256
 # The payload and the line that every topic accepts.
 _DEFAULT_PAYLOAD = 64 << 10
 _DEFAULT_LINE = (256 << 10) - 200
+# An upload cannot be observed. So a draft whose response was lost gets the time that it needs at 64 kbit/s,
+# until its key has this age.
+_SLOW_BYTES_PER_MS = 8
+_MAX_UPLOAD_TIME = 50_000
+# The size of a request after one has timed out, and the shortest timeout. It takes 4 s at 64 kbit/s.
+_SLOW_BATCH = 32_000
+_SLOW_RESPONSE = 1_000
 
 
 @dataclass(frozen=True)
@@ -58,6 +74,10 @@ class Draft:
         if refusal.code == "expectation_failed":
             return self.replaces_value and "value" in (refusal.problem or {})
         return refusal.code == "topic_ended"
+
+    def upload_time(self, age: int) -> int:
+        """Returns the extra time of an attempt whose key has this age. The first attempt gets none."""
+        return max(0, min(self.size // _SLOW_BYTES_PER_MS, _MAX_UPLOAD_TIME - age)) if age else 0
 
     @property
     def is_large(self) -> bool:
@@ -135,13 +155,20 @@ class BatchLimit:
 
     def __init__(self) -> None:
         self.count = 256
-        self.bytes = 900_000
+        self.bytes = self._max_bytes = 900_000
+
+    def adapt(self, took: int, is_cut: bool) -> None:
+        """Shrinks requests after a timeout, because a full one may never fit through a slow link in time."""
+        if is_cut and took >= _SLOW_RESPONSE:
+            self.bytes = min(self.bytes, _SLOW_BATCH)
+        elif not is_cut and took < _SLOW_RESPONSE:
+            self.bytes = min(2 * self.bytes, self._max_bytes)
 
     def shrinks(self, batch: list[Due], ending: Ending) -> bool:
         """Halves the limit if a batch was refused for its size. Returns whether to resend it in parts."""
         if ending.http != 413 or len(batch) < 2:
             return False
-        self.bytes = sum(due.draft.size for due in batch) // 2
+        self.bytes = self._max_bytes = sum(due.draft.size for due in batch) // 2
         return True
 
 
@@ -157,6 +184,8 @@ class Outbox:
     _acked_at: int = 0
     _answered_at: int = 0
     _paused_until: int = 0
+    # The last refusal for overload, and the end of the delay that it requested.
+    _overload: tuple[Ending, int] | None = None
 
     @property
     def timeouts(self) -> Timeouts:
@@ -241,6 +270,8 @@ class Outbox:
             # A large message gets the same code whether a proxy or a node has refused it.
             problem = {"code": "payload_too_large", "outcome": "not_placed"}
             answer = replace(answer, problem={**problem, "detail": "it is too large for a proxy"})
+        if answer.code == "overloaded":
+            self._overload = client_error(answer.code, answer.why), now + answer.retry_after
         unknown = not answer.placed_nothing
         row.unknown |= unknown or answer.code == "idempotency_expired"
         if not unknown and row.draft.is_ruled_out_by(answer):
@@ -364,7 +395,9 @@ class Outbox:
         """Returns how long the oldest draft in flight has waited for its response."""
         if not self._in_flight:
             return 0
-        return now - min(row.at for row in self._rows.values() if row.in_flight)
+        oldest = min((row for row in self._rows.values() if row.in_flight), key=lambda row: row.at)
+        age = 0 if oldest.first_sent is None else oldest.at - oldest.first_sent
+        return now - oldest.at - oldest.draft.upload_time(age)
 
     def due_at(self) -> int | None:
         """Returns when the next draft is due. One that does not fit the window waits for a response."""
@@ -421,6 +454,12 @@ class Outbox:
             failure = Failure("outcome_unknown", text, outcome="unknown", topic=topic)
             failure.__cause__ = row.last.cause if row.last else None
             return failure
-        if row.last is not None:
-            return row.last.failure("not_placed", topic)
-        return Failure("unreachable", "no node was reached in time", outcome="not_placed", topic=topic)
+        return (row.last or self._why_unsent(row)).failure("not_placed", topic)
+
+    def _why_unsent(self, row: _Row) -> Ending:
+        """Explains the timeout of a draft that has only waited behind others."""
+        if self._overload is not None and self._overload[1] >= row.queued_at:
+            return self._overload[0]
+        if self._in_flight:
+            return not_connected("a slow or dead node has yet to respond to earlier messages")
+        return not_connected("no node was reached in time")

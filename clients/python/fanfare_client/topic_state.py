@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType, TracebackType
 from typing import Any
 from weakref import WeakValueDictionary
@@ -14,7 +14,8 @@ from ._engine import Engine
 from ._history import explaining_old_nodes
 from ._pending import Pending
 from ._state_follower import Phase, StateFollower
-from ._values import STATE_PATH, Update, read_snapshot, state_params
+from ._turns import Turns
+from ._values import STATE_PATH, Update, check_name, read_snapshot, state_params
 from .failure import Failure
 from .message import Ack, Message, Snapshot
 
@@ -27,7 +28,8 @@ class TopicState:
 
     `set`, `unset` and `update` take `event`, `tags`, `content_type` and `author` as `Fanfare.publish` does,
     and the first two also `key` and `expect_value`. Once the state is ready, they return when `values` has
-    the change, but wait no longer for that than the client's timeout.
+    the change, but wait no longer for that than the client's timeout. The writes of one name take effect in
+    the order in which they began.
     """
 
     def __init__(self, engine: Engine, topic: str, publish: Callable[..., Pending]) -> None:
@@ -37,8 +39,7 @@ class TopicState:
         self._loop = asyncio.get_running_loop()
         self._follower = StateFollower(engine, topic)
         self._seen_version = 0
-        # Updates of one name take turns, or all but one of them would conflict in each round.
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._turns: WeakValueDictionary[str, Turns] = WeakValueDictionary()
 
     @property
     def values(self) -> Mapping[str, Message]:
@@ -59,11 +60,11 @@ class TopicState:
 
     async def set(self, name: str, data: Any, **options: Any) -> Ack:
         """Publishes a message that becomes the value of a name."""
-        return await self._applied(await self._publish(self.topic, data, set=name, **options))
+        return await self._write("set", name, data, options)
 
     async def unset(self, name: str, **options: Any) -> Ack:
         """Publishes an empty message that removes the value of a name, if there is one."""
-        return await self._applied(await self._publish(self.topic, "", unset=name, **options))
+        return await self._write("unset", name, "", options)
 
     async def update(
         self, name: str, fn: Callable[[Any], Any], *, default: Any = None, **options: Any
@@ -73,9 +74,10 @@ class TopicState:
         `fn` may be async. If another writer was first, it is called again with the new data, up to 1,000
         times. It is never called again after a failure with the outcome `unknown`, which is raised.
         """
+        check_name(self.topic, name, "set")
         credentials, update = self._engine.state.credentials, Update(default)
         identity = credentials.identity
-        async with self._turns.setdefault(name, asyncio.Lock()):
+        async with self._turns.setdefault(name, Turns()).update():
             while True:
                 old, expected = update.begin(await self._value_for(name, update))
                 new = fn(old)
@@ -98,7 +100,7 @@ class TopicState:
     async def __anext__(self) -> dict[str, Message]:
         follower = self._follower
         await follower.changed.until(lambda: follower.version != self._seen_version or follower.is_over)
-        if follower.failure is not None:
+        if follower.failure is not None and not follower.was_closed_while_live:
             raise follower.failure
         if follower.is_over:
             raise StopAsyncIteration
@@ -125,14 +127,26 @@ class TopicState:
         if follower is not None and not follower.is_over and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(follower.close)
 
+    async def _write(self, field: str, name: str, data: Any, options: dict[str, Any]) -> Ack:
+        check_name(self.topic, name, field)
+        credentials = self._engine.state.credentials
+        identity = credentials.identity
+
+        def start() -> Awaitable[Ack]:
+            credentials.check_identity(identity, self.topic)
+            return self._applied(self._publish(self.topic, data, **{field: name}, **options))
+
+        return await self._turns.setdefault(name, Turns()).write(start)
+
     async def _value_for(self, name: str, update: Update) -> Message | None:
         follower = self._follower
         if follower.phase == "live" and not follower.is_over and not update.conflicts:
             return follower.values.get(name)
         return (await read_state(self._engine, self.topic, name, None, update.at_least)).values.get(name)
 
-    async def _applied(self, ack: Ack) -> Ack:
+    async def _applied(self, pending: Pending) -> Ack:
         """Waits until the values include a stored message. A timeout is no failure, since it is stored."""
+        ack = await pending
         follower, position = self._follower, ack.position
         if position is not None:
             await follower.changed.until(

@@ -117,3 +117,12 @@ def test_an_update_stays_newer_than_a_delayed_poll_and_is_repeated_with_its_time
         run(story(url))
     sent = [(query["data"], query["data_age_ms"], query.get("_data_set")) for query in responses.queries]
     assert sent == [("1", "0", None), ("2", "0", None), ("2", "0", "80")]
+
+
+def test_a_message_that_times_out_behind_refused_ones_does_not_blame_the_network() -> None:
+    outbox = Outbox()
+    first, second = (outbox.push(Draft(topic, "}"), 0) for topic in "ab")
+    outbox.due(0, 1)
+    outbox.on_answer(first, BUSY, 9_000, 0)
+    failure = dict(outbox.expire(30_001))[second]
+    assert (failure.code, failure.outcome, failure.topic) == ("overloaded", "not_placed", "b")

@@ -279,3 +279,25 @@ def test_more_topics_are_stopped_at_once_than_the_queue_holds(responses):
         assert set(await asyncio.gather(*(push.stop(f"run.{n}") for n in range(1_100)))) == {"stopped"}
 
     play(story)
+
+
+def test_a_stop_in_a_task_group_is_a_normal_exit_unless_something_else_failed(responses):
+    async def broken():
+        raise KeyError
+
+    async def stopped_with(push, *others):
+        responses.result = None
+        async with push.open("run") as run, asyncio.TaskGroup() as tasks:
+            responses.result = ended("stopped")
+            await run.write("refused")
+            await run.signal.wait()
+            for work in (run.write("late"), *others):
+                tasks.create_task(work)
+        return run.reason
+
+    async def story(played, push):
+        assert await stopped_with(push) == "stopped"
+        with pytest.raises(Exception, match="TaskGroup"):
+            await stopped_with(push, broken())
+
+    play(story)

@@ -181,3 +181,55 @@ def test_an_update_is_not_repeated_if_its_lost_attempt_may_still_succeed(respons
     with pytest.raises(Failure, match="outcome_unknown"):
         blocking.state("board").update("n", lambda old: 1)
     assert len(responses.queries) == 1
+
+
+def test_the_writes_of_a_name_keep_their_order(responses):
+    async def story(played, push):
+        board = push.state("board")
+        board.close()
+        responses.bodies += [snapshot("7-0"), snapshot("7-1", value("a", "7-1", 1))]
+        more = [board.update("a", lambda old: old + 1, default=0) for _ in range(2)]
+        await asyncio.gather(*more, board.set("a", 10), board.unset("a"))
+
+    play(story)
+    assert responses.sent("data") == [(1,), (2,), (10,), ("",)]
+
+
+def test_a_write_from_the_function_of_an_update_does_not_wait_for_it(responses):
+    async def story(played, push):
+        async def change(_):
+            await asyncio.gather(board.set("a", 1))
+            return 2
+
+        board = push.state("board")
+        board.close()
+        responses.bodies.append(snapshot("7-0"))
+        await board.update("a", change)
+
+    play(story)
+    assert responses.sent("data") == [(1,), (2,)]
+
+
+@pytest.mark.parametrize(("call", "rest"), [("set", [1]), ("unset", []), ("update", [str])])
+def test_none_is_no_name(responses, blocking, call, rest):
+    async def story(played, push):
+        with pytest.raises(Failure, match="a name is a string"):
+            await getattr(push.state("board"), call)(None, *rest)
+
+    with pytest.raises(Failure, match="a name is a string"):
+        getattr(blocking.state("board"), call)(None, *rest)
+    play(story)
+    assert responses.lines == []
+
+
+def test_the_stores_of_a_closed_client_say_so(responses):
+    async def story(played, push):
+        loaded, _ = await live(played, push, responses)
+        loading = push.state("other")
+        await push.close()
+        for store in (loaded, loading):
+            with pytest.raises(Failure, match="closed"):
+                await store.ready()
+            assert store.state == "refused"
+
+    play(story)

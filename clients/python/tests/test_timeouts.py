@@ -96,3 +96,11 @@ def test_publish_many_gives_up_once_if_every_response_is_lost(
         Publisher().publish_many((f"user.{n}", n) for n in range(600))
     assert codes(failure.value)[0] == "outcome_unknown"
     assert codes(failure.value)[500:] == ["unreachable"] * 100
+
+
+def test_a_short_last_attempt_does_not_hide_that_a_node_is_busy() -> None:
+    credentials = Credentials("key")
+    request = Request(credentials, [("topic", "news")], 1, 2_000, 0)
+    request.on_end(credentials.current, server_error({"code": "overloaded"}), 1_200, 0)
+    with pytest.raises(Failure, match="overloaded"):
+        request.on_end(credentials.current, cut("no response in time"), 2_200, 0)
