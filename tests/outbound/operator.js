@@ -23,6 +23,13 @@ export async function remarks(cluster) {
 /** Returns the sum of the shards' terms, which grows with each leader change. */
 export const terms = async (cluster) => (await clusterStatus(cluster)).shards.reduce((sum, { term }) => sum + term, 0);
 
+/** Waits until each of the three shards has a leader of its own, so that the cluster has no reason to move one. */
+export const balanced = (cluster) =>
+  until("balanced leaders", async () => {
+    const { shards } = await clusterStatus(cluster);
+    return new Set(shards.map(({ leader }) => leader).filter(Boolean)).size === shards.length;
+  });
+
 /** Waits until a running node leads the shard, and returns that node. */
 export const shardLeader = (cluster, shard) =>
   until(`a leader of shard ${shard}`, async () => {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { after, describe, test } from "node:test";
 import { ORIGIN, startShop, userToken } from "../push/shop.js";
-import { cliJson, range, remarks, until } from "../support.js";
+import { balanced, cliJson, range, remarks, until } from "../support.js";
 import { CONTACT, apnsMock, fcmError, fcmMock, pointOf, webPushMock } from "./mocks.js";
 import { certificate, keyPair, listen } from "./server.js";
 
@@ -18,6 +18,8 @@ const { web, cluster, post, register, registered, notify, traced } = await start
   FANFARE_PUSH__WEB__HOSTS: [host, http1.host, untrusted.host, internalName].join(),
 }));
 after(() => [fcm, apns, http1, untrusted, internal].forEach((mock) => mock.close()));
+// Only the leader that sent a request knows its error. On a busy machine, the first elections may be uneven.
+await balanced(cluster);
 
 const users = [];
 
