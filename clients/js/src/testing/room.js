@@ -126,7 +126,7 @@ export class Memberships {
   }
 
   /** @param {Json} asked @param {Access} [access] @returns {Join} */
-  check({ topic, member, guest, data, data_age_ms: age = 0 }, access) {
+  check({ topic, member, guest, data, data_age_ms: age = 0, data_set_ms: time = Infinity }, access) {
     const by = access?.user;
     const room = this.node.room(topic), id = guest ? undefined : by ?? member;
     access?.require("presence", topic);
@@ -139,7 +139,7 @@ export class Memberships {
     const known = this.joins.get(topic);
     if (known && known.id !== id) throw invalid("member", "this connection has already joined the topic as another member");
     if (!known && this.joins.size >= 100) throw new Refusal("limit_exceeded", "a connection has at most 100 joins", { topic });
-    return { room, id, data, age };
+    return { room, id, data, age: Math.max(age, Date.now() - time) };
   }
 
   /** @param {Join} join */
@@ -149,11 +149,11 @@ export class Memberships {
     join.room.enter(join, again);
   }
 
-  /** Joins a topic, and returns the id of the member. @param {Json} asked @param {Access} [access] */
+  /** Joins a topic, and returns the fields of `joined`. @param {Json} asked @param {Access} [access] */
   join(asked, access) {
     const join = this.check(asked, access);
     this.take(join);
-    return join.id;
+    return { member: join.id, ...(join.data !== undefined && { data_set_ms: Date.now() - join.age }) };
   }
 
   /** @param {string} topic @param {number} [grace] */

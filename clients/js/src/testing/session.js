@@ -19,7 +19,7 @@ const FRAMES = /** @type {Record<string, string[]>} */ ({
   subscribe: ["topic", "pattern", "cursor", "from", "min_position"],
   unsubscribe: ["topic", "pattern"],
   publish: ["topic", "data", "data_base64", "content_type", "event", "tags", "key", "key_age_ms", "ack", "expect", "in_order", "end", "set", "unset", "expect_value", "author"],
-  join: ["topic", "member", "guest", "data", "data_age_ms"],
+  join: ["topic", "member", "guest", "data", "data_age_ms", "data_set_ms"],
   leave: ["topic"],
   refresh: ["token"],
   ping: [],
@@ -159,7 +159,7 @@ export class Session {
     if (type === "subscribe") return this.subscribe({ id, ...members });
     if (type === "publish") return this.send({ type: "ack", id, ...this.lane.publish(members) });
     if (type === "refresh") return this.refresh(id, members.token);
-    if (type === "join") return this.send({ type: "joined", id, topic: members.topic, member: this.memberships.join(members, this.lane.access) });
+    if (type === "join") return this.send({ type: "joined", id, topic: members.topic, ...this.memberships.join(members, this.lane.access) });
     if (type === "leave") {
       this.memberships.leave(members.topic);
       return this.send({ type: "left", id, topic: members.topic });
@@ -199,7 +199,7 @@ export class Session {
     this.greeted = true;
     this.lane.access = this.node.access(token);
     const limits = { max_topics: MAX_TOPICS, max_frame: 262_144, max_payload: MAX_PAYLOAD, in_flight: 64 };
-    this.send({ type: "welcome", ...(id && { id }), session: "s-1", node: "fake", heartbeat_ms, limits, features: ["in_order", "presence", "data_age", "patterns"] });
+    this.send({ type: "welcome", ...(id && { id }), session: "s-1", node: "fake", heartbeat_ms, limits, features: ["in_order", "presence", "data_age", "patterns", "data_set"] });
     this.beat(heartbeat_ms);
   }
 
