@@ -30,7 +30,7 @@ test("a subscriber receives what exists, then what comes, in order", async () =>
   server.publish("news", "four", { event: "score", tags: { lang: "en" }, by: "anna" });
   await server.settled();
   const [welcome, subscribed, ...items] = heard;
-  assert.deepEqual([welcome.type, welcome.id, welcome.features], ["welcome", 1, ["in_order", "presence", "data_age", "patterns"]]);
+  assert.deepEqual([welcome.type, welcome.id, welcome.features], ["welcome", 1, ["in_order", "presence", "data_age", "patterns", "data_set"]]);
   assert.deepEqual([subscribed.answer, subscribed.from, subscribed.head], ["recovered", "7-1", "7-3"]);
   assert.deepEqual(places(items.flatMap((frame) => frame.items)), ["7-2", "7-3", "7-4"]);
   const { time, ...last } = items.at(-1).items[0];

@@ -153,7 +153,9 @@ export class Memberships {
   join(asked, access) {
     const join = this.check(asked, access);
     this.take(join);
-    return { member: join.id, ...(join.data !== undefined && { data_set_ms: Date.now() - join.age }) };
+    // A repetition must lose against an update in the same millisecond, even if the clock advances while it is handled.
+    const time = asked.data_set_ms ?? Date.now() - join.age - 2;
+    return { member: join.id, ...(join.data !== undefined && { data_set_ms: time }) };
   }
 
   /** @param {string} topic @param {number} [grace] */
