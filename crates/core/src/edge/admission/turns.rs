@@ -11,7 +11,7 @@ use super::{Class, Flow};
 
 /// The range of a thread's budget. A commit takes dozens of passes, but shorter passes make all
 /// batches smaller.
-const BUDGET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(10));
+const BUDGET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(7));
 /// The assumed length of a turn before any has been measured.
 const TYPICAL_TURN: Duration = Duration::from_micros(50);
 /// A turn counts as at least this long, which limits the number of tasks in a pass.

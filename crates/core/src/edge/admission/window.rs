@@ -211,7 +211,7 @@ impl Window {
         let target = match self.stage == Stage::Bulk {
             // A large request may take a few round trips to submit. More of them at a time would only
             // make each one slower.
-            true => self.target * 5 / 2,
+            true => self.target * 4,
             false => self.baseline.target(self.target),
         };
         let least = match sessions_wait && self.stage.class() == Class::Publish {

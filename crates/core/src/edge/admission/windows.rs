@@ -278,13 +278,13 @@ impl<T> Windows<T> {
         }
     }
 
-    /// A session needs several turns and reads in a row, so each may wait for only one target.
+    /// A session needs several turns and reads in a row, so each may wait for only half a target.
     fn are_reads_slow<W>(&self, now: Duration, turns: &Turns<W>, flow: FlowId) -> bool {
         let is_read = |(stage, _): &(&Stage, _)| stage.class() == Class::Read;
         let reads = self.stages.iter().filter(is_read);
         let delays = reads.map(|(_, queue)| queue.waiters.delay_for(now, flow));
         let for_turn = turns.queue(Class::Read).delay_for(now, flow);
-        delays.fold(for_turn, Duration::max) > self.target
+        delays.fold(for_turn, Duration::max) > self.target / 2
     }
 
     fn open_sessions<W>(&mut self, now: Duration, turns: &Turns<W>) {
