@@ -16,10 +16,11 @@
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
 //! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster, the hold, topics that end, state, the grant `author`, key hashes without trace tags, more keys in each of few shards, member data above 1 KiB |
+//! | 12 | state in topics that end, quota that deletions free, marks of trimmed messages that were deleted, deadlines that outlast their rule |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
-pub const KNOWN: u32 = 11;
+pub const KNOWN: u32 = 12;
 
 /// From this level, a snapshot may replace the log. Older binaries cannot receive snapshots, so
 /// until then the logs must keep every entry that their replicas lack.
@@ -145,3 +146,10 @@ pub const UNTRACED_KEYS: u32 = 11;
 
 /// From this level, each shard of a cluster with fewer than 16 holds more idempotency keys.
 pub const FEW_SHARDS: u32 = 11;
+
+/// From this level, a topic can have both `state` and `end_after`, and the values of a topic that has
+/// ended are forgotten with the topic (S3).
+pub const FINAL_VALUES: u32 = 12;
+
+/// From this level, a deleted message no longer counts towards its tenant's quota.
+pub const FREEING_DELETIONS: u32 = 12;
