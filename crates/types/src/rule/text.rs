@@ -115,40 +115,52 @@ pub fn age(time: Duration) -> String {
 /// Parses a retention period. This is stricter than [`parse_duration`], because a mistake drops messages.
 pub fn parse_age(raw: &str) -> Result<Duration, String> {
     // In a node's configuration file, `M` means months.
-    if raw.trim_end().ends_with('M') {
+    let mut units = raw.split(|c: char| c.is_ascii_digit());
+    if units.any(|unit| unit.trim() == "M") {
         let why = "is it minutes or months? Write `m` for minutes, and days for months, as in 30d";
         return Err(format!("`{raw}`: {why}"));
     }
     parse_duration(raw)
 }
 
-/// Parses a number with a unit, such as `500ms`, `90s`, `15m`, `24h`, `7d` or `1 day`.
+/// Parses numbers with units, such as `500ms`, `90s`, `24h`, `7d`, `1 day` or `1h30m`.
 pub fn parse_duration(raw: &str) -> Result<Duration, String> {
-    let text = raw.trim();
-    let split = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let number: u64 = number
-        .parse()
-        .map_err(|_| format!("`{raw}` is not a time, such as 90s, 24h or 30d"))?;
-    let unit_ms = match &*unit.trim().to_lowercase() {
-        "ms" => 1,
-        "s" | "sec" | "second" | "seconds" => 1_000,
-        "m" | "min" | "minute" | "minutes" => 60_000,
-        "h" | "hour" | "hours" => 3_600_000,
-        "d" | "day" | "days" => 86_400_000,
-        "w" | "week" | "weeks" => 604_800_000,
-        _ => {
+    let is_digit = |c: char| c.is_ascii_digit();
+    let (mut rest, mut total_ms, mut last_unit_ms) = (raw.trim(), 0, u64::MAX);
+    loop {
+        let (number, after) = rest.split_at(rest.find(|c| !is_digit(c)).unwrap_or(rest.len()));
+        let (unit, after) = after.split_at(after.find(is_digit).unwrap_or(after.len()));
+        let number: u64 = number
+            .parse()
+            .map_err(|_| format!("`{raw}` is not a time, such as 90s, 24h or 30d"))?;
+        let unit_ms = match &*unit.trim().to_lowercase() {
+            "ms" => 1,
+            "s" | "sec" | "second" | "seconds" => 1_000,
+            "m" | "min" | "minute" | "minutes" => 60_000,
+            "h" | "hour" | "hours" => 3_600_000,
+            "d" | "day" | "days" => 86_400_000,
+            "w" | "week" | "weeks" => 604_800_000,
+            "." | "," => return Err(format!("`{raw}` needs whole numbers, as in 90m or 1h30m")),
+            _ => {
+                return Err(format!(
+                    "`{raw}` needs a unit: ms, s, m, h, d or w, as in 30d"
+                ));
+            }
+        };
+        // The author of `1m15d` means a month.
+        if unit_ms >= last_unit_ms {
             return Err(format!(
-                "`{raw}` needs a unit: ms, s, m, h, d or w, as in 30d"
+                "`{raw}` needs its larger units first, as in 1h30m, where `m` is minutes"
             ));
         }
-    };
-    let ms = number
-        .checked_mul(unit_ms)
-        .ok_or(format!("`{raw}` is too long"))?;
-    Ok(Duration::from_millis(ms))
+        total_ms = (number.checked_mul(unit_ms))
+            .and_then(|ms| ms.checked_add(total_ms))
+            .ok_or(format!("`{raw}` is too long"))?;
+        if after.is_empty() {
+            return Ok(Duration::from_millis(total_ms));
+        }
+        (rest, last_unit_ms) = (after, unit_ms);
+    }
 }
 
 #[cfg(test)]

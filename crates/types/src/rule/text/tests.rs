@@ -49,3 +49,19 @@ fn rules_are_shown_as_they_are_typed() {
     assert_eq!(age(Duration::from_millis(1_500)), "1500ms");
     assert_eq!(age(Duration::ZERO), "0ms");
 }
+
+#[test]
+fn a_time_may_have_several_units_if_that_is_unambiguous() {
+    for text in ["1h30m", "1h 30m 0s", "1 hour 30 minutes", "90m"] {
+        assert_eq!(parse_age(text), Ok(Duration::from_secs(5_400)), "{text}");
+    }
+    for (text, why) in [
+        ("1h30", "needs a unit"),
+        ("1.5h", "whole numbers"),
+        ("1m15d", "larger units first"),
+        ("1M30s", "months"),
+        ("1s18446744073709551615ms", "too long"),
+    ] {
+        assert!(parse_age(text).unwrap_err().contains(why), "{text}");
+    }
+}
