@@ -37,7 +37,9 @@ mod tests;
 
 pub use audit::{AdminGate, DeleteGate, Operator};
 pub use auth::token;
-pub use metrics::{Metrics, QuotaRefusals, RecentRefusals, Refusals, TransportGauges};
+pub use metrics::{
+    Metrics, ProxyCalls, ProxyResult, QuotaRefusals, RecentRefusals, Refusals, TransportGauges,
+};
 pub use outbound::Leaders;
 pub use pattern::PatternStart;
 pub use push::PushTrace;

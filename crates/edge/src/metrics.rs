@@ -51,6 +51,9 @@ pub struct Metrics {
     pub transient_dropped: Counter,
     /// The webhook events that are not stored, and were dropped before an endpoint accepted them.
     pub webhook_events_dropped: Counter,
+    /// The calls to Centrifugo's proxies, and how long they took.
+    pub proxy_calls: ProxyCalls,
+    pub proxy_times: Histogram,
     /// The messages passed to transports, and the writes that carried them.
     pub delivered: Counter,
     pub writes: Counter,
@@ -107,6 +110,36 @@ impl TransportGauges {
     pub fn get(&self) -> Vec<(&'static str, u64)> {
         let entries = std::iter::successors(self.0.get(), |entry| entry.2.0.get());
         entries.map(|entry| (entry.0, entry.1.get())).collect()
+    }
+}
+
+/// How a call to an application's backend has ended.
+#[derive(Clone, Copy, Debug)]
+pub enum ProxyResult {
+    Allowed,
+    Refused,
+    Failed,
+}
+
+/// One counter for each result of each proxy that has been called.
+#[derive(Debug, Default)]
+pub struct ProxyCalls(Mutex<BTreeMap<&'static str, [u64; 3]>>);
+
+impl ProxyCalls {
+    pub fn note(&self, proxy: &'static str, result: ProxyResult) {
+        self.0.lock().entry(proxy).or_default()[result as usize] += 1;
+    }
+
+    /// Returns each count with its labels.
+    pub fn get(&self) -> Vec<(Vec<(&'static str, String)>, u64)> {
+        let mut all = Vec::new();
+        for (&proxy, &counts) in &*self.0.lock() {
+            for (result, count) in ["allowed", "refused", "failed"].into_iter().zip(counts) {
+                let labels = vec![("proxy", proxy.to_owned()), ("result", result.to_owned())];
+                all.push((labels, count));
+            }
+        }
+        all
     }
 }
 

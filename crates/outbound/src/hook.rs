@@ -118,6 +118,7 @@ fn a_status_that_the_body_may_have_caused_asks_for_a_smaller_request() {
         let response = Response {
             status: status.try_into().unwrap(),
             retry_after: seconds.map(Duration::from_secs),
+            location: None,
             body: Vec::new(),
         };
         matches!(classify(&response), SendResult::Rejected(_))

@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use fanfare_core::outbound::SendResult;
-use http::{StatusCode, header};
+use http::{HeaderValue, StatusCode, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde_json::Value;
@@ -12,6 +12,7 @@ use serde_json::Value;
 pub(crate) struct Response {
     pub(crate) status: StatusCode,
     pub(crate) retry_after: Option<Duration>,
+    pub(crate) location: Option<HeaderValue>,
     pub(crate) body: Vec<u8>,
 }
 
@@ -21,6 +22,7 @@ impl Response {
         Self {
             status: head.status(),
             retry_after: after.and_then(|value| retry_after(value.to_str().ok()?, wall_ms)),
+            location: head.headers().get(header::LOCATION).cloned(),
             body: Vec::new(),
         }
     }

@@ -100,6 +100,8 @@ fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
             "Times that such an event was dropped for a slow session, or for a node that did not take it";
         webhook_events_dropped: Counter "pusher_webhook_events_dropped",
             "Pusher webhook events that were dropped because their queue was full or their endpoint kept failing";
+        proxy_calls: Counters "centrifugo_proxy_calls", "Calls to Centrifugo's proxies, by proxy and result";
+        proxy_times: Times "centrifugo_proxy_seconds", "Time that these calls took";
         delivered: Counter "delivered", "Messages handed to the transports of sessions";
         writes: Counter "delivery_writes", "Writes to connections that contained them";
         deliveries: Times "delivery_seconds", "Time from the acknowledgement of messages until all sessions \
