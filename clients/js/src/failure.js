@@ -36,7 +36,7 @@ export function failure(end, outcome = "none") {
   const reason = (code === "topic_not_found" && topic) || (detail === "unknown member" && field)
     || (cause instanceof Failure ? [cause] : causes(cause)).map((error) => (typeof error === "string" ? error : error.message || error.code)).filter(Boolean).join(": ");
   const text = `${code}: ${detail || DETAILS[code] || "no reason was given"}${reason && ` (${reason})`}`;
-  const error = new Failure(end instanceof Failure ? end.message : text, { code, outcome, field, topic, head, value, end: end.end, cause });
+  const error = new Failure(end instanceof Failure ? end.message : text, { code, outcome, field, topic, head, value, position: end.position, end: end.end, cause });
   return /** @type {import("../types/index.js").Failure} */ (error);
 }
 

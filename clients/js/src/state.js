@@ -25,6 +25,8 @@ const MAX_RELOAD_PAUSE = 5e3, CALM_PERIOD = 10e3;
 const WRITE_WAIT = 10e3;
 /** The first and the longest pause of an `update` that has lost against another writer. */
 const FIRST_CONFLICT_PAUSE = 5, MAX_CONFLICT_PAUSE = 500;
+/** No value has this position. A node checks the key first, so a write that expects it only looks up its key. */
+const NO_SUCH_POSITION = "1-999999999999999";
 
 /**
  * @param {Fanfare} client @param {string} topic @param {import("../types/state.js").ReadOptions} options @param {Limits} [limits]
@@ -32,8 +34,8 @@ const FIRST_CONFLICT_PAUSE = 5, MAX_CONFLICT_PAUSE = 500;
  */
 async function load(client, topic, { name, prefix, atLeast }, limits) {
   const params = Object.entries({ name, prefix: prefix || undefined, min_position: minPosition(atLeast) }).filter(([, value]) => value !== undefined);
-  const { items, head } = await client._call("state", String(topic), params, "items", undefined, undefined, undefined, limits);
-  return { values: new Map(items.map((/** @type {any} */ item) => [item.set, toPublicItem(item, true)])), head };
+  const { items, head, end } = await client._call("state", String(topic), params, "items", undefined, undefined, undefined, limits);
+  return { values: new Map(items.map((/** @type {any} */ item) => [item.set, toPublicItem(item, true)])), head, ...(end && { end }) };
 }
 
 /** Returns a value that the application may modify without changing the map. @param {any} data */
@@ -72,6 +74,8 @@ class State {
   #state = "loading";
   /** @type {Failure | undefined} */
   #why;
+  /** @type {StateView["end"]} */
+  #end;
   /** Whether a node has accepted the topic for the current user. Until then no value is shown. */
   #accepted = false;
   /** Whether changes are arriving, or will arrive after a load. */
@@ -122,7 +126,7 @@ class State {
   get = () => {
     this.#reader.sync();
     this.#shown ??= this.#accepted ? this.#values.toMap() : new Map();
-    return (this.#view ??= { values: this.#shown, state: this.#state, why: this.#why, set: this.set, unset: this.unset, update: this.update });
+    return (this.#view ??= { values: this.#shown, state: this.#state, why: this.#why, ...(this.#end && { end: this.#end }), set: this.set, unset: this.unset, update: this.update });
   };
 
   /** @param {(view: StateView) => void} fn */
@@ -198,16 +202,42 @@ class State {
     for (let tries = 0, atLeast = this.#written; ; tries++) {
       const old = await this.#read(name, atLeast);
       checkUser();
-      const data = await this.#callChange(name, change, old);
+      let data;
+      try {
+        data = await this.#callChange(name, change, old);
+      } catch (refusal) {
+        // The function may have refused the very value that an earlier call with this key has stored.
+        if (!options?.key) throw refusal;
+        checkUser();
+        return this.#swap(name, "", NO_SUCH_POSITION, options).catch((error) => {
+          throw ["expectation_failed", "topic_ended", "limit_exceeded"].includes(error.code) ? refusal : error;
+        });
+      }
       checkUser();
       try {
-        return await this.#write(data, { ...options, set: name, expect_value: old?.position ?? "0-0" });
+        return await this.#swap(name, data, old?.position ?? "0-0", options);
       } catch (/** @type {any} */ error) {
         // After an unknown outcome the code is `outcome_unknown`, and another attempt could apply the change twice.
         if (error.code !== "expectation_failed" || !error.value) throw error;
         atLeast = error.head;
       }
       await sleep(Math.random() * Math.min(FIRST_CONFLICT_PAUSE * 2 ** tries, MAX_CONFLICT_PAUSE));
+    }
+  }
+
+  /**
+   * Makes one attempt of an update. Its data may differ from that of an earlier call with the same key.
+   * @param {string} name @param {unknown} data @param {Position} expected @param {Draft} [options]
+   * @returns {Promise<import("../types/index.js").Ack>}
+   */
+  async #swap(name, data, expected, options) {
+    try {
+      return await this.#write(data, { ...options, set: name, expect_value: expected });
+    } catch (/** @type {any} */ error) {
+      const { position } = (error.code === "outcome_unknown" && error.cause) || error;
+      if (!position) throw error;
+      await this.#reach(position);
+      return { topic: this.#topic, position, reached: "durable", duplicate: true };
     }
   }
 
@@ -285,6 +315,10 @@ class State {
         this.#written = undefined;
         this.#enter("loading");
       },
+      end: (reason) => {
+        this.#end = reason;
+        this.#changed();
+      },
       _keepalives: true,
     });
     this.#following = true;
@@ -308,8 +342,9 @@ class State {
     return load(this.#client, this.#topic, { atLeast }, { wanted }).catch(() => undefined);
   }
 
-  /** @param {{ values: Map<string, Message>, head?: Position }} snapshot */
-  #replace({ values, head }) {
+  /** @param {{ values: Map<string, Message>, head?: Position, end?: StateView["end"] }} snapshot */
+  #replace({ values, head, end }) {
+    this.#end = end;
     this.#values = new Values(values);
     this.#head = head;
     this.#reloading = false;

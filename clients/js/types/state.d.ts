@@ -1,7 +1,7 @@
 // The state of a topic: the newest value of each name, which a reader gets however long ago it was set. The topic needs the rule
 // `state`.
 
-import type { Ack, Draft, Failure, Fanfare, Message, Position } from "./index.js";
+import type { Ack, Draft, EndReason, Failure, Fanfare, Message, Position } from "./index.js";
 
 /** Creates a store for the values of a topic. It is subscribed while it has a listener, and can also write without one. */
 export function state<T = any>(client: Fanfare, topic: string): State<T>;
@@ -23,6 +23,8 @@ export interface Snapshot<T = any> {
   values: Map<string, Message<T>>;
   /** The position at which the topic had exactly these values. */
   head: Position;
+  /** Set if the topic has ended, so that the values are final. */
+  end?: EndReason;
 }
 
 /** A state is also a Svelte store. */
@@ -43,6 +45,8 @@ export interface StateView<T = any> extends Writes<T> {
   state: "loading" | "live" | "refused";
   /** Why the topic was refused. The code is `closed` once the client is. */
   why?: Failure;
+  /** Set once the topic has ended, and the map has its final values. */
+  end?: EndReason;
 }
 
 /**
@@ -57,8 +61,11 @@ export interface Writes<T = any> {
   /**
    * Replaces a value with the result of `change`, which gets its data, or `undefined` if there is none. If another writer was first,
    * `change` is called again with the new data. After an unknown outcome it is not, and the call rejects with `outcome_unknown`.
+   *
+   * With a `key`, the call is safe to repeat, even in another process, for the topic's `dedup_age`. If a message has the key already,
+   * the ack is a `duplicate` with its position, whatever `change` returns or throws this time.
    */
-  update(name: string, change: (old: T | undefined) => T | Promise<T>, options?: Omit<WriteOptions, "key" | "expect_value" | "ack">): Promise<Ack>;
+  update(name: string, change: (old: T | undefined) => T | Promise<T>, options?: Omit<WriteOptions, "expect_value" | "ack">): Promise<Ack>;
 }
 
 export type WriteOptions = Omit<Draft, "set" | "unset" | "end">;

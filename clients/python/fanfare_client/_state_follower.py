@@ -52,6 +52,10 @@ class StateFollower:
             return {}
         return self._values.by_name
 
+    @property
+    def end(self) -> str | None:
+        return self._values.end if self._values else None
+
     def has(self, position: str) -> bool:
         return self._values is not None and not above(position, self._values.position)
 
@@ -129,4 +133,5 @@ class StateFollower:
                     return item
                 self.version += values.apply(item)
                 self.changed.notify()
+            values.end = subscription.end
         return None

@@ -7,11 +7,14 @@ from typing import Any
 
 from ._http import NOT_A_NODE, Params
 from .failure import Failure, Json, Outcome
-from .message import Gap, Message, Snapshot, read_item
+from .message import Ack, Gap, Message, Snapshot, read_item
 from .position import above, follows_a_message
 
 STATE_PATH = "/v1/state"
 _NO_VALUE = "0-0"
+# No value has this position. A node checks the key first, so a write that expects it only looks up its key.
+_NO_SUCH_POSITION = "1-999999999999999"
+_AFTER_THE_KEY_CHECK = ("expectation_failed", "topic_ended", "limit_exceeded")
 # Each conflict means that another writer has succeeded, so this is reached only by one that starves.
 _MAX_CONFLICTS = 1_000
 _MAX_CONFLICT_DELAY = 100
@@ -36,7 +39,7 @@ def read_snapshot(topic: str, body: Json) -> Snapshot:
         raise Failure("bad_response", NOT_A_NODE, topic=topic)
     items = (read_item(raw) for raw in body["items"])
     values = {item.set: item for item in items if isinstance(item, Message) and item.set}
-    return Snapshot(values, body["head"])
+    return Snapshot(values, body["head"], body.get("end"))
 
 
 class Values:
@@ -45,6 +48,7 @@ class Values:
     def __init__(self, snapshot: Snapshot) -> None:
         self.by_name = snapshot.values
         self.position = snapshot.head
+        self.end = snapshot.end
         # An erasure announces thousands of deletions, so each must find its name quickly.
         self._names = {message.position: name for name, message in snapshot.values.items()}
 
@@ -77,8 +81,10 @@ def snapshot_after(gap: Gap, loaded: Snapshot) -> Snapshot:
 class Update:
     """The attempts of one `update`."""
 
-    def __init__(self, default: Any) -> None:
+    def __init__(self, default: Any, key: str | None) -> None:
         self._default = default
+        self._key = key
+        self._refusal: Exception | None = None
         self.conflicts = 0
         # The position that the next read must have reached, to see the value that has won.
         self.at_least: str | None = None
@@ -89,6 +95,21 @@ class Update:
             return deepcopy(self._default), _NO_VALUE
         return deepcopy(old.data), old.position
 
+    def on_refusal(self, refusal: Exception) -> tuple[Any, str]:
+        """Takes the function's exception, and returns the data and the `expect_value` that look up the key.
+
+        The function may have refused the very value that an earlier call with this key has stored.
+        """
+        if not self._key:
+            raise refusal
+        self._refusal = refusal
+        return "", _NO_SUCH_POSITION
+
+    @staticmethod
+    def duplicate(topic: str, failure: Failure) -> Ack | None:
+        """Returns the ack of an earlier call with the same key, whose data may differ."""
+        return Ack(topic, failure.position, "durable", True) if failure.position else None
+
     @staticmethod
     def check(topic: str, data: Any) -> None:
         """Raises if the function has returned nothing, as one does that only changes its argument."""
@@ -98,6 +119,8 @@ class Update:
 
     def on_failure(self, failure: Failure, chance: int) -> int:
         """Returns the delay before the next attempt in ms, or raises unless the value had changed."""
+        if self._refusal is not None and failure.code in _AFTER_THE_KEY_CHECK:
+            raise self._refusal from self._refusal.__cause__
         self.conflicts += 1
         if failure.code != "expectation_failed" or failure.value is None or self.conflicts >= _MAX_CONFLICTS:
             raise failure

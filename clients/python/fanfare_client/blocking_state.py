@@ -40,12 +40,17 @@ class BlockingState:
     def update(self, name: str, fn: Callable[[Any], Any], *, default: Any = None, **options: Any) -> Ack:
         """Sets a value to `fn(old)`. See `TopicState.update`. Each attempt has the publisher's timeout."""
         check_name(self.topic, name, "set")
-        publish, update = self._bind(self.topic), Update(default)
+        publish, update = self._bind(self.topic), Update(default, options.get("key"))
         while True:
             old, expected = update.begin(self.get(name, at_least=update.at_least))
-            data = fn(old)
+            try:
+                data = fn(old)
+            except Exception as refusal:
+                data, expected = update.on_refusal(refusal)
             update.check(self.topic, data)
             try:
                 return publish(data, set=name, expect_value=expected, **options)
             except Failure as failure:
+                if ack := update.duplicate(self.topic, failure):
+                    return ack
                 time.sleep(update.on_failure(failure, chance()) / 1000)

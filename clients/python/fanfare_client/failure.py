@@ -22,7 +22,8 @@ class Failure(Exception):
     so tell the user). For everything else it is `none`.
 
     With the code `topic_ended`, `end` is the reason. If `expect_value` has failed, `value` is the position of
-    the actual value, or `0-0` if there is none.
+    the actual value, or `0-0` if there is none. With `idempotency_mismatch`, `position` is that of the
+    message that has the key.
     """
 
     # Whether a message ran out of time in the outbox.
@@ -39,6 +40,7 @@ class Failure(Exception):
         head: str | None = None,
         end: str | None = None,
         value: str | None = None,
+        position: str | None = None,
     ) -> None:
         super().__init__(code, message)
         self.code: Final = code
@@ -49,13 +51,14 @@ class Failure(Exception):
         self.head: Final = head
         self.end: Final = end
         self.value: Final = value
+        self.position: Final = position
 
     def __str__(self) -> str:
         return f"{self.code}: {self.message}"
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Process pools pickle errors, and would otherwise call the constructor with only `args`.
-        details = self.field, self.topic, self.head, self.end, self.value
+        details = self.field, self.topic, self.head, self.end, self.value, self.position
         return _rebuild, (self.code, self.message, self.outcome, *details)
 
 
@@ -68,8 +71,11 @@ def _rebuild(
     head: str | None,
     end: str | None = None,
     value: str | None = None,
+    position: str | None = None,
 ) -> Failure:
-    return Failure(code, message, outcome=outcome, field=field, topic=topic, head=head, end=end, value=value)
+    return Failure(
+        code, message, outcome=outcome, field=field, topic=topic, head=head, end=end, value=value, position=position
+    )
 
 
 # The meaning of each code, and the default advice if the node gives no known advice (protocol section 9).
@@ -210,7 +216,7 @@ class Ending:
         """Converts this to the error for the application."""
         problem = self.problem or {}
         code = "outcome_unknown" if outcome == "unknown" else self.code
-        names = ("field", "topic", "head", "end", "value")
+        names = ("field", "topic", "head", "end", "value", "position")
         text = {name: str(problem[name]) for name in names if problem.get(name)}
         text.setdefault("topic", topic or "")
         missing = f" ({text['topic']})" if code == "topic_not_found" and text["topic"] else ""
@@ -228,6 +234,7 @@ class Ending:
             head=text.get("head"),
             end=text.get("end"),
             value=text.get("value"),
+            position=text.get("position"),
         )
         failure.__cause__ = self.cause
         return failure

@@ -128,6 +128,8 @@ class Snapshot:
 
     values: dict[str, Message]
     head: str
+    # Set if the topic has ended, so that the values are final.
+    end: str | None = None
 
 
 @dataclass(frozen=True)

@@ -26,8 +26,8 @@ class TopicState:
     Entering `async with` waits for the first values, and leaving it stops the updates. A slow loop receives
     only the newest values.
 
-    `set`, `unset` and `update` take `event`, `tags`, `content_type` and `author` as `Fanfare.publish` does,
-    and the first two also `key` and `expect_value`. Once the state is ready, they return when `values` has
+    `set`, `unset` and `update` take `event`, `tags`, `content_type`, `author` and `key` as `Fanfare.publish`
+    does, and the first two also `expect_value`. Once the state is ready, they return when `values` has
     the change, but wait no longer for that than the client's timeout. The writes of one name take effect in
     the order in which they began.
     """
@@ -51,6 +51,11 @@ class TopicState:
         """`loading` at first and after a gap, then `live`. If it is `refused`, `ready` raises the reason."""
         return self._follower.phase
 
+    @property
+    def end(self) -> str | None:
+        """Why the topic has ended, once `values` is final. `async for` yields the final values, and stops."""
+        return self._follower.end
+
     async def ready(self) -> None:
         """Waits until `values` is loaded and followed, and raises if the topic is refused."""
         follower = self._follower
@@ -73,20 +78,28 @@ class TopicState:
 
         `fn` may be async. If another writer was first, it is called again with the new data, up to 1,000
         times. It is never called again after a failure with the outcome `unknown`, which is raised.
+
+        With a `key`, the call is safe to repeat, even in another process, for the topic's `dedup_age`. If a
+        message has the key already, the ack is a `duplicate`, whatever `fn` returns or raises this time.
         """
         check_name(self.topic, name, "set")
-        credentials, update = self._engine.state.credentials, Update(default)
+        credentials, update = self._engine.state.credentials, Update(default, options.get("key"))
         identity = credentials.identity
         async with self._turns.setdefault(name, Turns()).update():
             while True:
                 old, expected = update.begin(await self._value_for(name, update))
-                new = fn(old)
-                data = await new if inspect.isawaitable(new) else new
+                try:
+                    new = fn(old)
+                    data = await new if inspect.isawaitable(new) else new
+                except Exception as refusal:
+                    data, expected = update.on_refusal(refusal)
                 update.check(self.topic, data)
                 credentials.check_identity(identity, self.topic)
                 try:
                     return await self.set(name, data, expect_value=expected, **options)
                 except Failure as failure:
+                    if ack := update.duplicate(self.topic, failure):
+                        return await self._reach(ack)
                     delay = update.on_failure(failure, chance())
                 await self._engine.pause(delay)
 
@@ -102,7 +115,7 @@ class TopicState:
         await follower.changed.until(lambda: follower.version != self._seen_version or follower.is_over)
         if follower.failure is not None and not follower.was_closed_while_live:
             raise follower.failure
-        if follower.is_over:
+        if follower.is_over and (follower.end is None or follower.version == self._seen_version):
             raise StopAsyncIteration
         self._seen_version = follower.version
         # The loop may await while it uses the values, so it gets a copy.
@@ -145,8 +158,10 @@ class TopicState:
         return (await read_state(self._engine, self.topic, name, None, update.at_least)).values.get(name)
 
     async def _applied(self, pending: Pending) -> Ack:
+        return await self._reach(await pending)
+
+    async def _reach(self, ack: Ack) -> Ack:
         """Waits until the values include a stored message. A timeout is no failure, since it is stored."""
-        ack = await pending
         follower, position = self._follower, ack.position
         if position is not None:
             await follower.changed.until(

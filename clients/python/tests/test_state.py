@@ -104,3 +104,36 @@ def test_a_user_changes_only_their_own_names(guarded, backend):
     with pytest.raises(Failure, match="forbidden"):
         seen.set("ben", "7-3")
     assert {name: item.by for name, item in backend.read_state(topic).values.items()} == {segment(anna): anna}
+
+
+def refuse(_):
+    raise ValueError("too low")
+
+
+def test_a_repeated_update_is_recognized_by_its_key_whatever_its_function_does(backend):
+    board = backend.state(topic_with(backend))
+    first = board.update("votes", lambda old: old + 1, default=0, key="a")
+    for fn in (lambda old: old + 1, refuse):
+        again = board.update("votes", fn, key="a")
+        assert (again.position, again.duplicate) == (first.position, True)
+    with pytest.raises(ValueError, match="too low"):
+        board.update("votes", refuse, key="b")
+    assert backend.read_state(board.topic).head == first.position
+
+
+@pytest.mark.parametrize("via", VIAS)
+def test_a_loop_gets_the_final_values_whether_it_begins_before_or_after_the_end(guarded, token, backend, via):
+    topic = topic_with(backend, end_after="30s")
+
+    async def story():
+        async with connect(guarded.url, token=token, transports=[via]) as push, push.state(topic) as early:
+            bid = await early.update("price", lambda _: 110, key="a")
+            await push.publish(topic, "", end="done")
+            async with push.state(topic) as late:
+                for lot in (early, late):
+                    seen = [shown(values) async for values in lot]
+                    assert (seen[-1], lot.end) == ({"price": 110}, "done")
+                    assert (await lot.update("price", refuse, key="a")).position == bid.position
+
+    run(story())
+    assert backend.read_state(topic).end == "done"

@@ -282,6 +282,8 @@ pub struct StateCounts {
     /// The responses and the maps of subscribers, and the names that were compared in them.
     pub states: u64,
     pub values: u64,
+    /// Those of the values that were read after their topic's writer had ended it (S3).
+    pub finals: u64,
     /// The stored messages with `expect_value`.
     pub conditional: u64,
     /// The values that were removed by deleting their messages.
@@ -292,8 +294,8 @@ impl fmt::Display for StateCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} states with {} values checked, after {} conditional writes and {} deletions",
-            self.states, self.values, self.conditional, self.deletions
+            "{} states with {} values checked ({} final), after {} conditional writes and {} deletions",
+            self.states, self.values, self.finals, self.conditional, self.deletions
         )
     }
 }

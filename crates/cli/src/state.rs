@@ -62,7 +62,10 @@ fn print(topic: &TopicName, state: TopicState, is_json: bool) -> Result<(), Fail
     }
     output::lines(state.values.iter().map(line))?;
     let values = count(state.values.len() as u64, "value");
-    output::note(&format!("{values} as of {}", state.head));
+    let end = (state.end).map_or_else(String::new, |end| {
+        format!(", where the topic ended as {end}")
+    });
+    output::note(&format!("{values} as of {}{end}", state.head));
     Ok(())
 }
 
@@ -80,5 +83,6 @@ fn as_json(topic: &TopicName, state: TopicState) -> String {
         subscribe::line(&Received::Message(ReceivedMessage { topic, message }), true)
     };
     let items = Vec::from_iter(state.values.into_iter().map(item)).join(",");
-    format!(r#"{{"topic":{name},"head":"{head}","cursor":{cursor},"items":[{items}]}}"#)
+    let end = (state.end).map_or_else(String::new, |end| format!(r#","end":"{end}""#));
+    format!(r#"{{"topic":{name},"head":"{head}","cursor":{cursor}{end},"items":[{items}]}}"#)
 }

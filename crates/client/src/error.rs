@@ -84,6 +84,11 @@ impl Error {
         self.problem()?.value()
     }
 
+    /// Returns the position of the message that has the key, if the code is `idempotency_mismatch`.
+    pub fn position(&self) -> Option<Position> {
+        self.problem()?.position()
+    }
+
     pub(crate) fn problem(&self) -> Option<&Problem> {
         match self {
             Self::Refused(error) => Some(&error.problem),

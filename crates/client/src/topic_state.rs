@@ -4,6 +4,7 @@ use fanfare_protocol::json::Received;
 use fanfare_protocol::query::StateQuery;
 use fanfare_protocol::state::StateBody;
 use fanfare_rpc::received::GrpcState;
+use fanfare_types::end::EndReason;
 use fanfare_types::message::Message;
 use fanfare_types::position::Position;
 use fanfare_types::state::StateRequest;
@@ -25,6 +26,8 @@ pub struct TopicState {
     pub cursor: String,
     /// The messages that are values, sorted by their [names](crate::Meta::set).
     pub values: Vec<Message>,
+    /// Set if the topic has ended, so that its values are final.
+    pub end: Option<EndReason>,
 }
 
 impl TopicState {
@@ -33,6 +36,7 @@ impl TopicState {
             head: state.head,
             cursor: state.cursor,
             values: state.values,
+            end: state.end,
         }
     }
 
@@ -44,6 +48,7 @@ impl TopicState {
         Self {
             head: body.head,
             cursor: body.cursor,
+            end: body.end,
             values: body.items.into_iter().filter_map(message).collect(),
         }
     }

@@ -1,5 +1,6 @@
 //! The response to `GET /v1/state`: its body as JSON or HTML, and the poll that continues from it.
 
+use fanfare_types::end::EndReason;
 use fanfare_types::name::TopicName;
 use fanfare_types::position::Position;
 use fanfare_types::state::State;
@@ -8,6 +9,7 @@ use crate::html;
 use crate::json::server_frame::read_items;
 use crate::json::{
     Malformed, Members, Received, put_list, put_message, put_plain, put_string, put_string_field,
+    put_string_field_if, read_end,
 };
 use crate::query::put_encoded;
 
@@ -17,6 +19,7 @@ pub fn put_body(out: &mut Vec<u8>, topic: &TopicName, state: &State, cursor: &st
     put_string(out, topic.as_str());
     put_string_field(out, "head", &state.resumed.head.to_string());
     put_string_field(out, "cursor", cursor);
+    put_string_field_if(out, "end", state.resumed.end.map(EndReason::as_str));
     put_list(out, "items", &state.values, |out, message| {
         put_message(out, topic, message, None);
     });
@@ -46,6 +49,7 @@ pub fn next_url(base: &str, topic: &TopicName, cursor: &str) -> String {
 pub struct StateBody {
     pub head: Position,
     pub cursor: String,
+    pub end: Option<EndReason>,
     /// Messages with `set`, sorted by that name.
     pub items: Vec<Received>,
 }
@@ -57,6 +61,7 @@ impl StateBody {
         Ok(Self {
             head: members.need_parsed("head")?,
             cursor: members.need_text("cursor")?.into(),
+            end: read_end(&mut members)?,
             items: read_items(&mut members)?,
         })
     }

@@ -179,6 +179,7 @@ pub struct GrpcPage {
 pub struct GrpcState {
     /// Messages with `set`, sorted by that name.
     pub values: Vec<Message>,
+    pub end: Option<EndReason>,
     pub head: Position,
     pub cursor: String,
 }

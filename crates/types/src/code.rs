@@ -146,6 +146,15 @@ codes! {
 }
 
 impl Code {
+    /// Returns the name under which clients get the `value` of a refusal with this code.
+    #[doc(hidden)]
+    pub fn value_member(self) -> &'static str {
+        match self == Self::IdempotencyMismatch {
+            true => "position",
+            false => "value",
+        }
+    }
+
     /// Returns the name that all transports use.
     pub fn as_str(self) -> &'static str {
         self.row().name

@@ -51,7 +51,8 @@ pub struct Refusal {
     pub retry_after_ms: Option<u64>,
     /// Why the topic has ended, for `topic_ended`.
     pub end: Option<EndReason>,
-    /// The position of the value, if `expect_value` has failed. It is boxed to keep results small.
+    /// The position of the value, if `expect_value` has failed. For `idempotency_mismatch`, it is the
+    /// position of the message that has the key. It is boxed to keep results small.
     pub value: Option<Box<Position>>,
 }
 

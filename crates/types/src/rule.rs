@@ -287,7 +287,8 @@ impl PatternRules {
     pub fn level(&self) -> u32 {
         let rules = self.clone().normalized();
         let levels = Definition::set_in(&rules).map(|(rule, _)| rule.level);
-        levels.max().unwrap_or(1)
+        let both = (rules.has_final_values()).then_some(crate::level::FINAL_VALUES);
+        levels.chain(both).max().unwrap_or(1)
     }
 }
 

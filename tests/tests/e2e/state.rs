@@ -1,8 +1,10 @@
-//! The values of a topic, as publishers and readers of an edge node see them (S1, S2).
+//! The values of a topic, as publishers and readers of an edge node see them (S1 to S3).
 
 use ::http::Method;
 use anyhow::{Context as _, Result, ensure};
+use fanfare_client::{Client, EndReason};
 use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb::history_client::HistoryClient;
 use fanfare_tests::wire::grpc::{self, pb};
 use fanfare_tests::wire::http;
@@ -10,8 +12,8 @@ use fanfare_tests::wire::session::{Begin, Node, Session, TRANSPORTS};
 use serde_json::{Value, json};
 
 use crate::support::{
-    cursor_of, expect_status, get_with, next_message, post_text, publish_on_every_path, put_rules,
-    send_as,
+    TIMEOUT, cursor_of, expect_status, get_with, next_message, post_text, publish_on_every_path,
+    put_rules, send_as,
 };
 
 const STATE: &str = "/v1/state?topic=board";
@@ -128,5 +130,42 @@ fn a_value_outlasts_a_trim_but_not_the_deletion_of_its_message() -> Result<()> {
         let notice = changes.json()?["items"][0].take();
         ensure!(notice["event"] == "$deleted" && notice["data"]["position"] == position);
         Ok(())
+    })
+}
+
+#[test]
+fn final_values_reach_early_and_late_stores_and_go_with_their_topic() -> Result<()> {
+    with_board(async |node| {
+        let mut rules = json!({ "state": "shared", "end_after": "1h" });
+        put_rules(&node.edge, None, "board", rules.clone()).await?;
+        let client = Client::new(format!("http://{}", node.edge))?;
+        let early = client.state("board").await?;
+        let raise = |old: Option<u64>| old.unwrap_or(100) + 10;
+        let bid = early.update("price", raise).key("bid").await?;
+        client.publish("board", "").end(EndReason::Done).await?;
+        let codes = publish_on_every_path(node, None, &[("topic", "board"), ("set", "a")]).await?;
+        ensure!(codes == ["topic_ended"; 4], "{codes:?}");
+        for mut store in [early, client.state("board").await?] {
+            let mut last = None;
+            while let Ok(values) = store.next().await {
+                last = values.get("price").map(|value| value.position);
+            }
+            ensure!(last == bid.position && store.end() == Some(EndReason::Done));
+            ensure!(store.update("price", raise).key("bid").await?.position == bid.position);
+        }
+
+        for rule in ["retain_age", "dedup_age", "forget_after"] {
+            rules[rule] = "1s".into();
+        }
+        put_rules(&node.edge, None, "board", rules).await?;
+        until("the values have expired", TIMEOUT, || async {
+            let state = http::get(&node.edge, STATE).await?.json()?;
+            ensure!(
+                state["items"] == json!([]) && state["end"] == "done",
+                "{state}"
+            );
+            Ok(())
+        })
+        .await
     })
 }

@@ -1,5 +1,5 @@
-//! The load on topics that end (E1, E2) and on topics with state (S1, S2), which also deletes and trims
-//! their messages (C36). It needs feature level 11.
+//! The load on topics that end (E1, E2) and on topics with state (S1 to S3), which also deletes and trims
+//! their messages (C36). It needs feature level 12.
 
 mod caller;
 mod ends;

@@ -59,6 +59,7 @@ export class Access {
   requireFor({ topic, end, set, unset, author }, state) {
     const forbidden = (/** @type {string} */ field, /** @type {string} */ detail) => new Refusal("forbidden", detail, { topic, field });
     if (end === "abandoned" && !this.isAdmin()) throw forbidden("end", "only `admin` may end a topic as abandoned");
+    if (end && state === "own" && !this.allows("delete", topic)) throw forbidden("end", "under `state = own`, this needs the right `delete`");
     if (author !== undefined && !this.allows("author", topic)) throw forbidden("author", `the token does not have the right \`author\` for ${topic}`);
     const name = set ?? unset;
     if (name === undefined || this.allows("delete", topic)) return;

@@ -219,7 +219,7 @@ function state(node, { url: { searchParams }, access }) {
   if (name !== undefined && prefix !== undefined) throw invalid("prefix", "this excludes `name`");
   const { subscribed } = node.attach({ topic, min_position }, access, "history");
   const items = log.values.list().filter(({ set }) => (name === undefined ? set.startsWith(prefix ?? "") : set === name));
-  return json({ topic, head: subscribed.head, cursor: cursorAfter([subscribed]), items });
+  return json({ topic, head: subscribed.head, cursor: cursorAfter([subscribed]), end: log.end, items });
 }
 
 /** Returns the pattern of a change of rules, if the request is allowed. @param {RequestContext} request */

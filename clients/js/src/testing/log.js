@@ -225,7 +225,7 @@ export class Log {
     const content = { ...meta(draft, draft.author ?? by), ...effectOf(draft), ...payload(draft, rules.maxPayload ?? this.maxPayload) };
     const fingerprint = fingerprintOf(content);
     const known = this.keys.get(key);
-    if (known && known.fingerprint !== fingerprint) throw new Refusal("idempotency_mismatch", "the key was used for another content", { topic: this.topic });
+    if (known && known.fingerprint !== fingerprint) throw new Refusal("idempotency_mismatch", "the key was used for another content", { topic: this.topic, position: known.position });
     if (!known) this.admit(draft, content, rules);
     const position = known?.position ?? this.at(this.head + 1);
     const message = known ? { type: "message", topic: this.topic, position, time: new Date().toISOString(), ...content } : this.append(content);

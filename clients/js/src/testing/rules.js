@@ -26,7 +26,6 @@ function parse({ end_after, state, retain_count, max_payload, class: topicClass 
   const endAfter = isOn(end_after) ? amount(end_after, MILLISECONDS) : undefined, maxPayload = max_payload && amount(max_payload, BYTES);
   if (endAfter !== undefined && !(endAfter >= 1e3 && endAfter <= 30 * MILLISECONDS.d)) throw invalid("end_after", "this is `off`, or 1s to 30d");
   if (isOn(state) && state !== "shared" && state !== "own") throw invalid("state", "this is `off`, `shared` or `own`");
-  if (endAfter && isOn(state)) throw invalid("state", "a pattern cannot have both `end_after` and `state`");
   if (topicClass === "ephemeral" && (endAfter || isOn(state))) throw invalid(endAfter ? "end_after" : "state", "this rule needs durable topics");
   if (retain_count !== undefined && !(Number.isInteger(retain_count) && retain_count > 0)) throw invalid("retain_count", "this is a number above 0");
   if (maxPayload !== undefined && !(maxPayload >= 2 ** 16 && maxPayload <= 2 ** 20)) throw invalid("max_payload", "this is 64KiB to 1MiB");
@@ -35,6 +34,12 @@ function parse({ end_after, state, retain_count, max_payload, class: topicClass 
 
 /** Returns a text that sorts after those of less specific patterns. @param {string} pattern */
 const specificity = (pattern) => pattern.split(".").map((part) => (part === ">" ? 0 : part === "*" ? 1 : 2)).join("");
+
+/** One of `end_after` and `state` hides the other, unless a pattern has both. @param {Json} less @param {Json} rules @returns {Json} */
+function inherit(less, rules) {
+  const hides = (isOn(rules.end_after) || isOn(rules.state)) && !(isOn(less.end_after) && isOn(less.state));
+  return { ...less, ...(hides && { end_after: undefined, state: undefined }), ...rules };
+}
 
 export class Rules {
   /** @type {Map<string, Json>} */
@@ -59,6 +64,6 @@ export class Rules {
   /** @param {string} topic */
   of(topic) {
     const matching = [...this.#byPattern].filter(([pattern]) => matches(pattern, topic)).sort(([a], [b]) => specificity(a).localeCompare(specificity(b)));
-    return parse(matching.reduce((less, [, rules]) => (rules.inherit ? { ...less, ...rules } : rules), {}));
+    return parse(matching.reduce((less, [, rules]) => (rules.inherit ? inherit(less, rules) : rules), {}));
   }
 }

@@ -16,6 +16,7 @@ const RULES = {
   "brief.>": { end_after: "1s" },
   "board.>": { state: "shared" },
   "small.>": { state: "shared", retain_count: 10 },
+  "lot.>": { state: "shared", end_after: "30s" },
   "marks.>": { state: "own" },
 };
 

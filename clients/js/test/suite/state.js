@@ -29,6 +29,30 @@ export function states(node) {
       assert.deepEqual([[...values.keys()][0], values.get("a").data, values.has("m1"), values.size], ["a", new Uint8Array([1, 2]), false, 50]);
     });
 
+    test(`${via}: a store keeps the final values, whether it opens before or after the end`, async (t) => {
+      const writer = node.client(t), topic = node.topic("lot"), open = () => live(t, node.client(t, { transports: [via] }), topic);
+      const early = await open();
+      await writer.publishMany([{ topic, data: 110, set: "price" }, { topic, data: "", end: "done" }]);
+      for (const store of [early, await open()]) {
+        await eventually(() => store.get().end, "done");
+        assert.deepEqual([store.get().state, dataOf(store.get())], ["live", { price: 110 }]);
+        await assert.rejects(store.update("price", (old) => old + 1), { code: "topic_ended" });
+      }
+      assert.equal((await readState(writer, topic)).end, "done");
+    });
+
+    test(`${via}: a repeated update is recognized by its key, whatever its function does`, async (t) => {
+      const client = node.client(t, { transports: [via] }), topic = node.topic("board"), store = state(client, topic);
+      const add = (old = 0) => old + 1, refuse = () => Promise.reject(new Error("too low"));
+      const { position } = await store.update("votes", add, { key: "a" });
+      for (const change of [add, refuse]) {
+        const again = await store.update("votes", change, { key: "a" });
+        assert.deepEqual([again.position, again.duplicate], [position, true]);
+      }
+      await assert.rejects(store.update("votes", refuse, { key: "b" }), /too low/);
+      assert.equal((await readState(client, topic)).head, position);
+    });
+
     test(`${via}: a store begins before its topic does`, async (t) => {
       const store = await live(t, node.client(t, { transports: [via] }), node.topic("board"));
       await store.update("votes", (old = 0) => old + 1);

@@ -165,12 +165,17 @@ impl Extents {
 
     /// Returns the topic with this key. Keys must be asked for in ascending order, each once.
     pub(super) fn find(&mut self, key: &[u8]) -> Result<Option<Stream>, Fault> {
-        while let Some(next) = self.peek(key)?.filter(|next| *next <= key) {
-            if next == key {
-                return self.take();
-            }
+        match self.seek(key)? {
+            Some(_) => self.take(),
+            None => Ok(None),
+        }
+    }
+
+    /// Like [`Self::find`], but returns the record, and does not take it.
+    pub(super) fn seek(&mut self, key: &[u8]) -> Result<Option<&Record>, Fault> {
+        while self.peek(key)?.is_some_and(|next| next < key) {
             self.next = None;
         }
-        Ok(None)
+        Ok(self.next.as_ref().filter(|record| record.key[..] == *key))
     }
 }

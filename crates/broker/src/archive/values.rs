@@ -101,7 +101,13 @@ impl CurrentStreams {
         let (topic, stream) = format::split_value_key(key).map_err(undecodable)?;
         if self.topic != topic {
             topic.clone_into(&mut self.topic);
-            self.stream = self.rows.find(topic)?.map(|(_, _, extent)| extent.stream);
+            let row = match self.rows.seek(topic)? {
+                Some(record) => format::decode_row(&record.value).map_err(undecodable)?,
+                None => None,
+            };
+            // Final values expire without removals (S3).
+            let row = row.filter(|row| row.end.is_none() || row.extent.values.count > 0);
+            self.stream = row.map(|row| row.extent.stream);
         }
         Ok(self.stream == Some(stream))
     }

@@ -34,7 +34,7 @@ pub(crate) async fn run(lead: Arc<Leadership>) {
                     shard.rules_version(),
                     paging.topics,
                     settled,
-                    shard.may_forget(),
+                    shard.may_forget() || shard.value_bytes() > 0,
                 )
             };
             let pause = PAUSE_PER_ROW.saturating_mul(topics.try_into().unwrap_or(u32::MAX));
@@ -72,7 +72,8 @@ async fn walk(lead: &Leadership, settled: Option<u64>) -> Result<u64, Fault> {
             .scan(None, after.as_ref(), |shard, name, topic| {
                 let review = shard.review(name, topic);
                 let forget_at = review.forget_at.unwrap_or(u64::MAX);
-                let is_due = forget_at <= now_ms && shard.may_forget();
+                let has_values = topic.values().count > 0;
+                let is_due = forget_at <= now_ms && (has_values || shard.may_forget());
                 if !is_due {
                     next_ms = next_ms.min(forget_at);
                 }

@@ -1,5 +1,6 @@
 //! Checks every state that a client has read or kept against the fold of its topic's messages (S1), and
-//! every conditional write against the value before it (S2).
+//! every conditional write against the value before it (S2). An end changes no value (S3). No run lasts
+//! until final values are forgotten, so a missing one is a violation too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +29,7 @@ struct State {
 /// The fold of a topic's messages up to an offset.
 struct Model<'a> {
     offset: u64,
+    has_ended: bool,
     values: BTreeMap<&'a str, u64>,
     /// The names that a message which no client has seen may have changed.
     uncertain: BTreeSet<&'a str>,
@@ -39,6 +41,7 @@ impl<'a> Model<'a> {
     fn new(topic: TopicId, drafts: &'a Drafts) -> Self {
         Self {
             offset: 0,
+            has_ended: false,
             values: BTreeMap::new(),
             uncertain: BTreeSet::new(),
             unseen: drafts.unseen_acts(topic).collect(),
@@ -80,7 +83,10 @@ impl<'a> Model<'a> {
                 report.state.deletions += 1;
                 return self.values.retain(|_, offset| *offset != *deleted);
             }
-            Action::End(_) => return,
+            Action::End(_) => {
+                self.has_ended = true;
+                return;
+            }
         };
         let was_uncertain = self.uncertain.remove(name.as_str());
         if let Some(expected) = acts.expect_value.filter(|_| !was_uncertain) {
@@ -107,6 +113,7 @@ impl<'a> Model<'a> {
             }
             let (has, real) = (state.values.get(name), self.values.get(name));
             report.state.values += 1;
+            report.state.finals += u64::from(self.has_ended);
             if has != real {
                 return report.record_violation(Verdict::WrongState, topic, || {
                     let (client, head) = (&state.client, state.head);

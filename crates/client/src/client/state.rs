@@ -8,6 +8,7 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 
 use fanfare_host::within;
+use fanfare_types::end::EndReason;
 use fanfare_types::name::{TopicName, ValueName};
 use fanfare_types::position::{Offset, Position};
 use fanfare_types::state::StateRequest;
@@ -36,6 +37,12 @@ struct View {
     version: u64,
     /// Why the values are no longer followed.
     failure: Option<Error>,
+}
+
+impl View {
+    fn end(&self) -> Option<EndReason> {
+        self.failure.as_ref()?.end()
+    }
 }
 
 /// What the clones of a store share.
@@ -82,6 +89,8 @@ async fn wait_until(
 ) -> Result<(), Error> {
     let found = view.wait_for(|view| view.failure.is_some() || holds(view));
     match found.await {
+        // The final values come before the end.
+        Ok(view) if view.end().is_some() && holds(&view) => Ok(()),
         Ok(view) => view.failure.clone().map_or(Ok(()), Err),
         Err(_) => {
             let why = "the task that follows the state has stopped";
@@ -126,10 +135,16 @@ impl StateStore {
         self.live_values().is_some()
     }
 
+    /// Returns why the topic has ended, once the store has its final values.
+    pub fn end(&self) -> Option<EndReason> {
+        self.view.borrow().end()
+    }
+
     /// Returns the values: at once at the first call, and then after each change of them or of
     /// [`is_live`](Self::is_live). A slow caller gets only the newest ones.
     ///
-    /// An error is final: the topic is forbidden, or the client is closed. Cancel safe.
+    /// An error is final: the topic is forbidden, the client is closed, or the final values were
+    /// returned and the code is `topic_ended`. Cancel safe.
     pub async fn next(&mut self) -> Result<Arc<Values>, Error> {
         let seen = self.seen_version;
         wait_until(&mut self.view, |view| view.version != seen).await?;

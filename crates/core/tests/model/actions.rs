@@ -1,4 +1,4 @@
-//! A smaller model for E1, E2, S1 and S2. Two replicas apply one log: one has everything in memory,
+//! A smaller model for E1, E2 and S1 to S3. Two replicas apply one log: one has everything in memory,
 //! and the other flushes, evicts and restarts. Readers keep a map of each topic's values.
 //!
 //! The oracle is a plain record of each topic, which predicts the outcome of every draft.
@@ -27,8 +27,10 @@ use fanfare_core::testing::{
 use crate::files::Tables;
 use crate::rng::Rng;
 
-const RUNS: [&str; 2] = ["run.1", "run.2"];
-const BOARDS: [&str; 2] = ["board.1", "board.2"];
+/// The topics that end, and those with values. The lot is among both.
+const RUNS: [&str; 3] = ["run.1", "run.2", LOT];
+const BOARDS: [&str; 3] = ["board.1", "board.2", LOT];
+const LOT: &str = "lot.1";
 const NAMES: [&str; 2] = ["a", "b"];
 const END_AFTER_SECS: u64 = 3;
 
@@ -42,6 +44,7 @@ struct Truth {
     end: Option<EndReason>,
     deadline_ms: Option<u64>,
     values: Values,
+    last_message_ms: u64,
 }
 
 /// The replica that has files, and its last checkpoint.
@@ -218,7 +221,9 @@ impl World {
         table.version = self.memory.rules_version() + 1;
         let runs = has_end_rule.then(|| end_after(END_AFTER_SECS));
         let runs: PatternRules = runs.unwrap_or_default();
-        for (pattern, mut rules) in [("run.*", runs), ("board.*", shared_state())] {
+        let mut lot = runs.clone();
+        lot.state = shared_state().state;
+        for (pattern, mut rules) in [("run.*", runs), ("board.*", shared_state()), (LOT, lot)] {
             let second = Some(Duration::from_secs(1));
             rules.rules = RuleLayer {
                 retain_count: Some(3),
@@ -278,7 +283,7 @@ impl World {
     /// Applies a draft to the oracle.
     fn predict(&mut self, draft: &Draft) -> Result<Offset, Cause> {
         let (name, action) = (&draft.topic, draft.content.meta.action());
-        let mut truth = self.truth(name).clone();
+        let truth = self.truth(name).clone();
         if let Some(end) = truth.end {
             self.reach("a draft after the end");
             return Err(Cause::Ended(end));
@@ -298,19 +303,26 @@ impl World {
             self.reach("a lost race for a value");
             return Err(Cause::Value(value));
         }
-        truth.head = truth.head.next();
+        self.append(name);
+        let truth = self.truth(name);
         match action {
             Some(Action::End(end)) => (truth.end, truth.deadline_ms) = (Some(*end), None),
             Some(Action::Set(name)) => truth.values.extend([(name.clone(), truth.head)]),
             Some(Action::Unset(name)) => truth.values.retain(|other, _| other != name),
-            None => {
-                let deadline_ms = self.now_ms + END_AFTER_SECS * 1_000;
-                truth.deadline_ms = self.has_end_rule.then_some(deadline_ms);
-            }
+            None => {}
         }
-        let head = truth.head;
-        *self.truth(name) = truth;
-        Ok(head)
+        Ok(truth.head)
+    }
+
+    /// Adds a message to the oracle.
+    fn append(&mut self, name: &TopicName) {
+        let (now_ms, ends) = (
+            self.now_ms,
+            self.has_end_rule && RUNS.contains(&name.as_str()),
+        );
+        let truth = self.truth(name);
+        (truth.head, truth.last_message_ms) = (truth.head.next(), now_ms);
+        truth.deadline_ms = ends.then_some(now_ms + END_AFTER_SECS * 1_000);
     }
 
     /// Names all runs in an `EndIdle`, as a leader does whose entry others have overtaken.
@@ -320,12 +332,13 @@ impl World {
         due.retain(|name| self.truth(name).deadline_ms.is_some_and(|at| at <= now_ms));
         let mut found: Vec<TopicName> = self.filed.shard.idle_topics(now_ms).cloned().collect();
         found.sort();
+        due.sort();
         assert_eq!(found, due, "E2: seed {}", self.seed);
         self.apply(Command::EndIdle { topics, wall_ms: 1 });
         for name in &due {
             self.reach("a topic is abandoned");
+            self.append(name);
             let truth = self.truth(name);
-            truth.head = truth.head.next();
             (truth.end, truth.deadline_ms) = (Some(EndReason::Abandoned), None);
         }
     }
@@ -342,7 +355,9 @@ impl World {
         let truth = self.truth(&board);
         if truth.values.get(&name) == Some(&offset) {
             truth.values.remove(&name);
-            truth.head = truth.head.next();
+            if truth.end.is_none() {
+                self.append(&board);
+            }
             self.reach("a value is deleted");
         }
         let epoch = self.position(&board, Some(offset)).epoch;
@@ -361,6 +376,12 @@ impl World {
         let topics = RUNS.into_iter().chain(BOARDS).map(topic).collect();
         let settled = u64::MAX;
         self.apply(Command::Sweep { topics, settled });
+        let (now_ms, has_end_rule) = (self.now_ms, self.has_end_rule);
+        let lot = self.truth(&topic(LOT));
+        let is_due = has_end_rule && lot.end.is_some() && now_ms >= lot.last_message_ms + 1_000;
+        if is_due && !std::mem::take(&mut lot.values).is_empty() {
+            self.reach("final values expire");
+        }
         if self.memory.remnant_count() > before {
             self.reach("a topic is forgotten");
         }
@@ -375,7 +396,7 @@ impl World {
                 (head.offset, end, values),
                 (truth.head, truth.end, truth.values),
             );
-            assert_eq!(found, expected, "E1, S1: seed {}: {name}", self.seed);
+            assert_eq!(found, expected, "E1, S1, S3: seed {}: {name}", self.seed);
         }
         let bytes = (self.filed.shard.value_bytes(), self.memory.value_bytes());
         assert_eq!(bytes.0, bytes.1, "seed {}", self.seed);
@@ -398,7 +419,13 @@ impl World {
             self.reach("a follower applies changes");
             return self.follow(follower);
         }
-        let expected = self.truth(&name).values.clone();
+        let Truth {
+            end,
+            values: expected,
+            ..
+        } = self.truth(&name).clone();
+        // No message follows an end, so a follower keeps the values that go afterwards.
+        (follower.values).retain(|name, _| end.is_none() || expected.contains_key(name));
         assert_eq!(follower.values, expected, "S1: seed {}: {name}", self.seed);
     }
 }
@@ -434,7 +461,7 @@ fn play(seed: u64) -> BTreeMap<&'static str, u64> {
             17 | 18 => world.delete_value(),
             19..22 => world.sweep(),
             22 | 23 => {
-                let topic = topic(world.pick(&[RUNS[0], RUNS[1], BOARDS[0]]));
+                let topic = topic(world.pick(&[RUNS[0], RUNS[1], BOARDS[0], LOT]));
                 world.truth.remove(&topic);
                 world.apply(Command::Delete { topic, epoch: None });
             }
@@ -467,7 +494,7 @@ fn topics_end_once_and_their_state_is_the_fold_of_their_messages() {
         *reached.entry(place).or_default() += times;
     }
     assert!(
-        reached.len() == 6 && reached.values().all(|times| *times > 20),
+        reached.len() == 7 && reached.values().all(|times| *times > 20),
         "{reached:?}"
     );
 }

@@ -2,7 +2,7 @@
 
 use fanfare_core::budget;
 use fanfare_core::code::Code;
-use fanfare_core::level::{ENDS, ON_DISK, STATE};
+use fanfare_core::level::{ENDS, FINAL_VALUES, ON_DISK, STATE};
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{Class, Definition, PatternRules, RuleLayer, size};
@@ -71,12 +71,11 @@ fn check_end_and_state(view: &View, class: Class, rules: &PatternRules) -> Resul
     let (rule, level) = match (rules.end_delay().is_some(), rules.has_state()) {
         (false, false) => return Ok(()),
         (true, false) => ("end_after", ENDS),
-        (false, true) => ("state", STATE),
-        (true, true) => {
-            let why =
-                "a pattern cannot have both `end_after` and `state`: set one of them to `off`";
-            return Err(invalid("state", why.to_owned()));
+        (true, true) if view.level < FINAL_VALUES => {
+            let what = "a pattern with both `end_after` and `state`";
+            return Err(invalid("state", needs_upgrade(view, FINAL_VALUES, what)));
         }
+        (_, true) => ("state", STATE),
     };
     if view.level < level {
         return Err(invalid(

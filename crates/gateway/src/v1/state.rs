@@ -42,7 +42,11 @@ fn respond(call: &Call, query: &StateQuery, fetched: &FetchedState) -> Response 
     let (gateway, topic, resumed) = (call.gateway(), &query.request.topic, &fetched.state.resumed);
     let cursor = Cursor::text_of_one(topic.hash64(), resumed.head);
     // A topic that has ended announces no deletion, so its head alone does not identify its values.
-    let tag = etag(query.format, &format!("{cursor} {}", resumed.last_deletion));
+    let mut version = format!("{cursor} {}", resumed.last_deletion);
+    if resumed.end.is_some() && fetched.state.values.is_empty() {
+        version.push_str(" expired");
+    }
+    let tag = etag(query.format, &version);
     let seen = call.header(&IF_NONE_MATCH);
     let is_unchanged = seen.is_some_and(|seen| etag_matches(seen, &tag));
     let content_type = match query.format {

@@ -18,7 +18,7 @@ pub use fault::{explain_bad_ndjson, strip_bom};
 pub use item::{Malformed, Reason, Received, ReceivedGap, ReceivedMessage};
 pub use write::is_json;
 
-pub(crate) use item::{put_item, put_message};
+pub(crate) use item::{put_item, put_message, read_end};
 pub(crate) use members::{InvalidMember, Members, read_string};
 pub(crate) use write::{
     depth_exceeded, put_begin, put_enum_field_if, put_list, put_minified, put_name, put_number,

@@ -1,4 +1,4 @@
-//! Keeps the members `end` and `value` at the end of a `detail`, as in `… (end: stopped)`.
+//! Keeps the members `end`, `value` and `position` at the end of a `detail`, as in `… (end: stopped)`.
 //!
 //! Programs construct and destructure the errors of the Rust client, so those cannot get fields.
 //! Notes exist only in such values, and never on the wire.

@@ -70,13 +70,15 @@ impl Problem {
     }
 
     pub(crate) fn of_members(members: &mut Members<'_>) -> Result<Self, InvalidMember> {
-        let value: Option<Position> = members.parsed("value")?;
+        let code: Named<Code> = members.need_named("code")?;
+        let member = code.known().map_or("value", Code::value_member);
+        let value: Option<Position> = members.parsed(member)?;
         let detail = members.string("detail")?.unwrap_or_default();
         Ok(Self {
-            code: members.need_named("code")?,
+            code,
             outcome: members.named("outcome")?,
             advice: members.named("advice")?,
-            detail: with_notes(detail, read_end(members)?, value),
+            detail: with_notes(detail, read_end(members)?, member, value),
             field: members.string("field")?,
             // `invalid_topic` repeats a name that is not valid.
             topic: members.text("topic")?.and_then(|name| name.parse().ok()),
@@ -98,6 +100,7 @@ impl Problem {
         put_unescaped_field_if(out, "head", self.head);
         put_unescaped_field_if(out, "end", self.end());
         put_unescaped_field_if(out, "value", self.value());
+        put_unescaped_field_if(out, "position", self.position());
         put_number_if(out, "retry_after_ms", self.retry_after_ms);
     }
 
@@ -117,6 +120,16 @@ impl Problem {
         self.value_note().map(|(_, value)| value)
     }
 
+    /// Returns the position of the message that has the key, for `idempotency_mismatch`.
+    pub fn position(&self) -> Option<Position> {
+        self.position_note().map(|(_, position)| position)
+    }
+
+    fn position_note(&self) -> Option<(&str, Position)> {
+        let is_mismatch = self.code.known() == Some(Code::IdempotencyMismatch);
+        note::split(&self.detail, "position").filter(|_| is_mismatch)
+    }
+
     fn end_note(&self) -> Option<(&str, EndReason)> {
         note::split(&self.detail, "end").filter(|_| self.is_topic_ended())
     }
@@ -129,7 +142,8 @@ impl Problem {
     /// Returns `detail` as it is sent.
     pub(super) fn sent_detail(&self) -> &str {
         let before_end = self.end_note().map(|(text, _)| text);
-        let before_value = self.value_note().map(|(text, _)| text);
+        let note = self.value_note().or_else(|| self.position_note());
+        let before_value = note.map(|(text, _)| text);
         before_end.or(before_value).unwrap_or(&self.detail)
     }
 
@@ -161,7 +175,7 @@ impl From<Refusal> for Problem {
             code: named,
             outcome: Some(outcome.into()),
             advice: Some(code.advice(outcome).into()),
-            detail: with_notes(detail, end, value.map(|value| *value)),
+            detail: with_notes(detail, end, code.value_member(), value.map(|value| *value)),
             field,
             topic,
             head,
@@ -171,8 +185,13 @@ impl From<Refusal> for Problem {
     }
 }
 
-fn with_notes(detail: String, end: Option<EndReason>, value: Option<Position>) -> String {
-    note::append(note::append(detail, "end", end), "value", value)
+fn with_notes(
+    detail: String,
+    end: Option<EndReason>,
+    member: &str,
+    value: Option<Position>,
+) -> String {
+    note::append(note::append(detail, "end", end), member, value)
 }
 
 #[cfg(test)]

@@ -193,5 +193,6 @@ pub(crate) fn state_to_pb(topic: &TopicName, state: &State) -> pb::StateResponse
         values: values.map(|value| message_to_pb(topic, value)).collect(),
         head: Some(head.into()),
         cursor: Cursor::text_of_one(topic.hash64(), head),
+        end: state.resumed.end.to_wire(),
     }
 }

@@ -179,10 +179,12 @@ impl TryFrom<pb::StateResponse> for GrpcState {
             values,
             head,
             cursor,
+            end,
         }: pb::StateResponse,
     ) -> Result<Self, Malformed> {
         let message = |raw| message_from_pb(raw).map(|(_, message)| message);
         Ok(Self {
+            end: received_end(end),
             values: values.into_iter().map(message).collect::<Result<_, _>>()?,
             head: required(head, "head")?.into(),
             cursor,

@@ -42,7 +42,7 @@ fn details(refusal: &Refusal, request_id: &str) -> Vec<Any> {
         ("topic", topic.as_ref().map(|name| name.as_str().to_owned())),
         ("head", head.map(|head| head.to_string())),
         ("end", end.map(|end| end.as_str().to_owned())),
-        ("value", value.as_ref().map(ToString::to_string)),
+        (code.value_member(), value.as_ref().map(ToString::to_string)),
     ];
     let metadata: HashMap<_, _> = metadata
         .into_iter()
@@ -103,7 +103,7 @@ pub(crate) fn parse_refusal(details: &ErrorDetails, message: &str) -> Option<Ref
     let info = details.error_info().filter(|info| info.domain == DOMAIN)?;
     let code = WireCode::by_name(&info.reason.to_ascii_lowercase())?;
     let end = info.metadata.get("end").map_or("", String::as_str);
-    let value = info.metadata.get("value");
+    let value = info.metadata.get(code.base().value_member());
     let outcome = match info.metadata.get("outcome").map(String::as_str) {
         Some("not_placed") => Outcome::NotPlaced,
         Some("none") => Outcome::None,

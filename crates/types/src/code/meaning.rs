@@ -88,8 +88,10 @@ impl Code {
                  follow the advice in `detail`.",
             ),
             Self::IdempotencyMismatch => (
-                "The idempotency key was already used for different content within the window.",
-                "Create a new key for each message; two messages must never share one.",
+                "The idempotency key was already used for different content within the window. The \
+                 message that has the key is at `position`.",
+                "If you are repeating a change whose value you have computed again, the change is \
+                 already stored: do not use a new key. Otherwise give each message its own key.",
             ),
             Self::IdempotencyExpired => (
                 "The key is older than the topic's window (`dedup_age`), so it is no longer known whether an \

@@ -18,6 +18,11 @@ impl PatternRules {
     pub fn has_state(&self) -> bool {
         self.state.unwrap_or_default() != StateRule::Off
     }
+
+    /// Returns true if topics both have values and end.
+    pub fn has_final_values(&self) -> bool {
+        self.has_state() && self.end_delay().is_some()
+    }
 }
 
 impl RuleTable {
@@ -37,6 +42,11 @@ impl RuleTable {
     pub fn state(&self, topic: &TopicName) -> StateRule {
         let configured = self.action_rules(topic).and_then(|rules| rules.state);
         configured.unwrap_or_default()
+    }
+
+    /// Returns true if a durable topic has both rules, so that its values are forgotten after its end.
+    pub fn has_final_values(&self, topic: &TopicName) -> bool {
+        (self.action_rules(topic)).is_some_and(|rules| rules.has_final_values())
     }
 
     /// A pattern of ephemeral topics cannot set these rules, but it can inherit them.

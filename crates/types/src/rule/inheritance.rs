@@ -20,6 +20,17 @@ impl PatternRules {
     /// both do.
     #[must_use]
     pub fn with(&self, below: &Self) -> Self {
+        let mut all = self.or(below);
+        // An inherited `end_after` would abandon a board and later drop its values. So one of these
+        // rules hides the other, unless a pattern has asked for both.
+        if !below.has_final_values() {
+            all.end_after = (self.end_after).or(below.end_after.filter(|_| !self.has_state()));
+            all.state = (self.state).or(below.state.filter(|_| self.end_delay().is_none()));
+        }
+        all
+    }
+
+    fn or(&self, below: &Self) -> Self {
         Self {
             rules: self.rules.with(&below.rules),
             forget_after: self.forget_after.or(below.forget_after),
@@ -27,9 +38,8 @@ impl PatternRules {
             max_payload: self.max_payload.or(below.max_payload),
             push_after: self.push_after.or(below.push_after),
             inherit: (self.inherits() && below.inherits()).then_some(true),
-            // No topic has both rules, so the more specific one hides the other.
-            end_after: (self.end_after).or(below.end_after.filter(|_| !self.has_state())),
-            state: (self.state).or(below.state.filter(|_| self.end_delay().is_none())),
+            end_after: self.end_after.or(below.end_after),
+            state: self.state.or(below.state),
         }
     }
 }
@@ -67,7 +77,14 @@ impl RuleTable {
     pub(crate) fn combined(&self, applies: impl Fn(&TopicPattern) -> bool) -> Option<PatternRules> {
         let mut chain = self.chain(applies).map(|(_, rules)| rules);
         let first = chain.next()?.clone();
-        let mut all = chain.fold(first, |above, below| above.with(below));
+        let (mut all, mut unhidden) = (first.clone(), first);
+        for below in chain {
+            unhidden = unhidden.or(below);
+            all = match below.has_final_values() {
+                true => unhidden.clone(),
+                false => all.with(below),
+            };
+        }
         all.inherit = None;
         Some(all.normalized())
     }

@@ -1,5 +1,6 @@
 //! Clients of topics that end. Writers finish, fail, die, or pause until about the deadline, and other
-//! clients stop them. One reader follows each topic, and another comes after its end.
+//! clients stop them. One reader follows each topic, and another comes after its end. Half of the
+//! messages set a value, and the final values are read after the end (S3).
 
 use std::time::Duration;
 
@@ -8,15 +9,15 @@ use fanfare_checker::Event;
 use fanfare_client::{PatternRules, Position, Since, TopicName};
 use fanfare_core::end::EndReason;
 use fanfare_core::message::Action;
-use fanfare_core::rule::EndAfter;
+use fanfare_core::rule::{EndAfter, StateRule};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, try_join_all, try_join3};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::ENDS_PREFIX;
 use super::caller::Caller;
 use super::session::{Item, Session};
+use super::{ENDS_PREFIX, state};
 use crate::Environment;
 
 const END_AFTER: Duration = Duration::from_secs(2);
@@ -47,6 +48,7 @@ const FATES: [Fate; 6] = [
 pub(super) fn rules() -> PatternRules {
     let mut rules = PatternRules::default();
     rules.end_after = Some(EndAfter::Delay(END_AFTER));
+    rules.state = Some(StateRule::Shared);
     rules
 }
 
@@ -97,8 +99,9 @@ async fn one_after_another(n: usize, env: Environment, stop: CancellationToken) 
         };
         read(&mut reader, old, from, &stop).await?;
         if writer.below(4) == 0 {
-            writer.publish(old, None, None).await?;
+            write_one(&mut writer, old).await?;
         }
+        Box::pin(state::record(&mut reader, old)).await?;
         sleep(writer.millis_below(1_000)).await;
     }
     Ok(())
@@ -113,7 +116,7 @@ async fn write(
     let words = 1 + writer.below(4);
     for _ in 0..words {
         let sent = Instant::now();
-        if writer.publish(topic, None, None).await?.is_none() {
+        if write_one(writer, topic).await?.is_none() {
             return Ok(());
         }
         let pause = if fate == Fate::Hesitates && !stop.is_cancelled() {
@@ -130,6 +133,12 @@ async fn write(
     };
     let end = Some(Action::End(reason));
     writer.publish(topic, end, None).await.map(drop)
+}
+
+async fn write_one(writer: &mut Caller, topic: &TopicName) -> Result<Option<Position>> {
+    let name = format!("value.{}", writer.below(2)).parse()?;
+    let action = (writer.below(2) == 0).then_some(Action::Set(name));
+    writer.publish(topic, action, None).await
 }
 
 async fn press_stop(stopper: &mut Caller, topic: &TopicName, fate: Fate) -> Result<()> {

@@ -213,6 +213,12 @@ async fn follow(
     }
 }
 
+/// Reads all values of a topic for the checker.
+pub(super) async fn record(caller: &mut Caller, topic: &TopicName) -> Result<()> {
+    let request = StateRequest::new(topic.clone());
+    load(caller, &request).await.map(drop)
+}
+
 /// Reads a state over HTTP or gRPC, and records it.
 async fn load(caller: &mut Caller, request: &StateRequest) -> Result<Map> {
     loop {

@@ -75,6 +75,12 @@ pub(super) const ANOMALIES: &[Anomaly] = &[
         write(h, 1);
         h.add_ms(12_000, state(4, &[2, 3], None));
     }),
+    ("an end loses a value", Verdict::WrongState, |h| {
+        h.acts("a1", Action::Set("a".to_owned()), None);
+        h.acts("last", Action::End("done".to_owned()), None);
+        h.store(TOPIC, &["a1", "last"]);
+        h.add_ms(12_000, state(2, &[], None));
+    }),
     ("a replaced value returns", Verdict::WrongState, |h| {
         write(h, 1);
         h.add_ms(12_000, state(4, &[1], None));

@@ -6,8 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fanfare_protocol::json::ack::Acked;
-use fanfare_types::name::ValueName;
+use fanfare_types::name::{TopicName, ValueName};
 use fanfare_types::position::Position;
+use fanfare_types::receipt::Reached;
+use fanfare_types::rule::Class;
 use fanfare_types::state::StateRequest;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -100,6 +102,18 @@ impl StateStore {
     }
 }
 
+/// Returns the ack of an update that an earlier call with its key has stored.
+fn duplicate_at(topic: &TopicName, position: Position) -> Acked {
+    Acked {
+        topic: topic.clone(),
+        position: Some(position),
+        class: Some(Class::Durable.into()),
+        reached: Reached::Durable.into(),
+        duplicate: true,
+        dedup_remaining_ms: None,
+    }
+}
+
 /// Deserializes a value. The other libraries publish a string as text, and not as JSON.
 fn data_of<T: DeserializeOwned>(value: &Delivery) -> Result<T, Error> {
     if value.content.meta.content_type.is_json() {
@@ -172,6 +186,13 @@ pub struct UpdateValue<'a> {
 }
 
 impl UpdateValue<'_> {
+    /// Makes the update safe to repeat, even in another process, for the topic's `dedup_age`. If a
+    /// message has this key already, nothing changes, and the ack is a `duplicate` with its position.
+    pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
+        self.template = self.template.key(key);
+        self
+    }
+
     /// See [`Publish::event`].
     pub fn event(mut self, name: impl Into<String>) -> Self {
         self.template = self.template.event(name);
@@ -216,6 +237,10 @@ impl UpdateValue<'_> {
                 }
                 Err(error) => error,
             };
+            if let Some(position) = error.position() {
+                store.wait_for(Some(position)).await;
+                return Ok(duplicate_at(&store.shared.topic, position));
+            }
             conflicts += 1;
             // After any other failure, another attempt could apply the change twice.
             if error.value().is_none() || conflicts >= MAX_CONFLICTS {

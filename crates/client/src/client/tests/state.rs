@@ -145,3 +145,22 @@ async fn a_store_fails_to_open_without_a_node_and_ends_with_its_client() {
     assert_eq!(store.next().await, Err(Error::Ended));
     assert_eq!((shown(&store), store.is_live()), (Some(41), false));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_update_whose_key_is_stored_is_a_duplicate_although_its_value_differs() {
+    let mismatch = json!({
+        "code": "idempotency_mismatch", "outcome": "not_placed", "advice": "give_up", "position": "7-40",
+    });
+    let edge = FakeEdge::routes(move |_, uri| match uri {
+        _ if is_read(uri) => state_at(41),
+        _ if uri.contains("set=votes") => respond(422, &mismatch.to_string()),
+        _ => silent_after(&[SUBSCRIBED]),
+    });
+    let store = over_http(machine(), &edge).state("news").await.unwrap();
+    let update = store.update("votes", |old: Option<u64>| old.unwrap_or(0) + 1);
+    let ack = update.key("vote-1").await.unwrap();
+    assert_eq!(
+        (ack.position, ack.duplicate),
+        (Some(Position::new(7, 40)), true)
+    );
+}

@@ -49,6 +49,11 @@ impl Rights {
                            `failed` or `stopped`";
                 return Err(forbidden("end", why));
             }
+            Some(Action::End(_)) if rule == StateRule::Own && !may_change_all() => {
+                let why = "this topic has the rule `state = own`, and its end would make the values \
+                           of all users final: ending it requires an API key or the grant `delete`";
+                return Err(forbidden("end", why));
+            }
             Some(Action::Set(name)) if !may_change_all() => self.check_set(name, rule)?,
             Some(Action::Unset(name)) if !may_change_all() => self.check_unset(name, rule)?,
             Some(Action::End(_) | Action::Set(_) | Action::Unset(_)) | None => {}

@@ -211,6 +211,10 @@ fn from_cause(code: Code, cause: Cause) -> Refusal {
             value: Some(Box::new(value)),
             ..because("the value is not the expected one").field("expect_value")
         },
+        Cause::KeyTaken(position) => Refusal {
+            value: Some(Box::new(position)),
+            ..because(code.title())
+        },
         Cause::NoEndRule => because(
             "only a durable topic with the rule `end_after` can end: set it with `fanfare topic set \
              PATTERN --end-after 30s`",

@@ -346,6 +346,8 @@ pub enum Cause {
     Ended(EndReason),
     /// The value has this position instead of the expected one, or [`Position::NONE`] if there is none.
     Value(Position),
+    /// The message at this position has the draft's key, but other content.
+    KeyTaken(Position),
     /// The draft has `end`, but the topic is ephemeral or lacks the rule `end_after`.
     NoEndRule,
     /// The draft has `set`, but the topic is ephemeral or lacks the rule `state`.
@@ -364,6 +366,7 @@ impl Refused {
         let code = match cause {
             Cause::Ended(_) | Cause::Value(_) => Code::ExpectationFailed,
             Cause::NoEndRule | Cause::NoStateRule | Cause::NoValues => Code::InvalidArgument,
+            Cause::KeyTaken(_) => Code::IdempotencyMismatch,
             Cause::OpenTopics => Code::Overloaded,
             Cause::TopicValues => Code::LimitExceeded,
         };

@@ -174,8 +174,11 @@ impl Shard {
         });
         let empty = self.topics.get(name).filter(|_| is_empty == Some(true));
         let forget_at = empty.and_then(|topic| self.review(name, topic).forget_at);
-        if forget_at.is_some_and(|at| at <= self.row.running_ms) && self.may_forget() {
-            self.forget(name, step);
+        if forget_at.is_some_and(|at| at <= self.row.running_ms) {
+            self.expire_values(name, step);
+            if self.may_forget() {
+                self.forget(name, step);
+            }
         }
     }
 

@@ -107,7 +107,9 @@ impl Header {
 
     /// Returns true if a topic has something that does not expire, so that it is never forgotten.
     pub(super) fn keeps_for_ever(&self, name: &TopicName, topic: &Topic) -> bool {
-        topic.values().count > 0 || self.rules.retain_last(name) > 0
+        // Values that outlast their rules stay, so an upgrade or a deleted rule drops none.
+        let are_final = || topic.end().is_some() && self.rules.has_final_values(name);
+        (topic.values().count > 0 && !are_final()) || self.rules.retain_last(name) > 0
     }
 
     pub(super) fn review(&self, name: &TopicName, topic: &Topic) -> Review {

@@ -260,7 +260,12 @@ pub(crate) fn check_key(
     let refused = |code: Code| Err(DraftOutcome::Refused(code.into()));
     match keys.find(hash, now_ms) {
         Some((row, _)) if !draft.content.is_again_at(row.content, level) => {
-            refused(Code::IdempotencyMismatch)
+            let offset = row.offset;
+            let cause = Cause::KeyTaken(Position { epoch, offset });
+            Err(DraftOutcome::Refused(Refused::because(
+                cause,
+                Position::NONE,
+            )))
         }
         Some((row, dedup_remaining_ms)) => Err(DraftOutcome::Duplicate {
             position: Position {

@@ -1,4 +1,4 @@
-//! The state of a topic: how entries change its values, and how they are read (S1, S2).
+//! The state of a topic: how entries change its values, and how they are read (S1 to S3).
 //!
 //! A row has only their totals. The caller does the I/O: before an entry is applied, it loads what
 //! [`Shard::missing_value`] names (docs/adr/027-values-beside-rows.md).
@@ -207,6 +207,19 @@ impl Shard {
             paging.value_bytes = paging.value_bytes.saturating_sub(extent.values.bytes);
             self.residence.values.remove_stream(name, extent.stream);
         }
+    }
+
+    /// Gives up the final values of a topic that is due to be forgotten, even if its row has to stay.
+    /// The files need no removals, because a topic that has ended never gets another value.
+    pub(super) fn expire_values(&mut self, name: &TopicName, step: &mut Step) {
+        let Some((_, stream)) = self.value_stream(name) else {
+            return;
+        };
+        let (row, none) = (self.topics.get_mut(name), ValueTotals::default());
+        set_totals(&mut self.row, &mut self.residence, row, none, step.index);
+        self.residence.values.remove_stream(name, stream);
+        step.digest.text("values expired");
+        step.effects.erased.push(name.clone());
     }
 
     /// Makes a topic's totals agree with the values that are left after an accepted loss of rows, and

@@ -47,7 +47,7 @@ fn durable_topics_are_limited_by_the_disk_and_ephemeral_ones_by_memory() {
 }
 
 #[test]
-fn an_end_and_state_need_their_level_and_durable_topics_and_exclude_each_other() {
+fn an_end_and_state_need_their_levels_and_durable_topics() {
     let (mut ends, mut values) = (PatternRules::default(), PatternRules::default());
     ends.end_after = "30s".parse().ok();
     values.state = Some(fanfare_core::rule::StateRule::Own);
@@ -60,5 +60,8 @@ fn an_end_and_state_need_their_level_and_durable_topics_and_exclude_each_other()
         assert!(why.detail.contains("`fanfare cluster upgrade`"), "{why:?}");
     }
     ends.state = values.state;
-    assert!(check(&new, None, Class::Durable, &ends).is_err());
+    let why = check(&new, None, Class::Durable, &ends).unwrap_err();
+    assert!(why.detail.contains("feature level 12"), "{why:?}");
+    let newest = cluster_at(FINAL_VALUES, 1, 1);
+    assert_eq!(check(&newest, None, Class::Durable, &ends), Ok(()));
 }

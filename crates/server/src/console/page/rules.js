@@ -51,9 +51,10 @@ export function topicRulesCard(name, signal) {
     const applying = matching.slice(Math.max(0, matching.findLastIndex(({ inherit }) => !inherit)));
     /** @type {Rules} */
     const effective = Object.assign({}, defaults, ...applying, topic?.rules);
-    // No topic has both rules: the more specific one hides the other.
+    // The more specific of these rules hides the other, unless a pattern has both.
     const deciding = applying.findLast((set) => isOn(set.end_after) || isOn(set.state));
-    if (deciding) delete effective[isOn(deciding.state) ? "end_after" : "state"];
+    const hasBoth = applying.some((set) => isOn(set.end_after) && isOn(set.state));
+    if (deciding && !hasBoth) delete effective[isOn(deciding.state) ? "end_after" : "state"];
     /** @param {string} rule */
     function source(rule) {
       if (topic && rule in topic.own) return "this topic";

@@ -108,7 +108,7 @@ fn a_new_pattern_that_must_not_inherit_copies_what_the_wider_one_inherits() {
 }
 
 #[test]
-fn a_topic_never_inherits_both_an_end_and_state() {
+fn a_topic_inherits_an_end_and_state_only_if_one_pattern_has_both() {
     use crate::rule::StateRule;
     let mut table = RuleTable::default();
     let ends = PatternRules {
@@ -128,4 +128,32 @@ fn a_topic_never_inherits_both_an_end_and_state() {
     };
     assert_eq!(rules("run.1"), (true, StateRule::Off));
     assert_eq!(rules("run.index"), (false, StateRule::Shared));
+}
+
+#[test]
+fn patterns_override_an_end_and_state_separately_above_one_that_has_both() {
+    use crate::rule::StateRule::{Own, Shared};
+    let mut table = RuleTable::default();
+    for (pattern, end_after, state) in [
+        ("lot.>", "30s", Some(Shared)),
+        ("lot.sealed.*", "", Some(Own)),
+        ("lot.sealed.7", "60s", None),
+    ] {
+        let rules = PatternRules {
+            end_after: end_after.parse().ok(),
+            state,
+            inherit: Some(true),
+            ..PatternRules::default()
+        };
+        assert!(table.put(pattern.parse().unwrap(), rules));
+    }
+    let rules = |name: &str| {
+        let name: TopicName = name.parse().unwrap();
+        (
+            table.end_after(&name).unwrap().as_secs(),
+            table.state(&name),
+        )
+    };
+    assert_eq!(rules("lot.sealed.1"), (30, Own));
+    assert_eq!(rules("lot.sealed.7"), (60, Own));
 }

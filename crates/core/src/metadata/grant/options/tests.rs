@@ -138,3 +138,12 @@ fn a_node_that_will_close_knows_what_it_will_refuse() {
     assert_eq!(outcome(&closing, &set("anna"), StateRule::Own), "allowed");
     assert!(will_deny(StateRule::Own) && !will_deny(StateRule::Shared));
 }
+
+#[test]
+fn a_voter_cannot_end_a_poll_in_which_users_own_their_values() {
+    let anna = token("anna", Grants::default());
+    let end: DraftOptions = Action::End(EndReason::Done).into();
+    assert_eq!(outcome(&anna, &end, StateRule::Own), "forbidden end");
+    assert_eq!(outcome(&anna, &end, StateRule::Shared), "allowed");
+    assert_eq!(outcome(&api_key(), &end, StateRule::Own), "allowed");
+}

@@ -62,7 +62,7 @@ fn the_first_end_wins_and_only_its_retry_is_not_refused() {
     let again = world.place(last);
     assert!(matches!(again, DraftOutcome::Duplicate { position, .. } if position == head));
     let other = ending(Stopped, keyed(RUN, "bye", "k"));
-    assert_eq!(world.place(other), refused(Code::IdempotencyMismatch));
+    assert_eq!(world.place(other), key_taken(head));
 
     world.delete(RUN).unwrap();
     assert_eq!(world.publish(RUN).offset, Offset(1));
@@ -220,11 +220,8 @@ fn a_retry_in_another_span_is_a_duplicate_from_level_11() {
     };
     let is_duplicate = |outcome: DraftOutcome| matches!(outcome, DraftOutcome::Duplicate { .. });
     let mut world = World::at_level(crate::level::UNTRACED_KEYS - 1);
-    world.store(traced("old", "a"));
-    assert_eq!(
-        world.place(traced("old", "b")),
-        refused(Code::IdempotencyMismatch)
-    );
+    let first = world.store(traced("old", "a"));
+    assert_eq!(world.place(traced("old", "b")), key_taken(first));
 
     world.apply(Command::SetLevel(crate::level::UNTRACED_KEYS));
     assert!(is_duplicate(world.place(traced("old", "a"))));

@@ -224,6 +224,11 @@ pub(crate) fn refused(code: Code) -> DraftOutcome {
     DraftOutcome::Refused(code.into())
 }
 
+/// Returns the outcome of a draft whose key belongs to another message.
+pub(crate) fn key_taken(position: Position) -> DraftOutcome {
+    refused_for(Cause::KeyTaken(position), Position::NONE)
+}
+
 /// Returns the outcome of a draft that is refused while its topic has this head.
 pub(crate) fn refused_for(cause: Cause, head: Position) -> DraftOutcome {
     DraftOutcome::Refused(Refused::because(cause, head))

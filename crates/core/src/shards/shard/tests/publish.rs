@@ -47,7 +47,7 @@ fn a_key_takes_one_slot_and_reports_its_dedup_window() {
     );
     assert!(world.effects.is_empty());
     let mismatch = world.place(keyed("news", "b", "k"));
-    assert_eq!(mismatch, refused(Code::IdempotencyMismatch));
+    assert_eq!(mismatch, key_taken(position));
     world.store(keyed("chat", "b", "k"));
 }
 

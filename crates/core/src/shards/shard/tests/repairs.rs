@@ -33,6 +33,7 @@ impl World {
             after,
             until: None,
             min_index: 0,
+            replay: None,
             limit: 100,
             bytes: 1 << 20,
         })
@@ -257,7 +258,7 @@ fn a_retry_stays_a_duplicate() {
         assert!(matches!(again, DraftOutcome::Duplicate { position, .. } if position == expected));
     }
     let other = world.place(keyed("news", "b", "k"));
-    assert_eq!(other, refused(Code::IdempotencyMismatch));
+    assert_eq!(other, key_taken(head.before()));
 }
 
 #[test]

@@ -1,9 +1,12 @@
-//! The values of a topic (S1, S2), in a shard that has written no files.
+//! The values of a topic (S1 to S3), in a shard that has written no files.
 
 use super::*;
+use crate::end::EndReason::Done;
 use crate::message::{EventName, Message};
 use crate::state::{MAX_TOPIC_BYTES, StateRequest, value_cost};
-use crate::testing::{expecting_value, setting, shared_state, unsetting, value_name};
+use crate::testing::{
+    end_after, ending, expecting_value, setting, shared_state, unsetting, value_name,
+};
 
 const BOARD: &str = "board.1";
 
@@ -195,4 +198,37 @@ fn the_write_buffer_counts_a_value_once_whether_or_not_its_message_is_trimmed() 
         world.set_value(&format!("card-{count}"), &payload);
         assert_eq!(world.shard.buffer_bytes() / 10_000, count);
     }
+}
+
+/// Returns a shard whose board has one value, and has then ended under these rules.
+fn ended_board(state: Option<crate::rule::StateRule>) -> (World, Position) {
+    let (mut world, mut rules) = (World::with_boards(), end_after(30));
+    world.set_value("price", "110");
+    (rules.state, rules.rules) = (state, retain(2));
+    rules.forget_after = Some(Duration::from_secs(60));
+    world.rules("board.*", rules);
+    let end = world.store(ending(Done, draft(BOARD, "")));
+    (world, end)
+}
+
+#[test]
+fn the_values_of_an_ended_topic_are_final_and_are_forgotten_with_the_topic() {
+    let (mut world, end) = ended_board(shared_state().state);
+    let ended = refused_for(Cause::Ended(Done), end);
+    assert_eq!(world.place(setting(BOARD, "price", "120")), ended);
+    assert_eq!(world.place(unsetting(BOARD, "price")), ended);
+    world.idle(MINUTE / 2);
+    assert_eq!(world.board(), ["price=110"]);
+
+    world.idle(24 * HOUR);
+    assert_eq!((world.shard.topic_count(), world.board().len()), (0, 0));
+    assert_eq!(world.place(setting(BOARD, "price", "120")), ended);
+    assert!(world.board().is_empty());
+}
+
+#[test]
+fn an_ended_topic_keeps_the_values_that_have_outlasted_the_rule_state() {
+    let (mut world, _) = ended_board(None);
+    world.idle(24 * HOUR);
+    assert_eq!(world.board(), ["price=110"]);
 }
