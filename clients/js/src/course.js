@@ -7,7 +7,7 @@
  * `local` means that this machine has no network. `moved` means that a shared connection requests an immediate reconnect, and
  * `unsent` that the messages in flight were never transmitted.
  * @typedef {{ code?: string, advice?: string, outcome?: string, status?: number, retry_after_ms?: number, detail?: string,
- *   field?: string, topic?: string, head?: string, end?: string, value?: string, position?: string, cause?: unknown, local?: boolean, moved?: boolean,
+ *   field?: string, topic?: string, head?: string, end?: string, value?: string, position?: string, key_position?: string, cause?: unknown, local?: boolean, moved?: boolean,
  *   unsent?: boolean }} End
  */
 

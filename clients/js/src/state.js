@@ -234,7 +234,7 @@ class State {
     try {
       return await this.#write(data, { ...options, set: name, expect_value: expected });
     } catch (/** @type {any} */ error) {
-      const { position } = (error.code === "outcome_unknown" && error.cause) || error;
+      const { key_position: position } = (error.code === "outcome_unknown" && error.cause) || error;
       if (!position) throw error;
       await this.#reach(position);
       return { topic: this.#topic, position, reached: "durable", duplicate: true };

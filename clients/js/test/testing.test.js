@@ -61,8 +61,8 @@ test("a key is placed once, and another content under it is refused", async () =
   say({ ...draft, id: 4, data: "ho" });
   say({ ...draft, id: 5, key: "l", expect: "7-9" });
   await server.settled();
-  const told = heard.slice(1).map(({ position, duplicate, code, head }) => position ? [position, duplicate] : [code, head]);
-  assert.deepEqual(told, [["7-1", false], ["7-1", true], ["idempotency_mismatch", undefined], ["expectation_failed", "7-1"]]);
+  const told = heard.slice(1).map(({ position, duplicate, code, head }) => code ? [code, position ?? head] : [position, duplicate]);
+  assert.deepEqual(told, [["7-1", false], ["7-1", true], ["idempotency_mismatch", "7-1"], ["expectation_failed", "7-1"]]);
   assert.equal(server.messages("news").length, 1);
 });
 

@@ -360,8 +360,8 @@ export class Failure extends Error {
   end?: EndReason;
   /** If `expect_value` has failed: the position of the value, or `0-0` if there is none. */
   value?: Position;
-  /** For `idempotency_mismatch`: the position of the message that has the key. */
-  position?: Position;
+  /** For `idempotency_mismatch`: the position of the message that has the key. Only acks have `position`. */
+  key_position?: Position;
   /** The error of the platform or the token function, or the earlier failure. */
   cause?: unknown;
   /** For `some_failed`: the ack or error of each message, in order. */

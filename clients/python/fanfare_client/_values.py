@@ -108,7 +108,7 @@ class Update:
     @staticmethod
     def duplicate(topic: str, failure: Failure) -> Ack | None:
         """Returns the ack of an earlier call with the same key, whose data may differ."""
-        return Ack(topic, failure.position, "durable", True) if failure.position else None
+        return Ack(topic, failure.key_position, "durable", True) if failure.key_position else None
 
     @staticmethod
     def check(topic: str, data: Any) -> None:

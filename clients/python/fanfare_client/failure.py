@@ -22,8 +22,8 @@ class Failure(Exception):
     so tell the user). For everything else it is `none`.
 
     With the code `topic_ended`, `end` is the reason. If `expect_value` has failed, `value` is the position of
-    the actual value, or `0-0` if there is none. With `idempotency_mismatch`, `position` is that of the
-    message that has the key.
+    the actual value, or `0-0` if there is none. With `idempotency_mismatch`, `key_position` is the position
+    of the message that has the key.
     """
 
     # Whether a message ran out of time in the outbox.
@@ -40,7 +40,7 @@ class Failure(Exception):
         head: str | None = None,
         end: str | None = None,
         value: str | None = None,
-        position: str | None = None,
+        key_position: str | None = None,
     ) -> None:
         super().__init__(code, message)
         self.code: Final = code
@@ -51,14 +51,14 @@ class Failure(Exception):
         self.head: Final = head
         self.end: Final = end
         self.value: Final = value
-        self.position: Final = position
+        self.key_position: Final = key_position
 
     def __str__(self) -> str:
         return f"{self.code}: {self.message}"
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Process pools pickle errors, and would otherwise call the constructor with only `args`.
-        details = self.field, self.topic, self.head, self.end, self.value, self.position
+        details = self.field, self.topic, self.head, self.end, self.value, self.key_position
         return _rebuild, (self.code, self.message, self.outcome, *details)
 
 
@@ -71,11 +71,10 @@ def _rebuild(
     head: str | None,
     end: str | None = None,
     value: str | None = None,
-    position: str | None = None,
+    key_position: str | None = None,
 ) -> Failure:
-    return Failure(
-        code, message, outcome=outcome, field=field, topic=topic, head=head, end=end, value=value, position=position
-    )
+    positions = {"head": head, "value": value, "key_position": key_position}
+    return Failure(code, message, outcome=outcome, field=field, topic=topic, end=end, **positions)
 
 
 # The meaning of each code, and the default advice if the node gives no known advice (protocol section 9).
@@ -234,7 +233,7 @@ class Ending:
             head=text.get("head"),
             end=text.get("end"),
             value=text.get("value"),
-            position=text.get("position"),
+            key_position=text.get("position"),
         )
         failure.__cause__ = self.cause
         return failure

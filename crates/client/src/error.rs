@@ -85,7 +85,7 @@ impl Error {
     }
 
     /// Returns the position of the message that has the key, if the code is `idempotency_mismatch`.
-    pub fn position(&self) -> Option<Position> {
+    pub fn key_position(&self) -> Option<Position> {
         self.problem()?.position()
     }
 

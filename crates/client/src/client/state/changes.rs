@@ -237,7 +237,7 @@ impl UpdateValue<'_> {
                 }
                 Err(error) => error,
             };
-            if let Some(position) = error.position() {
+            if let Some(position) = error.key_position() {
                 store.wait_for(Some(position)).await;
                 return Ok(duplicate_at(&store.shared.topic, position));
             }
