@@ -94,6 +94,13 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     if level >= Some(11) {
         verify_values_and_ends(&node.node).await?;
     }
+    if level >= Some(12) {
+        assert_eq!(
+            actions::values(&node.node, "stored.lot").await?,
+            ["price=110"]
+        );
+        actions::ends_as(&node.node, "stored.lot", "done").await?;
+    }
     verify_cursors(8).await
 }
 
