@@ -3,12 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::end::EndReason;
 use fanfare_core::fair::Tenants;
 use fanfare_core::level::KNOWN;
 use fanfare_core::message::Message;
 use fanfare_core::shard::Command;
 use fanfare_core::state::{StateRequest, value_cost};
-use fanfare_core::testing::{dedup_age, setting, shared_state, topic, unsetting, value_name};
+use fanfare_core::testing::{
+    dedup_age, draft, end_after, ending, setting, shared_state, topic, unsetting, value_name,
+};
 use fanfare_host::{Rng as _, SeededRng};
 
 use super::logs::{Log, TOPICS, pick};
@@ -223,6 +226,27 @@ async fn after_a_scrub_no_file_has_a_value_that_is_gone_or_its_name() {
     node.scrub().await;
     assert_eq!(gone.map(|text| node.stores(text)), [false; 5]);
     assert_eq!(node.payloads("a").await, ["<current>"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scrub_erases_final_values_that_have_expired_although_their_row_is_back() {
+    let (mut node, mut log) = (Node::start(new_disk(), 0), Log::at_level(KNOWN));
+    let mut rules = end_after(30);
+    (rules.state, rules.rules) = (shared_state().state, dedup_age(1));
+    rules.rules.retain_age = Some(Duration::from_secs(2));
+    rules.forget_after = Some(Duration::from_secs(60));
+    log.set_rules([(">", rules)]);
+    log.set("a", "x", "<final>");
+    log.place(vec![ending(EndReason::Done, draft("a", ""))]);
+    for is_kept in [true, false] {
+        log.now_ms += 40_000;
+        log.sweep();
+        // A refused publish restores the row of a forgotten topic.
+        log.set("a", "x", "<late>");
+        node.write(&log).await;
+        node.scrub().await;
+        assert_eq!(node.stores("<final>"), is_kept);
+    }
 }
 
 #[tokio::test(start_paused = true)]
