@@ -16,7 +16,7 @@
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
 //! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster, the hold, topics that end, state, the grant `author`, key hashes without trace tags, more keys in each of few shards, member data above 1 KiB |
-//! | 12 | state in topics that end, quota that deletions free, marks of trimmed messages that were deleted, deadlines that outlast their rule |
+//! | 12 | state in topics that end, replays of patterns, quota that deletions free, marks of trimmed messages that were deleted, deadlines that outlast their rule, reports of refused writers, deleting forgotten topics by prefix, announcements that trim nothing |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
@@ -153,3 +153,18 @@ pub const FINAL_VALUES: u32 = 12;
 
 /// From this level, a deleted message no longer counts towards its tenant's quota.
 pub const FREEING_DELETIONS: u32 = 12;
+
+/// From this level, a pattern can start in the past. Older binaries would refuse the cursors of a replay.
+pub const PATTERN_REPLAYS: u32 = 12;
+
+/// From this level, an open topic gets its deadline back if `end_after` was only briefly off.
+pub const LASTING_DEADLINES: u32 = 12;
+
+/// From this level, an edge tells a shard's leader of the writers that it has refused (E2).
+pub const REFUSED_WRITERS: u32 = 12;
+
+/// From this level, forgotten topics can be deleted by a pattern.
+pub const DELETES_FORGOTTEN: u32 = 12;
+
+/// From this level, the announcement of a deleted value does not count towards its topic's retention.
+pub const EXEMPT_ANNOUNCEMENTS: u32 = 12;

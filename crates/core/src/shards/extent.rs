@@ -4,12 +4,15 @@
 //! only get stricter, so the retained messages are a suffix of the stream, a message that fails once
 //! fails for ever, and replicas agree on every gap, whenever each of them frees the space.
 
+mod exempt;
+
 use std::sync::Arc;
 
 use crate::gap::TrimmedBy;
 use crate::history::Limits;
 use crate::injected::bug;
 use crate::position::{Epoch, Offset};
+pub use exempt::ExemptRun;
 
 /// Where and when a message was appended. All fields but `wall_ms` rise with the offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -119,6 +122,8 @@ pub struct Extent {
     /// Their `kept_from` falls from each to the next, and is above that of the cuts. So there are
     /// no more of them than `retain_last`.
     pub lapses: Vec<Lapse>,
+    /// The messages that count towards no limit, oldest first. Requires feature level 12.
+    pub exempt: Vec<ExemptRun>,
     /// The entry at which the cuts were last raised. Earlier rule changes are included in them.
     pub settled: u64,
     /// The deleted messages that may not be trimmed yet, sorted by offset.
@@ -181,12 +186,13 @@ impl Extent {
     pub(crate) fn raise(&mut self, head: Offset, retention: &Retention) {
         let Retention { limits, now_ms, .. } = *retention;
         let cuts = &mut self.cuts;
-        let by_count = Offset(head.0.saturating_sub(limits.count));
+        let Offset(first) = exempt::first_offset(&self.exempt, head, limits.count);
+        let by_count = Offset(first.saturating_sub(1));
         if by_count > cuts.offset {
             (cuts.offset, cuts.offset_by) = (by_count, Some(TrimmedBy::Count));
         }
         // The newest message is kept even if it alone is too large.
-        let by_bytes = self.bytes.saturating_sub(limits.bytes);
+        let by_bytes = exempt::first_byte(&self.exempt, self.bytes, limits.bytes);
         cuts.bytes = cuts.bytes.max(by_bytes.min(self.newest.bytes_before));
         let by_age = now_ms.saturating_add(1).saturating_sub(limits.age_ms);
         // Injected bug: a longer age limit brings messages back.
@@ -195,9 +201,16 @@ impl Extent {
             false => cuts.time_ms.max(by_age),
         };
         cuts.budget_entry = cuts.budget_entry.max(retention.floor);
-        let kept_from = Offset(head.next().0.saturating_sub(retention.retain_last));
+        let kept_from = exempt::first_offset(&self.exempt, head, retention.retain_last);
         cuts.kept_from = cuts.kept_from.max(kept_from);
         self.lapses.retain(|lapse| lapse.kept_from > cuts.kept_from);
+        self.exempt
+            .retain(|run| run.next > cuts.offset.next() && run.next_bytes > cuts.bytes);
+    }
+
+    /// Keeps the message that is about to follow `head` from pushing out older ones.
+    pub(crate) fn exempt_next(&mut self, head: Offset, cost: u64) {
+        exempt::add(&mut self.exempt, head.next(), self.bytes, cost);
     }
 
     /// Starts to protect the newest `count` messages, except those that are already gone.

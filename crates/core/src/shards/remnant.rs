@@ -2,6 +2,10 @@
 //!
 //! A remnant is much smaller than a topic, but is enough to tell a returning reader what it missed,
 //! if anything.
+//!
+//! Remnants have no names, so a pattern cannot find them. Deleting by a pattern instead stores a *mark*
+//! under the pattern's own key, which hides the matching remnants that were last used before it. Those
+//! are older, so none of them outlasts the mark.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -12,7 +16,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::end::EndReason;
 use crate::gap::TrimmedBy;
 use crate::history::History;
-use crate::name::TopicName;
+use crate::name::{TopicName, TopicPattern};
 use crate::position::{Epoch, Offset};
 use crate::secret::Secret;
 
@@ -60,9 +64,14 @@ pub struct RemnantKey(pub u128);
 
 impl RemnantKey {
     fn new(secret: &Secret, topic: &TopicName) -> Self {
+        Self::of_parts(secret, topic.as_str(), "")
+    }
+
+    fn of_parts(secret: &Secret, start: &str, end: &str) -> Self {
         let mut hash = Xxh3::new();
         hash.update(&secret.0);
-        hash.update(topic.as_str().as_bytes());
+        hash.update(start.as_bytes());
+        hash.update(end.as_bytes());
         Self(hash.digest128())
     }
 }
@@ -90,6 +99,36 @@ impl Remnants {
 
     /// Returns the remnant of a topic, if it has one.
     pub fn get(&self, secret: &Secret, topic: &TopicName) -> Option<&Remnant> {
+        self.stored(secret, topic)
+            .filter(|remnant| !self.is_deleted(secret, topic, remnant))
+    }
+
+    /// Returns the epoch after a topic's stream, if a pattern has deleted its remnant.
+    pub(crate) fn ended(&self, secret: &Secret, topic: &TopicName) -> Option<Epoch> {
+        let remnant = self.stored(secret, topic)?;
+        self.is_deleted(secret, topic, remnant)
+            .then_some(Epoch(remnant.epoch.0.saturating_add(1)))
+    }
+
+    fn is_deleted(&self, secret: &Secret, topic: &TopicName, remnant: &Remnant) -> bool {
+        let name = topic.as_str();
+        let is_marked = |prefix, wildcard| {
+            let mark = self
+                .rows
+                .get(&RemnantKey::of_parts(secret, prefix, wildcard));
+            mark.is_some_and(|mark| remnant.used_ms < mark.used_ms)
+        };
+        let root = (!topic.is_system()).then_some(0);
+        let mut starts = root
+            .into_iter()
+            .chain(name.match_indices('.').map(|(at, _)| at + 1));
+        starts.any(|at| {
+            let (prefix, rest) = name.split_at(at);
+            is_marked(prefix, ">") || (!rest.contains('.') && is_marked(prefix, "*"))
+        })
+    }
+
+    fn stored(&self, secret: &Secret, topic: &TopicName) -> Option<&Remnant> {
         if self.is_empty() {
             return None;
         }
@@ -105,8 +144,34 @@ impl Remnants {
     /// Stores a topic's remnant. Returns the highest epoch of the remnants that this replaced or
     /// evicted.
     pub fn keep(&mut self, secret: &Secret, topic: &TopicName, remnant: Remnant) -> Option<Epoch> {
+        self.insert(RemnantKey::new(secret, topic), remnant)
+    }
+
+    /// Deletes the remnants of a pattern whose only wildcard is its last segment. Returns the same as
+    /// [`Self::keep`].
+    pub(crate) fn delete(
+        &mut self,
+        secret: &Secret,
+        pattern: &TopicPattern,
+        now_ms: u64,
+    ) -> Option<Epoch> {
+        // Without a wildcard, the mark would be taken for that topic's remnant.
+        if self.is_empty() || pattern.topic().is_some() {
+            return None;
+        }
+        let mark = Remnant {
+            epoch: Epoch(1),
+            next: Offset(1),
+            chain: 0,
+            used_ms: now_ms,
+            end: None,
+        };
+        self.insert(RemnantKey::of_parts(secret, pattern.as_str(), ""), mark)
+    }
+
+    fn insert(&mut self, key: RemnantKey, remnant: Remnant) -> Option<Epoch> {
         let rows = Arc::make_mut(&mut self.rows);
-        let before = rows.insert(RemnantKey::new(secret, topic), remnant);
+        let before = rows.insert(key, remnant);
         let before = before.map(|before| before.epoch);
         if rows.len() <= Self::MAX {
             return before;

@@ -82,6 +82,7 @@ impl Shard {
             let is_loaded = self.missing_value(topic, name).is_none();
             assert!(is_loaded, "a value of {topic} is not loaded");
         }
+        self.removals.note_command(at.index, &entry.command);
         let outcome = self.perform(&entry.command, &mut step);
         self.start_paging(at.index);
         self.sweep(&mut step);
@@ -167,6 +168,7 @@ impl Shard {
             Command::DeleteTopics { topics } => {
                 return Outcome::TopicsDeleted(self.delete_topics(topics, step));
             }
+            Command::DeleteForgotten { pattern } => self.delete_forgotten(pattern, step),
             Command::SetRules(table) => self.set_rules(table, step),
             Command::SetLevel(level) => {
                 if self.row.level < FORGETS && *level >= FORGETS {
@@ -357,9 +359,9 @@ impl Shard {
             self.row.forgotten = self.row.counter;
         }
         self.retire_rules(table, step.index);
-        self.row.rules = table.clone();
+        let previous = std::mem::replace(&mut self.row.rules, table.clone());
         self.apply_push_rules();
-        self.apply_end_rules();
+        self.apply_end_rules(&previous);
         if !self.is_paged() {
             self.row.sweep = self.topics.keys().next().cloned();
         }

@@ -10,7 +10,7 @@ use crate::code::Code;
 use crate::end::EndReason;
 use crate::hook::{HookId, HookTable};
 use crate::message::{Draft, Message};
-use crate::name::{TopicName, ValueName};
+use crate::name::{TopicName, TopicPattern, ValueName};
 use crate::position::{Epoch, Offset, Position};
 use crate::presence::{Member, MemberId};
 use crate::push::device::{DeviceChange, DeviceId};
@@ -144,6 +144,9 @@ pub enum Command {
     /// Takes the deadlines from all open topics, or gives those that have none their whole
     /// `end_after` again. Requires feature level 11.
     PauseDeadlines { is_paused: bool },
+    /// Deletes the forgotten topics of a pattern whose only wildcard is its last segment. Requires
+    /// feature level 12.
+    DeleteForgotten { pattern: TopicPattern },
 }
 
 /// A value, and the offset of its message.
@@ -257,6 +260,7 @@ impl Command {
             | Self::Tick
             | Self::Repair { .. }
             | Self::PauseDeadlines { .. }
+            | Self::DeleteForgotten { .. }
             | Self::Floor(_) => (&[], &[]),
         };
         names

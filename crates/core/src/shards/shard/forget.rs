@@ -14,7 +14,7 @@ use crate::dedup::Window;
 use crate::history::Limits;
 use crate::level::FORGETS;
 use crate::millis;
-use crate::name::TopicName;
+use crate::name::{TopicName, TopicPattern};
 use crate::position::Epoch;
 use crate::remnant::Remnant;
 use crate::rule::{Class, CreatePolicy, RuleLayer};
@@ -114,11 +114,28 @@ impl Shard {
         // A remnant has no name, so a query by pattern could not find it.
         let index = topic.newest_index();
         self.row.forgotten_index = self.row.forgotten_index.max(index);
+        self.removals.note(step.index, name, index);
         self.order.change(name, rank, None);
         self.remove_paged(name, &topic, step.index);
         step.digest.text("forgotten");
         step.digest.text(name.as_str());
-        if let Some(Epoch(lost)) = self.remnants.keep(&self.row.secret, name, remnant) {
+        let lost = self.remnants.keep(&self.row.secret, name, remnant);
+        self.note_lost_remnants(lost);
+    }
+
+    /// Applies [`Command::DeleteForgotten`](super::Command::DeleteForgotten).
+    pub(super) fn delete_forgotten(&mut self, pattern: &TopicPattern, step: &mut Step) {
+        // The head of a topic that does not exist must be above its deleted streams.
+        self.next_epoch();
+        step.digest.text(pattern.as_str());
+        let lost = self
+            .remnants
+            .delete(&self.row.secret, pattern, self.row.running_ms);
+        self.note_lost_remnants(lost);
+    }
+
+    fn note_lost_remnants(&mut self, highest: Option<Epoch>) {
+        if let Some(Epoch(lost)) = highest {
             // Readers that have waited since before the evicted streams may have missed one (C27).
             let after = Epoch(lost.saturating_add(1));
             self.row.counter = self.row.counter.max(after);

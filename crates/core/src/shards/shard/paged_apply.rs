@@ -11,7 +11,7 @@ use super::paging::newly_protected;
 use crate::code::Code;
 use crate::extent::Retention;
 use crate::history::Limits;
-use crate::level::{ON_DISK, TRIMS_ON_REQUEST};
+use crate::level::{EXEMPT_ANNOUNCEMENTS, ON_DISK, TRIMS_ON_REQUEST};
 use crate::message::{Action, Content, EventName, Message};
 use crate::millis;
 use crate::name::TopicName;
@@ -347,6 +347,15 @@ impl Shard {
                 continue;
             }
             let content = announcement(Position { offset, ..head });
+            if self.row.level >= EXEMPT_ANNOUNCEMENTS && values.contains(&offset) {
+                self.edit(name, step, |topic, _| {
+                    if let Some(paged) = &mut topic.paged {
+                        paged
+                            .extent
+                            .exempt_next(topic.history.head().offset, content.cost());
+                    }
+                });
+            }
             if let Some(message) = self.append_paged(name, &content, deletion.wall_ms, step) {
                 step.record_placed(name, message);
             }

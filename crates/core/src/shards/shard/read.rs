@@ -178,7 +178,8 @@ impl Shard {
     /// Returns the epoch up to which streams of this name have ended, as far as the shard
     /// remembers.
     pub fn ended(&self, name: &TopicName) -> Epoch {
-        self.tombstones.of(name).unwrap_or_default()
+        let by_pattern = self.remnants.ended(&self.row.secret, name);
+        self.tombstones.of(name).max(by_pattern).unwrap_or_default()
     }
 
     /// Returns up to `limit` topics that have a row, match `pattern` and sort after `after`, in

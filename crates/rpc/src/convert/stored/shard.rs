@@ -25,6 +25,7 @@ wire_oneof! {
             shrink_through: ShrinkThrough { topic, stream, through }
             cut: Cut { topics, entry }
             delete_topics: DeleteTopics { topics }
+            delete_forgotten: DeleteForgotten { pattern }
             end_idle: EndIdle { topics, wall_ms }
             pause_deadlines: PauseDeadlines { is_paused }
             delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms, values }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use fanfare_core::dedup::Window;
-use fanfare_core::extent::{Cuts, Deletion, Extent, Lapse, Stamp, ValueTotals};
+use fanfare_core::extent::{Cuts, Deletion, ExemptRun, Extent, Lapse, Stamp, ValueTotals};
 use fanfare_core::message::{self, Content};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Offset, Position};
@@ -27,6 +27,7 @@ pub const ROWS_FROM: &[u8] = &[1];
 
 wire! {
     Stamp = pb::Stamp { entry, time_ms, wall_ms, bytes_before }
+    ExemptRun = pb::row::ExemptRun { next, next_bytes, count, bytes }
     Lapse = pb::row::Lapse { kept_from, time_ms, budget_bytes, budget_entry }
 }
 
@@ -180,6 +181,7 @@ pub fn encode_row(row: &Row) -> Bytes {
         deletions: deletions.collect(),
         last_deletion: extent.last_deletion,
         lapses: extent.lapses.to_wire(),
+        exempt: extent.exempt.to_wire(),
         seams: row.seams.iter().copied().map(pb::Position::from).collect(),
         end: row.end.to_wire(),
         values: extent.values.count,
@@ -217,6 +219,7 @@ pub fn decode_row(value: &Bytes) -> Result<Option<Row>, Malformed> {
             kept_from: Offset(raw.kept_from),
         },
         lapses: Wire::from_field(raw.lapses, "lapses")?,
+        exempt: Wire::from_field(raw.exempt, "exempt")?,
         settled: raw.settled,
         deletions: (!raw.deletions.is_empty()).then(|| Arc::new(deletions.collect())),
         last_deletion: raw.last_deletion,

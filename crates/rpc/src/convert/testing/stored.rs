@@ -91,6 +91,7 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
         vec(topic(), 0..3).prop_map(|topics| Command::DeleteTopics { topics }),
         id(Command::Floor),
         any::<bool>().prop_map(|is_paused| Command::PauseDeadlines { is_paused }),
+        pattern().prop_map(|pattern| Command::DeleteForgotten { pattern }),
         made!(Command::EndIdle {
             topics: vec(topic(), 0..3),
             wall_ms: number()

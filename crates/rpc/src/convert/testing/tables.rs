@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fanfare_core::dedup::{Narrower, Window};
-use fanfare_core::extent::{Cuts, Deletion, Extent, Lapse, Stamp, ValueTotals};
+use fanfare_core::extent::{Cuts, Deletion, ExemptRun, Extent, Lapse, Stamp, ValueTotals};
 use fanfare_core::position::{Epoch, Offset};
 use fanfare_core::shard::{EarlierRules, LogSeam, Paging, Repairs};
 use fanfare_core::topic::{Body, Filed, Row};
@@ -44,6 +44,12 @@ fn extent() -> impl Strategy<Value = Extent> {
         budget_bytes: number(),
         budget_entry: number(),
     });
+    let exempt = made!(ExemptRun {
+        next: id(Offset),
+        next_bytes: number(),
+        count: number(),
+        bytes: number()
+    });
     made!(Extent {
         stream: id(Epoch),
         bytes: number(),
@@ -52,6 +58,7 @@ fn extent() -> impl Strategy<Value = Extent> {
         oldest: stamp(),
         cuts: cuts,
         lapses: vec(lapse, 0..3),
+        exempt: vec(exempt, 0..3),
         settled: number(),
         deletions: option::of(vec(deletion, 1..4).prop_map(Arc::new)),
         last_deletion: number(),

@@ -11,9 +11,11 @@ use crate::chunk_map::ChunkMap;
 use crate::end::{EndReason, MAX_OPEN_TOPICS};
 use crate::fair::Fill;
 use crate::injected::bug;
+use crate::level::LASTING_DEADLINES;
 use crate::message::{Action, Content, Draft};
 use crate::millis;
 use crate::name::TopicName;
+use crate::rule::RuleTable;
 use crate::shard::{Shard, Step};
 
 /// The shortest and the longest time between entries while a topic is open.
@@ -23,6 +25,9 @@ const MAX_TICK_MS: u64 = 32_000;
 const TICK_DIVISOR: u64 = 100;
 /// The deadline of a topic while the cluster is held, so that its writer cannot reach it.
 const PAUSED: u64 = u64::MAX;
+/// How long a topic stays open without its rule. That is enough to correct a mistake, and then frees
+/// its place among the open topics.
+const WITHOUT_RULE_MS: u64 = 3_600_000;
 
 #[derive(Debug, Default)]
 pub(super) struct OpenTopics {
@@ -89,6 +94,11 @@ impl Shard {
     pub fn idle_topics(&self, running_ms: u64) -> impl Iterator<Item = &TopicName> {
         let all = self.outbound.open.order.iter();
         all.map_while(move |(deadline_ms, topic)| (*deadline_ms <= running_ms).then_some(topic))
+    }
+
+    /// Returns the deadline of an open topic, which need not be loaded.
+    pub(crate) fn deadline_ms(&self, name: &TopicName) -> Option<u64> {
+        self.outbound.open.deadlines.get(name).copied()
     }
 
     pub(in crate::shards::shard) fn is_open(&self, name: &TopicName) -> bool {
@@ -183,15 +193,42 @@ impl Shard {
         for name in &names {
             if is_paused {
                 self.outbound.open.set(name, PAUSED);
+            } else if self.row.rules.end_after(name).is_none() {
+                self.restart_deadline(name);
             } else {
-                // Each has the rule, because turning it off removes a topic from these.
                 self.extend_deadline(name, step);
             }
         }
     }
 
+    /// Gives an open topic its whole time, or the time for which it waits for its rule to return.
+    fn restart_deadline(&mut self, name: &TopicName) {
+        let after_ms = self
+            .row
+            .rules
+            .end_after(name)
+            .map_or(WITHOUT_RULE_MS, millis);
+        self.outbound
+            .open
+            .set(name, self.row.running_ms.saturating_add(after_ms));
+    }
+
+    /// Restarts the deadlines of the topics that have lost or regained the rule. A writer sends no
+    /// keepalives without it, so the time before does not count.
+    pub(in crate::shards::shard) fn apply_end_rules(&mut self, previous: &RuleTable) {
+        if self.row.level < LASTING_DEADLINES {
+            return self.cancel_deadlines();
+        }
+        let has_changed = |topic: &&TopicName| {
+            previous.end_after(topic).is_some() != self.row.rules.end_after(topic).is_some()
+        };
+        let running = self.outbound.open.with_pause(false);
+        let changed: Vec<TopicName> = running.filter(has_changed).cloned().collect();
+        changed.iter().for_each(|name| self.restart_deadline(name));
+    }
+
     /// Cancels the deadlines of the topics that no longer have the rule.
-    pub(in crate::shards::shard) fn apply_end_rules(&mut self) {
+    fn cancel_deadlines(&mut self) {
         let (rules, open) = (&self.row.rules, &mut self.outbound.open);
         (open.deadlines).retain(|topic| rules.end_after(topic).is_some());
         if open.deadlines.len() < open.order.len() {
