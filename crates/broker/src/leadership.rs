@@ -14,10 +14,11 @@ use std::time::Duration;
 use fanfare_consensus::{Group, Role};
 use fanfare_core::fair::Usage;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
-use fanfare_core::leader::{Pools, Standing, refusals};
+use fanfare_core::leader::{LiveWriters, Pools, Standing, refusals};
 use fanfare_core::link::Redirect;
 use fanfare_core::message::Draft;
 use fanfare_core::millis;
+use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Receipt;
 use fanfare_core::view::View;
 use fanfare_host::{Clock, LogThrottle};
@@ -48,6 +49,8 @@ pub(crate) struct Leadership {
     pub(crate) ledger: Arc<Ledger>,
     /// Never lock the shard while holding this.
     pub(crate) pools: Mutex<Pools>,
+    /// Never lock the shard while holding this.
+    pub(crate) writers: Mutex<LiveWriters>,
     /// The pools of active and absent topics, as the shard's actor last described them.
     pub(crate) feed_pools: Mutex<Vec<Usage>>,
     pub(crate) node_pools: NodePools,
@@ -93,6 +96,7 @@ impl Leadership {
             over: CancellationToken::new(),
             ledger: Arc::default(),
             pools: Mutex::default(),
+            writers: Mutex::new(LiveWriters::new(applied_ms)),
             feed_pools: Mutex::default(),
             node_pools,
             quotas,
@@ -110,8 +114,18 @@ impl Leadership {
 
     /// Returns the shard's current running time in milliseconds.
     pub(crate) fn running_ms(&self) -> u64 {
-        let (now, has_contact) = (self.clock.now(), self.has_quorum_contact());
-        self.running.lock().at(now, has_contact)
+        // A node that still leads while it stops has found no successor, so the outage has begun (E2).
+        let is_running = self.has_quorum_contact() && !self.deps.stopping.is_cancelled();
+        let now = self.clock.now();
+        self.running.lock().at(now, is_running)
+    }
+
+    /// Records that a topic's writer was told to try again, so it is not silent. This locks the shard.
+    pub(crate) fn note_refused(&self, topic: &TopicName) {
+        if self.deps.view.borrow().rules.has_ends() {
+            let (now_ms, shard) = (self.running_ms(), self.replica.read());
+            self.writers.lock().on_refused(topic, now_ms, &shard);
+        }
     }
 
     /// Returns whether this replica still leads in this leadership's term. Check again after every
@@ -224,7 +238,8 @@ pub(crate) fn redirect(role: &Role, view: &View) -> Redirect {
 }
 
 /// The shard's running time as its leader measures it: the value in the state when the leadership
-/// started, plus the monotonic time since. It pauses while there is no contact with a majority.
+/// started, plus the monotonic time since. It pauses while there is no contact with a majority,
+/// and while the node stops.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunningTime {
     passed: Duration,
@@ -246,11 +261,11 @@ impl RunningTime {
     }
 
     /// Returns the running time at `now`, in milliseconds.
-    pub(crate) fn at(&mut self, now: Duration, has_quorum_contact: bool) -> u64 {
+    pub(crate) fn at(&mut self, now: Duration, is_running: bool) -> u64 {
         let step = now.saturating_sub(self.seen).min(Self::MAX_STEP);
         // Concurrent callers can arrive in a different order than they read the clock.
         self.seen = self.seen.max(now);
-        if has_quorum_contact {
+        if is_running {
             self.passed += step;
         }
         millis(self.passed)

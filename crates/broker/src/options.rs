@@ -14,6 +14,7 @@ use fanfare_core::shard::{capacity_factor, max_keys};
 use fanfare_core::view::{Command, View};
 use fanfare_host::{Rng, Tasks};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use crate::metrics::Metrics;
 use crate::outbound::sender::Sender;
@@ -33,6 +34,8 @@ pub struct BrokerDeps {
     /// replicas have lost acknowledged data and need new IDs, or that a hook must be paused. It
     /// repeats the call until the view reflects the change.
     pub propose: Arc<dyn Fn(Command) + Send + Sync>,
+    /// Cancelled when the node begins to shut down, and so to refuse its clients.
+    pub stopping: CancellationToken,
     /// The nodes that are known to have a full disk.
     pub full: watch::Receiver<BTreeSet<NodeId>>,
     /// The latest reports from other nodes about the state of their replicas.

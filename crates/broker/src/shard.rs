@@ -221,6 +221,7 @@ impl State {
                 }
                 Err(_) if work.ticket.must_reroute() => Some(Decision::Reroute(work)),
                 Err(_) => {
+                    lead.note_refused(&work.draft.topic);
                     work.ticket.refuse(refusals::row_unreadable());
                     continue;
                 }
@@ -238,9 +239,18 @@ impl State {
 
     async fn execute(&mut self, decision: Decision<Ticket>, me: &ShardRef) {
         match decision {
-            Decision::Response(response) => end(response),
+            Decision::Response(response) => self.respond([response]),
             Decision::Reroute(work) => work.ticket.reroute(self.lead.redirect()),
             Decision::Ephemeral(work) => self.publish_ephemeral(work, me).await,
+        }
+    }
+
+    fn respond(&self, responses: impl IntoIterator<Item = Response<Ticket>>) {
+        for Response { work, verdict } in responses {
+            if matches!(&verdict, Verdict::Refused(why) if why.is_retryable()) {
+                self.lead.note_refused(&work.draft.topic);
+            }
+            work.ticket.end(verdict);
         }
     }
 
@@ -295,7 +305,7 @@ impl State {
                 self.drafts.record_end(id, BatchEnd::NotLeader);
             }
         }
-        refused.into_iter().for_each(end);
+        self.respond(refused);
     }
 
     async fn on_settled(&mut self, me: &ShardRef) {
@@ -324,7 +334,8 @@ impl State {
         let now = self.lead.clock.now();
         // Reading the running time keeps it advancing.
         self.lead.running_ms();
-        self.drafts.expire(now).into_iter().for_each(end);
+        let expired = self.drafts.expire(now);
+        self.respond(expired);
         self.topics.on_tick(now, me).await;
         self.check_handover(now, me).await;
         self.readmit(me).await;
@@ -388,7 +399,7 @@ impl State {
         let redirect = self.lead.redirect();
         let returned = std::mem::take(&mut self.returned);
         let responses = self.drafts.abandon(returned, redirect);
-        responses.into_iter().for_each(end);
+        self.respond(responses);
         self.end_handover(redirect);
         self.topics.close(redirect);
     }
@@ -400,10 +411,6 @@ fn topic_of(work: &Work) -> &TopicName {
 
 fn value_of(work: &Work) -> Option<NamedValue> {
     work.draft.changed_value().map(named)
-}
-
-fn end(Response { work, verdict }: Response<Ticket>) {
-    work.ticket.end(verdict);
 }
 
 /// Converts the group's result into the outcome of a batch.

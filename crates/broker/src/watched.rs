@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use fanfare_core::id::Term;
 use fanfare_core::message::Message;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Epoch;
 use fanfare_core::shard::{Effects, EpochBlock, Shard};
 use parking_lot::Mutex;
@@ -176,6 +176,17 @@ impl WatchedTopics {
 
     pub(crate) fn has(&self, topic: &TopicName) -> bool {
         self.state.lock().watchers.contains_key(topic)
+    }
+
+    /// Returns the watched topics that match a pattern, in name order.
+    pub(crate) fn matching(&self, pattern: &TopicPattern) -> BTreeSet<TopicName> {
+        let state = self.state.lock();
+        state
+            .watchers
+            .keys()
+            .filter(|topic| pattern.matches(topic))
+            .cloned()
+            .collect()
     }
 
     /// Calls [`Shard::keep_loaded`] for all watched topics.

@@ -6,11 +6,14 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::erasure::{Next, Occupancy, ShardErasure};
 use fanfare_core::id::ShardId;
+use fanfare_core::level::DELETES_FORGOTTEN;
+use fanfare_core::name::TopicPattern;
 use fanfare_core::quota::TenantName;
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::peer::Peer;
 use fanfare_rpc::tenants::{Erasure, TenantErasure, TenantRevocation};
-use futures_util::future::{join, join_all};
+use fanfare_rpc::topics::TopicCommand;
+use futures_util::future::{join, join_all, try_join_all};
 
 use crate::leader_call::{at_leader, no_leader};
 use crate::state::EdgeState;
@@ -87,6 +90,22 @@ impl Edge {
         errors
             .find(|why| !is_transient(why))
             .map_or(Ok(erasure), Err)
+    }
+
+    /// Deletes the forgotten topics of a pattern in all shards, if the feature level allows that.
+    pub async fn delete_forgotten(&self, pattern: &TopicPattern) -> Result<(), Refusal> {
+        let state = self.state();
+        if state.deps.view.borrow().level < DELETES_FORGOTTEN {
+            return Ok(());
+        }
+        let command = &TopicCommand::DeleteForgotten {
+            pattern: pattern.clone(),
+        };
+        let calls = state.directory.shards().into_iter().map(|shard| {
+            let ask = move |peer: Arc<dyn Peer>| peer.topics(shard, command.clone());
+            at_leader(state, shard, ask, no_leader)
+        });
+        try_join_all(calls).await.map(drop)
     }
 
     async fn erase_from_devices(

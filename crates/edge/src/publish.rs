@@ -8,6 +8,7 @@ mod in_flight;
 mod payload_limit;
 pub(crate) mod publishers;
 mod rate_limit;
+mod refused_writers;
 mod reserve;
 
 use std::future::Future;
@@ -45,6 +46,7 @@ use dispatcher::{Inbox, Input};
 use in_flight::InFlight;
 pub use payload_limit::SizeLimits;
 use publishers::{PublisherId, Publishers, Sent};
+use refused_writers::RefusedWriters;
 use reserve::Progress;
 pub use reserve::{Begun, Reservation, SMALL_BODY};
 
@@ -66,6 +68,7 @@ struct Shared {
     inbox: Arc<Inbox>,
     streams: AtomicU64,
     publishers: Publishers,
+    refused: Arc<RefusedWriters>,
     subjects: Subjects,
     tenants: TenantRates,
     access: Arc<Access>,
@@ -84,6 +87,7 @@ impl Publisher {
         let dispatcher = dispatcher::run(deps.clone(), directory.clone(), inbox.clone());
         deps.tracker.spawn(dispatcher);
         let shared = Shared {
+            refused: RefusedWriters::start(deps, directory.clone()),
             deps: deps.clone(),
             directory,
             draining,
@@ -240,6 +244,7 @@ impl PublishStream {
             .fold(refusal.as_publish(), Refusal::topic);
         metrics.overloaded.inc();
         metrics.recent_refusals.note(Request::Publish, &refusal);
+        self.shared.refused.note(&refusal);
         refusal
     }
 
@@ -316,6 +321,7 @@ impl PublishStream {
         self.opened.hold(&draft.topic, turn, &refusal);
         let metrics = &self.shared.deps.metrics;
         metrics.recent_refusals.note(Request::Publish, &refusal);
+        self.shared.refused.note(&refusal);
         metrics.quota_refusals.note(&refusal);
         Published::refused(refusal)
     }

@@ -208,7 +208,10 @@ fn no_response(command: &TopicCommand) -> Refusal {
         | TopicCommand::SetOwn { .. }
         | TopicCommand::Trim { .. }
         | TopicCommand::Delete { .. } => outcome_unknown(),
-        TopicCommand::Get { .. } | TopicCommand::List { .. } => no_leader(),
+        TopicCommand::Get { .. }
+        | TopicCommand::List { .. }
+        | TopicCommand::DeleteForgotten { .. }
+        | TopicCommand::KeepOpen { .. } => no_leader(),
     }
 }
 

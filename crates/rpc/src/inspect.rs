@@ -99,7 +99,7 @@ pub enum NodeRequest {
         subject: String,
         after: u64,
     },
-    /// Removes the trace of this subject, and all cached messages.
+    /// Removes the trace of this subject, unless it is empty, and all cached messages.
     EraseTrace(String),
     Report,
     Outbox,

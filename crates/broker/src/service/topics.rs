@@ -19,6 +19,7 @@ use fanfare_rpc::topics::{self, TopicCommand, TopicRow};
 
 use super::deletion::{trim, unexpected};
 use super::describe::{get, list};
+use super::erasure::delete_forgotten;
 use super::{change, confirm, not_found, unreadable};
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
@@ -64,6 +65,13 @@ pub(super) async fn execute(
         }
         TopicCommand::Trim { name, through } => {
             return trim(leader, name, through).await.map(|()| Vec::new());
+        }
+        TopicCommand::DeleteForgotten { pattern } => {
+            return delete_forgotten(leader, pattern).await.map(|()| Vec::new());
+        }
+        TopicCommand::KeepOpen { names } => {
+            names.iter().for_each(|name| leader.lead.note_refused(name));
+            return Ok(Vec::new());
         }
         TopicCommand::Get { name } => {
             confirm(leader).await?;

@@ -63,6 +63,9 @@ impl Maintenance {
 
     fn next(&mut self, now: Duration, lead: &Leadership, wants_epochs: bool) -> Option<Due> {
         let view = lead.deps.view();
+        let running_ms = lead.running_ms();
+        let shard = lead.replica.read();
+        let writers = lead.writers.lock();
         let wanted = Wanted {
             level: view.level,
             rules: &view.rules,
@@ -71,13 +74,12 @@ impl Maintenance {
             epochs: if wants_epochs { EPOCH_BLOCK_SIZE } else { 0 },
             wall_ms: lead.clock.wall_ms(),
             is_held: view.is_held(),
+            writers: &writers,
         };
         let begin = || {
             let epoch_counter = lead.clock.wall_ms().saturating_sub(EPOCH_ORIGIN_MS).max(1);
             (epoch_counter, secret(&*lead.deps.rng))
         };
-        let running_ms = lead.running_ms();
-        let shard = lead.replica.read();
         self.value
             .next(now, running_ms, &wanted, &*lead.ledger, &shard, begin)
     }

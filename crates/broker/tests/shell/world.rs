@@ -340,6 +340,7 @@ impl World {
             rng,
             view: self.view.subscribe(),
             propose: Arc::new(propose),
+            stopping: Default::default(),
             full: watch::channel(BTreeSet::new()).1,
             reports: self.reports.subscribe(),
             barriers: Barriers::new(move |barrier, _| {

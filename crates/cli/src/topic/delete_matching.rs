@@ -89,6 +89,7 @@ pub async fn run(
         deleted?;
         end_registrations(client, pattern).await?;
     }
+    finish(client, pattern).await?;
     let json = json!({
         "pattern": pattern.as_str(), "topics": totals.topics, "presence_rooms": totals.rooms,
         "dropped": { "topics": totals.losing, "messages": totals.messages },
@@ -142,6 +143,25 @@ async fn delete_matching(
             }
         }
     }
+    Ok(())
+}
+
+/// Forgotten topics are in no list, but keep their ends, and nodes may still cache their messages.
+async fn finish(client: &RetryingAdmin, pattern: &TopicPattern) -> Result<(), AdminError> {
+    let nodes = match client
+        .call(async |admin| admin.finish_deletion(pattern).await)
+        .await
+    {
+        Ok(missed) if missed.is_empty() => return Ok(()),
+        Ok(missed) => missed.join(", "),
+        Err(AdminError::Refused(why)) if why.problem.code.as_str() == "unsupported" => {
+            "the nodes".to_owned()
+        }
+        Err(error) => return Err(error),
+    };
+    output::note(&format!(
+        "warning: expired messages may remain cached on {nodes}: run this again once every node is up and upgraded"
+    ));
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 use fanfare_rpc::keys::Revocation;
 pub use fanfare_rpc::tenants::{Erasure, TenantErasure, TenantRevocation};
+use fanfare_types::name::TopicPattern;
 pub use fanfare_types::quota::{BadTenantName, TenantName};
 
 use super::{Admin, explain_older_node};
@@ -20,6 +21,14 @@ impl Admin {
             request
         };
         let call = self.call_with_retries(async |client| client.revoke_tenant(dated()).await);
+        call.await.map_err(explain_older_node)
+    }
+
+    /// Completes the deletion of all topics of a pattern: deletes the forgotten ones, which are in no
+    /// list, and empties the caches of all nodes. Returns the names of the nodes that did not respond.
+    pub async fn finish_deletion(&self, pattern: &TopicPattern) -> Result<Vec<String>, AdminError> {
+        let call =
+            self.call_with_retries(async |client| client.finish_deletion(pattern.clone()).await);
         call.await.map_err(explain_older_node)
     }
 

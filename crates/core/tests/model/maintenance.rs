@@ -1,7 +1,7 @@
 //! Performs the actions of `core::leader::Maintenance`, and a leader's other periodic work.
 
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::leader::{Due, Maintenance, Streams, Wanted};
+use fanfare_core::leader::{Due, LiveWriters, Maintenance, Streams, Wanted};
 use fanfare_core::level::ON_DISK;
 use fanfare_core::millis;
 use fanfare_core::shard::{Command, Secret};
@@ -61,6 +61,7 @@ impl World {
             share: self.share,
             wall_ms: 0,
             is_held: false,
+            writers: LiveWriters::NONE,
             epochs: if lead.topics.wants_epochs() {
                 EPOCHS
             } else {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fanfare_types::name::TopicPattern;
 use fanfare_types::quota::TenantName;
 
 use crate::caller::{Caller, Reply};
@@ -18,6 +19,10 @@ pub trait TenantAdmin: Send + Sync + 'static {
 
     /// Revokes a tenant, and deletes its topics and presence events.
     fn erase_tenant(&self, caller: Caller, request: TenantErasure) -> Reply<Erasure>;
+
+    /// Deletes the forgotten topics of a pattern, which need not be a tenant's, and empties all caches.
+    /// Returns the names of the nodes that did not respond.
+    fn finish_deletion(&self, caller: Caller, pattern: TopicPattern) -> Reply<Vec<String>>;
 }
 
 /// A request to revoke the tokens of a tenant.
@@ -91,5 +96,7 @@ wire! {
     }
     Revocation = pb::RevokeTenantResponse { revoked_ms, ends_ms }
     TenantErasure = pb::EraseTenantRequest { tenant, caller_ms }
+    TopicPattern as pattern = pb::FinishDeletionRequest { pattern }
+    Vec<String> as unresponsive = pb::FinishDeletionResponse { unresponsive }
     Erasure = pb::EraseTenantResponse { deleted, done, detail }
 }

@@ -130,6 +130,14 @@ pub enum TopicCommand {
         rules: RuleLayer,
         whole: bool,
     },
+    /// Deletes the forgotten topics of a pattern, which are in no list. It is safe to repeat.
+    DeleteForgotten {
+        pattern: TopicPattern,
+    },
+    /// Reports that an edge has told the writers of these topics to try again (E2).
+    KeepOpen {
+        names: Vec<TopicName>,
+    },
     Get {
         name: TopicName,
     },

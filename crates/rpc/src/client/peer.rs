@@ -247,7 +247,10 @@ impl Peer for Remote {
             | TopicCommand::SetOwn { .. }
             | TopicCommand::Trim { .. }
             | TopicCommand::Delete { .. } => true,
-            TopicCommand::Get { .. } | TopicCommand::List { .. } => false,
+            TopicCommand::Get { .. }
+            | TopicCommand::List { .. }
+            | TopicCommand::DeleteForgotten { .. }
+            | TopicCommand::KeepOpen { .. } => false,
         };
         async move {
             let send = async |to: Self, call| to.links().topics(call).await;

@@ -40,6 +40,8 @@ wire_oneof! {
             create: Create { name, rules }
             delete: Delete { name, epoch }
             trim: Trim { name, through }
+            delete_forgotten: DeleteForgotten { pattern }
+            keep_open: KeepOpen { names }
             get: Get { name }
             list: List { pattern, after, limit }
         }

@@ -367,6 +367,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle, public: &Public) -
             pusher: public.pusher_webhooks.clone(),
             others: shared.outbound.clone(),
         }),
+        stopping: shared.leave.clone(),
         full: shared.full.subscribe(),
         reports: shared.reports.subscribe(),
         edge_nodes: Arc::new(move || edges.edge_nodes_with_members()),

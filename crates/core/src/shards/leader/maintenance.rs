@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::live_writers::LiveWriters;
 use crate::hook::Hooks;
 use crate::name::TopicName;
 use crate::rule::RuleTable;
@@ -37,6 +38,7 @@ pub struct Wanted<'a> {
     pub wall_ms: u64,
     /// True while the cluster is held. It then refuses writers, so none of them may be taken for dead.
     pub is_held: bool,
+    pub writers: &'a LiveWriters,
 }
 
 /// The memory use of a shard's ephemeral topics, which only the leader holds.
@@ -155,13 +157,16 @@ impl Maintenance {
 fn end_idle(running_ms: u64, wanted: &Wanted<'_>, shard: &Shard) -> Option<Command> {
     // An end cannot be undone, so a rule that is turned off counts before the shard has applied that.
     let is_behind = shard.rules_version() < wanted.rules.version;
-    let has_rule = |topic: &&TopicName| !is_behind || wanted.rules.end_after(topic).is_some();
+    let is_due = |topic: &&TopicName| match wanted.rules.end_after(topic) {
+        Some(after) => wanted.writers.silent_from(topic, after, shard) <= running_ms,
+        None => !is_behind,
+    };
     let mut bytes = 0;
     let fits = |topic: &&TopicName| {
         bytes += topic.as_str().len();
         bytes <= MAX_ENDED_BYTES
     };
-    let idle = shard.idle_topics(running_ms).filter(has_rule);
+    let idle = shard.idle_topics(running_ms).filter(is_due);
     let topics: Vec<TopicName> = idle.take(MAX_ENDED).take_while(fits).cloned().collect();
     let wall_ms = wanted.wall_ms;
     (!topics.is_empty()).then_some(Command::EndIdle { topics, wall_ms })

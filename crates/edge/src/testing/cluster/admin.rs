@@ -49,7 +49,9 @@ impl Inner {
                 self.topics.remove(&name);
                 Vec::new()
             }
-            TopicCommand::Trim { .. } => Vec::new(),
+            TopicCommand::Trim { .. }
+            | TopicCommand::DeleteForgotten { .. }
+            | TopicCommand::KeepOpen { .. } => Vec::new(),
             TopicCommand::Get { name } => self
                 .topics
                 .get_key_value(&name)

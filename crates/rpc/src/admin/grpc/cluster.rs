@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fanfare_types::id::ShardId;
-use fanfare_types::name::TopicName;
+use fanfare_types::name::{TopicName, TopicPattern};
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use tokio_stream::wrappers::ReceiverStream;
@@ -62,6 +62,7 @@ service! {
         revoke_key(RevokeKeyRequest) -> RevokeKeyResponse = revoke_key(name: String) -> ();
         revoke_subject(RevokeSubjectRequest) -> RevokeSubjectResponse = revoke_subject(wanted: NewRevocation) -> Revocation;
         revoke_tenant(RevokeTenantRequest) -> RevokeTenantResponse = revoke_tenant(wanted: TenantRevocation) -> Revocation;
+        finish_deletion(FinishDeletionRequest) -> FinishDeletionResponse = finish_deletion(pattern: TopicPattern) -> Vec<String>;
         list_revocations(ListRevocationsRequest) -> ListRevocationsResponse = revocations(query: RevocationQuery) -> RevocationPage;
         lift_revocation(LiftRevocationRequest) -> LiftRevocationResponse = lift_revocation(subject: String) -> bool;
     }

@@ -11,6 +11,10 @@ impl TenantAdmin for Arc<Script> {
         std::future::ready(Ok(revocation)).boxed()
     }
 
+    fn finish_deletion(&self, _caller: Caller, _pattern: TopicPattern) -> Reply<Vec<String>> {
+        std::future::ready(Ok(Vec::new())).boxed()
+    }
+
     fn erase_tenant(&self, _caller: Caller, request: TenantErasure) -> Reply<Erasure> {
         async move {
             tokio::time::sleep(TenantErasure::MAX_TIME).await;

@@ -26,6 +26,7 @@ fn wanted(rules: &RuleTable, share: u64) -> Wanted<'_> {
         epochs: 0,
         wall_ms: 5,
         is_held: false,
+        writers: LiveWriters::NONE,
     }
 }
 
@@ -184,4 +185,40 @@ fn nothing_is_abandoned_during_the_hold_and_writers_then_have_their_whole_time()
     assert_eq!(open_after(&mut world, 0, false), 1);
     assert_eq!(open_after(&mut world, 29_999, false), 1);
     assert_eq!(open_after(&mut world, 1, false), 0);
+}
+
+/// Returns the number of topics that a leader would abandon after another `ms`.
+fn abandoned_in(ms: u64, world: &World, writers: &LiveWriters) -> usize {
+    let rules = world.shard.header().rules;
+    let wanted = Wanted {
+        writers,
+        ..wanted(&rules, 0)
+    };
+    end_idle(world.now + ms, &wanted, &world.shard).map_or(0, |ends| ends.topics().count())
+}
+
+#[test]
+fn a_refused_attempt_keeps_only_its_own_topic_open_until_the_next_message() {
+    let (mut world, mut writers) = (World::new(), LiveWriters::default());
+    world.rules("run.>", end_after(30));
+    world.publish("run.alive");
+    world.publish("run.dead");
+    world.idle(29_000);
+    writers.on_refused(&"run.alive".parse().unwrap(), world.now, &world.shard);
+    assert_eq!(abandoned_in(34_999, &world, &writers), 1);
+    assert_eq!(abandoned_in(35_000, &world, &writers), 2);
+
+    world.publish("run.alive");
+    assert_eq!(abandoned_in(30_000, &world, &writers), 2);
+}
+
+#[test]
+fn a_new_leader_waits_for_the_writers_that_its_predecessor_may_have_refused() {
+    let mut world = World::new();
+    world.rules("run.>", end_after(30));
+    world.publish("run.1");
+    world.idle(60_000);
+    let writers = LiveWriters::new(world.now);
+    assert_eq!(abandoned_in(9_999, &world, &writers), 0);
+    assert_eq!(abandoned_in(10_000, &world, &writers), 1);
 }

@@ -1,0 +1,96 @@
+//! Tells the leaders of shards which writers this node has asked to try again, so that their topics
+//! are not abandoned meanwhile (E2).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::id::ShardId;
+use fanfare_core::level::REFUSED_WRITERS;
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+use fanfare_host::within;
+use fanfare_rpc::topics::TopicCommand;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::config::EdgeDeps;
+use crate::directory::Directory;
+
+/// The pause between reports. It is well below the shortest `end_after`.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// How long a slow leader may delay the next reports to the others.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// The most topics in a report, which keeps it near 1 MiB. The others wait for their next refusal.
+const MAX_TOPICS: usize = 4_096;
+
+pub(super) struct RefusedWriters {
+    deps: EdgeDeps,
+    directory: Arc<Directory>,
+    unreported: Mutex<BTreeMap<ShardId, BTreeSet<TopicName>>>,
+    has_unreported: Notify,
+}
+
+impl RefusedWriters {
+    /// Starts the task that sends the reports.
+    pub(super) fn start(deps: &EdgeDeps, directory: Arc<Directory>) -> Arc<Self> {
+        let writers = Arc::new(Self {
+            deps: deps.clone(),
+            directory,
+            unreported: Mutex::default(),
+            has_unreported: Notify::new(),
+        });
+        let task = Arc::clone(&writers).run();
+        deps.tracker
+            .spawn(deps.stop.clone().run_until_cancelled_owned(task));
+        writers
+    }
+
+    /// Records the refusal of a publish.
+    pub(super) fn note(&self, refusal: &Refusal) {
+        let can_end = |topic: &TopicName| {
+            let view = self.deps.view.borrow();
+            view.level >= REFUSED_WRITERS && view.rules.end_after(topic).is_some()
+        };
+        if let Some(topic) = &refusal.topic
+            && refusal.is_retryable()
+            && can_end(topic)
+            && let Some(shard) = self.directory.shard_of(topic)
+        {
+            let mut unreported = self.unreported.lock();
+            let topics = unreported.entry(shard).or_default();
+            if topics.len() < MAX_TOPICS && topics.insert(topic.clone()) {
+                self.has_unreported.notify_one();
+            }
+        }
+    }
+
+    async fn run(self: Arc<Self>) {
+        loop {
+            self.has_unreported.notified().await;
+            let shards = std::mem::take(&mut *self.unreported.lock());
+            let reports = join_all(
+                shards
+                    .into_iter()
+                    .map(|(shard, topics)| self.report(shard, topics)),
+            );
+            within(&*self.deps.clock, TIMEOUT, reports).await;
+            self.deps.clock.sleep(INTERVAL).await;
+        }
+    }
+
+    /// A report that fails is not repeated, because a writer that is alive causes another one.
+    async fn report(&self, shard: ShardId, topics: BTreeSet<TopicName>) {
+        let found = self
+            .directory
+            .seek(shard)
+            .await
+            .and_then(|found| found.leader);
+        let leader = found.or_else(|| self.directory.leader(shard));
+        if let Some(peer) = leader.and_then(|node| self.directory.peer(node)) {
+            let names = Vec::from_iter(topics);
+            drop(peer.topics(shard, TopicCommand::KeepOpen { names }).await);
+        }
+    }
+}
