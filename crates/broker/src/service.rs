@@ -33,7 +33,7 @@ use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches, 
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_core::shard::{Command, Entry, Outcome, Reading, RuleImpact, Shard, Unreadable};
+use fanfare_core::shard::{Command, Entry, Outcome, Reading, RuleReport, Shard, Unreadable};
 use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
 use fanfare_rpc::peer::{PUBLISH_QUEUE, Peer, Read, Replies};
@@ -267,7 +267,7 @@ impl Peer for Service {
         Box::pin(erasure::step(Arc::clone(&self.shared), shard, request))
     }
 
-    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {
+    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleReport> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let leader = confirmed_leader(&shared.directory, shard).await?;

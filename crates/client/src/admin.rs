@@ -237,9 +237,7 @@ impl Admin {
 
     /// Returns how a rule change would affect existing topics, without applying it.
     pub async fn weigh_rules(&self, change: &RuleChange) -> Result<RuleImpact, AdminError> {
-        self.call_with_retries(async |client| client.weigh_rules(change.clone()).await)
-            .await
-            .map_err(explain_older_node)
+        Ok(self.preview_rules(change).await?.impact)
     }
 
     /// Returns the rules of all patterns, from the least to the most specific.
@@ -271,9 +269,7 @@ impl Admin {
 
     /// Returns how [`set_defaults`](Self::set_defaults) would affect existing topics.
     pub async fn weigh_defaults(&self, rules: &RuleLayer) -> Result<RuleImpact, AdminError> {
-        self.call_with_retries(async |client| client.weigh_defaults(rules.clone()).await)
-            .await
-            .map_err(explain_older_node)
+        Ok(self.preview_defaults(rules).await?.impact)
     }
 
     /// Waits until all shards use the current rules. After a few seconds it fails with `not_ready`,

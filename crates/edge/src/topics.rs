@@ -18,8 +18,8 @@ use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, Rules};
-use fanfare_core::rule_change::{Dropped, RuleOptions};
-use fanfare_core::shard::{RuleChange, RuleImpact};
+use fanfare_core::rule_change::{Dropped, RuleEffects, RuleOptions};
+use fanfare_core::shard::{RuleChange, RuleReport};
 use fanfare_host::within;
 use fanfare_rpc::peer::Peer;
 use fanfare_rpc::public::Reply;
@@ -128,12 +128,12 @@ impl Topics {
     }
 
     /// Returns the impact that a change of rules would have on existing topics.
-    async fn preview(&self, change: &Preview) -> Result<RuleImpact, Refusal> {
+    async fn preview(&self, change: &Preview) -> Result<RuleReport, Refusal> {
         Ok(total(&self.preview_shards(change).await?))
     }
 
     /// Like [`preview`](Self::preview), for each shard that the change concerns.
-    async fn preview_shards(&self, change: &Preview) -> Result<Vec<RuleImpact>, Refusal> {
+    async fn preview_shards(&self, change: &Preview) -> Result<Vec<RuleReport>, Refusal> {
         let directory = &self.state.directory;
         let topic = match change {
             Preview::Rules(change) => change.topic(),
@@ -171,8 +171,8 @@ impl Topics {
     }
 }
 
-fn total(shards: &[RuleImpact]) -> RuleImpact {
-    let mut all = RuleImpact::default();
+fn total(shards: &[RuleReport]) -> RuleReport {
+    let mut all = RuleReport::default();
     for impact in shards {
         all += *impact;
     }
@@ -180,16 +180,16 @@ fn total(shards: &[RuleImpact]) -> RuleImpact {
 }
 
 /// Describes the impact of a change for the audit log.
-fn describe(impact: Option<RuleImpact>) -> String {
-    match impact {
-        Some(RuleImpact {
-            topics,
-            losing,
-            messages,
-            ..
-        }) => format!("{topics} topics; {messages} messages of {losing} dropped"),
-        None => "not known".to_owned(),
+fn describe(report: Option<RuleReport>) -> String {
+    let Some(RuleReport { impact, effects }) = report else {
+        return "not known".to_owned();
+    };
+    let (topics, messages, losing) = (impact.topics, impact.messages, impact.losing);
+    let mut text = format!("{topics} topics; {messages} messages of {losing} dropped");
+    if !effects.is_empty() {
+        text += &format!("; {effects}");
     }
+    text
 }
 
 async fn run_at_leader(
@@ -324,7 +324,7 @@ impl TopicAdmin for Topics {
         })
     }
 
-    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<RuleImpact> {
+    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<RuleReport> {
         self.run(caller, move |topics, _| async move {
             if let Preview::Defaults(rules) = &change {
                 topics.check_defaults(rules)?;
@@ -339,7 +339,7 @@ impl TopicAdmin for Topics {
         pattern: TopicPattern,
         rules: Option<PatternRules>,
         options: RuleOptions,
-    ) -> Reply<Dropped> {
+    ) -> Reply<(Dropped, RuleEffects)> {
         self.run(caller, move |topics, operator| async move {
             pattern_change::run(&topics, &operator, pattern, rules, options).await
         })

@@ -16,7 +16,7 @@ use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches, 
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
-use fanfare_core::shard::RuleImpact;
+use fanfare_core::shard::RuleReport;
 use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
 use futures_util::future::BoxFuture;
@@ -146,7 +146,7 @@ pub trait Peer: Send + Sync + 'static {
     }
 
     /// Returns the impact of a rule change on the topics of one shard, from its leader.
-    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact>;
+    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleReport>;
 
     /// Sums the next rows of a shard by tenant, after a majority has confirmed that this node leads it.
     fn usage(&self, _shard: ShardId, _request: UsageRequest) -> Read<UsageStep> {

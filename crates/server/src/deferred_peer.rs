@@ -16,7 +16,7 @@ use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches, 
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
-use fanfare_core::shard::RuleImpact;
+use fanfare_core::shard::RuleReport;
 use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
 use fanfare_rpc::peer::{Peer, Read, Replies, no_known_leader};
@@ -148,7 +148,7 @@ impl Peer for DeferredPeer {
         self.read(|peer| peer.erase(shard, request))
     }
 
-    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {
+    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleReport> {
         self.read(|peer| peer.preview(shard, change))
     }
 

@@ -1,7 +1,10 @@
 //! A change of rules that an operator proposes, and its impact on existing topics.
 
+mod effects;
+
 use crate::name::{TopicName, TopicPattern};
 use crate::rule::{PatternRules, RuleLayer};
+pub use effects::{RuleEffect, RuleEffects};
 
 /// The number of a shard's topics for which a preview reads files, once it has found a loss. The
 /// loss of the others is estimated from them.
@@ -71,13 +74,44 @@ impl std::ops::AddAssign for RuleImpact {
     }
 }
 
+/// All that a change of rules does to existing topics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RuleReport {
+    pub impact: RuleImpact,
+    pub effects: RuleEffects,
+}
+
+impl RuleReport {
+    /// Returns true if restoring the old rules would undo the change.
+    pub fn is_harmless(&self) -> bool {
+        self.impact.messages == 0 && self.effects.is_empty()
+    }
+}
+
+impl From<RuleImpact> for RuleReport {
+    fn from(impact: RuleImpact) -> Self {
+        Self {
+            impact,
+            effects: RuleEffects::default(),
+        }
+    }
+}
+
+impl std::ops::AddAssign for RuleReport {
+    fn add_assign(&mut self, more: Self) {
+        self.impact += more.impact;
+        self.effects += more.effects;
+    }
+}
+
 /// The conditions under which the rules of a pattern are set or deleted. By default there are none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RuleOptions {
     /// If true, the result is the same, but nothing changes.
     pub dry_run: bool,
-    /// If false, the change fails with `expectation_failed` unless it is known to drop nothing.
+    /// If false, the change fails with `expectation_failed` unless it is known to drop nothing, and to
+    /// have no [`RuleEffect`].
     pub may_drop: bool,
 }
 
@@ -98,7 +132,7 @@ impl RuleOptions {
         self
     }
 
-    /// Sets whether the change may drop stored messages.
+    /// Sets whether the change may drop stored messages, or have other permanent effects.
     #[must_use]
     pub fn may_drop(mut self, may_drop: bool) -> Self {
         self.may_drop = may_drop;

@@ -10,7 +10,7 @@ use fanfare_core::link::ReadError;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Epoch;
 use fanfare_core::rule::{Class, RuleLayer};
-use fanfare_core::rule_change::SAMPLED_TOPICS;
+use fanfare_core::rule_change::{RuleEffects, RuleReport, SAMPLED_TOPICS};
 use fanfare_core::shard::{NoFiles, Reading, RuleChange, RuleImpact, Shard, TopicInfo};
 use fanfare_rpc::topics::Preview;
 
@@ -172,7 +172,7 @@ fn merge_stream(
 }
 
 /// Computes the impact that a rule change would have on the shard's topics.
-pub(super) async fn preview(lead: &Leadership, preview: &Preview) -> Result<RuleImpact, ReadError> {
+pub(super) async fn preview(lead: &Leadership, preview: &Preview) -> Result<RuleReport, ReadError> {
     let (change, table) = match preview {
         Preview::Rules(change) => (change.clone(), lead.replica.read().table_after(change)),
         Preview::Defaults(rules) => {
@@ -187,12 +187,16 @@ pub(super) async fn preview(lead: &Leadership, preview: &Preview) -> Result<Rule
         table,
         is_for_defaults: matches!(preview, Preview::Defaults(_)),
         impact: RuleImpact::default(),
+        effects: RuleEffects::default(),
         on_disk: Vec::new(),
         counted: (0, RuleImpact::default()),
         uncounted: 0,
     };
     let impact = counting.run(lead).await;
-    impact.map_err(|fault| unreadable(lead, &fault))
+    Ok(RuleReport {
+        impact: impact.map_err(|fault| unreadable(lead, &fault))?,
+        effects: counting.effects,
+    })
 }
 
 struct Counting {
@@ -201,6 +205,7 @@ struct Counting {
     table: fanfare_core::rule::RuleTable,
     is_for_defaults: bool,
     impact: RuleImpact,
+    effects: RuleEffects,
     /// The topics whose losses only files can tell, with their new limits and `retain_last`.
     on_disk: Vec<(Reading, Limits, u64)>,
     /// The number of such topics that were counted with their losses, and of those that were not.
@@ -281,6 +286,7 @@ impl Counting {
             }
         };
         self.impact += RuleImpact::of_topic(holds, messages);
+        self.effects += shard.rule_effects(&self.change, &self.table, info);
     }
 
     /// Counts the losses of the topics that need files.

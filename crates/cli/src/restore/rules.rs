@@ -12,7 +12,7 @@ use crate::failure::{Failure, or_usage_error};
 use crate::{output, topic};
 
 impl Run<'_> {
-    /// Restores the rules on a line that has no message, unless that would drop existing messages.
+    /// Restores the rules on a line that has no message, unless that would harm existing topics.
     /// Existing rules are kept, because they may have been changed on purpose.
     pub(super) async fn rules(&mut self, kind: &str, line: &Value) -> Result<(), Failure> {
         let text = |name: &str| line[name].as_str().unwrap_or_default();
@@ -47,22 +47,27 @@ impl Run<'_> {
                 }
                 drop(existing);
                 let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
-                let impact = self
+                let report = self
                     .client
-                    .call(async |admin| admin.weigh_rules(&change).await);
-                let impact = match impact.await {
-                    Ok(impact) => Some(impact),
+                    .call(async |admin| admin.preview_rules(&change).await);
+                let harm = match report.await {
+                    Ok(report) if report.is_harmless() => None,
+                    Ok(report) if report.impact.messages == 0 => {
+                        Some(format!("that {}", report.effects))
+                    }
+                    Ok(report) => Some(format!(
+                        "they would drop {}",
+                        topic::describe_dropped(report.impact)
+                    )),
                     // Older nodes do not support this call.
-                    Err(AdminError::Refused(_)) => None,
+                    Err(AdminError::Refused(_)) => {
+                        Some("they would drop an unknown number of messages".to_owned())
+                    }
                     Err(error) => return Err(error.into()),
                 };
-                if impact.is_none_or(|impact| impact.messages > 0) {
-                    let drops = impact.map_or_else(
-                        || "an unknown number of messages".to_owned(),
-                        topic::describe_dropped,
-                    );
+                if let Some(harm) = harm {
                     output::note(&format!(
-                        "{pattern}: its rules ({rules}) are not restored, because they would drop {drops}. To set them \
+                        "{pattern}: its rules ({rules}) are not restored, because {harm}. To set them \
                          anyway, use `fanfare topic set`"
                     ));
                     return Ok(());

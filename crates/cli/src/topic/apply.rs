@@ -7,11 +7,12 @@ mod quotas;
 use std::io::Read as _;
 use std::path::Path;
 
-use fanfare_client::{Admin, AdminError, Code, RuleChange, RuleImpact};
+use fanfare_client::{Admin, AdminError, Code, RuleChange};
 use fanfare_core::rule::RuleTable;
+use fanfare_core::shard::RuleReport;
 use fanfare_server::rules_file::{Mistake, RulesFile, Section};
 
-use super::change::{await_rules, describe_dropped, dropped, estimate_impact};
+use super::change::{add_harm, await_rules, describe_harm, estimate_impact};
 use super::{default_layer, retention};
 use crate::args::ApplyOptions;
 use crate::ask::{count, require_confirmation};
@@ -118,8 +119,8 @@ pub async fn run(
         impact = loss::count(client, &table).await.or(impact);
     }
     let loss = match impact {
-        Some(impact) if impact.messages == 0 => None,
-        Some(impact) => Some(format!("this drops {}", describe_dropped(impact))),
+        Some(impact) if impact.is_harmless() => None,
+        Some(impact) => Some(format!("this {}", describe_harm(impact))),
         None => Some("this may drop messages that could not be counted".to_owned()),
     };
     note_surprises(&plan, &table);
@@ -132,8 +133,11 @@ pub async fn run(
     match loss {
         Some(loss) if options.yes || options.dry_run => output::note(&format!("warning: {loss}")),
         Some(loss) => require_confirmation(&loss).await?,
-        None if sum.is_some_and(|sum| sum.messages > 0) => {
+        None if sum.is_some_and(|sum| sum.impact.messages > 0) => {
             output::note("together, the changes drop no messages");
+        }
+        None if sum.is_some_and(|sum| !sum.is_harmless()) => {
+            output::note("together, the changes have no such effects");
         }
         None => {}
     }
@@ -169,19 +173,19 @@ async fn preview(
     source: &Source,
     plan: &Plan<'_>,
     json: bool,
-) -> Result<Option<RuleImpact>, Failure> {
+) -> Result<Option<RuleReport>, Failure> {
     let mut impacts = Vec::new();
     for change in &plan.changes {
         impacts.push(check(client, source, change).await?);
     }
-    let mut total = RuleImpact::default();
+    let mut total = RuleReport::default();
     for (change, impact) in plan.changes.iter().zip(&impacts) {
         let (mut object, mut text) = (change.json(), change.text());
         if let Some(impact) = *impact {
             total += impact;
-            object["dropped"] = dropped(impact);
-            if impact.messages > 0 {
-                text += &format!(" (by itself, this drops {})", describe_dropped(impact));
+            add_harm(&mut object, impact);
+            if !impact.is_harmless() {
+                text += &format!(" (by itself, this {})", describe_harm(impact));
             }
         }
         output::result(json, object, text)?;
@@ -193,7 +197,7 @@ async fn check(
     client: &RetryingAdmin,
     source: &Source,
     change: &Change<'_>,
-) -> Result<Option<RuleImpact>, Failure> {
+) -> Result<Option<RuleReport>, Failure> {
     let admin = &client.admin;
     let change = match *change {
         Change::Put { pattern, new, .. } => {
@@ -206,11 +210,11 @@ async fn check(
         }
         Change::Delete { pattern, .. } => RuleChange::Pattern(pattern.clone(), None),
         Change::Defaults { new, .. } => {
-            let weigh = async |admin: &Admin| admin.weigh_defaults(&new.rules).await;
+            let weigh = async |admin: &Admin| admin.preview_defaults(&new.rules).await;
             let impact = client.call(weigh).await;
             return impact.map(Some).map_err(|error| source.locate(new, error));
         }
-        Change::Policy { .. } => return Ok(Some(RuleImpact::default())),
+        Change::Policy { .. } => return Ok(Some(RuleReport::default())),
     };
     Ok(estimate_impact(admin, &change).await?)
 }

@@ -6,6 +6,7 @@ use fanfare_client::{
     RuleOptions, TopicName, TopicPattern, TopicRow,
 };
 use fanfare_core::rule::RuleTable;
+use fanfare_core::shard::RuleReport;
 use serde_json::{Value, json};
 
 use super::{default_layer, retention, rule, rules_json};
@@ -63,8 +64,8 @@ async fn set_pattern(
     let typed = &with_inheritance(admin, pattern, typed, &table).await?;
     let (rules, from) = typed.merged(pattern, &existing);
     let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
-    let impact = estimate_impact(admin, &change).await?;
-    confirm_drop(impact, yes).await?;
+    let report = estimate_impact(admin, &change).await?;
+    confirm_harm(report, yes).await?;
     admin.put_pattern(pattern, &rules).await?;
     await_rules(admin).await?;
     if let Some(from) = from {
@@ -75,7 +76,7 @@ async fn set_pattern(
     let effective = table.over_defaults(&own.with(&combined.rules));
     retention::warn(&typed.rules, &effective);
     retention::warn_about_pattern(typed, &combined, &effective);
-    print_result(impact, &rule(pattern, &rules, json), json)
+    print_result(report, &rule(pattern, &rules, json), json)
 }
 
 /// Adds `inherit` to the rules of a new pattern that would otherwise hide the rules of another one.
@@ -130,15 +131,15 @@ pub async fn forget(
         let none = RuleLayer::default();
         return own(admin, &row.info.name, &none, true, yes, json).await;
     }
-    let impact = estimate_impact(admin, &RuleChange::Pattern(pattern.clone(), None)).await?;
-    confirm_drop(impact, yes).await?;
+    let report = estimate_impact(admin, &RuleChange::Pattern(pattern.clone(), None)).await?;
+    confirm_harm(report, yes).await?;
     admin.delete_rule(pattern).await?;
     await_rules(admin).await?;
     let line = match json {
         true => rule(pattern, &PatternRules::default(), json),
         false => format!("{pattern}: no rules of its own"),
     };
-    print_result(impact, &line, json)
+    print_result(report, &line, json)
 }
 
 /// Removes a topic's messages up to and including a position.
@@ -173,7 +174,7 @@ pub async fn delete(admin: &Admin, name: &TopicName, yes: bool, json: bool) -> R
         let (values, dropped) = (count(values, "value"), describe_dropped(impact));
         confirm(&format!("this drops {values} and {dropped}"), yes).await?;
     } else {
-        confirm_drop(Some(impact), yes).await?;
+        confirm_harm(Some(impact.into()), yes).await?;
     }
     admin.delete(name, None).await?;
     if json {
@@ -202,8 +203,8 @@ async fn own(
         own: rules.clone(),
         whole,
     };
-    let impact = estimate_impact(admin, &change).await?;
-    confirm_drop(impact, yes).await?;
+    let report = estimate_impact(admin, &change).await?;
+    confirm_harm(report, yes).await?;
     let row = admin.set_rules(name, rules, whole).await?;
     retention::warn(rules, &row.info.rules);
     let rules = PatternRules::from(row.own);
@@ -212,7 +213,7 @@ async fn own(
         false if rules == PatternRules::default() => format!("{name}: no rules of its own"),
         false => format!("{name}: {rules}"),
     };
-    print_result(impact, &line, json)
+    print_result(report, &line, json)
 }
 
 /// Returns the topic that a pattern names, if that topic was created with its own rules.
@@ -246,20 +247,47 @@ pub fn optional(result: Result<TopicRow, AdminError>) -> Result<Option<TopicRow>
 pub(super) async fn estimate_impact(
     admin: &Admin,
     change: &RuleChange,
-) -> Result<Option<RuleImpact>, AdminError> {
-    match admin.weigh_rules(change).await {
-        Ok(impact) => Ok(Some(impact)),
+) -> Result<Option<RuleReport>, AdminError> {
+    match admin.preview_rules(change).await {
+        Ok(report) => Ok(Some(report)),
         Err(error @ AdminError::Unreachable(_)) => Err(error),
         // If the rules are invalid, the change itself will report that.
         Err(AdminError::Refused(_) | AdminError::NoAnswer(_)) => Ok(None),
     }
 }
 
-pub(super) async fn confirm_drop(impact: Option<RuleImpact>, yes: bool) -> Result<(), Failure> {
-    match impact {
-        Some(impact) if impact.messages == 0 => Ok(()),
-        Some(impact) => confirm(&format!("this drops {}", describe_dropped(impact)), yes).await,
+pub(super) async fn confirm_harm(report: Option<RuleReport>, yes: bool) -> Result<(), Failure> {
+    match report {
+        Some(report) if report.is_harmless() => Ok(()),
+        Some(report) => confirm(&format!("this {}", describe_harm(report)), yes).await,
         None => confirm("no node can report how many messages this drops", yes).await,
+    }
+}
+
+/// Formats what a change does for good, such as `drops 3 messages of 1 topic`.
+pub(super) fn describe_harm(RuleReport { impact, effects }: RuleReport) -> String {
+    match (impact.messages, effects.is_empty()) {
+        (_, true) => format!("drops {}", describe_dropped(impact)),
+        (0, false) => effects.to_string(),
+        (_, false) => format!("drops {}, and {effects}", describe_dropped(impact)),
+    }
+}
+
+/// Notes what a change has done for good.
+pub(super) fn note_harm(RuleReport { impact, effects }: RuleReport) {
+    if impact.messages > 0 {
+        output::note(&format!("dropped {}", describe_dropped(impact)));
+    }
+    if !effects.is_empty() {
+        output::note(&format!("warning: this {effects}"));
+    }
+}
+
+/// Adds the members `dropped` and `effects` to a line of JSON.
+pub(super) fn add_harm(line: &mut Value, report: RuleReport) {
+    line["dropped"] = dropped(report.impact);
+    if !report.effects.is_empty() {
+        line["effects"] = json!(report.effects.by_name());
     }
 }
 
@@ -272,13 +300,13 @@ pub fn describe_dropped(impact: RuleImpact) -> String {
     format!("{messages} of {topics}")
 }
 
-pub(super) fn dropped(impact: RuleImpact) -> Value {
+fn dropped(impact: RuleImpact) -> Value {
     json!({ "topics": impact.losing, "messages": impact.messages })
 }
 
 /// Prints the new rules and the impact of the change.
-fn print_result(impact: Option<RuleImpact>, line: &str, json: bool) -> Result<(), Failure> {
-    let Some(impact) = impact else {
+fn print_result(report: Option<RuleReport>, line: &str, json: bool) -> Result<(), Failure> {
+    let Some(report @ RuleReport { impact, .. }) = report else {
         output::note("no node could report how many topics and messages this affects");
         return output::line(line);
     };
@@ -286,7 +314,7 @@ fn print_result(impact: Option<RuleImpact>, line: &str, json: bool) -> Result<()
         let mut line: Value = serde_json::from_str(line).unwrap_or_default();
         line["topics"] = json!(impact.topics);
         line["others"] = json!(impact.others);
-        line["dropped"] = dropped(impact);
+        add_harm(&mut line, report);
         return output::line(&line.to_string());
     }
     output::note(&match (impact.topics, impact.others) {
@@ -299,8 +327,6 @@ fn print_result(impact: Option<RuleImpact>, line: &str, json: bool) -> Result<()
             count(others, "topic")
         ),
     });
-    if impact.messages > 0 {
-        output::note(&format!("dropped {}", describe_dropped(impact)));
-    }
+    note_harm(report);
     output::line(line)
 }

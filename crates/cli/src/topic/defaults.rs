@@ -4,7 +4,7 @@ use fanfare_client::{Admin, AdminError, Code, PatternRules, RuleLayer, Rules};
 use fanfare_core::rule::RuleTable;
 use serde_json::json;
 
-use super::change::{await_rules, confirm_drop, describe_dropped, dropped};
+use super::change::{add_harm, await_rules, confirm_harm, describe_dropped, note_harm};
 use super::default_layer::without_class;
 use super::{retention, rules_json};
 use crate::ask::count;
@@ -20,31 +20,29 @@ pub async fn run(admin: &Admin, typed: &RuleLayer, yes: bool, json: bool) -> Res
         let line = json!({ "rules": rules_json(&rules) });
         return output::result(json, line, format!("defaults: {rules}"));
     }
-    let impact = match admin.weigh_defaults(typed).await {
-        Ok(impact) => Some(impact),
+    let report = match admin.preview_defaults(typed).await {
+        Ok(report) => Some(report),
         Err(error @ AdminError::Unreachable(_)) => return Err(error.into()),
         Err(error) if is_refusal(&error, Code::InvalidArgument) => return Err(error.into()),
         // A shard may have no leader.
         Err(AdminError::Refused(_) | AdminError::NoAnswer(_)) => None,
     };
-    confirm_drop(impact, yes).await?;
+    confirm_harm(report, yes).await?;
     let rules = admin.set_defaults(typed).await?;
     await_rules(admin).await?;
     retention::warn(typed, &rules);
     let rules = PatternRules::from(without_class(rules.to_layer()));
     let mut line = json!({ "rules": rules_json(&rules) });
-    match impact {
-        Some(impact) if json => {
-            line["topics"] = json!(impact.topics);
-            line["others"] = json!(impact.others);
-            line["dropped"] = dropped(impact);
+    match report {
+        Some(report) if json => {
+            line["topics"] = json!(report.impact.topics);
+            line["others"] = json!(report.impact.others);
+            add_harm(&mut line, report);
         }
-        Some(impact) => {
-            let topics = count(impact.topics, "existing topic");
+        Some(report) => {
+            let topics = count(report.impact.topics, "existing topic");
             output::note(&format!("changes the rules of {topics}"));
-            if impact.messages > 0 {
-                output::note(&format!("dropped {}", describe_dropped(impact)));
-            }
+            note_harm(report);
         }
         None => output::note("no node could report how many topics and messages this affects"),
     }
@@ -67,10 +65,13 @@ pub async fn restore(
     if *current == saved {
         return Ok(());
     }
-    let impact = client.call(async |admin| admin.weigh_defaults(&saved).await);
-    let obstacle = match impact.await {
+    let report = client.call(async |admin| admin.preview_defaults(&saved).await);
+    let obstacle = match report.await {
         _ if are_changed(current) => "this cluster has its own".to_owned(),
-        Ok(impact) if impact.messages > 0 => format!("they drop {}", describe_dropped(impact)),
+        Ok(report) if report.impact.messages > 0 => {
+            format!("they drop {}", describe_dropped(report.impact))
+        }
+        Ok(report) if !report.is_harmless() => format!("that {}", report.effects),
         Ok(_) => {
             let set = client.call(async |admin| admin.set_defaults(&saved).await);
             *current = without_class(set.await?.to_layer());

@@ -3,12 +3,26 @@
 use fanfare_types::level::{INHERITS, ON_DISK};
 use fanfare_types::name::TopicPattern;
 use fanfare_types::rule::{PatternRules, RuleLayer};
-use fanfare_types::rule_change::{Dropped, RuleOptions};
+use fanfare_types::rule_change::{Dropped, RuleChange, RuleOptions, RuleReport};
 
 use super::{Admin, explain_older_node};
 use crate::server_error::AdminError;
 
 impl Admin {
+    /// Like [`weigh_rules`](Self::weigh_rules), with the effects besides dropped messages.
+    pub async fn preview_rules(&self, change: &RuleChange) -> Result<RuleReport, AdminError> {
+        self.call_with_retries(async |client| client.weigh_rules(change.clone()).await)
+            .await
+            .map_err(explain_older_node)
+    }
+
+    /// Like [`weigh_defaults`](Self::weigh_defaults), with the effects besides dropped messages.
+    pub async fn preview_defaults(&self, rules: &RuleLayer) -> Result<RuleReport, AdminError> {
+        self.call_with_retries(async |client| client.weigh_defaults(rules.clone()).await)
+            .await
+            .map_err(explain_older_node)
+    }
+
     /// Sets the rules for all topics that match a pattern.
     pub async fn put_rule(&self, of: &TopicPattern, rules: &RuleLayer) -> Result<(), AdminError> {
         self.put_pattern(of, &rules.clone().into()).await

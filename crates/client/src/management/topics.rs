@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use fanfare_types::rule_change::Dropped;
+use fanfare_types::rule_change::{Dropped, RuleEffects};
 use http::Method;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
@@ -55,7 +55,8 @@ impl<T: RulesChanged> Request<T> {
         self.with("dry_run", true)
     }
 
-    /// With `false`, the change fails with `expectation_failed` unless it is known to drop nothing.
+    /// With `false`, the change fails with `expectation_failed` unless it is known to drop nothing,
+    /// and to have no other permanent effect.
     pub fn may_drop(self, may_drop: bool) -> Self {
         if may_drop {
             return self;
@@ -66,6 +67,10 @@ impl<T: RulesChanged> Request<T> {
 
 fn read_dropped<'de, D: Deserializer<'de>>(member: D) -> Result<Dropped, D::Error> {
     Option::<u64>::deserialize(member).map(Dropped::from)
+}
+
+fn read_effects<'de, D: Deserializer<'de>>(member: D) -> Result<RuleEffects, D::Error> {
+    Ok(RuleEffects::from_names(&Deserialize::deserialize(member)?))
 }
 
 impl Paged for Topics {}
@@ -117,6 +122,9 @@ pub struct Rule {
     /// What setting the rules has dropped. It is `Nothing` in a list, and from an older node.
     #[serde(default, deserialize_with = "read_dropped")]
     pub dropped: Dropped,
+    /// The other permanent effects of that change.
+    #[serde(default, deserialize_with = "read_effects")]
+    pub effects: RuleEffects,
 }
 
 /// All rules of a cluster.
@@ -138,6 +146,9 @@ pub struct Deleted {
     /// What deleting the rules has dropped. It is `Nothing` from an older node.
     #[serde(default, deserialize_with = "read_dropped")]
     pub dropped: Dropped,
+    /// The other permanent effects of that change.
+    #[serde(default, deserialize_with = "read_effects")]
+    pub effects: RuleEffects,
 }
 
 /// A page of topics.

@@ -30,7 +30,7 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::rule::{Class, RuleLayer, RuleTable, Slow};
 use fanfare_core::shard::{
-    At, Batch, Command, Effects, Entry, Outcome, RuleImpact, Secret, Shard, Unreadable,
+    At, Batch, Command, Effects, Entry, Outcome, RuleImpact, RuleReport, Secret, Shard, Unreadable,
 };
 use fanfare_host::Tasks;
 use fanfare_rpc::peer::{Peer, Peers};

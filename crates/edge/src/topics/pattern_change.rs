@@ -1,12 +1,14 @@
-//! Sets or deletes the rules of a pattern, after counting the stored messages that this drops. The
-//! count decides whether a change with `may_drop=false` is made, and is all that a dry run does.
+//! Sets or deletes the rules of a pattern, after counting what this does for good. The count
+//! decides whether a change with `may_drop=false` is made, and is all that a dry run does.
 
 use fanfare_core::code::Code;
 use fanfare_core::level::PROVES_NO_LOSS;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::PatternRules;
-use fanfare_core::rule_change::{Dropped, RuleChange, RuleImpact, RuleOptions, SAMPLED_TOPICS};
+use fanfare_core::rule_change::{
+    Dropped, RuleChange, RuleEffects, RuleImpact, RuleOptions, RuleReport, SAMPLED_TOPICS,
+};
 use fanfare_core::view::{self, Command, Outcome, View};
 use fanfare_host::within;
 use fanfare_rpc::topics::Preview;
@@ -21,19 +23,20 @@ pub(super) async fn run(
     pattern: TopicPattern,
     rules: Option<PatternRules>,
     options: RuleOptions,
-) -> Result<Dropped, Refusal> {
+) -> Result<(Dropped, RuleEffects), Refusal> {
     if let Some(rules) = &rules {
         topics.check(None, rules.rules.class.unwrap_or_default(), rules)?;
     }
     let change = Preview::Rules(RuleChange::Pattern(pattern.clone(), rules.clone()));
-    let impact = count(topics, &change, options).await;
-    let dropped = Dropped::from(impact.map(|impact| impact.messages));
-    if !options.may_drop && dropped != Dropped::Nothing {
-        return Err(would_drop(impact));
+    let report = count(topics, &change, options).await;
+    let dropped = Dropped::from(report.map(|report| report.impact.messages));
+    let effects = report.unwrap_or_default().effects;
+    if !options.may_drop && !report.is_some_and(|report| report.is_harmless()) {
+        return Err(would_harm(report));
     }
     if options.dry_run {
         let view = View::clone(&topics.state.deps.view.borrow());
-        return try_out(view, pattern, rules).map(|()| dropped);
+        return try_out(view, pattern, rules).map(|()| (dropped, effects));
     }
     let (act, what, proposal) = match rules {
         Some(rules) => {
@@ -46,12 +49,12 @@ pub(super) async fn run(
         }
     };
     let result = proposal.await;
-    operator.log_action(act, &what, &describe(impact), &result);
-    result.map(|()| dropped)
+    operator.log_action(act, &what, &describe(report), &result);
+    result.map(|()| (dropped, effects))
 }
 
 /// Returns the impact of a change, or `None` if it cannot be counted.
-async fn count(topics: &Topics, change: &Preview, options: RuleOptions) -> Option<RuleImpact> {
+async fn count(topics: &Topics, change: &Preview, options: RuleOptions) -> Option<RuleReport> {
     let level = topics.state.deps.view.borrow().level;
     let shards = if options == RuleOptions::default() {
         // Nothing depends on the count, so a shard without a leader must not delay the change.
@@ -63,10 +66,10 @@ async fn count(topics: &Topics, change: &Preview, options: RuleOptions) -> Optio
         topics.preview_shards(change).await
     };
     let shards = shards.ok()?;
-    let impact = total(&shards);
-    let is_large = |shard: &RuleImpact| shard.topics + shard.others > SAMPLED_TOPICS;
+    let report = total(&shards);
+    let is_large = |shard: &RuleReport| shard.impact.topics + shard.impact.others > SAMPLED_TOPICS;
     let may_be_sample = level < PROVES_NO_LOSS && shards.iter().any(is_large);
-    (impact.messages > 0 || !may_be_sample).then_some(impact)
+    (report.impact.messages > 0 || !may_be_sample).then_some(report)
 }
 
 /// Applies a change to a copy of the view, so that a dry run fails like the change itself.
@@ -87,10 +90,23 @@ fn try_out(
     }
 }
 
-fn would_drop(impact: Option<RuleImpact>) -> Refusal {
-    let why = match impact {
-        Some(RuleImpact {
-            losing, messages, ..
+fn would_harm(report: Option<RuleReport>) -> Refusal {
+    let why = match report {
+        Some(RuleReport { impact, effects }) if !effects.is_empty() => {
+            let mut harm = effects.to_string();
+            if impact.messages > 0 {
+                harm += &format!(", and drops stored messages ({})", impact.messages);
+            }
+            format!(
+                "nothing was changed, because this {harm}. Use a narrower pattern, repeat the rules \
+                 that should stay, or accept that with `may_drop=true`"
+            )
+        }
+        Some(RuleReport {
+            impact: RuleImpact {
+                losing, messages, ..
+            },
+            ..
         }) => format!(
             "nothing was changed, because this would drop stored messages (messages: {messages}, \
              topics: {losing}). Raise the limits, set `inherit` to keep those of less specific \

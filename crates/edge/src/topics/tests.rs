@@ -188,14 +188,14 @@ async fn a_loss_that_cannot_be_counted_is_reported_and_stops_only_a_change_that_
         admin.change_rule(caller(), pattern, Some(retain(5).into()), options)
     };
     let plain = RuleOptions::default();
-    assert_eq!(put(plain.dry_run()).await.unwrap(), Dropped::Nothing);
+    assert_eq!(put(plain.dry_run()).await.unwrap().0, Dropped::Nothing);
     fixture.cluster.elect(None);
-    assert_eq!(put(plain.dry_run()).await.unwrap(), Dropped::Uncountable);
+    assert_eq!(put(plain.dry_run()).await.unwrap().0, Dropped::Uncountable);
     assert_eq!(
         code(put(plain.may_drop(false))).await,
         Code::ExpectationFailed
     );
     assert!(keeper.0.lock().is_empty());
-    assert_eq!(put(plain).await.unwrap(), Dropped::Uncountable);
+    assert_eq!(put(plain).await.unwrap().0, Dropped::Uncountable);
     assert_eq!(keeper.0.lock().len(), 1);
 }

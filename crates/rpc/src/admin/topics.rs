@@ -1,5 +1,6 @@
 //! `fanfare.v1.TopicAdmin`, and the commands with which it reaches the topics of one shard.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -12,10 +13,13 @@ use fanfare_types::receipt::Refusal;
 use fanfare_types::rule::{
     Class, CreatePolicy, Definition, PatternRules, PushAfter, RuleLayer, Rules,
 };
-use fanfare_types::rule_change::{Dropped, RuleChange, RuleImpact, RuleOptions};
+use fanfare_types::rule_change::{
+    Dropped, RuleChange, RuleEffects, RuleImpact, RuleOptions, RuleReport,
+};
 
 use crate::caller::{Caller, Reply};
-use crate::convert::wire::{wire, wire_inner};
+use crate::convert::Malformed;
+use crate::convert::wire::{Wire, wire, wire_inner};
 use crate::pb::v1 as pb;
 
 /// `fanfare.v1.TopicAdmin`. The implementation must check that the caller has the `admin` grant.
@@ -55,7 +59,7 @@ pub trait TopicAdmin: Send + Sync + 'static {
     ) -> Reply<TopicRow>;
 
     /// Returns the impact that a rule change would have on existing topics.
-    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<RuleImpact>;
+    fn weigh_rules(&self, caller: Caller, change: Preview) -> Reply<RuleReport>;
 
     /// Sets the rules for all topics that match `pattern`, or deletes them if `rules` is `None`.
     /// Deleting fails with `invalid_argument` if the pattern has none.
@@ -65,7 +69,7 @@ pub trait TopicAdmin: Send + Sync + 'static {
         pattern: TopicPattern,
         rules: Option<PatternRules>,
         options: RuleOptions,
-    ) -> Reply<Dropped>;
+    ) -> Reply<(Dropped, RuleEffects)>;
 
     /// Returns all patterns and their rules, from the least to the most specific.
     fn list_rules(&self, caller: Caller) -> Reply<Vec<(TopicPattern, PatternRules)>>;
@@ -298,7 +302,18 @@ wire! {
     CreatePolicy as explicit = pb::CreatePolicy { explicit }
     (TopicPattern, PatternRules) as (pattern, rules) = pb::Rule { pattern, rules }
     Vec<(TopicPattern, PatternRules)> as rules = pb::ListRulesResponse { rules }
-    RuleImpact = pb::WeighRulesResponse { topics, others, losing, messages }
+    RuleReport as { impact: RuleImpact { topics, others, losing, messages }, effects }
+        = pb::WeighRulesResponse { topics, others, losing, messages, effects }
+}
+
+impl Wire<BTreeMap<String, u64>> for RuleEffects {
+    fn to_wire(&self) -> BTreeMap<String, u64> {
+        self.by_name()
+    }
+
+    fn from_wire(raw: BTreeMap<String, u64>) -> Result<Self, Malformed> {
+        Ok(Self::from_names(&raw))
+    }
 }
 
 wire_inner! { default: PatternRules = pb::Rules }

@@ -17,7 +17,7 @@ use fanfare_core::pattern_link::{
 use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
-use fanfare_core::shard::RuleImpact;
+use fanfare_core::shard::RuleReport;
 use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
 use futures_util::future::{BoxFuture, FutureExt as _};
@@ -289,7 +289,7 @@ impl Peer for Remote {
         self.read("erase", pb::EraseRequest::from((shard, request)), send)
     }
 
-    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleImpact> {
+    fn preview(&self, shard: ShardId, change: Preview) -> Read<RuleReport> {
         let send = async |to: Self, call| to.links().weigh(call).await;
         self.read("weigh", weigh_to_pb(shard, &change), send)
     }

@@ -17,7 +17,7 @@ use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches};
 use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copies, Copy};
-use fanfare_core::shard::RuleImpact;
+use fanfare_core::shard::RuleReport;
 use fanfare_core::state::{State, StateRequest};
 use fanfare_core::testing::{self, draft, publish_request};
 use fanfare_core::view::{Command, NodeState, Outcome, View};
@@ -205,8 +205,8 @@ impl Peer for Script {
         .boxed()
     }
 
-    fn preview(&self, _shard: ShardId, _change: Preview) -> Read<RuleImpact> {
-        std::future::ready(Ok(RuleImpact::default())).boxed()
+    fn preview(&self, _shard: ShardId, _change: Preview) -> Read<RuleReport> {
+        std::future::ready(Ok(RuleReport::default())).boxed()
     }
 }
 

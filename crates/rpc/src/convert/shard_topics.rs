@@ -3,7 +3,7 @@
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
 use fanfare_core::rule::{PatternRules, RuleLayer, Rules};
-use fanfare_core::shard::{RuleChange, RuleImpact};
+use fanfare_core::shard::{RuleChange, RuleImpact, RuleReport};
 
 use super::rules::{rule, rule_to_pb};
 use super::wire::{Nanos, Required, Unindexed, Wire, wire, wire_oneof};
@@ -17,8 +17,9 @@ use crate::topics::{Deletion, Preview, TopicCommand, TopicInfo, TopicRow};
 
 wire! {
     (ShardId, TopicCommand) as (shard, command) = pb::TopicsRequest { shard, command in Required }
-    RuleImpact = pb::Toll { topics, others, losing, messages }
-    Result<RuleImpact, ReadError> as result = pb::WeighAnswer { result in Required }
+    RuleReport as { impact: RuleImpact { topics, others, losing, messages }, effects }
+        = pb::Toll { topics, others, losing, messages, effects }
+    Result<RuleReport, ReadError> as result = pb::WeighAnswer { result in Required }
     (ShardId, Deletion) as (shard, Deletion { topic, epoch, offsets, announce })
         = pb::DeletionRequest { shard, topic, epoch, offsets, announce }
     Result<u64, ReadError> as result = pb::DeletionAnswer { result in Required }
@@ -47,7 +48,7 @@ wire_oneof! {
         }
     }
     Result<Vec<TopicRow>, ReadError> = topics_answer::Result { values { Ok = Infos, Err = None } }
-    Result<RuleImpact, ReadError> = weigh_answer::Result { values { Ok = Toll, Err = None } }
+    Result<RuleReport, ReadError> = weigh_answer::Result { values { Ok = Toll, Err = None } }
     Result<u64, ReadError> = deletion_answer::Result { values { Ok = Deleted, Err = None } }
 }
 

@@ -16,7 +16,7 @@ use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::{Copy, Findings, Verdict};
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, Rules};
-use fanfare_core::rule_change::{Dropped, RuleOptions};
+use fanfare_core::rule_change::{Dropped, RuleEffects, RuleOptions, RuleReport};
 use fanfare_core::shard::{At, RuleChange, RuleImpact};
 use fanfare_core::testing::{self, shard_row, topic, trimmed};
 use fanfare_host::Connector as _;
@@ -308,7 +308,7 @@ impl TopicAdmin for Arc<Script> {
     }
 
     /// Reports which kind of change it received through the number of topics.
-    fn weigh_rules(&self, _caller: Caller, change: Preview) -> Reply<RuleImpact> {
+    fn weigh_rules(&self, _caller: Caller, change: Preview) -> Reply<RuleReport> {
         let topics = match change {
             Preview::Rules(RuleChange::Pattern(_, Some(_))) => 1,
             Preview::Rules(RuleChange::Pattern(_, None)) => 2,
@@ -321,7 +321,7 @@ impl TopicAdmin for Arc<Script> {
             losing: 5,
             messages: 6,
         };
-        std::future::ready(Ok(impact)).boxed()
+        std::future::ready(Ok(impact.into())).boxed()
     }
 
     /// Reports a loss unless that is forbidden, and none that can be counted for a deletion.
@@ -331,14 +331,14 @@ impl TopicAdmin for Arc<Script> {
         pattern: TopicPattern,
         rules: Option<PatternRules>,
         options: RuleOptions,
-    ) -> Reply<Dropped> {
+    ) -> Reply<(Dropped, RuleEffects)> {
         let dropped = Dropped::from(rules.as_ref().map(|_| u64::from(options.may_drop)));
         if !options.dry_run {
             let mut all = self.rules.lock();
             all.retain(|row| row.0 != pattern);
             all.extend(rules.map(|rules| (pattern, rules)));
         }
-        std::future::ready(Ok(dropped)).boxed()
+        std::future::ready(Ok((dropped, RuleEffects::default()))).boxed()
     }
 
     fn defaults(&self, _caller: Caller) -> Reply<Rules> {

@@ -20,6 +20,7 @@ mod pattern_search;
 mod place;
 mod read;
 mod reading;
+mod removals;
 mod repair;
 mod residence;
 mod restore;
@@ -67,7 +68,7 @@ pub use values::ValueReading;
 pub use verify::Sample;
 pub use walk::{Files, NeedsFiles, NoFiles};
 
-pub use crate::rule_change::{RuleChange, RuleImpact};
+pub use crate::rule_change::{RuleChange, RuleImpact, RuleReport};
 pub use crate::secret::Secret;
 
 use crate::budget::Order;
@@ -78,6 +79,7 @@ use crate::remnant::Remnants;
 use crate::topic::Topic;
 use apply::Step;
 use outbound::Outbound;
+use removals::Removals;
 use residence::Residence;
 use tombstones::Tombstones;
 
@@ -92,6 +94,7 @@ pub struct Shard {
     order: Order<TopicName>,
     dedup: Dedup,
     tombstones: Tombstones,
+    removals: Removals,
     /// The remnants of forgotten topics.
     remnants: Remnants,
     /// The bytes of all messages in memory. It is derived from the topics.

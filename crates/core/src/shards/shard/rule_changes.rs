@@ -2,6 +2,7 @@
 //! on existing topics.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Shard;
 use super::apply::Step;
@@ -11,8 +12,8 @@ use crate::code::Code;
 use crate::history::Limits;
 use crate::level::OWN_RULES;
 use crate::name::TopicName;
-use crate::rule::{Class, RuleLayer, RuleTable, Rules};
-use crate::rule_change::{RuleChange, RuleImpact};
+use crate::rule::{Class, CreatePolicy, RuleLayer, RuleTable, Rules, StateRule};
+use crate::rule_change::{RuleChange, RuleEffect, RuleEffects, RuleImpact};
 
 /// Returns a topic's own rules after a change. The class is fixed at creation.
 fn changed(before: &RuleLayer, own: &RuleLayer, whole: bool) -> RuleLayer {
@@ -24,6 +25,21 @@ fn changed(before: &RuleLayer, own: &RuleLayer, whole: bool) -> RuleLayer {
         class: before.class,
         ..next
     }
+}
+
+/// Returns how long a durable topic's values outlast its end.
+fn life_of_values(table: &RuleTable, name: &TopicName, own: &RuleLayer) -> Duration {
+    let is_forgettable = table.create == CreatePolicy::OnUse
+        && *own == RuleLayer::default()
+        && table.retain_last(name) == 0;
+    if !is_forgettable || !table.has_final_values(name) {
+        return Duration::MAX;
+    }
+    let rules = table.resolve_as(Class::Durable, name, own);
+    table
+        .forget_after(name)
+        .max(rules.retain_age)
+        .max(rules.dedup_age)
 }
 
 impl Shard {
@@ -87,6 +103,7 @@ impl Shard {
         info: &TopicInfo,
     ) -> RuleImpact {
         let (after, holds) = self.rules_after(change, table, info);
+        let class_in = |table: &RuleTable| table.resolve(&info.name, &info.own).class;
         let messages = match self
             .reading(&info.name)
             .filter(|_| after.class == Class::Durable)
@@ -95,9 +112,51 @@ impl Shard {
                 let (limits, last) = (Limits::from(&after), table.retain_last(&info.name));
                 reading.excess(&NoFiles, limits, last).unwrap_or(0)
             }
+            // An ephemeral stream has no row that fixes its class, and ends when that changes.
+            None if after.class == Class::Ephemeral
+                && class_in(table) != class_in(&self.row.rules) =>
+            {
+                info.retained()
+            }
             None => (self.excess(info, &after)).saturating_sub(self.excess(info, &info.rules)),
         };
         RuleImpact::of_topic(holds, messages)
+    }
+
+    /// Like [`Self::rule_impact`], for the other permanent effects. The topic need not be loaded.
+    pub fn rule_effects(
+        &self,
+        change: &RuleChange,
+        table: &RuleTable,
+        info: &TopicInfo,
+    ) -> RuleEffects {
+        if info.rules.class == Class::Ephemeral {
+            return RuleEffects::default();
+        }
+        let (name, old) = (&info.name, &self.row.rules);
+        let own = match change {
+            RuleChange::Own { own, whole, .. } => changed(&info.own, own, *whole),
+            RuleChange::Pattern(..) => info.own.clone(),
+        };
+        let (is_writable, has_values) = (info.end.is_none(), info.values > 0);
+        let [could_end, can_end] =
+            [old, table].map(|rules| is_writable && rules.end_after(name).is_some());
+        let state = old.state(name);
+        let was_protected = state == StateRule::Own || (state == StateRule::Off && has_values);
+        let shares = is_writable && was_protected && table.state(name) == StateRule::Shared;
+        let expires =
+            has_values && life_of_values(table, name, &own) < life_of_values(old, name, &info.own);
+        let drops_pushes = self.push_cursor(name).is_some() && table.push_after(name).is_none();
+        [
+            (can_end && !could_end).then_some(RuleEffect::GainsEndAfter),
+            (could_end && !can_end).then_some(RuleEffect::LosesEndAfter),
+            shares.then_some(RuleEffect::SharesValues),
+            expires.then_some(RuleEffect::ExpiresValues),
+            drops_pushes.then_some(RuleEffect::DropsPushes),
+        ]
+        .into_iter()
+        .flatten()
+        .collect()
     }
 
     /// Returns a topic's rules after a change, and whether the change is what determines them.

@@ -243,10 +243,10 @@ impl Peer for FakeNode {
         &self,
         shard: ShardId,
         change: Preview,
-    ) -> BoxFuture<'static, Result<RuleImpact, ReadError>> {
+    ) -> BoxFuture<'static, Result<RuleReport, ReadError>> {
         let result = self.cluster.with(|inner| {
             inner.reads(self.node, shard)?;
-            Ok(inner.preview(shard, &change))
+            Ok(inner.preview(shard, &change).into())
         });
         std::future::ready(result).boxed()
     }

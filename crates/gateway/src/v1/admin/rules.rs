@@ -4,7 +4,7 @@ use fanfare_core::code::Code;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::PatternRules;
-use fanfare_core::rule_change::{Dropped, RuleOptions};
+use fanfare_core::rule_change::{Dropped, RuleEffects, RuleOptions};
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -45,21 +45,21 @@ async fn put(call: AdminCall) -> Result<Value, Refusal> {
     let response = describe(&pattern, &rules);
     let topics = &call.services.topics;
     let change = topics.change_rule(call.caller(), pattern, Some(rules), options);
-    let dropped = change.await?;
-    finish(&call, options, response, dropped).await
+    let harm = change.await?;
+    finish(&call, options, response, harm).await
 }
 
 async fn delete(call: AdminCall) -> Result<Value, Refusal> {
     let (pattern, options) = target(&call)?;
     let topics = &call.services.topics;
     let change = topics.change_rule(call.caller(), pattern.clone(), None, options);
-    let (deleted, dropped) = match change.await {
+    let (deleted, harm) = match change.await {
         // The pattern is valid, so it has no rules. A repeated request must succeed too.
-        Err(refusal) if refusal.code == Code::InvalidArgument => (false, Dropped::Nothing),
+        Err(refusal) if refusal.code == Code::InvalidArgument => (false, Default::default()),
         result => (true, result?),
     };
     let response = json!({ "pattern": pattern.as_str(), "deleted": deleted });
-    finish(&call, options, response, dropped).await
+    finish(&call, options, response, harm).await
 }
 
 /// Reads the query of a change.
@@ -68,12 +68,12 @@ fn target(call: &AdminCall) -> Result<(TopicPattern, RuleOptions), Refusal> {
     Ok((query.pattern()?, query.rule_options()))
 }
 
-/// Waits until a change is in effect, and adds the dropped messages to its response.
+/// Waits until a change is in effect, and adds its permanent effects to its response.
 async fn finish(
     call: &AdminCall,
     options: RuleOptions,
     mut response: Value,
-    dropped: Dropped,
+    (dropped, effects): (Dropped, RuleEffects),
 ) -> Result<Value, Refusal> {
     if !options.dry_run {
         call.services.topics.await_rules(call.caller()).await?;
@@ -83,17 +83,21 @@ async fn finish(
         Dropped::Messages(messages) => response["dropped"] = messages.into(),
         Dropped::Uncountable => response["dropped"] = Value::Null,
     }
+    if !effects.is_empty() {
+        response["effects"] = json!(effects.by_name());
+    }
     Ok(response)
 }
 
-/// Parses a body of rules. It may repeat the parameter of the URL and have `dropped`, so that a
-/// response can be sent back.
+/// Parses a body of rules. It may repeat the parameter of the URL and have `dropped` and `effects`,
+/// so that a response can be sent back.
 pub(super) fn parse(body: &[u8], (key, target): (&str, &str)) -> Result<PatternRules, Refusal> {
     let mut members: Map<String, Value> = json_body::parse(body, r#"{"retain_age":"30d"}"#)?;
     if members.remove(key).is_some_and(|value| value != target) {
         return Err(invalid(key, "the body and the URL differ in this value"));
     }
     members.remove("dropped");
+    members.remove("effects");
     let mut guards = ["dry_run", "may_drop"].into_iter();
     if let Some(guard) = guards.find(|name| key == "pattern" && members.contains_key(*name)) {
         return Err(invalid(

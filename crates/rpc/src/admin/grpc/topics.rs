@@ -4,7 +4,7 @@
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::position::{Epoch, Position};
 use fanfare_types::rule::{CreatePolicy, PatternRules, RuleLayer, Rules};
-use fanfare_types::rule_change::{Dropped, RuleChange, RuleImpact, RuleOptions};
+use fanfare_types::rule_change::{Dropped, RuleChange, RuleEffects, RuleOptions, RuleReport};
 use tonic::transport::Channel;
 use tonic::{Request, Response};
 
@@ -68,13 +68,13 @@ fn change(raw: pb::WeighRulesRequest) -> Result<Preview, Malformed> {
 /// Implements the conversion to each response that reports the dropped messages.
 macro_rules! dropped_responses {
     ($($response:ident),*) => {$(
-        impl From<Dropped> for pb::$response {
-            fn from(loss: Dropped) -> Self {
+        impl From<(Dropped, RuleEffects)> for pb::$response {
+            fn from((loss, effects): (Dropped, RuleEffects)) -> Self {
                 let dropped = match loss {
                     Dropped::Messages(messages) => messages,
                     Dropped::Nothing | Dropped::Uncountable => 0,
                 };
-                Self { dropped, uncountable: loss == Dropped::Uncountable }
+                Self { dropped, uncountable: loss == Dropped::Uncountable, effects: effects.by_name() }
             }
         }
     )*};
@@ -85,7 +85,7 @@ dropped_responses!(PutRuleResponse, DeleteRuleResponse, ChangeRuleResponse);
 #[cfg(feature = "node")]
 impl Handler<dyn TopicAdmin> {
     /// Serves `PutRule`, `DeleteRule` and `ChangeRule`.
-    async fn change_pattern<Encoded: From<Dropped>>(
+    async fn change_pattern<Encoded: From<(Dropped, RuleEffects)>>(
         &self,
         request: Request<Option<PatternChange>>,
     ) -> Rpc<Encoded> {
@@ -372,7 +372,7 @@ impl PublicClient {
     }
 
     /// Returns the impact of a rule change without applying it.
-    pub async fn weigh_rules(&self, change: RuleChange) -> Result<RuleImpact, CallError> {
+    pub async fn weigh_rules(&self, change: RuleChange) -> Result<RuleReport, CallError> {
         use pb::weigh_rules_request::Change;
         let change = Some(match change {
             RuleChange::Pattern(pattern, Some(rules)) => Change::Put(put_to_pb(&pattern, &rules)),
@@ -482,7 +482,7 @@ impl PublicClient {
     }
 
     /// Returns the impact of [`set_defaults`](Self::set_defaults) without applying it.
-    pub async fn weigh_defaults(&self, rules: RuleLayer) -> Result<RuleImpact, CallError> {
+    pub async fn weigh_defaults(&self, rules: RuleLayer) -> Result<RuleReport, CallError> {
         use pb::weigh_rules_request::Change;
         let rules = Some(rules.into());
         let change = Some(Change::Defaults(pb::SetDefaultsRequest { rules }));
