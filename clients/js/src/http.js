@@ -25,7 +25,7 @@ export function http(to) {
   /** @param {string} topic */
   function parameters(topic) {
     const { from, cursor } = topics.get(topic);
-    if (pattern) return toQuery({ pattern, ...(cursor && { cursor }) });
+    if (pattern) return toQuery({ pattern, ...(cursor ? { cursor } : from && { from }) });
     return `${toQuery({ topic })}&${fromParameter(from)}`;
   }
 
@@ -101,7 +101,8 @@ export function http(to) {
         const { topics: all, patterns, items, more, cursor } = await readJson(response, onProgress);
         if (!(pattern ? patterns?.[pattern] : all) || !items) throw { code: "bad_response" };
         for (const topic in all) emit({ ...all[topic], type: "subscribed", topic });
-        if (pattern) emit({ ...patterns[pattern], type: "subscribed", pattern, cursor });
+        // The first poll of a replay also has the cursor before its items.
+        if (pattern) emit({ cursor, ...patterns[pattern], type: "subscribed", pattern });
         emit({ type: "items", items, ...(pattern && { cursor }) });
         for (const topic in all) if (all[topic].end) emit({ type: "unsubscribed", topic, code: "topic_ended", end: all[topic].end });
         wait = more ? 0 : 25;

@@ -40,7 +40,7 @@ export function newPatterns(tokens, { soon, id }, connect) {
     /** @type {Stream} */
     const stream = {
       name, from, shared, listeners: new Set(), access: tokens.access(name, true, after), at: 0, logouts: previous?.logouts ?? 0,
-      progress: newProgress(shared ? "" : from),
+      progress: newProgress(isCursor(from) ? from : ""),
       connection: connect(name, (line, frame) => handleFrame(stream, line, frame), (end, token) => {
         if (token && tokens.isFinal(stream.access, token, end)) reject(stream, end);
       }),
@@ -51,9 +51,6 @@ export function newPatterns(tokens, { soon, id }, connect) {
 
   /** @param {Listener} listener @param {string} from */
   function attach(listener, from) {
-    if (from !== "latest" && !isCursor(from)) {
-      return reject({ ...listener, listeners: [listener] }, { code: "invalid_argument", field: "from", detail: 'a pattern starts at "latest", or after a `cursor`' });
-    }
     const stream = [...streams].find((one) => from === "latest" && one.shared && one.name === listener.name && (isLive(one) || !one.progress.cursor()))
       ?? open(listener, from);
     stream.listeners.add(listener);
@@ -137,6 +134,7 @@ export function newPatterns(tokens, { soon, id }, connect) {
     if (isFirst) stream.active = sub;
     wire.send({
       type: "subscribe", id: sub.id, pattern,
+      ...(stream.from !== "latest" && !isCursor(stream.from) && { from: stream.from }),
       // This is a getter, because a transport reads it again when it reopens a stream.
       get cursor() {
         return stream.progress.cursor();

@@ -32,6 +32,14 @@ function setup(t, via, share = (open) => open, server = fakeServer({ auth: { ano
 }
 
 for (const via of ["ws", "sse", "poll"]) {
+  test(`${via}: a replay reports trimmed messages unless it starts at earliest`, async (t) => {
+    const { server, app } = setup(t, via, undefined, fakeServer({ rules: { "orders.>": { retain_count: 1 } } }));
+    for (const n of range(3)) server.publish(`orders.${n % 2}`, n);
+    const all = await Promise.all(["earliest", "first", new Date("2999-01-01")].map((from) => follow(app, "orders.>", { from })));
+    server.publish("orders.3", 3);
+    await eventually(() => all.map(({ seen }) => seen), [[1, 2, 3], ["trimmed", 1, 2, 3], [3]]);
+  });
+
   test(`${via}: a slow listener leaves the shared stream, and neither misses anything`, async (t) => {
     const { server, app, wires } = setup(t, via);
     const slow = app.client.items("orders.>"), fast = await follow(app), got = [];
@@ -102,7 +110,7 @@ test("a pattern and a topic are kept under one name, and a cursor that the node 
 
   const other = setup(t, "ws"), reset = await follow(other.app, "orders.>", options);
   await assert.rejects(follow(other.app, "orders.>", { from: orders.cursor }), { code: "bad_cursor" });
-  await assert.rejects(follow(other.app, "orders.>", { from: "earliest" }), { code: "invalid_argument", field: "from" });
+  await assert.rejects(follow(other.app, "orders.>", { from: "last:5" }), { code: "invalid_argument", field: "from" });
   other.server.publish("orders.1", "new");
   await eventually(() => reset.seen, ["bad_cursor", "new"]);
 });

@@ -48,7 +48,7 @@ export type Open = (to: {
   heartbeat: number;
   /** The client's `name`. */
   name?: string;
-  /** Set if the connection carries only this pattern. Its `subscribe` frame has the current `cursor` instead of `from`. */
+  /** Set if the connection carries only this pattern. Its `subscribe` frame has the current `cursor`, which takes precedence over `from`. */
   pattern?: string;
   fetch: typeof fetch;
   WebSocket: any;
@@ -192,7 +192,8 @@ export interface Start {
    * retained. A time starts with the first message of that time or later. A function is called at the start and again after every
    * gap: load your data in it, and return the position that the data reflects. Default: `latest`.
    *
-   * A pattern starts at `latest`, or after the `cursor` of one of its items. A function returns either, and is called only once.
+   * A pattern starts at `latest`, `first`, `earliest` or a time, or after the `cursor` of one of its items. A function returns one of
+   * these, and is called only once.
    */
   from?: "latest" | "earliest" | "first" | `last:${number}` | Position | Time | (() => Promise<Position>);
   /** A name under which the last processed position of each topic is stored. A stored position takes precedence over `from`. */

@@ -10,7 +10,7 @@ from __future__ import annotations
 from ._connection import Connection, Owner
 from ._joining import Joins
 from ._poll import GRACE, PollLink
-from ._progress import Progress
+from ._progress import Progress, is_replay, start_members
 from ._reading import Topics
 from ._session import Session
 from ._topics import Reader, Topic
@@ -32,11 +32,12 @@ class _Stream(Topic):
 
     def __init__(self, reader: Reader) -> None:
         super().__init__(reader.topic, reader.start)
-        self.progress = Progress(reader.start)
+        self.progress = Progress("latest" if is_replay(reader.start) else reader.start)
+        self._requested = reader.start
 
     @property
     def from_(self) -> str:
-        return self.progress.cursor or "latest"
+        return self.progress.cursor or self._requested
 
     def on_subscribed(self, frame: Json) -> None:
         self.tries = 0
@@ -72,7 +73,7 @@ class _PatternPolls(PollLink):
 
     def send(self, frame: Json | str) -> None:
         if isinstance(frame, dict) and "pattern" in frame:
-            frame = {**frame, "topic": frame["pattern"], "from": frame.get("cursor", "")}
+            frame = {"from": frame.get("cursor", "latest"), **frame, "topic": frame["pattern"]}
         super().send(frame)
 
     async def _poll(self, group: list[str], wait: int) -> None:
@@ -81,13 +82,14 @@ class _PatternPolls(PollLink):
         # The first response returns a cursor immediately, so that an early disconnect loses nothing.
         wait = 0 if self._pings or subscription.id is not None else wait
         params = [("pattern", pattern), ("limit", str(_POLL_LIMIT)), ("wait", str(wait))]
-        body = await self._get([*params, ("cursor", subscription.at)], wait + GRACE)
+        body = await self._get([*params, *start_members(subscription.at).items()], wait + GRACE)
         if self._is_restart_scheduled:
             return
         request, cursor = subscription.id, body["cursor"]
         subscription.id, subscription.at = None, cursor
         if request is not None:
-            self._emit({**body["patterns"][pattern], "type": "subscribed", "id": request, "cursor": cursor})
+            # The first poll of a replay also has the cursor before its items.
+            self._emit({"cursor": cursor, **body["patterns"][pattern], "type": "subscribed", "id": request})
         self._emit({"type": "items", "items": body["items"], "cursor": cursor})
         self._on_alive()
 

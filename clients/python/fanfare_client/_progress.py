@@ -25,12 +25,22 @@ _PATTERN = re.compile(r"(?=[!-~]{1,255}\Z)(?=.*[*>])(([^.*>]+|\*)\.)*([^.*>]+|[*
 # The length rules out words such as `earliest`.
 _CURSOR = re.compile(r"[\w-]{10,}", re.ASCII)
 _AHEAD = re.compile(r"([0-9-]+)(?:([@~])([0-9]+))?")
-_INVALID = "from_: a pattern starts at 'latest', or after the `cursor` of one of its items"
+_INVALID = "from_: a pattern starts at 'latest', 'earliest', 'first' or a time, or after an item's `cursor`"
 
 
 def is_pattern(name: object) -> bool:
     """Returns whether a name is a valid pattern with a wildcard."""
     return isinstance(name, str) and _PATTERN.fullmatch(name) is not None
+
+
+def is_replay(start: object) -> bool:
+    """Returns whether a pattern with this start begins in the past, without a cursor."""
+    return isinstance(start, str) and (start in ("earliest", "first") or start.startswith("time:"))
+
+
+def start_members(start: str) -> dict[str, str]:
+    """Returns the members or parameters with which a request names the start of a pattern."""
+    return {} if start == "latest" else {"from" if is_replay(start) else "cursor": start}
 
 
 @dataclass(frozen=True)

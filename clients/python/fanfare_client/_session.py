@@ -9,7 +9,7 @@ from typing import Literal
 
 from ._credentials import Credential
 from ._poll import GRACE, WAIT
-from ._progress import is_pattern
+from ._progress import is_pattern, start_members
 from ._ws import Link
 from .failure import Ending, Json, cut
 from .outbox import Due
@@ -82,7 +82,7 @@ class Session:
         self.topics[topic] = "asked"
         members = {"topic": topic, "from": from_}
         if is_pattern(topic):
-            members = {"pattern": topic} if from_ == "latest" else {"pattern": topic, "cursor": from_}
+            members = {"pattern": topic, **start_members(from_)}
         self.subscribes[self.request("subscribe", **members)] = topic
 
     def unsubscribe(self, topic: str) -> None:

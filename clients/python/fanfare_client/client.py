@@ -83,8 +83,9 @@ class Fanfare:
         zone (the first message of that time or later), or an async function that loads your data and returns
         the position at which it was read. The function is called at the start, and again after every gap.
 
-        A pattern such as `orders.>` follows all matching durable topics. It starts at `latest`, or after the
-        `cursor` of one of its items. A function returns either, and is called only once.
+        A pattern such as `orders.>` follows all matching durable topics. It starts at `latest`, `first`,
+        `earliest` or a time, or after the `cursor` of one of its items. A function returns one of these, and
+        is called only once.
         """
         return Subscription(self._engine, topic, from_)
 

@@ -9,7 +9,7 @@ from types import TracebackType
 
 from ._engine import Engine
 from ._history import time_text
-from ._progress import Progress, is_pattern
+from ._progress import Progress, is_pattern, is_replay
 from ._topics import Reader
 from .failure import Failure
 from .message import Gap, Message
@@ -120,7 +120,7 @@ class Subscription:
 async def _begin(engine: Engine, reader: Reader, load: Callable[[], Awaitable[str]]) -> None:
     try:
         start = await load()
-        reader.start = (str(Progress(start)) or "latest") if is_pattern(reader.topic) else _checked(start)
+        reader.start = _pattern_start(start) if is_pattern(reader.topic) else _checked(start)
     except Exception as error:
         reader.end(error)
         return
@@ -134,6 +134,12 @@ async def _begin(engine: Engine, reader: Reader, load: Callable[[], Awaitable[st
         engine.subscribe(reader)
     else:
         reader.end(engine.state.failure)
+
+
+def _pattern_start(start: str | datetime) -> str:
+    if isinstance(start, datetime):
+        return time_text(start, "from_")
+    return start if is_replay(start) else str(Progress(start)) or "latest"
 
 
 def _checked(position: str) -> str:

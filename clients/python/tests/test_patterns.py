@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import defaultdict
+from datetime import datetime, timezone
 from itertools import count
 
 import pytest
@@ -72,7 +73,7 @@ def test_a_saved_cursor_resumes_on_any_transport_but_not_for_another_pattern(gua
             with pytest.raises(Failure, match="bad_cursor"):
                 await push.subscribe(f"{orders.prefix}.*", from_=cursor).ready()
             with pytest.raises(ValueError, match="from_"):
-                push.subscribe(orders.pattern, from_="earliest")
+                push.subscribe(orders.pattern, from_="last:5")
         await orders.send(40)
         for via in ("poll", "poll", "ws", "poll"):
             async with connect(guarded.url, transports=[via]) as push:
@@ -145,3 +146,18 @@ def test_an_older_node_is_retried_and_a_heartbeat_moves_the_cursor():
         await subscribe(cursor="C3")
 
     play(story)
+
+
+@each_transport
+@pytest.mark.parametrize("start", ["earliest", datetime(2020, 1, 1, tzinfo=timezone.utc)])
+def test_a_replay_resumes_after_its_first_item(guarded, via, start):
+    orders = Orders(guarded)
+
+    async def story():
+        await orders.send(30)
+        async with connect(guarded.url, transports=[via]) as push:
+            async with push.subscribe(orders.pattern, from_=start) as replay:
+                got = await read(replay, 1)
+            assert await read(push.subscribe(orders.pattern, from_=replay.cursor), 29, got) == orders.sent
+
+    run(story())

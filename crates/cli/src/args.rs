@@ -414,7 +414,8 @@ pub struct Subscribe {
     /// Start position: `latest`; `first` (the topic's first message, with a gap if it is no longer
     /// retained); `earliest` (the oldest retained message); `last:N`; a time such as
     /// `time:2026-03-01T10:15:30Z`; or a position such as `7-42` to start after. Specify it once
-    /// for all topics, or once per topic, in the same order.
+    /// for all topics, or once per topic, in the same order. A pattern cannot start at `last:N` or a
+    /// position. Beside topics, it starts at `latest` unless each argument has its own --from.
     #[arg(long, default_value = "latest")]
     pub from: Vec<String>,
     /// Save the position in this file, and resume from it on the next run.

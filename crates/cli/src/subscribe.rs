@@ -60,7 +60,7 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
             patterns,
             saved.patterns,
             args.until_head,
-        );
+        )?;
         let failed = |error| connection::failed(&args.connection, port, error);
         let printed = match join_request.join(&client).await {
             Ok(memberships) => tokio::select! { biased;
@@ -132,7 +132,11 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<StartAt>), Failure
         .from
         .iter()
         .map(|from| fanfare_client::parse_start(from));
-    let from: Vec<StartAt> = or_usage_error("--from", from.collect::<Result<_, _>>())?;
+    let mut from: Vec<StartAt> = or_usage_error("--from", from.collect::<Result<_, _>>())?;
+    if from.len() == args.topics.len() {
+        let mut names = args.topics.iter();
+        from.retain(|_| names.next().is_some_and(|name| !is_pattern(name)));
+    }
     let (from, starts) = match from.as_slice() {
         [one] if one.position().is_some() && topics.len() > 1 => {
             return wrong(

@@ -19,6 +19,7 @@ use fanfare_core::cursor::PatternPlace;
 use fanfare_core::fair::{Tenants, Usage};
 use fanfare_core::gap::Gap;
 use fanfare_core::grant::{Act, Rights};
+use fanfare_core::level::PATTERN_REPLAYS;
 use fanfare_core::link::Run;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::network::host;
@@ -80,10 +81,12 @@ impl From<Matched> for Match {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PatternStart {
     pub pattern: TopicPattern,
-    /// True if it continues from the client's cursor, and false if it starts with new messages.
+    /// True if it continues from a cursor or replays, and false if it starts with new messages.
     pub recovered: bool,
     /// The rules that make matching topics ephemeral. Such topics are not delivered.
     pub leaves_out: Vec<TopicPattern>,
+    /// The start of a replay that has just begun. The cursor of a poll is already past its first items.
+    pub replay_cursor: Option<String>,
 }
 
 /// A pattern that is ready for delivery.
@@ -264,22 +267,41 @@ impl PatternRelays {
         let (deps, about) = (&self.state.deps, |why| pattern::about(pattern, why));
         let lease = self.lease(starter, pattern).map_err(about)?;
         let recovered = place.is_some();
+        let is_replay = place.as_ref().is_some_and(PatternPlace::requests_replay);
+        if is_replay && deps.view.borrow().level < PATTERN_REPLAYS {
+            let why = "a pattern cannot start in the past yet: \
+                       upgrade every node, then run `fanfare cluster upgrade`";
+            return Err(about(Refusal::new(Code::NotReady, why)));
+        }
         let heads = async {
             lease.until_current().await;
-            if recovered && !is_short_poll {
-                return Ok(Vec::new());
+            if recovered && !is_short_poll && !is_replay {
+                return Ok((Vec::new(), None));
             }
-            self.heads().await
+            let heads = self.heads().await?;
+            let baselines = if is_replay {
+                Some(lease.baselines(&heads).await)
+            } else {
+                None
+            };
+            Ok((heads, baselines))
         };
         let heads = within(&*deps.clock, READY_TIMEOUT, heads).await;
         let timed_out = || Err(lease.relay.refusal.lock().clone().unwrap_or_else(not_ready));
-        let heads = heads.unwrap_or_else(timed_out).map_err(about)?;
+        let (heads, baselines) = heads.unwrap_or_else(timed_out).map_err(about)?;
 
         // A new subscriber must not receive a message that is known to be deleted (C36).
         lease.apply_deletions();
         let view = deps.view.borrow().clone();
         let shards = view.shards.len();
-        let place = place.unwrap_or_else(|| PatternPlace::new(view.lineage(), &heads));
+        let mut place = place.unwrap_or_else(|| PatternPlace::new(view.lineage(), &heads));
+        let mut replay_cursor = None;
+        if let Some(baselines) = baselines {
+            place = place.begin_replay(view.lineage(), baselines, deps.clock.wall_ms());
+            let mut cursor = Cursor::default();
+            cursor.set_pattern(pattern, place.clone());
+            replay_cursor = Some(cursor.to_string());
+        }
         let origin = PatternPlace::new(view.lineage(), &vec![ShardPlace::default(); shards]);
         let turn = deps.rng.below(shards as u64) as usize;
         let mut reader = Reader::new(
@@ -289,7 +311,7 @@ impl PatternRelays {
             is_short_poll.then_some(heads),
             turn,
         );
-        match recovered {
+        match recovered && !is_replay {
             true => deps.metrics.resumes.inc(),
             false => reader.trust_cursor(),
         }
@@ -297,6 +319,7 @@ impl PatternRelays {
             pattern: pattern.clone(),
             recovered,
             leaves_out: pattern_link::leaves_out(&view.rules, pattern),
+            replay_cursor,
         };
         Ok(AttachedPattern {
             start,

@@ -39,14 +39,6 @@ pub(crate) fn subscribed_topic(text: &str) -> Result<TopicName, Refusal> {
     })
 }
 
-/// Returns the refusal of a start that only a topic can have.
-pub(crate) fn no_pattern_start(field: &str) -> Refusal {
-    refused(
-        field,
-        "a pattern starts at `latest` or after a cursor: to read earlier messages, name each topic",
-    )
-}
-
 /// Reads the name of a topic to publish to, which must not be a system topic.
 pub(crate) fn publish_topic(text: &str) -> Result<TopicName, Refusal> {
     let topic = reader_topic(text)?;

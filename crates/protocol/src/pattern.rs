@@ -303,6 +303,7 @@ pub fn put_poll_body(
         put_string(out, row.pattern.as_str());
         out.extend_from_slice(b":{");
         row.put_response(out);
+        put_string_field_if(out, "cursor", row.cursor.as_deref());
         out.push(b'}');
     }
     out.extend_from_slice(b"},\"items\":[");

@@ -46,6 +46,7 @@ const READ: &[&str] = &[
     "min_position",
     "pattern",
     "pattern_cursor",
+    "pattern_from",
 ];
 /// The parameters for presence, which a WebSocket has frames for.
 const JOIN: &[&str] = &["join", "member", "guest", "data", "data_age_ms"];
@@ -154,7 +155,7 @@ impl ReadQuery {
             let (name, value) = pair?;
             if name == "topic" {
                 add_topic(&mut topics, &value, limits).map_err(|why| why.topic_as_sent(&value))?;
-            } else if name == "pattern" || name == "pattern_cursor" {
+            } else if matches!(&*name, "pattern" | "pattern_cursor" | "pattern_from") {
                 patterns.add(&name, &value)?;
             } else if name == "from" {
                 from.push(read_start(&value)?);
@@ -173,9 +174,8 @@ impl ReadQuery {
         if topics.is_empty() && patterns.is_empty() && joins.is_empty() && route != ReadRoute::Ws {
             return Err(refused("topic", "this parameter is required"));
         }
-        match topics.is_empty() && !patterns.is_empty() {
-            true => patterns::check_start(&from)?,
-            false => start::check(&topics, &from)?,
+        if !topics.is_empty() || patterns.is_empty() {
+            start::check(&topics, &from)?;
         }
         let mut read = Self::of(route, topics, from, &given, accept)?;
         patterns.apply(&mut read)?;

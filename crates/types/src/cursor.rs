@@ -4,6 +4,7 @@
 
 mod pattern;
 mod place;
+mod replay;
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,10 +17,13 @@ use crate::position::{Epoch, Offset, Position};
 
 pub use pattern::{ItemKey, Mark, PatternPlace};
 pub use place::ShardPlace;
+pub use replay::{Baseline, ReplayTime, ShardReplay};
 
 const VERSION: u8 = 1;
 /// The version of a cursor that has patterns after its topics.
 const WITH_PATTERNS: u8 = 2;
+/// The version of a cursor while one of its patterns is being replayed.
+const WITH_REPLAYS: u8 = 3;
 
 /// The last position that a client has processed in each topic and pattern, sorted by hash.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -89,21 +93,32 @@ impl fmt::Display for Cursor {
     }
 }
 
+/// Returns the lowest version that can hold these patterns.
+fn version_for(patterns: &[(u64, PatternPlace)]) -> u8 {
+    match patterns {
+        [] => VERSION,
+        _ if patterns
+            .iter()
+            .any(|(_, place)| place.open_replay().is_some()) =>
+        {
+            WITH_REPLAYS
+        }
+        _ => WITH_PATTERNS,
+    }
+}
+
 fn text(rows: &[(u64, Position)], patterns: &[(u64, PatternPlace)]) -> String {
     // This capacity is enough for most cursors, and for every cursor of one topic.
     let mut bytes = Vec::with_capacity(16 + 32 * rows.len());
-    bytes.push(if patterns.is_empty() {
-        VERSION
-    } else {
-        WITH_PATTERNS
-    });
+    let version = version_for(patterns);
+    bytes.push(version);
     put_leb128(&mut bytes, rows.len() as u64);
     for (hash, position) in rows {
         bytes.extend_from_slice(&hash.to_be_bytes());
         put_leb128(&mut bytes, position.epoch.0);
         put_leb128(&mut bytes, position.offset.0);
     }
-    pattern::put_all(&mut bytes, patterns);
+    pattern::put_all(&mut bytes, patterns, version == WITH_REPLAYS);
     let sum = crc32c::crc32c(&bytes);
     bytes.extend_from_slice(&sum.to_be_bytes());
     URL_SAFE_NO_PAD.encode(bytes)
@@ -123,7 +138,7 @@ impl FromStr for Cursor {
         if crc32c::crc32c(body) != u32::from_be_bytes(*sum) {
             return Err(BadCursor::Checksum);
         }
-        let [version @ (VERSION | WITH_PATTERNS)] = take(&mut body)? else {
+        let [version @ VERSION..=WITH_REPLAYS] = take(&mut body)? else {
             return Err(BadCursor::Version);
         };
         let count = take_leb128(&mut body)?;
@@ -138,10 +153,10 @@ impl FromStr for Cursor {
             rows.push((hash, Position { epoch, offset }));
         }
         let patterns = match version {
-            WITH_PATTERNS => pattern::take_all(&mut body)?,
-            _ => Vec::new(),
+            VERSION => Vec::new(),
+            _ => pattern::take_all(&mut body, version == WITH_REPLAYS)?,
         };
-        if !body.is_empty() {
+        if !body.is_empty() || version != version_for(&patterns) {
             return Err(BadCursor::Encoding);
         }
         Ok(Self { rows, patterns })

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use super::trace::with_tokens;
 use crate::support::{
-    TIMEOUT, contains, cursor_of, ending, ephemeral, expect_status, hello, open_stream, post_batch,
-    round_trip, send_as, token,
+    TIMEOUT, contains, cursor_of, ending, ephemeral, expect_status, hello, open_stream, piped,
+    post_batch, round_trip, send_as, token,
 };
 
 const POLL: &str = "/v1/poll?pattern=orders.%3E";
@@ -227,7 +227,7 @@ fn a_pattern_that_cannot_be_served_is_refused_with_the_reason() -> Result<()> {
             ("topic=a.*", "invalid_topic", "use `pattern`"),
             ("pattern=a.*&topic=a.b", "invalid_argument", "overlaps"),
             ("pattern=a.*&pattern=*.b", "invalid_argument", "overlaps"),
-            ("pattern=a.*&from=earliest", "invalid_argument", "`latest`"),
+            ("pattern=a.*&from=last:5", "invalid_argument", "`latest`"),
             (
                 "pattern=a.*&pattern_cursor=x",
                 "bad_cursor",
@@ -321,5 +321,81 @@ fn one_grant_must_cover_a_pattern_for_as_long_as_it_is_subscribed() -> Result<()
         )
         .await?;
         ending(&mut ws, "unauthenticated", 4500).await
+    })
+}
+
+/// Returns the cursors with which a poll, a WebSocket and gRPC begin a replay from `earliest`.
+async fn replay_cursors(node: &Node) -> Result<Vec<String>> {
+    let poll = http::get(
+        &node.edge,
+        &format!("{POLL}&topic=news&pattern_from=earliest"),
+    )
+    .await?
+    .json()?;
+    let request = json!({"type": "subscribe", "id": 1, "pattern": "orders.>", "from": "earliest"});
+    let frame = hello(&node.edge, None)
+        .await?
+        .request(&request, "subscribed")
+        .await?;
+    let request = pb::SubscribeRequest {
+        patterns: vec!["orders.>".into()],
+        pattern_starts: vec![pb::PatternStart {
+            at: Some(pb::pattern_start::At::Earliest(true)),
+        }],
+        ..Default::default()
+    };
+    let mut client = pb::subscriber_client::SubscriberClient::new(grpc::channel(&node.grpc).await?);
+    let response = client
+        .subscribe(request)
+        .await?
+        .into_inner()
+        .message()
+        .await?;
+    let Some(pb::subscribe_response::Event::Subscribed(subscribed)) =
+        response.context("the end")?.event
+    else {
+        anyhow::bail!("the first event is not `subscribed`");
+    };
+    let cursors = json!([
+        poll["patterns"]["orders.>"]["cursor"],
+        frame["cursor"],
+        subscribed.cursor
+    ]);
+    Ok(serde_json::from_value(cursors)?)
+}
+
+#[test]
+fn a_replay_resumes_on_any_node_and_transport_without_a_gap_for_what_was_trimmed_before()
+-> Result<()> {
+    Cluster::run(3, async |cluster| {
+        let rules = pb::Rules {
+            retain_count: Some(6),
+            ..Default::default()
+        };
+        cluster.put_rule("orders.>", rules).await?;
+        let messages = (0..27).map(|n| (format!("orders.{}", n % 3), format!("{}:{n}", n % 3)));
+        publish_all(&cluster.node(0).edge, messages.clone()).await?;
+        let mut retained = Vec::from_iter(messages.skip(9).map(|(_, data)| data));
+        retained.sort_by_key(|data| data.chars().next());
+        for mut cursor in replay_cursors(cluster.node(0)).await? {
+            let mut received = Vec::new();
+            for transport in TRANSPORTS {
+                for node in cluster.nodes() {
+                    received.push(next_item(transport, node, &mut cursor).await?);
+                }
+            }
+            received.sort_by_key(|data| data.chars().next());
+            assert_eq!(received, retained);
+        }
+        for (from, lines) in [
+            ("earliest", 18),
+            ("time:2020-01-01T00:00:00Z", 21),
+            ("time:2999-01-01T00:00:00Z", 0),
+        ] {
+            let sub = ["sub", "orders.>", "--from", from, "--until-head", "--json"];
+            let printed = piped(cluster.node(1), &sub).await?;
+            ensure!(printed.stdout.lines().count() == lines, "{printed}");
+        }
+        Ok(())
     })
 }

@@ -47,6 +47,8 @@ export function sharedPattern(pattern, { id, send, post }) {
   return {
     /** @param {string} tab @param {Json} frame */
     subscribe(tab, frame) {
+      // The other tabs must not receive a replay.
+      if (frame.from) return exclude(tab);
       tabs.set(tab, frame);
       if (request) return subscribed && admit(tab, frame);
       [request, cursor, subscribed, recent, buffered] = [id(), frame.cursor, undefined, [], 0];

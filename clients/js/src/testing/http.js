@@ -118,11 +118,11 @@ async function poll(node, asked) {
 
 /** @param {Node} node @param {RequestContext} asked */
 async function patternPage(node, { url, access, signal }) {
-  const { pattern, cursor, wait = 0, limit = 100 } = Object.fromEntries(url.searchParams);
-  const { subscribed, rows: backlog } = node.attachPattern({ pattern, cursor }, access, "history");
+  const { pattern, cursor, from, wait = 0, limit = 100 } = Object.fromEntries(url.searchParams);
+  const { subscribed, rows: backlog } = node.attachPattern({ pattern, cursor, from }, access, "history");
   if (!backlog.length && Number(wait)) await next(node, [{ pattern }], Number(wait) * 1000, signal);
   const { rows } = node.journal.read(pattern, subscribed.cursor), sent = rows.slice(0, Number(limit));
-  const patterns = { [pattern]: { answer: subscribed.answer } };
+  const patterns = { [pattern]: { answer: subscribed.answer, ...(!cursor && subscribed.answer === "recovered" && { cursor: subscribed.cursor }) } };
   return json({ topics: {}, patterns, items: sent.map(({ item }) => item), more: rows.length > sent.length, cursor: (sent.at(-1) ?? subscribed).cursor });
 }
 
@@ -157,8 +157,8 @@ function stream(node, request) {
   const asked = wanted(url, "latest");
   // A refusal needs its HTTP status, so each topic is checked before the stream starts.
   for (const one of asked) naming(one.topic, () => node.attach(one, access, "subscribe"));
-  const { pattern, cursor } = Object.fromEntries(url.searchParams);
-  if (pattern) node.attachPattern({ pattern, cursor }, access, "subscribe");
+  const { pattern, cursor, from } = Object.fromEntries(url.searchParams);
+  if (pattern) node.attachPattern({ pattern, cursor, from }, access, "subscribe");
   const memberships = joinAll(node, request, false);
   const utf8 = new TextEncoder();
   /** @type {Session} */
@@ -185,7 +185,7 @@ function stream(node, request) {
       session.lane.access = access;
       write("retry: 1000\n\n");
       for (const one of asked) session.subscribe(one);
-      if (pattern) session.subscribePattern({ pattern, cursor });
+      if (pattern) session.subscribePattern({ pattern, cursor, from });
       session.beat(Number(url.searchParams.get("heartbeat") ?? 15) * 1000);
       signal?.addEventListener("abort", () => {
         session.end = () => out.error(signal.reason);

@@ -114,10 +114,10 @@ export class Node {
   }
 
   /** @param {Json} asked @param {Access} access @param {"subscribe" | "history"} right */
-  attachPattern({ pattern, cursor }, access, right) {
+  attachPattern({ pattern, cursor, from }, access, right) {
     access.require(right, pattern);
     this.check("subscribe", pattern);
-    return this.journal.read(pattern, cursor);
+    return this.journal.read(pattern, cursor || this.journal.start(pattern, from));
   }
 
   /** @param {{ code: string, of: string, topic?: string, times: number }} one */

@@ -73,6 +73,24 @@ test("the cursor of any item resumes on any transport, but not for another patte
   await assert.rejects(client.subscribe("saved.*", () => {}, { from }).ready, { code: "bad_cursor" });
 });
 
+test("a replay resumes after its first item, and no other tab receives it", async (t) => {
+  const { sent, send } = publisher(t, "replay");
+  await send(30);
+  for (const via of ["ws", "sse", "poll"]) {
+    const tab = () => open(t, cluster.edges, { transports: [via], share: tabs("anna") }), live = await follow(tab(), "replay.>");
+    for (let from of ["earliest", new Date(0)]) {
+      const got = {};
+      for (let left of [1, 29]) {
+        for await (const item of tab().items("replay.>", { from })) {
+          from = record(got, item).cursor;
+          if (--left === 0) break;
+        }
+      }
+      assert.deepEqual([got, live], [sent, {}]);
+    }
+  }
+});
+
 test("a pattern falls back to polls, and returns to a WebSocket while messages flow", async (t) => {
   const way = await relay(cluster.edges[0]), { sent, send } = publisher(t, "fallback"), client = open(t, way.url);
   t.after(() => way.close());

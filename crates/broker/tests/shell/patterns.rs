@@ -92,6 +92,7 @@ fn request(after: ShardPlace) -> MatchRequest {
         after,
         until: None,
         min_index: 0,
+        replay: None,
         limit: 10,
         bytes: 1 << 20,
     }

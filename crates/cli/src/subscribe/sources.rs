@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use fanfare_client::{
     Endpoints, Event, Machine, Message, PatternEvent, PatternItem, PatternProgress,
-    PatternSubscriber, Progress, ReceivedMessage, Stopped, SubscribeOptions, Subscriber,
+    PatternSubscriber, Progress, ReceivedMessage, Since, Stopped, SubscribeOptions, Subscriber,
     TopicPattern, Transport,
 };
+use fanfare_core::cursor::Cursor;
+use fanfare_core::seek::StartAt;
 use futures_util::future::{FutureExt as _, select_all};
 
 use crate::args::Subscribe;
@@ -21,8 +23,8 @@ pub fn is_pattern(name: &str) -> bool {
     name.contains(['*', '>'])
 }
 
-/// Parses the patterns among the arguments, and verifies that the flags suit them.
-pub fn patterns(args: &Subscribe) -> Result<Vec<TopicPattern>, Failure> {
+/// Parses the patterns among the arguments with their starts, and verifies that the flags suit them.
+pub fn patterns(args: &Subscribe) -> Result<Vec<(TopicPattern, StartAt)>, Failure> {
     let wrong = |why: &str| Err(Failure::Usage(why.to_owned()));
     let mut patterns = Vec::new();
     for (index, name) in args
@@ -42,18 +44,17 @@ pub fn patterns(args: &Subscribe) -> Result<Vec<TopicPattern>, Failure> {
                 "TOPIC: `{name}` and `{other}` overlap, so messages would be printed twice"
             ));
         }
-        patterns.push(pattern);
+        let start = start_of(args, index, &pattern)?;
+        patterns.push((pattern, start));
     }
+    let has_latest = patterns.iter().any(|row| row.1 == Since::Latest.into());
     match patterns.len() {
         0 => Ok(patterns),
         count if count > MAX_PATTERNS => wrong(&format!(
             "TOPIC: at most {MAX_PATTERNS} patterns; use a wider one"
         )),
-        count if count == args.topics.len() && args.from.iter().any(|from| from != "latest") => {
-            wrong("--from: a pattern starts at `latest`, or resumes from --cursor-file")
-        }
-        _ if args.until_head && args.cursor_file.is_none() => wrong(
-            "--until-head: a pattern starts at its head, unless it resumes from --cursor-file",
+        _ if args.until_head && has_latest && args.cursor_file.is_none() => wrong(
+            "--until-head: a pattern starts at its head, unless you give --from or --cursor-file",
         ),
         _ if args.until_head && super::is_all_grpc(args) => {
             wrong("--until-head: this reads a pattern with polls, so use --url instead of gRPC")
@@ -62,8 +63,22 @@ pub fn patterns(args: &Subscribe) -> Result<Vec<TopicPattern>, Failure> {
     }
 }
 
+/// Returns the start of the pattern that is the argument at `index`. Beside topics, a pattern has one
+/// only if `--from` is given once for each argument.
+fn start_of(args: &Subscribe, index: usize, pattern: &TopicPattern) -> Result<StartAt, Failure> {
+    let from = match args.from.as_slice() {
+        each if each.len() == args.topics.len() => &each[index],
+        [all] if args.topics.iter().all(|name| is_pattern(name)) => all,
+        _ => return Ok(Since::Latest.into()),
+    };
+    let from = or_usage_error("--from", fanfare_client::parse_start(from))?;
+    let checked = Cursor::default().start_pattern(pattern, from);
+    or_usage_error("--from", checked.map_err(|why| why.detail))?;
+    Ok(from)
+}
+
 /// Warns about patterns that cannot resume, because the cursor file was saved for other names.
-pub fn warn_about_new_patterns(patterns: &[TopicPattern], saved: &Saved) {
+pub fn warn_about_new_patterns(patterns: &[(TopicPattern, StartAt)], saved: &Saved) {
     let only_cursor = saved
         .topics
         .cursor()
@@ -72,8 +87,8 @@ pub fn warn_about_new_patterns(patterns: &[TopicPattern], saved: &Saved) {
     if saved.patterns.is_empty() && saved.topics == only_cursor {
         return;
     }
-    for pattern in patterns {
-        if !saved.patterns.contains_key(pattern) {
+    for (pattern, from) in patterns {
+        if *from == Since::Latest.into() && !saved.patterns.contains_key(pattern) {
             output::note(&format!(
                 "warning: the cursor file has no cursor for `{pattern}`, so it starts at its next message"
             ));
@@ -132,10 +147,10 @@ impl Sources {
         machine: &Machine,
         endpoints: &Endpoints,
         mut options: SubscribeOptions,
-        patterns: Vec<TopicPattern>,
+        patterns: Vec<(TopicPattern, StartAt)>,
         mut saved: BTreeMap<TopicPattern, PatternProgress>,
         until_head: bool,
-    ) -> Self {
+    ) -> Result<Self, Failure> {
         let mut sources = Vec::new();
         if !options.topics.is_empty() {
             let subscriber = Subscriber::new(machine.clone(), endpoints.clone(), options.clone());
@@ -149,7 +164,7 @@ impl Sources {
             saved.extend(
                 patterns
                     .iter()
-                    .map(|pattern| (pattern.clone(), progress.clone())),
+                    .map(|(pattern, _)| (pattern.clone(), progress.clone())),
             );
             options.progress = Progress::default();
         }
@@ -157,23 +172,24 @@ impl Sources {
             // Only a poll reports that a pattern has no more items.
             options.transports = vec![Transport::Poll];
         }
-        for pattern in patterns {
+        for (pattern, from) in patterns {
             let progress = saved.get(&pattern).cloned().unwrap_or_default();
             let (machine, endpoints) = (machine.clone(), endpoints.clone());
-            let subscriber = PatternSubscriber::new(
+            let mut subscriber = PatternSubscriber::new(
                 machine,
                 endpoints,
                 pattern.clone(),
                 progress,
                 options.clone(),
             );
+            or_usage_error("--from", subscriber.start_at(from))?;
             sources.push(Source::Pattern(pattern, Box::new(subscriber)));
         }
         let saved = Saved {
             topics: options.progress,
             patterns: saved,
         };
-        Self { sources, saved }
+        Ok(Self { sources, saved })
     }
 
     /// Returns the next event. Cancel safe.

@@ -138,13 +138,30 @@ fn a_pattern_is_refused_with_flags_and_topics_that_do_not_suit_it() {
         (&["orders*"][..], "TOPIC `orders*`: in a pattern"),
         (&["a.1", "a.>"], "TOPIC: `a.>` and `a.1` overlap"),
         (&["a.*", "*.b"], "TOPIC: `a.*` and `*.b` overlap"),
-        (&["a.>", "--from", "earliest"], "--from"),
+        (&["a.>", "--from", "last:5"], "--from"),
         (&["a.>", "--until-head"], "--until-head"),
     ] {
         let text = usage_error(sources::patterns(&args(line)));
         assert!(text.starts_with(start), "{text}");
     }
     let mixed = args(&["a.>", "news", "--from", "7-42"]);
-    assert_eq!(sources::patterns(&mixed).unwrap(), ["a.>".parse().unwrap()]);
+    assert_eq!(
+        sources::patterns(&mixed).unwrap()[0].1,
+        Since::Latest.into()
+    );
+    let each = args(&[
+        "a.>",
+        "news",
+        "--from",
+        "earliest",
+        "--from",
+        "last:5",
+        "--until-head",
+    ]);
+    assert_eq!(
+        sources::patterns(&each).unwrap()[0].1,
+        Since::Earliest.into()
+    );
+    assert_eq!(options(&each).unwrap().0.from, Since::Last(5));
     assert_eq!(options(&mixed).unwrap().0.topics, ["news".parse().unwrap()]);
 }

@@ -1,8 +1,11 @@
 //! The method of [`Client`] that subscribes to a pattern.
 
 use std::fmt;
+use std::time::SystemTime;
 
+use fanfare_types::gap::Since;
 use fanfare_types::name::TopicPattern;
+use fanfare_types::seek::StartAt;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
@@ -10,6 +13,7 @@ use super::Client;
 use crate::error::Error;
 use crate::pattern_progress::PatternProgress;
 use crate::pattern_subscription::PatternSubscription;
+use crate::progress::wall_ms;
 use crate::subscriber::{PatternSubscriber, SubscribeOptions};
 use crate::subscription::Scope;
 
@@ -28,6 +32,7 @@ impl Client {
                 .parse()
                 .map_err(|_| Error::invalid("topic", SYNTAX)),
             progress: PatternProgress::default(),
+            from: Since::Latest.into(),
         }
     }
 }
@@ -39,6 +44,7 @@ pub struct SubscribePattern {
     client: Client,
     pattern: Result<TopicPattern, Error>,
     progress: PatternProgress,
+    from: StartAt,
 }
 
 impl SubscribePattern {
@@ -46,6 +52,20 @@ impl SubscribePattern {
     /// the same pattern. By default, a subscription starts at the next message.
     pub fn after(mut self, progress: PatternProgress) -> Self {
         self.progress = progress;
+        self
+    }
+
+    /// Sets where the subscription starts if it has no progress: at the next message, at the oldest
+    /// retained ones, or at [`Since::FIRST`], which also reports the trimmed ones as gaps.
+    pub fn since(mut self, since: Since) -> Self {
+        self.from = since.into();
+        self
+    }
+
+    /// Like [`since`](Self::since), for the messages of this time or later. Gaps stand for those that
+    /// may no longer be retained.
+    pub fn since_time(mut self, time: SystemTime) -> Self {
+        self.from = StartAt::Time(wall_ms(time));
         self
     }
 }
@@ -59,7 +79,9 @@ impl IntoFuture for SubscribePattern {
             let (client, pattern) = (self.client, self.pattern?);
             let connection =
                 client.subscriber(SubscribeOptions::new(Vec::new()), client.0.tokens.clone());
-            let subscriber = PatternSubscriber::wrap(connection, pattern.clone(), self.progress);
+            let mut subscriber =
+                PatternSubscriber::wrap(connection, pattern.clone(), self.progress);
+            subscriber.start_at(self.from)?;
             let open = |signals, access| PatternSubscription::open(subscriber, signals, access);
             client
                 .open_subscription(Scope::Pattern(pattern), open)

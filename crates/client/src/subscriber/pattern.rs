@@ -4,10 +4,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use fanfare_types::code::Code;
+use fanfare_types::cursor::Cursor;
 use fanfare_types::name::TopicPattern;
+use fanfare_types::seek::StartAt;
 
 use super::{Event, Stopped, SubscribeOptions, Subscriber};
 use crate::endpoint::Endpoints;
+use crate::error::Error;
 use crate::item::PatternItem;
 use crate::machine::Machine;
 use crate::pattern_progress::PatternProgress;
@@ -21,7 +24,7 @@ use crate::transport::pattern::PatternUpdate;
 pub enum PatternEvent {
     /// A new session has subscribed to the pattern.
     Attached {
-        /// It continues after a cursor, instead of starting at the next message.
+        /// It continues after a cursor or replays, instead of starting at the next message.
         recovered: bool,
         /// The rules that make matching topics ephemeral. Such topics are not delivered.
         leaves_out: Vec<TopicPattern>,
@@ -41,6 +44,8 @@ pub enum PatternEvent {
 pub(super) struct Target {
     pub(super) pattern: TopicPattern,
     pub(super) cursor: Option<String>,
+    /// The cursor that requests a replay, which is sent until a node has returned one.
+    replay: Option<String>,
     interest: Interest,
     received: Option<PatternUpdate>,
 }
@@ -93,6 +98,7 @@ impl PatternSubscriber {
             interest: connection.credential.store.pattern_interest(&pattern),
             pattern,
             cursor: None,
+            replay: None,
             received: None,
         }));
         Self {
@@ -100,6 +106,18 @@ impl PatternSubscriber {
             progress,
             batch: Batch::default(),
         }
+    }
+
+    /// Sets where the subscriber starts if its progress has no cursor. It fails for a position and for
+    /// `last:N`, which only a topic has.
+    pub fn start_at(&mut self, from: StartAt) -> Result<(), Error> {
+        if let Some(target) = &mut self.connection.pattern {
+            let mut cursor = Cursor::default();
+            let started = cursor.start_pattern(&target.pattern, from);
+            started.map_err(|why| Error::invalid("from", why.detail.as_str()))?;
+            target.replay = (!cursor.is_empty()).then(|| cursor.to_string());
+        }
+        Ok(())
     }
 
     pub(crate) fn retry_now(&mut self) {
@@ -148,7 +166,8 @@ impl PatternSubscriber {
                 return Ok(event);
             }
             if let (None, Some(target)) = (&self.connection.session, &mut self.connection.pattern) {
-                target.cursor = self.progress.cursor().map(str::to_owned);
+                let cursor = self.progress.cursor().or(target.replay.as_deref());
+                target.cursor = cursor.map(str::to_owned);
             }
             if let Some(Event::Resuming { why, after }) = self.connection.step().await? {
                 return Ok(PatternEvent::Resuming { why, after });
@@ -214,7 +233,11 @@ impl Subscriber {
         // An older node does not know the parameter, or misses a topic.
         let is_unknown = matches!(&ending, Ending::Told(error) if error.is(Code::InvalidArgument)
             && matches!(error.problem.field.as_deref(), Some("pattern" | "topic" | "topics")));
-        match is_unknown {
+        let target = self.pattern.as_ref();
+        let lacks_replays = matches!(&ending, Ending::Told(error) if error.is(Code::BadCursor))
+            && target
+                .is_some_and(|target| target.replay.is_some() && target.cursor == target.replay);
+        match is_unknown || lacks_replays {
             true => self.on_end(ServerError::not_upgraded().into()),
             false => self.on_end(ending),
         }

@@ -125,7 +125,7 @@ impl Poll {
                 .patterns
                 .pop()
                 .ok_or_else(|| malformed("the poll lacks the pattern"))?;
-            row.cursor = Some(body.cursor.clone());
+            row.cursor.get_or_insert_with(|| body.cursor.clone());
             self.events.push_back(pattern::subscribed(row)?);
         }
         self.advance(&body.cursor, body.more);

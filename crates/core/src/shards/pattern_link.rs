@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub use index::PatternIndex;
 pub use single::{SingleEvent, WideLink};
 
-pub use crate::cursor::ShardPlace;
+pub use crate::cursor::{Baseline, ReplayTime, ShardPlace, ShardReplay};
 
 use crate::code::Code;
 use crate::gap::{Gap, GapReason};
@@ -110,6 +110,8 @@ pub struct MatchRequest {
     /// The response ends with the entry that reaches this many items or bytes.
     pub limit: u32,
     pub bytes: u64,
+    /// Set while the reader replays this shard.
+    pub replay: Option<ShardReplay>,
 }
 
 /// The items of whole entries, sorted by [`Matched::order`].
@@ -124,6 +126,8 @@ pub struct Matches {
     pub more: bool,
     /// The last entry that the replica had applied.
     pub read_at: u64,
+    /// The replica's state, if the request needed no search. A replay begins with it.
+    pub baseline: Option<Baseline>,
 }
 
 impl Matches {
@@ -135,6 +139,7 @@ impl Matches {
             through,
             more: true,
             read_at,
+            baseline: None,
         }
     }
 

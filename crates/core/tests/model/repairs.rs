@@ -225,6 +225,7 @@ impl World {
             after,
             until: None,
             min_index: 0,
+            replay: None,
             limit: PAGE,
             bytes: u64::MAX,
         };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fanfare_core::admission::Class;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::ReadError;
-use fanfare_core::pattern_link::{MatchRequest, Matches, ShardPlace};
+use fanfare_core::pattern_link::{Baseline, MatchRequest, Matches, ShardPlace};
 use fanfare_core::receipt::Refusal;
 use fanfare_host::within;
 use futures_util::future::join_all;
@@ -24,6 +24,36 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(crate) type PendingPage = AbortOnDropHandle<Option<Matches>>;
 
 impl PatternLease {
+    /// Returns the state of each shard at or after its head. It retries until the caller gives up.
+    pub(super) async fn baselines(&self, heads: &[ShardPlace]) -> Vec<Baseline> {
+        let mut reads = Vec::new();
+        for (head, shard) in heads.iter().zip(0..) {
+            reads.push(self.baseline(ShardId(shard), *head));
+        }
+        join_all(reads).await
+    }
+
+    async fn baseline(&self, shard: ShardId, head: ShardPlace) -> Baseline {
+        let request = MatchRequest {
+            shard,
+            pattern: self.subscribers.pattern.clone(),
+            after: head,
+            until: Some(head.index),
+            min_index: head.index,
+            limit: 0,
+            bytes: 0,
+            replay: None,
+        };
+        let mut is_retry = false;
+        loop {
+            let page = self.read_page(request.clone(), is_retry).await;
+            if let Some(baseline) = page.ok().flatten().and_then(|page| page.baseline) {
+                return baseline;
+            }
+            is_retry = true;
+        }
+    }
+
     /// Reads a page in a task of its own, because the caller holds a session's lock.
     pub(crate) fn read_page(&self, request: MatchRequest, is_retry: bool) -> PendingPage {
         let state = Arc::clone(&self.relay.state);

@@ -97,7 +97,7 @@ pub(super) fn pattern_subscribed(
         pattern: start.pattern,
         answer: answer.into(),
         leaves_out: start.leaves_out,
-        cursor,
+        cursor: cursor.or(start.replay_cursor),
     }
 }
 

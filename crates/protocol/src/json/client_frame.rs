@@ -19,7 +19,7 @@ use super::members::{InvalidMember, Members};
 use super::write::{
     put_begin, put_number_if, put_string_field, put_string_field_if, put_unescaped_field_if,
 };
-use crate::field::{no_pattern_start, read_cursor, reader_topic, refused, subscribed_topic};
+use crate::field::{read_cursor, reader_topic, refused, subscribed_topic};
 use crate::limit::{Limits, MAX_ID};
 use crate::presence::member_data;
 use crate::query::{read_position, read_start};
@@ -360,13 +360,15 @@ fn read_subscribe(members: &mut Members<'_>, id: u64) -> Result<Subscribe, Refus
 
 fn read_subscribe_pattern(members: &mut Members<'_>, id: u64) -> Result<ClientFrame, Refusal> {
     let pattern = read_pattern(members)?;
-    if members.text("from")?.is_some_and(|from| from != "latest") {
-        return Err(no_pattern_start("from"));
-    }
     if members.peek("min_position").is_some() {
-        return Err(no_pattern_start("min_position"));
+        return Err(refused("min_position", "can only be used with a topic"));
     }
-    let cursor = own_cursor(members)?;
+    let mut cursor = own_cursor(members)?;
+    if let Some(from) = members.text("from")?.filter(|from| from != "latest") {
+        cursor
+            .get_or_insert_default()
+            .start_pattern(&pattern, read_start(&from)?)?;
+    }
     Ok(ClientFrame::SubscribePattern {
         id,
         pattern,

@@ -6,8 +6,8 @@ use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::pattern_link::{
-    Follow, FollowUpdate, Followed, MatchRequest, Matched, MatchedItem, Matches, PatternRun,
-    ShardPlace, SingleEvent,
+    Baseline, Follow, FollowUpdate, Followed, MatchRequest, Matched, MatchedItem, Matches,
+    PatternRun, ReplayTime, ShardPlace, ShardReplay, SingleEvent,
 };
 
 use super::content::{MetaCache, message, message_to_pb};
@@ -18,8 +18,11 @@ use crate::pb::peer::{followed_event, head_result, match_response, matched, patt
 
 wire! {
     ShardPlace = pb::ShardPlace { repaired, index, note }
-    MatchRequest = pb::MatchRequest { shard, pattern, after, until, min_index, limit, bytes }
-    Matches = pb::Matches { gap, items, through, more, read_at }
+    MatchRequest = pb::MatchRequest { shard, pattern, after, until, min_index, limit, bytes, replay }
+    ShardReplay = pb::ShardReplay { time, baseline }
+    ReplayTime = pb::ReplayTime { wall_ms, age_ms }
+    Baseline = pb::Baseline { repaired, index, running_ms, rules_version, floor, forgotten_index }
+    Matches = pb::Matches { gap, items, through, more, read_at, baseline }
     Result<Matches, ReadError> as result = pb::MatchResponse { result in Required }
     Result<ShardPlace, ReadError> as result = pb::HeadResult { result in Required }
 
@@ -57,7 +60,7 @@ wire_oneof! {
     }
 }
 
-wire_inner! { required: ShardPlace = pb::ShardPlace, ReadError = pb::NoRead }
+wire_inner! { required: ShardPlace = pb::ShardPlace, ReadError = pb::NoRead, Baseline = pb::Baseline }
 
 /// The list is converted as a whole, so that its messages share equal metadata.
 impl Wire<Vec<pb::Matched>> for Vec<Matched> {

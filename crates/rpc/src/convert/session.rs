@@ -39,6 +39,7 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
             client,
             patterns,
             pattern_cursors,
+            pattern_starts,
         } = request;
         if topics.is_empty() && patterns.is_empty() && joins.is_empty() {
             return Err(Malformed::missing("topics"));
@@ -62,9 +63,11 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
             return Err(bad.at("topics", at));
         }
         let mut cursor = Wire::from_field(cursor, "cursor")?;
+        let patterns = read_patterns(&patterns, pattern_cursors, &mut cursor)?;
+        start_patterns(&patterns, pattern_starts, &mut cursor)?;
         Ok(Self {
             topics: starts,
-            patterns: read_patterns(&patterns, pattern_cursors, &mut cursor)?,
+            patterns,
             cursor,
             heartbeat: match heartbeat_ms {
                 0 => None,
@@ -109,6 +112,34 @@ fn read_patterns(
         }
     }
     Ok(patterns)
+}
+
+/// Adds the starts of the patterns that `cursor` lacks.
+fn start_patterns(
+    patterns: &[TopicPattern],
+    starts: Vec<pb::PatternStart>,
+    cursor: &mut Option<Cursor>,
+) -> Result<(), Malformed> {
+    use pb::pattern_start::At;
+
+    const FIELD: &str = "pattern_starts";
+    if !starts.is_empty() && starts.len() != patterns.len() {
+        return Err(Malformed::new(FIELD, "give one for each pattern, or none"));
+    }
+    for (pattern, start) in patterns.iter().zip(starts).take(pattern::MAX_PATTERNS) {
+        let from = match start.at {
+            None | Some(At::Latest(true)) => continue,
+            Some(At::Earliest(true)) => Since::Earliest.into(),
+            Some(At::First(true)) => Since::FIRST.into(),
+            Some(At::Time(time)) => StartAt::Time(requested_time(time, FIELD)?),
+            Some(At::Latest(false) | At::Earliest(false) | At::First(false)) => {
+                return Err(only_true(FIELD));
+            }
+        };
+        let started = cursor.get_or_insert_default().start_pattern(pattern, from);
+        started.map_err(|why| Malformed::new(FIELD, why.detail))?;
+    }
+    Ok(())
 }
 
 impl TryFrom<pb::Start> for Start {
@@ -226,6 +257,7 @@ impl From<SubscribeRequest> for pb::SubscribeRequest {
             client: client.to_wire(),
             patterns: patterns.iter().map(ToString::to_string).collect(),
             pattern_cursors: Vec::new(),
+            pattern_starts: Vec::new(),
         }
     }
 }

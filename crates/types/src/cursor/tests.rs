@@ -58,7 +58,7 @@ fn an_overlong_number_or_a_repeated_topic_is_refused() {
     let twice = [[1, 2].as_slice(), &[0; 8], &[1, 1], &[0; 8], &[1, 2]].concat();
     assert_eq!(sealed(twice), Err(BadCursor::Order));
     assert_eq!(sealed(vec![2, 0]), Err(BadCursor::Encoding));
-    assert_eq!(sealed(vec![3, 0]), Err(BadCursor::Version));
+    assert_eq!(sealed(vec![4, 0]), Err(BadCursor::Version));
     assert_eq!(sealed(vec![1, 0, 9]), Err(BadCursor::Encoding));
 }
 

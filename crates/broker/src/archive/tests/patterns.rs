@@ -1,5 +1,7 @@
 //! Readers of patterns, which stop anywhere and continue on any replica.
 
+mod replays;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -39,6 +41,7 @@ impl Reader {
             },
             until: None,
             min_index: 0,
+            replay: None,
             limit: 1_000,
             bytes: 1 << 20,
         };

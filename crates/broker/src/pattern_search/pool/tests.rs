@@ -101,6 +101,7 @@ fn readers(count: usize) -> Vec<MatchRequest> {
         },
         until: None,
         min_index: 0,
+        replay: None,
         limit: 1,
         bytes: 1 << 20,
     };

@@ -390,6 +390,9 @@ impl<T: From<Matched>> Reader<T> {
             },
             limit: Run::MAX_MESSAGES as u32,
             bytes: Run::MAX_BYTES,
+            replay: cursor
+                .pattern(&self.pattern)
+                .and_then(|place| place.replay_of(shard)),
         };
         Some((request, self.shards[shard].failed))
     }
@@ -407,7 +410,7 @@ impl<T: From<Matched>> Reader<T> {
         };
         state.failed = state.verified && !matches.more && matches.through == mark.place;
         state.verified = true;
-        let is_searching = matches.through == mark.place;
+        let is_searching = matches.through.order() == mark.place.order();
         if matches.more && (is_searching || !self.pages.is_multiple_of(PAGES_PER_TURN)) {
             self.turn = shard;
         }
@@ -419,7 +422,9 @@ impl<T: From<Matched>> Reader<T> {
         }
         // The entry that the reader was in does not exist then.
         let is_reset = is_other_log || matches.gap == Some(GapReason::PositionAhead);
-        let end = Mark::new(matches.through, mark.inside.filter(|_| !is_reset));
+        let (replay, read_at) = (place.replay_of(shard), matches.read_at);
+        let restrict = |at| replay.map_or(at, |replay| replay.baseline.restrict(at, read_at));
+        let end = Mark::new(restrict(matches.through), mark.inside.filter(|_| !is_reset));
         // After a long absence every shard has a gap, but the client needs to reload only once.
         let is_new = |reason: &GapReason| {
             state
@@ -435,7 +440,8 @@ impl<T: From<Matched>> Reader<T> {
             .places(mark.place)
             .into_iter()
             .skip(1)
-            .chain([matches.through]);
+            .chain([matches.through])
+            .map(restrict);
         for (matched, next) in matches.items.into_iter().zip(places) {
             let key = matched.order();
             if !mark.has_passed(key) {

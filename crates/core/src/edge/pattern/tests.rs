@@ -118,6 +118,7 @@ impl World {
             through: place(through),
             more: through < head,
             read_at: head,
+            baseline: None,
         }
     }
 

@@ -86,6 +86,7 @@ impl CatchUp {
             after: self.range.start,
             until: Some(self.range.end.index),
             min_index: 0,
+            replay: None,
             limit: u32::MAX,
             bytes: u64::MAX,
         }

@@ -73,6 +73,7 @@ fn found(name: &str) -> Option<Matches> {
         through: place(4),
         more: false,
         read_at: 4,
+        baseline: None,
     })
 }
 

@@ -7,6 +7,7 @@
 mod bookmark;
 mod bookmarks;
 mod page;
+mod replay;
 mod visit;
 
 use std::collections::BTreeSet;
@@ -19,10 +20,11 @@ use super::Shard;
 use crate::extent::Extent;
 use crate::gap::GapReason;
 use crate::name::{TopicName, TopicPattern};
-use crate::pattern_link::{MatchRequest, Matches, ShardPlace};
+use crate::pattern_link::{MatchRequest, Matches, ShardPlace, ShardReplay};
 use crate::position::Offset;
 use crate::topic::Row;
 use bookmarks::Bookmarks;
+use replay::Seek;
 
 /// The number of rows in memory that one step lists.
 const LIST_STEP: usize = 1_024;
@@ -62,6 +64,9 @@ pub struct PatternSearch {
     last_loss: Option<(u64, GapReason)>,
     /// The value of [`Matches::read_at`] in the last response.
     read_at: u64,
+    replay: Option<ShardReplay>,
+    /// Set if the search finds only where a replay starts, and no items.
+    seek: Option<Seek>,
 }
 
 /// Where the listing continues. Rows only move from memory to files, so this order misses none.
@@ -108,6 +113,7 @@ impl Shard {
                 through: after.advanced(after.index, None),
                 more: false,
                 read_at: head.index,
+                baseline: Some(self.baseline()),
             }),
         }
     }
@@ -153,12 +159,17 @@ impl PatternSearch {
             last_items: 0,
             last_loss: None,
             read_at: 0,
+            replay: request.replay,
+            seek: Seek::of(request, goal),
         }
     }
 
     /// Returns true if a request to the same replica can continue this search.
-    pub fn serves(&self, MatchRequest { pattern, after, .. }: &MatchRequest) -> bool {
+    pub fn serves(&self, request: &MatchRequest) -> bool {
+        let MatchRequest { pattern, after, .. } = request;
         *pattern == self.pattern
+            && request.replay == self.replay
+            && Seek::of(request, self.horizon).is_some() == self.seek.is_some()
             && after.repaired == self.after.repaired
             && (self.after.index..self.horizon).contains(&after.index)
             // Another search may have seen a gap that this one does not know of.
@@ -207,7 +218,7 @@ impl PatternSearch {
     pub fn narrow(&mut self, topics: usize) -> bool {
         let next = self.after.index + 1;
         let is_ordered = (self.agenda.first()).is_some_and(|(entry, _)| *entry >= next);
-        if self.is_listing() || !is_ordered || self.agenda.len() <= topics {
+        if self.is_listing() || self.seek.is_some() || !is_ordered || self.agenda.len() <= topics {
             return false;
         }
         let first_dropped = self.agenda.iter().nth(topics).map(|(entry, _)| *entry);
@@ -271,6 +282,9 @@ impl PatternSearch {
             Offset(_) => 0,
         };
         extent.newest.entry > self.after.index
+            && self
+                .seek
+                .is_none_or(|seek| extent.newest.wall_ms >= seek.time.wall_ms)
             && first <= self.horizon
             && self.pattern.matches(name)
             && self.agenda.insert((first, name.clone()))

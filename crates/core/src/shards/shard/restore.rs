@@ -43,7 +43,10 @@ impl Restore {
     pub fn take(&mut self, block: &Block) -> Result<(), BadSnapshot> {
         self.check.take(block)?;
         match block {
-            Block::Header(header) => self.shard.row = Header::clone(header),
+            Block::Header(header) => {
+                self.shard.row = Header::clone(header);
+                self.shard.removals = super::Removals::after(header.applied.index);
+            }
             Block::Topics(rows) => {
                 for row in rows {
                     self.close()?;

@@ -58,6 +58,13 @@ impl Tombstones {
         Some(oldest.time_ms.saturating_add(Self::KEPT_MS))
     }
 
+    /// Returns true if no tombstone of a deletion after `time_ms` can have been dropped.
+    pub(super) fn has_all_after(&self, time_ms: u64, now_ms: u64) -> bool {
+        let has_older = self.order.first().is_some_and(|one| one.time_ms <= time_ms);
+        has_older
+            || (self.order.len() < Self::MAX && now_ms.saturating_sub(time_ms) < Self::KEPT_MS)
+    }
+
     /// Iterates over the topics that had messages after a log entry. Recent entries need no scan.
     pub(super) fn after(&self, index: u64) -> impl Iterator<Item = &Tombstone> {
         let all = (self.newest_index > index).then(|| self.order.iter());

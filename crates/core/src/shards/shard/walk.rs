@@ -63,8 +63,9 @@ pub(super) struct Walk<'a, F> {
     files: &'a F,
     name: &'a TopicName,
     extent: &'a Extent,
-    /// Messages of earlier entries are not wanted.
+    /// Messages of earlier entries or wall times are not wanted.
     min_entry: u64,
+    min_wall_ms: u64,
     /// The runs in files, newest first.
     runs: Vec<Run>,
     /// The message before the first retained one that is wanted.
@@ -81,7 +82,7 @@ impl<'a, F: Files> Walk<'a, F> {
         newest: (Offset, Stamp),
         wanted: Offset,
     ) -> Result<Self, F::Error> {
-        Self::down_to(files, topic, newest, (wanted, 0))
+        Self::down_to(files, topic, newest, (wanted, 0, 0))
     }
 
     /// Like [`Self::new`], for the messages of the entries after `entry`.
@@ -91,20 +92,31 @@ impl<'a, F: Files> Walk<'a, F> {
         newest: (Offset, Stamp),
         entry: u64,
     ) -> Result<Self, F::Error> {
-        Self::down_to(files, topic, newest, (Offset(1), entry + 1))
+        Self::down_to(files, topic, newest, (Offset(1), entry + 1, 0))
+    }
+
+    /// Like [`Self::new`], for the messages of a wall time or later.
+    pub(super) fn since_time(
+        files: &'a F,
+        topic: (&'a TopicName, &'a Extent),
+        newest: (Offset, Stamp),
+        wall_ms: u64,
+    ) -> Result<Self, F::Error> {
+        Self::down_to(files, topic, newest, (Offset(1), 0, wall_ms))
     }
 
     fn down_to(
         files: &'a F,
         (name, extent): (&'a TopicName, &'a Extent),
         newest: (Offset, Stamp),
-        (wanted, min_entry): (Offset, u64),
+        (wanted, min_entry, min_wall_ms): (Offset, u64, u64),
     ) -> Result<Self, F::Error> {
         let mut walk = Self {
             files,
             name,
             extent,
             min_entry,
+            min_wall_ms,
             runs: Vec::new(),
             before: newest,
             first: None,
@@ -132,7 +144,9 @@ impl<'a, F: Files> Walk<'a, F> {
     }
 
     fn includes(&self, offset: Offset, stamp: &Stamp) -> bool {
-        stamp.entry >= self.min_entry && self.extent.retains(offset, stamp)
+        stamp.entry >= self.min_entry
+            && stamp.wall_ms >= self.min_wall_ms
+            && self.extent.retains(offset, stamp)
     }
 
     /// Returns a file's first retained record in `lowest..=last`. The one at `last` is retained.

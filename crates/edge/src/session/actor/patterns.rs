@@ -32,8 +32,13 @@ impl State {
         pattern: TopicPattern,
         cursor: Option<&Cursor>,
     ) {
-        let cursor = cursor.or(self.cursor.as_deref());
-        let place = cursor.and_then(|cursor| cursor.pattern(&pattern)).cloned();
+        let of_session = self.cursor.as_ref().and_then(|all| all.pattern(&pattern));
+        let place = match cursor.map(|own| own.pattern(&pattern)) {
+            // As for a topic, `from` applies only if no cursor has a place.
+            Some(Some(own)) if own.requests_replay() => of_session.or(Some(own)),
+            own => own.unwrap_or(of_session),
+        };
+        let place = place.cloned();
         if let Some(place) = &place {
             self.output.present_pattern(&pattern, place.clone());
         }

@@ -120,6 +120,7 @@ impl Inner {
                     after,
                     until: None,
                     min_index: 0,
+                    replay: None,
                     limit: u32::MAX,
                     bytes: u64::MAX,
                 });

@@ -81,6 +81,7 @@ fn search() -> MatchRequest {
         after: PLACE,
         until: Some(30),
         min_index: 20,
+        replay: None,
         limit: 10,
         bytes: 1_000,
     }

@@ -41,7 +41,10 @@ impl PatternPage {
     /// Continues a search that is new, or that [serves](PatternSearch::serves) the request.
     pub fn new(mut search: PatternSearch, request: &MatchRequest, goal: u64) -> Self {
         search.after = request.after;
-        let excused = request.after.excused_through();
+        let excused = request
+            .after
+            .excused_through()
+            .filter(|_| search.seek.is_none());
         let bound = goal.min(search.horizon).min(excused.unwrap_or(u64::MAX));
         Self {
             search,
@@ -207,7 +210,7 @@ impl PatternPage {
             if self.gaps.len() > MAX_GAPS {
                 break;
             }
-            if self.search.pattern.matches(&stone.topic) {
+            if self.search.reports(stone) {
                 let to = Position::new(stone.counter.0, 0);
                 self.add(Matched {
                     entry: stone.newest_index,
@@ -223,7 +226,7 @@ impl PatternPage {
         let forgotten = shard.row.forgotten_index;
         if self.search.after.excused_through().is_some() {
             return None;
-        } else if forgotten > self.after() {
+        } else if self.search.lacks_forgotten(shard) {
             return Some((GapReason::Trimmed(Some(TrimmedBy::Age)), forgotten));
         } else if let Some(reason) = self.gaps.get(MAX_GAPS) {
             return Some((*reason, self.goal));
@@ -235,6 +238,9 @@ impl PatternPage {
 
     /// Returns the response, and the search for the next request.
     pub fn finish(mut self, shard: &Shard) -> (Matches, PatternSearch) {
+        if let Some(seek) = self.search.seek {
+            return (self.search.finish_seek(seek, shard), self.search);
+        }
         // This comes last, so that it covers the topics that were removed during the search.
         self.add_deleted(shard);
         let (gap, read_at) = (self.pattern_gap(shard), shard.applied().index);
@@ -266,6 +272,7 @@ impl PatternPage {
             through: after.advanced(index, is_owed.then_some(read_at)),
             more: index < self.goal,
             read_at,
+            baseline: None,
         };
         (matches, search)
     }

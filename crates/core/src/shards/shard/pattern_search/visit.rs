@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use super::PatternPage;
 use super::bookmark::{Bookmark, Source, Stored};
+use super::replay::Past;
 use crate::gap::{Gap, GapReason};
 use crate::injected::bug;
 use crate::name::TopicName;
-use crate::pattern_link::{Matched, MatchedItem};
+use crate::pattern_link::{Baseline, Matched, MatchedItem};
 use crate::position::{Offset, Position};
 use crate::shard::{Files, Header, Shard};
 use crate::topic::{Row, Topic};
@@ -20,21 +21,41 @@ const VISIT_STEP: usize = 128;
 pub struct Visit {
     header: Header,
     written: Option<u64>,
-    /// The topics that remain, the next one last. Those without a row have it in the files.
-    topics: Vec<(TopicName, Option<Arc<Topic>>)>,
+    /// The topics that remain, the next one last.
+    topics: Vec<Listed>,
+    /// Set for a replay from `earliest`.
+    baseline: Option<Baseline>,
+}
+
+#[derive(Debug)]
+struct Listed {
+    name: TopicName,
+    /// `None` if the row is in the files.
+    resident: Option<Arc<Topic>>,
+    /// As in [`Past`].
+    is_trimmed_since: Option<bool>,
 }
 
 impl PatternPage {
     /// Returns the next topics to read, or `None` if the response is complete.
     pub fn next_visit(&mut self, shard: &Shard) -> Option<Visit> {
         let names = self.next_topics(VISIT_STEP);
+        let replay = self.search().replay.filter(|replay| replay.time.is_none());
+        let baseline = replay.map(|replay| replay.baseline);
         let with_row = |name: TopicName| {
-            let topic = shard.topics.get(&name).cloned();
-            (topic.is_some() || !shard.is_loaded(&name)).then_some((name, topic))
+            let resident = shard.topics.get(&name).cloned();
+            let is_trimmed_since =
+                baseline.and_then(|since| shard.removals.has_trimmed(since.index, &name));
+            (resident.is_some() || !shard.is_loaded(&name)).then_some(Listed {
+                name,
+                resident,
+                is_trimmed_since,
+            })
         };
         (!names.is_empty()).then(|| Visit {
             header: shard.header(),
             written: shard.written(),
+            baseline,
             topics: names.into_iter().rev().filter_map(with_row).collect(),
         })
     }
@@ -48,14 +69,14 @@ impl Visit {
         files: &F,
         read_row: impl Fn(&TopicName) -> Result<Option<Row>, F::Error>,
     ) -> Result<(), F::Error> {
-        while let Some((name, resident)) = self.topics.last() {
+        while let Some(listed @ Listed { name, resident, .. }) = self.topics.last() {
             let (mut bookmark, max_bytes) = page.take_bookmark(name);
             let topic = match resident {
                 Some(topic) => Ok(Some(Topic::clone(topic))),
                 None => self.filed_topic(&mut bookmark, max_bytes, || read_row(name)),
             };
             let items = topic.and_then(|topic| match topic {
-                Some(topic) => self.items(name, topic, page, files, &mut bookmark, max_bytes),
+                Some(topic) => self.items(listed, topic, page, files, &mut bookmark, max_bytes),
                 None => Ok(Vec::new()),
             });
             // A read that the cache cannot serve is repeated, and needs the bookmark again.
@@ -88,14 +109,21 @@ impl Visit {
     /// Returns a topic's items after the reader's place, up to the first that does not fit the page.
     fn items<F: Files>(
         &self,
-        name: &TopicName,
+        listed: &Listed,
         mut topic: Topic,
-        page: &PatternPage,
+        page: &mut PatternPage,
         files: &F,
         bookmark: &mut Bookmark,
         max_bytes: u64,
     ) -> Result<Vec<Matched>, F::Error> {
+        let name = &listed.name;
         self.header.adopt_repair(&mut topic);
+        let past = self.baseline.map(|baseline| Past {
+            header: &self.header,
+            baseline,
+            stored: topic.extent().cloned().unwrap_or_default(),
+            is_trimmed_since: listed.is_trimmed_since,
+        });
         let extent = self.header.current_extent(name, &topic).unwrap_or_default();
         let Some(newest) = topic.apply_cuts(&extent) else {
             return Ok(Vec::new());
@@ -110,6 +138,9 @@ impl Visit {
             horizon: page.horizon(),
             max_bytes,
         };
+        if let Some(seek) = &mut page.search().seek {
+            return seek.visit(&source, &topic).map(|()| Vec::new());
+        }
         let walk = bookmark.seek(&source, page.after())?;
         let matched = |entry, item| Matched {
             entry,
@@ -121,6 +152,7 @@ impl Visit {
             && let (offset, stamp) = walk.before
             && stamp.entry > page.after()
             && !extent.retains(offset, &stamp)
+            && !past.map_or(Ok(false), |past| past.lacked(&source, &topic, walk.before))?
         {
             let (from, to) = (Position::new(epoch.0, 0), Position { epoch, offset });
             let gap = Gap::new(GapReason::Trimmed(walk.trimmed_by()), from, to);

@@ -135,6 +135,7 @@ impl Leaders {
             through: place(through),
             more: through < goal,
             read_at: head,
+            baseline: None,
         }
     }
 

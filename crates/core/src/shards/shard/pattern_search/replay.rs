@@ -1,0 +1,237 @@
+//! Where a replay starts, and which missing messages are gaps for its reader.
+//!
+//! A message that was gone at the baseline is no gap for `earliest`. Where a replica cannot tell when
+//! a message was removed, it reports the gap.
+
+use std::time::Duration;
+
+use super::PatternSearch;
+use super::bookmark::Source;
+use crate::extent::{Extent, Retention, Stamp};
+use crate::gap::{GapReason, TrimmedBy};
+use crate::history::Limits;
+use crate::millis;
+use crate::name::TopicPattern;
+use crate::pattern_link::{Baseline, MatchRequest, Matches, ReplayTime, ShardReplay};
+use crate::position::Offset;
+use crate::rule::RuleTable;
+use crate::shard::block::Tombstone;
+use crate::shard::walk::Walk;
+use crate::shard::{Files, Header, Shard};
+use crate::topic::Topic;
+
+/// The search for the first matching message of a time or later. The reader stays at entry 0 until it
+/// is found, and then receives everything from there, so clocks that differ cannot cause holes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Seek {
+    pub(super) time: ReplayTime,
+    /// The entry after which the reader starts, as far as the topics have been visited.
+    after: u64,
+}
+
+impl Seek {
+    pub(super) fn of(request: &MatchRequest, goal: u64) -> Option<Self> {
+        let replay = request.replay.filter(|_| request.after.index == 0)?;
+        Some(Self {
+            time: replay.time?,
+            after: replay.baseline.index.min(goal),
+        })
+    }
+
+    fn include(&mut self, entry: u64) {
+        // The first entry of a log has no messages.
+        self.after = self.after.min(entry.max(2) - 1);
+    }
+
+    /// Includes a topic's first message of the time, or the gap that stands for it.
+    pub(super) fn visit<F: Files>(
+        &mut self,
+        source: &Source<'_, F>,
+        topic: &Topic,
+    ) -> Result<(), F::Error> {
+        let (row, wall_ms) = ((source.name, source.extent), self.time.wall_ms);
+        let walk = Walk::since_time(source.files, row, source.newest, wall_ms)?;
+        let trimmed =
+            Some(walk.before.1).filter(|stamp| stamp.entry > 0 && stamp.wall_ms >= wall_ms);
+        let mut buffered = topic.history.records_after(0);
+        if let Some(stamp) = trimmed.or(walk.first.map(|first| first.stamp)) {
+            self.include(stamp.entry);
+        } else if let Some(record) = buffered.find(|one| one.message.wall_ms >= wall_ms) {
+            self.include(record.index);
+        }
+        Ok(())
+    }
+}
+
+impl Shard {
+    /// Returns the baseline of a replay that begins now.
+    pub fn baseline(&self) -> Baseline {
+        Baseline {
+            repaired: self.row.log_number(),
+            index: self.row.applied.index,
+            running_ms: self.row.running_ms,
+            rules_version: self.row.rules.version,
+            floor: self.paging().map_or(0, |paging| paging.floor),
+            forgotten_index: self.row.forgotten_index,
+        }
+    }
+}
+
+impl PatternSearch {
+    /// Returns the response of a seek, which moves the reader once all topics have been visited.
+    pub(super) fn finish_seek(&mut self, mut seek: Seek, shard: &Shard) -> Matches {
+        self.read_at = shard.applied().index;
+        let mut matches = Matches {
+            gap: None,
+            items: Vec::new(),
+            through: self.after,
+            more: true,
+            read_at: self.read_at,
+            baseline: None,
+        };
+        if self.is_listing() || !self.agenda.is_empty() {
+            return matches;
+        }
+        let deleted = shard
+            .tombstones
+            .after(0)
+            .filter(|stone| self.reports(stone));
+        deleted.for_each(|stone| seek.include(stone.newest_index));
+        matches.through = self.after.advanced(seek.after, None);
+        // The times of a forgotten topic's messages are not known, apart from their minimum age.
+        let forgotten = shard.row.forgotten_index;
+        let began_ms = self.replay.map_or(0, |replay| replay.baseline.running_ms);
+        let age_ms = seek
+            .time
+            .age_ms
+            .saturating_add(shard.row.running_ms.saturating_sub(began_ms));
+        if forgotten > 0 && age_ms >= millis(shortest_forget_after(&shard.row.rules, &self.pattern))
+        {
+            matches.gap = Some(GapReason::Trimmed(Some(TrimmedBy::Age)));
+            if forgotten > seek.after {
+                matches.through = matches.through.excused(forgotten);
+            }
+        }
+        matches
+    }
+
+    /// Returns true if a deleted topic with messages after the reader's place is a gap for it.
+    pub(super) fn reports(&self, stone: &Tombstone) -> bool {
+        let was_gone = self.replay.is_some_and(|ShardReplay { baseline, .. }| {
+            stone.time_ms <= baseline.running_ms && stone.newest_index <= baseline.index
+        });
+        !was_gone && self.pattern.matches(&stone.topic)
+    }
+
+    /// Returns true if the reader may lack messages of a topic whose name the shard no longer has.
+    pub(super) fn lacks_forgotten(&self, shard: &Shard) -> bool {
+        let (forgotten, after) = (shard.row.forgotten_index, self.after.index);
+        let is_since = |ShardReplay { baseline, .. }| {
+            let has_deleted = shard
+                .tombstones
+                .has_all_after(baseline.running_ms, shard.row.running_ms);
+            let known = shard
+                .removals
+                .has_forgotten(baseline.index, &self.pattern, after);
+            !has_deleted || known.unwrap_or(forgotten != baseline.forgotten_index)
+        };
+        forgotten > after && self.replay.is_none_or(is_since)
+    }
+}
+
+/// Returns a time for which every topic of a pattern must be unused before it is forgotten.
+fn shortest_forget_after(rules: &RuleTable, pattern: &TopicPattern) -> Duration {
+    let rows = rules.rows().iter().filter(|row| row.0.overlaps(pattern));
+    rows.filter_map(|row| row.1.forget_after)
+        .fold(RuleTable::FORGET_AFTER, Duration::min)
+}
+
+/// What a replica knows about a topic at the baseline of a replay from `earliest`.
+pub(super) struct Past<'a> {
+    pub(super) header: &'a Header,
+    pub(super) baseline: Baseline,
+    /// The extent as the row stores it.
+    pub(super) stored: Extent,
+    /// Whether a command may have trimmed the topic since, if that is known.
+    pub(super) is_trimmed_since: Option<bool>,
+}
+
+impl Past<'_> {
+    /// Returns true if the topic's last trimmed message is known to have been gone by then.
+    pub(super) fn lacked<F: Files>(
+        &self,
+        source: &Source<'_, F>,
+        topic: &Topic,
+        (offset, stamp): (Offset, Stamp),
+    ) -> Result<bool, F::Error> {
+        let Self {
+            header, baseline, ..
+        } = *self;
+        let is_unchanged = self.stored.settled <= baseline.index;
+        if is_unchanged && !self.stored.retains(offset, &stamp) {
+            return Ok(true);
+        }
+        let is_trimmed_since = if is_unchanged {
+            Some(false)
+        } else {
+            self.is_trimmed_since
+        };
+        let has_same_rules = header.rules.version == baseline.rules_version
+            && is_trimmed_since.map_or(topic.is_auto_created(), |is_trimmed| !is_trimmed);
+        if stamp.entry > baseline.index || !has_same_rules {
+            return Ok(false);
+        }
+        let limits = Limits::from(&topic.rules(source.name, &header.rules));
+        let now = header.retention(source.name, limits);
+        let then = Retention {
+            now_ms: baseline.running_ms,
+            floor: baseline.floor,
+            ..now
+        };
+        let exceeds = |retention: &Retention, (head, bytes): (Offset, u64)| {
+            let mut extent = Extent {
+                bytes,
+                ..Extent::default()
+            };
+            extent.newest.bytes_before = if offset == head {
+                stamp.bytes_before
+            } else {
+                bytes
+            };
+            extent.raise(head, retention);
+            !extent.retains(offset, &stamp)
+        };
+        let size = self.size(source, topic)?;
+        let was_protected = offset.0.saturating_add(now.retain_last) > size.0.0;
+        let may_be_released =
+            was_protected && !is_unchanged && source.extent.trimmed_by(offset, &stamp).is_some();
+        // What the limits have not removed, an earlier command has.
+        let by_command = is_trimmed_since.is_some()
+            && !exceeds(&now, (topic.history.head().offset, self.stored.bytes))
+            && !may_be_released;
+        Ok(by_command || exceeds(&then, size))
+    }
+
+    /// Returns the topic's head at the baseline, and the cost of its messages up to there.
+    fn size<F: Files>(
+        &self,
+        source: &Source<'_, F>,
+        topic: &Topic,
+    ) -> Result<(Offset, u64), F::Error> {
+        let (row, index) = ((source.name, source.extent), self.baseline.index);
+        let mut size = (topic.history.head().offset, self.stored.bytes);
+        if self.stored.newest.entry <= index {
+            return Ok(size);
+        }
+        if let Some(next) = Walk::after_entry(source.files, row, source.newest, index)?.first {
+            return Ok((next.offset.before(), next.stamp.bytes_before));
+        }
+        for record in topic.history.records_after(index) {
+            size = (
+                size.0.before(),
+                size.1.saturating_sub(record.message.content.cost()),
+            );
+        }
+        Ok(size)
+    }
+}
