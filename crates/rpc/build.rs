@@ -98,6 +98,7 @@ fn internal(peer_out: &Path) -> Fallible {
     )?;
     tonic_prost_build::configure()
         .bytes(".")
+        .btree_map(".")
         .extern_path(".fanfare.stored.v1", "crate::pb::stored")
         .extern_path(".fanfare.v1", "crate::pb::v1")
         .out_dir(peer_out)
