@@ -99,13 +99,15 @@ export interface Rules<Size = number> {
 export interface RuleOptions {
   /** Returns the same result, but changes nothing. */
   dryRun?: boolean;
-  /** With `false`, the change fails with `expectation_failed` unless `dropped` would be absent. */
+  /** With `false`, the change fails with `expectation_failed` unless `dropped` and `effects` would be absent. */
   mayDrop?: boolean;
 }
 
 export interface RuleLoss {
   /** The number of stored messages that the change drops. It is absent if there are none, and `null` if they could not be counted. */
   dropped?: number | null;
+  /** The number of existing topics with each other permanent effect. It is absent if there are none. */
+  effects?: Partial<Record<"gains_end_after" | "loses_end_after" | "shares_values" | "expires_values" | "drops_pushes", number>>;
 }
 
 export interface Rule extends Rules {

@@ -74,8 +74,9 @@ class Admin(Generic[_Result]):
         """Replaces the rules of a pattern, as in `{"retain_age": "30d"}`. Omitted ones are unset.
 
         `dropped` is the number of stored messages that this drops. It is absent if there are none, and None
-        if they could not be counted. With `may_drop=False`, the call fails with `expectation_failed` unless
-        it would be absent. A `dry_run` has the same result, but changes nothing.
+        if they could not be counted. `effects` counts the topics with other permanent effects, if any.
+        With `may_drop=False`, the call fails with `expectation_failed` unless both would be absent.
+        A `dry_run` has the same result, but changes nothing.
         """
         params = _rule_query(pattern, dry_run, may_drop)
         return self._send(AdminRequest("PUT", "/v1/rules", "pattern", params, _encode(rules)))

@@ -175,12 +175,11 @@ impl Search<'_> {
                 }
                 let mut positions = self.messages(&page, &mut totals);
                 positions.retain(|position| !values.contains(position));
-                let mut announced = if announce { positions.len() as u64 } else { 0 };
-                // Deleting a value is always announced. That comes last, because it can trim the
-                // messages of the pages that are still to be read.
+                let announced = if announce { positions.len() as u64 } else { 0 };
+                // Deleting a value is always announced. That comes last, because below feature level
+                // 12 it can trim the messages of the pages that are still to be read.
                 if page.is_last {
                     positions.extend(&values);
-                    announced += values.len() as u64;
                 }
                 let mut messages = positions.len() as u64;
                 if action == Action::Delete {

@@ -109,7 +109,7 @@ It can also have the limits of `fanfare quota set`:
   bytes = \"1GiB\"
 
 Each pattern gets exactly the rules in the file. If the file has a mistake, nothing is changed. If \
-the change would drop messages, the command prints how many and asks for confirmation. A script \
+the change would drop messages or have other permanent effects, the command lists them and asks. A script \
 must then pass --yes.")]
     Apply {
         /// The rules file, or `-` for standard input.
