@@ -168,3 +168,7 @@ pub const DELETES_FORGOTTEN: u32 = 12;
 
 /// From this level, the announcement of a deleted value does not count towards its topic's retention.
 pub const EXEMPT_ANNOUNCEMENTS: u32 = 12;
+
+/// From this level, a Centrifugo member can be listed but not announced, or the reverse. Older
+/// binaries would do both.
+pub const PARTIAL_MEMBERS: u32 = 12;
