@@ -4,8 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use std::time::Duration;
+
 use fanfare_core::id::{NodeId, Term};
 use fanfare_core::link::{Ended, Verdict};
+use fanfare_core::testing::end_after;
 use fanfare_core::testing::node;
 use fanfare_core::view::NodeState;
 
@@ -116,4 +119,18 @@ async fn a_damaged_replica_is_not_chosen_as_the_successor() {
     add_nodes_to_view(&world, &[old]);
     broker.hand_over_all().await;
     assert_eq!(world.leader().await, sound);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_stops_without_a_successor_abandons_no_topic() {
+    let world = World::new(1).await;
+    world.change(|view| {
+        view.rules.version += 1;
+        assert!(view.rules.put("run".parse().unwrap(), end_after(4)));
+    });
+    let mut publisher = world.publisher(world.leader().await);
+    let first = publisher.commit("run", "x").await;
+    world.stopping.cancel();
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    assert_eq!(publisher.commit("run", "x").await, first.next());
 }

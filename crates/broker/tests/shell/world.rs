@@ -177,6 +177,8 @@ pub(crate) struct World {
     pub(crate) reports: watch::Sender<Arc<Reports>>,
     /// The rules version that the nodes report.
     pub(crate) rules: u64,
+    /// Cancelled when the nodes begin to shut down.
+    pub(crate) stopping: tokio_util::sync::CancellationToken,
     corruptions: Corruptions,
     /// The number of attempts to start a replica.
     pub(crate) tries: Arc<AtomicU64>,
@@ -236,6 +238,7 @@ impl World {
             nodes: BTreeMap::new(),
             options: BrokerOptions::default(),
             reports: watch::Sender::new(Arc::default()),
+            stopping: Default::default(),
             rules: RULES,
             corruptions: Arc::default(),
             tries: Arc::default(),
@@ -340,7 +343,7 @@ impl World {
             rng,
             view: self.view.subscribe(),
             propose: Arc::new(propose),
-            stopping: Default::default(),
+            stopping: self.stopping.clone(),
             full: watch::channel(BTreeSet::new()).1,
             reports: self.reports.subscribe(),
             barriers: Barriers::new(move |barrier, _| {

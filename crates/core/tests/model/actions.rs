@@ -3,29 +3,26 @@
 //!
 //! The oracle is a plain record of each topic, which predicts the outcome of every draft.
 
+mod filed;
+
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::end::EndReason;
-use fanfare_core::gap::Since;
-use fanfare_core::id::Term;
 use fanfare_core::level;
 use fanfare_core::message::{Action, Draft, Message};
-use fanfare_core::name::{TopicName, ValueName};
+use fanfare_core::name::TopicName;
 use fanfare_core::position::{Offset, Position};
 use fanfare_core::rule::{PatternRules, RuleLayer, RuleTable};
 use fanfare_core::shard::{
-    At, Batch, Block, Cause, Command, DraftOutcome, EPOCH_ORIGIN_MS, Entry, Flush, Outcome, Secret,
-    Shard, ValueAt, ValueKey, ValueSummary,
+    Batch, Cause, Command, DraftOutcome, EPOCH_ORIGIN_MS, Entry, Outcome, Secret, Shard, ValueAt,
 };
-use fanfare_core::state::StateRequest;
 use fanfare_core::testing::{
     draft, end_after, ending, expecting_value, setting, shared_state, topic, unsetting, value_name,
 };
 
-use crate::files::Tables;
 use crate::rng::Rng;
+use filed::{Filed, Values, at};
 
 /// The topics that end, and those with values. The lot is among both.
 const RUNS: [&str; 3] = ["run.1", "run.2", LOT];
@@ -33,9 +30,6 @@ const BOARDS: [&str; 3] = ["board.1", "board.2", LOT];
 const LOT: &str = "lot.1";
 const NAMES: [&str; 2] = ["a", "b"];
 const END_AFTER_SECS: u64 = 3;
-
-/// The offset of each value.
-type Values = BTreeMap<ValueName, Offset>;
 
 /// What a topic must be like.
 #[derive(Clone, Default)]
@@ -45,98 +39,6 @@ struct Truth {
     deadline_ms: Option<u64>,
     values: Values,
     last_message_ms: u64,
-}
-
-/// The replica that has files, and its last checkpoint.
-#[derive(Default)]
-struct Filed {
-    shard: Shard,
-    tables: Tables,
-    values: BTreeMap<ValueKey, Arc<Message>>,
-    blocks: Vec<Block>,
-    unwritten: Option<(Flush, Vec<Block>)>,
-}
-
-fn at(index: u64) -> At {
-    let term = Term(1);
-    At { term, index }
-}
-
-impl Filed {
-    fn load(&mut self, name: &TopicName) {
-        self.shard
-            .load(name.clone(), self.tables.row(name).cloned());
-    }
-
-    /// Applies the next entry. With `flushes`, a checkpoint ends after the entry was prepared.
-    fn apply(&mut self, entry: &Entry, flushes: bool) -> Outcome {
-        let command = &entry.command;
-        self.shard.keep_loaded(command.topics());
-        self.shard.keep_values_loaded(command.values());
-        command.topics().for_each(|name| self.load(name));
-        for (topic, name) in command.values() {
-            if let Some(key) = self.shard.missing_value(topic, name) {
-                let value = self.values.get(&key).map(|it| ValueSummary::of(name, it));
-                self.shard.load_value(key, value);
-            }
-        }
-        if flushes {
-            self.finish_checkpoint();
-        }
-        self.shard
-            .apply(at(self.shard.applied().index + 1), entry)
-            .0
-    }
-
-    fn begin_checkpoint(&mut self) {
-        let flush = self.shard.flush().expect("the shard is paged");
-        self.unwritten = Some((flush, self.shard.freeze().collect()));
-    }
-
-    fn finish_checkpoint(&mut self) {
-        let Some((flush, blocks)) = self.unwritten.take() else {
-            return;
-        };
-        self.tables.write(&flush);
-        for (key, value) in &flush.values {
-            self.values.remove(key);
-            self.values
-                .extend(value.clone().map(|value| (key.clone(), value)));
-        }
-        self.shard.flushed(&flush);
-        self.blocks = blocks;
-    }
-
-    fn restart(&mut self, log: &[Entry]) {
-        if self.blocks.is_empty() {
-            return;
-        }
-        self.unwritten = None;
-        self.shard = Shard::restore(1, self.blocks.clone()).expect("the checkpoint is sound");
-        for entry in &log[self.shard.applied().index as usize..] {
-            self.apply(entry, false);
-        }
-    }
-
-    /// Returns a topic's head, its end and its values.
-    fn read(&mut self, name: &TopicName) -> (Position, Option<EndReason>, Values) {
-        self.load(name);
-        let resumed = self.shard.resume_from(name, Since::Latest, false, Term(1));
-        let resumed = resumed.expect("the topic is durable");
-        let mut values = Values::new();
-        if let Some(reading) = self.shard.value_reading(&StateRequest::new(name.clone())) {
-            let all = self.values.iter();
-            let own = all.filter(|(key, _)| key.topic == *name && key.stream == reading.stream);
-            for value in reading.finish(own.map(|(_, value)| Arc::clone(value)).collect()) {
-                assert_eq!(value.position.epoch, resumed.head.epoch);
-                let name = value.content.meta.set().expect("a value has its name");
-                values.insert(name.clone(), value.position.offset);
-            }
-            let count = values.len() as u64;
-            assert_eq!(reading.totals.count, count, "S1: the row of {name}");
-        }
-        (resumed.head, resumed.end, values)
-    }
 }
 
 /// A client that follows a topic's state.
@@ -235,9 +137,15 @@ impl World {
             assert!(table.put(pattern.parse().expect("a valid pattern"), rules));
         }
         self.apply(Command::SetRules(table));
-        self.has_end_rule = has_end_rule;
-        for truth in self.truth.values_mut().filter(|_| !has_end_rule) {
-            truth.deadline_ms = None;
+        let has_changed = std::mem::replace(&mut self.has_end_rule, has_end_rule) != has_end_rule;
+        // No run lasts for the hour in which a topic waits for its rule.
+        let deadline_ms = if has_end_rule {
+            self.now_ms + END_AFTER_SECS * 1_000
+        } else {
+            u64::MAX
+        };
+        for truth in self.truth.values_mut().filter(|_| has_changed) {
+            truth.deadline_ms = truth.deadline_ms.and(Some(deadline_ms));
         }
     }
 
@@ -322,7 +230,9 @@ impl World {
         );
         let truth = self.truth(name);
         (truth.head, truth.last_message_ms) = (truth.head.next(), now_ms);
-        truth.deadline_ms = ends.then_some(now_ms + END_AFTER_SECS * 1_000);
+        if ends {
+            truth.deadline_ms = Some(now_ms + END_AFTER_SECS * 1_000);
+        }
     }
 
     /// Names all runs in an `EndIdle`, as a leader does whose entry others have overtaken.

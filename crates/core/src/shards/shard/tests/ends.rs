@@ -97,8 +97,31 @@ fn a_topic_is_abandoned_only_once_its_newest_deadline_has_passed() {
 }
 
 #[test]
-fn a_rule_applies_from_the_next_message_and_turning_it_off_cancels_at_once() {
-    let mut world = World::new();
+fn a_deadline_begins_again_if_its_rule_returns_within_an_hour() {
+    let mut world = World::with_runs();
+    world.publish(RUN);
+    world.rules("run.>", PatternRules::default());
+    assert!(!world.abandons(RUN, HOUR - 1));
+    world.restart();
+    world.rules("run.>", end_after(30));
+    assert!(!world.abandons(RUN, 29_999));
+    assert!(world.abandons(RUN, 1));
+}
+
+#[test]
+fn a_topic_is_open_for_only_an_hour_without_its_rule_even_after_a_hold() {
+    let mut world = World::with_runs();
+    world.publish(RUN);
+    world.apply(Command::PauseDeadlines { is_paused: true });
+    world.rules("run.>", PatternRules::default());
+    world.apply(Command::PauseDeadlines { is_paused: false });
+    assert!(!world.abandons(RUN, HOUR));
+    assert_eq!(world.open_topics(), 0);
+}
+
+#[test]
+fn a_rule_applies_from_the_next_message_and_at_level_11_turning_it_off_cancels() {
+    let mut world = World::at_level(ENDS);
     world.publish(RUN);
     world.rules("run.>", end_after(30));
     assert!(!world.abandons(RUN, MINUTE));

@@ -1,8 +1,9 @@
 //! Deleting many topics in one entry, and what an erasure reads of rooms and hooks.
 
 use super::*;
+use crate::end::EndReason;
 use crate::hook::{HookId, HookTable};
-use crate::testing::hook;
+use crate::testing::{end_after, ending, hook};
 
 fn delete(world: &mut World, names: &[&str]) -> Outcome {
     let topics = names.iter().copied().map(name).collect();
@@ -45,4 +46,32 @@ fn rooms_and_backlogs_are_found_by_prefix_and_events_are_not_counted() {
     let deleted = delete(&mut world, &["$events.t.a.1"]);
     assert_eq!(deleted, Outcome::TopicsDeleted(0));
     assert!(!world.shard.has_hook_backlog_below("$events.t.a."));
+}
+
+#[test]
+fn a_pattern_deletes_its_forgotten_topics_but_no_later_ones() {
+    let (mut world, mut rules) = (World::new(), end_after(30));
+    rules.forget_after = Some(Duration::from_secs(60));
+    world.rules("t.>", rules);
+    let waiting = world.shard.head(&name("t.a.run.1")).unwrap();
+    let names = ["t.a.run.1", "t.a", "t.ab.1", "t.b.1", "t.b.run.1"];
+    let end = |world: &mut World, topic| world.store(ending(EndReason::Done, draft(topic, "")));
+    let [old, ..] = names.map(|topic| end(&mut world, topic));
+    world.idle(2 * HOUR);
+    for pattern in ["t.a.>", "t.b.*", "t.a"] {
+        let pattern = pattern.parse().unwrap();
+        world.apply(Command::DeleteForgotten { pattern });
+    }
+    world.restart();
+    let exists = names.map(|topic| world.shard.get(&name(topic)).is_some());
+    assert_eq!(exists, [false, true, true, false, true]);
+    for from in [waiting, old] {
+        let answer = world.resume_from("t.a.run.1", Since::After(from)).answer;
+        assert!(matches!(answer, Answer::Gap(gap) if gap.reason == GapReason::EpochChanged));
+    }
+
+    let new = end(&mut world, "t.a.run.1");
+    assert!(new.epoch > old.epoch);
+    world.idle(2 * HOUR);
+    world.recovers("t.a.run.1", new);
 }

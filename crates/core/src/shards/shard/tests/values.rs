@@ -232,3 +232,30 @@ fn an_ended_topic_keeps_the_values_that_have_outlasted_the_rule_state() {
     world.idle(24 * HOUR);
     assert_eq!(world.board(), ["price=110"]);
 }
+
+#[test]
+fn the_announcements_of_deleted_values_push_out_no_other_message() {
+    let (mut by_count, mut by_bytes, mut by_last) =
+        (shared_state(), shared_state(), shared_state());
+    by_count.rules = retain(2);
+    by_bytes.rules.retain_bytes = Some(2 * content("hi").cost());
+    (by_last.rules, by_last.retain_last) = (retain_age(1), Some(2));
+    for rules in [by_count, by_bytes, by_last] {
+        let mut world = World::new();
+        world.rules("board.*", rules);
+        let values = ["a", "b", "c", "d"].map(|name| (name, world.set_value(name, "")));
+        let mut others = Vec::new();
+        for pair in values.chunks(2) {
+            others.push(world.store(draft(BOARD, "hi")));
+            for (name, position) in pair {
+                assert_eq!(world.delete_value(name, *position).len(), 1);
+            }
+        }
+        for oldest in 0..3 {
+            world.idle(2_000);
+            world.restart();
+            assert_eq!(world.shard.get(&name(BOARD)).unwrap().start, others[oldest]);
+            others.push(world.store(draft(BOARD, "hi")));
+        }
+    }
+}
