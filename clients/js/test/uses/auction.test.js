@@ -17,12 +17,12 @@ let node;
 before(async () => (node = await startNode(rules)));
 after(() => node?.stop());
 
-/** Returns a client that loses the response to every third publish. */
+/** Returns a client that loses the responses to its second and sixth publish. More would only lengthen its backoff. */
 function backend(t, rights = {}) {
   let publishes = 0;
   async function lossy(url, init) {
     const response = await fetch(url, init);
-    if (!String(url).includes("/v1/publish") || ++publishes % 3) return response;
+    if (!String(url).includes("/v1/publish") || ![2, 6].includes(++publishes)) return response;
     await response.text();
     throw new TypeError("the connection was cut");
   }
