@@ -2,6 +2,7 @@
 //!
 //! A channel is the topic of the same name, and a stream position is that topic's position.
 
+mod any_case;
 mod api;
 mod channel;
 mod channel_regex;
@@ -32,10 +33,11 @@ mod wire;
 
 use std::sync::Arc;
 
-use crate::Gateway;
 use crate::dialect::{Dialect, SecretSource};
 use crate::router::Routes;
-pub use config::{Config, ProxyConfig};
+use crate::{Gateway, health};
+use config::route;
+pub use config::{Config, Paths, ProxyConfig};
 #[cfg(any(test, fuzzing))]
 pub use fuzzing::fuzz;
 
@@ -74,14 +76,18 @@ impl Dialect for Config {
         if let Some(seats) = &settings.seats {
             gateway.cluster().register(seats.clone());
         }
-        api::add_routes(routes, &settings);
+        let paths = &self.paths;
+        health::add_route(routes, route(&paths.health));
+        api::add_routes(routes, route(&paths.api), &settings);
         let proxies = proxy::Proxies::new(&self.proxy, gateway);
         if self.uni_sse {
-            uni_sse::add_routes(routes, settings.clone(), proxies.clone());
+            let path = route(&paths.uni_sse);
+            uni_sse::add_routes(routes, path, settings.clone(), proxies.clone());
         }
         if self.uni_websocket {
-            handshake::add_unidirectional_route(routes, settings.clone(), proxies.clone());
+            let path = route(&paths.uni_websocket);
+            handshake::add_unidirectional_route(routes, path, settings.clone(), proxies.clone());
         }
-        handshake::add_routes(routes, settings, proxies);
+        handshake::add_routes(routes, route(&paths.websocket), settings, proxies);
     }
 }

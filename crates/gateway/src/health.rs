@@ -14,16 +14,19 @@ use crate::route::Route;
 use crate::router::Routes;
 
 /// The paths of Reverb, soketi, Centrifugo and Mercure.
-const PATHS: [&str; 4] = ["/up", "/ready", "/health", "/healthz"];
+pub(crate) const PATHS: [&str; 4] = ["/up", "/ready", "/health", "/healthz"];
 
 pub(crate) fn add_routes(routes: &mut Routes, prefix: &str) {
     for path in PATHS {
+        add_route(routes, &format!("{prefix}{path}"));
+    }
+}
+
+/// Serves a health check, unless another dialect has one at this path.
+pub(crate) fn add_route(routes: &mut Routes, path: &str) {
+    if routes.health_checks.insert(path.to_owned()) {
         let handler = |call: Call, _| ready(Ok(respond(call.gateway())));
-        routes.add(
-            &format!("{prefix}{path}"),
-            Route::health_check(respond),
-            handler,
-        );
+        routes.add(path, Route::health_check(respond), handler);
     }
 }
 

@@ -3,6 +3,7 @@
 //! axum only matches paths. Its layers and extractors would allocate and clone on every request,
 //! and its responses to an unknown method would bypass the middleware.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::ready;
 use std::ops::ControlFlow;
@@ -37,6 +38,8 @@ pub struct Routes {
     frequent: Vec<Arc<Endpoint>>,
     /// The paths that the [console](Route::console) may use.
     console: Vec<String>,
+    /// The paths of the dialects' health checks.
+    pub(crate) health_checks: BTreeSet<String>,
     /// Each path with its methods, as listed in `Allow`.
     #[cfg(test)]
     pub(crate) list: Vec<(String, &'static str)>,
@@ -56,6 +59,7 @@ impl Routes {
                 .fallback_service(fallback),
             frequent: Vec::new(),
             console: Vec::new(),
+            health_checks: BTreeSet::new(),
             #[cfg(test)]
             list: Vec::new(),
         }

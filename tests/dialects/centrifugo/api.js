@@ -119,7 +119,7 @@ export function serverApi(cluster) {
     await client.receives([2, 3]);
     assertHas((await client.event("join")).info, { user, chanInfo: "guest" });
     await cent.subscribe({ user, channel: room, override: { presence: { value: false } } });
-    await assert.rejects(client.sdk.presence(room), { code: 103 });
+    assert.deepEqual((await client.sdk.presence(room)).clients, {});
   });
 
   it("unsubscribe ends a client's own subscription with 2000", async (t) => {

@@ -43,6 +43,18 @@ export function presence(cluster, format) {
     assertHas(await balancer.offline(() => watcher.event("leave")), { info });
   });
 
+  it("an override hides a subscriber from the list or from joins, and it still sees the others", async (t) => {
+    const channel = unique("room.loud.");
+    const enter = (user, override) => connect(t, n2, { format, user }).subscribe(channel, { token: sign({ sub: user, channel, override }) });
+    const unlisted = await enter("unlisted", { presence: { value: false } });
+    const silent = await enter("silent", { Join_Leave: { Value: false } });
+    await counted(unlisted.sdk, 1);
+    await enter("late", { presence: { value: false } });
+    for (const one of [unlisted, silent]) await one.event("join", (join) => join.info.user === "late");
+    assert.ok(unlisted.named("join").every((join) => join.info.user !== "silent"));
+    assert.deepEqual(Object.values((await unlisted.sdk.presence()).clients).map((one) => one.user), ["silent"]);
+  });
+
   it("a client that is not a member needs the grant to see the members", async (t) => {
     const channel = unique("room.");
     await counted((await connect(t, n1, { format }).subscribe(channel)).sdk, 1);

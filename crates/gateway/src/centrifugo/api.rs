@@ -45,8 +45,9 @@ struct Backend {
     principal: Principal,
 }
 
-pub(super) fn add_routes(routes: &mut Routes, settings: &Arc<Settings>) {
-    for path in ["/api", "/api/{method}"] {
+pub(super) fn add_routes(routes: &mut Routes, path: &str, settings: &Arc<Settings>) {
+    let methods = format!("{}/{{method}}", path.trim_end_matches('/'));
+    for path in [path, &methods] {
         let (route, settings) = (
             Route::backend("POST, OPTIONS", render_error),
             settings.clone(),
@@ -119,8 +120,9 @@ fn estimate_messages(method: &str, body: &[u8]) -> u64 {
     let count = |text: &str| memchr::memmem::find_iter(body, text).count() as u64;
     match method {
         "publish" => 1,
-        _ if count("\"channels\"") > 0 => count(","),
-        _ => count("\"channel\""),
+        // The first letter of a name may be a capital.
+        _ if count("hannels\"") + count("HANNELS\"") > 0 => count(","),
+        _ => count("hannel\"") + count("HANNEL\""),
     }
 }
 

@@ -1,10 +1,12 @@
 //! The `[centrifugo]` section of the configuration, and its parsed form.
 
+mod paths;
 mod proxy;
 
 use std::path::PathBuf;
 
 use fanfare_core::code::Code;
+use fanfare_core::grant::Grants;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 use serde::{Deserialize, Serialize};
@@ -15,6 +17,8 @@ use super::single_connection::Seats;
 use crate::Gateway;
 use crate::config::Hidden;
 use crate::dialect::{Secret, SecretSource};
+pub use paths::Paths;
+pub(super) use paths::route;
 pub use proxy::ProxyConfig;
 pub(super) use proxy::passable;
 
@@ -56,6 +60,16 @@ pub struct Config {
     pub subscriber_publish: Vec<String>,
     /// The same for clients without a user.
     pub anonymous_subscriber_publish: Vec<String>,
+    /// The patterns of topics whose history a user may read without the grant `history`.
+    pub subscriber_history: Vec<String>,
+    pub anonymous_subscriber_history: Vec<String>,
+    /// The patterns of topics whose members a subscribed user may see without the grant `presence`.
+    pub subscriber_presence: Vec<String>,
+    pub anonymous_subscriber_presence: Vec<String>,
+    /// The patterns of topics in which even a subscriber that may not read the history recovers.
+    pub recovery: Vec<String>,
+    /// Entries such as `chat.>=10`, which limit `history` and recovery to the newest messages.
+    pub history_size: Vec<String>,
     /// Subscribes each user to `#USER`, or with a namespace to `NAMESPACE:#USER`.
     pub personal_channel: bool,
     pub personal_channel_namespace: String,
@@ -65,11 +79,13 @@ pub struct Config {
     pub uni_sse: bool,
     /// Serves `/connection/uni_websocket`.
     pub uni_websocket: bool,
+    pub paths: Paths,
     pub proxy: ProxyConfig,
 }
 
 impl Default for Config {
     fn default() -> Self {
+        let everywhere = || vec![">".to_owned()];
         Self {
             enabled: false,
             secret: Hidden::default(),
@@ -90,11 +106,18 @@ impl Default for Config {
             cache_recovery: Vec::new(),
             subscriber_publish: Vec::new(),
             anonymous_subscriber_publish: Vec::new(),
+            subscriber_history: everywhere(),
+            anonymous_subscriber_history: everywhere(),
+            subscriber_presence: everywhere(),
+            anonymous_subscriber_presence: everywhere(),
+            recovery: everywhere(),
+            history_size: Vec::new(),
             personal_channel: false,
             personal_channel_namespace: String::new(),
             single_connection: false,
             uni_sse: false,
             uni_websocket: false,
+            paths: Paths::default(),
             proxy: ProxyConfig::default(),
         }
     }
@@ -125,22 +148,38 @@ impl Config {
                 problem(key, "must not begin or end with white space");
             }
         }
-        for (key, patterns) in [
+        for (name, patterns) in [
+            ("user_channel_patterns", &self.user_channel_patterns),
+            ("presence", &self.presence),
+            ("join_leave", &self.join_leave),
+            ("no_history", &self.no_history),
+            ("cache_recovery", &self.cache_recovery),
+            ("subscriber_publish", &self.subscriber_publish),
             (
-                "centrifugo.user_channel_patterns",
-                &self.user_channel_patterns,
-            ),
-            ("centrifugo.presence", &self.presence),
-            ("centrifugo.join_leave", &self.join_leave),
-            ("centrifugo.no_history", &self.no_history),
-            ("centrifugo.cache_recovery", &self.cache_recovery),
-            ("centrifugo.subscriber_publish", &self.subscriber_publish),
-            (
-                "centrifugo.anonymous_subscriber_publish",
+                "anonymous_subscriber_publish",
                 &self.anonymous_subscriber_publish,
             ),
+            ("subscriber_history", &self.subscriber_history),
+            (
+                "anonymous_subscriber_history",
+                &self.anonymous_subscriber_history,
+            ),
+            ("subscriber_presence", &self.subscriber_presence),
+            (
+                "anonymous_subscriber_presence",
+                &self.anonymous_subscriber_presence,
+            ),
+            ("recovery", &self.recovery),
         ] {
-            check_patterns(key, patterns, problem);
+            check_patterns(&format!("centrifugo.{name}"), patterns, problem);
+        }
+        for bad in self
+            .history_size
+            .iter()
+            .filter(|one| parse_size(one).is_none())
+        {
+            let why = format!("`{bad}` must be a topic pattern and a count, such as `chat.>=10`");
+            problem("centrifugo.history_size", &why);
         }
         for why in self.channel_regexes().filter_map(Result::err) {
             problem("centrifugo.channel_regex", &why);
@@ -155,6 +194,7 @@ impl Config {
                 "needs `centrifugo.personal_channel`",
             );
         }
+        self.paths.validate(problem);
         self.proxy.validate(problem);
     }
 
@@ -179,6 +219,11 @@ impl Config {
             namespace => format!("{namespace}:#"),
         }
     }
+}
+
+fn parse_size(entry: &str) -> Option<(TopicPattern, u64)> {
+    let (pattern, count) = entry.rsplit_once('=')?;
+    pattern.trim().parse().ok().zip(count.trim().parse().ok())
 }
 
 fn check_patterns(key: &str, patterns: &[String], problem: &mut dyn FnMut(&str, &str)) {
@@ -215,8 +260,15 @@ pub(super) struct Settings {
     pub(super) member_is_user: bool,
     no_history: Patterns,
     cache_recovery: Patterns,
-    pub(super) subscriber_publish: Patterns,
-    pub(super) anonymous_subscriber_publish: Patterns,
+    pub(super) subscriber_publish: SubscriberRight,
+    subscriber_history: SubscriberRight,
+    pub(super) subscriber_presence: SubscriberRight,
+    pub(super) forced_recovery: Patterns,
+    history_sizes: Vec<(TopicPattern, u64)>,
+    /// True if a proxy extends connections, in place of their clients.
+    pub(super) has_refresh_proxy: bool,
+    /// The topics in which a proxy does so for subscriptions.
+    pub(super) sub_refresh: Patterns,
     /// What precedes the user in a personal channel, if there are any.
     personal_prefix: Option<String>,
     /// `None` if a user may have several connections.
@@ -245,8 +297,26 @@ impl Settings {
             member_is_user: config.member == "user",
             no_history: Patterns::new(&config.no_history),
             cache_recovery: Patterns::new(&config.cache_recovery),
-            subscriber_publish: Patterns::new(&config.subscriber_publish),
-            anonymous_subscriber_publish: Patterns::new(&config.anonymous_subscriber_publish),
+            subscriber_publish: SubscriberRight::new(
+                &config.subscriber_publish,
+                &config.anonymous_subscriber_publish,
+            ),
+            subscriber_history: SubscriberRight::new(
+                &config.subscriber_history,
+                &config.anonymous_subscriber_history,
+            ),
+            subscriber_presence: SubscriberRight::new(
+                &config.subscriber_presence,
+                &config.anonymous_subscriber_presence,
+            ),
+            forced_recovery: Patterns::new(&config.recovery),
+            history_sizes: config
+                .history_size
+                .iter()
+                .filter_map(|one| parse_size(one))
+                .collect(),
+            has_refresh_proxy: !config.proxy.refresh_url.is_empty(),
+            sub_refresh: Patterns::new(&config.proxy.sub_refresh),
             personal_prefix: config.personal_channel.then(|| config.personal_prefix()),
             seats: config.single_connection.then(Seats::default),
         }
@@ -275,9 +345,45 @@ impl Settings {
         }
     }
 
+    /// Returns how many of a topic's newest messages are its channel's history.
+    pub(super) fn history_size(&self, topic: &TopicName) -> u64 {
+        let mut sizes = self.history_sizes.iter();
+        let entry = sizes.find(|(pattern, _)| pattern.matches(topic));
+        entry.map_or(u64::MAX, |(_, size)| *size)
+    }
+
+    /// Returns true if a client that may subscribe to a topic may also read its history.
+    pub(super) fn shows_history(&self, user: &str, grants: &Grants, topic: &TopicName) -> bool {
+        self.subscriber_history.allows(user, topic)
+            || grants.history.iter().any(|pattern| pattern.matches(topic))
+    }
+
     pub(super) fn personal_channel(&self, user: &str) -> Option<String> {
         let prefix = self.personal_prefix.as_ref().filter(|_| !user.is_empty())?;
         Some(format!("{prefix}{user}"))
+    }
+}
+
+/// The topics in which a subscription includes another right.
+pub(super) struct SubscriberRight {
+    users: Patterns,
+    anonymous: Patterns,
+}
+
+impl SubscriberRight {
+    fn new(users: &[String], anonymous: &[String]) -> Self {
+        Self {
+            users: Patterns::new(users),
+            anonymous: Patterns::new(anonymous),
+        }
+    }
+
+    pub(super) fn allows(&self, user: &str, topic: &TopicName) -> bool {
+        if user.is_empty() {
+            self.anonymous.contains(topic)
+        } else {
+            self.users.contains(topic)
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 mod login;
 mod prepare;
 mod publish;
+mod renewal;
 mod requests;
 mod subscribe;
 mod tasks;
@@ -34,6 +35,7 @@ use super::token::Verifier;
 use super::wire::CentrifugoWire;
 use crate::Gateway;
 use crate::socket::{self, Closed, Incoming, Protocol};
+use renewal::Leases;
 use subscribe::{Pending, Subscription};
 
 type Link<'a> = dyn Transport + 'a;
@@ -79,6 +81,8 @@ pub(super) struct Connection {
     publishes: Option<Box<PublishStream>>,
     /// Lets the user's next connection close this one.
     seat: Option<Box<Seat>>,
+    /// `None` until a refresh proxy has something to extend.
+    leases: Option<Box<Leases>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -151,6 +155,7 @@ impl Connection {
             reads: 0,
             publishes: None,
             seat: None,
+            leases: None,
         }
     }
 

@@ -26,6 +26,8 @@ const EXPIRED: u16 = 110;
 pub(super) const TOO_MANY_REQUESTS: u16 = 111;
 const POSITION_LOST: u16 = 112;
 
+/// The close code that makes a client connect again to get its subscriptions right.
+pub(super) const INSUFFICIENT_STATE: u16 = 3010;
 /// The close codes that a backend may choose.
 pub(super) const CLOSE_CODES: Range<u16> = 3000..5000;
 
@@ -252,7 +254,7 @@ impl Ending {
             },
             _ => Self {
                 push: 2500,
-                close: Some(3010),
+                close: Some(INSUFFICIENT_STATE),
             },
         }
     }

@@ -13,7 +13,7 @@ use super::codec::{Format, to_json};
 use super::command::History;
 use super::reply::ClientInfo;
 use super::token::Claims;
-use super::{info, presence, proxy, publication};
+use super::{any_case, info, presence, proxy, publication};
 
 /// The entry point of the fuzz target.
 pub fn fuzz(data: &[u8]) {
@@ -25,7 +25,8 @@ pub fn fuzz(data: &[u8]) {
             check_params(command.params);
         }
     }
-    if let Ok(claims) = serde_json::from_slice(data) {
+    if let Ok(mut claims) = serde_json::from_slice(data) {
+        any_case::lower_claims(&mut claims).ok();
         Claims::read(&claims).ok();
     }
     proxy::read_all(data);
@@ -35,7 +36,7 @@ pub fn fuzz(data: &[u8]) {
         assert_eq!(epoch.to_string(), text);
     }
     if let Some(client) = info::load(&text)
-        && let Ok(member) = presence::member(client.clone(), false)
+        && let Ok(member) = presence::member(client.clone(), false, info::Visibility::default())
     {
         assert_eq!(presence::client_of(&member).user, client.user);
     }

@@ -44,10 +44,11 @@ static UNIDIRECTIONAL: Endpoint = Endpoint {
 
 pub(super) fn add_routes(
     routes: &mut Routes,
+    path: &str,
     settings: Arc<Settings>,
     proxies: Option<Arc<Proxies>>,
 ) {
-    routes.add("/connection/websocket", ENDPOINT.route(), move |call, _| {
+    routes.add(path, ENDPOINT.route(), move |call, _| {
         let (settings, proxies) = (settings.clone(), proxies.clone());
         ready(Ok(accept(
             &ENDPOINT,
@@ -61,11 +62,12 @@ pub(super) fn add_routes(
 
 pub(super) fn add_unidirectional_route(
     routes: &mut Routes,
+    path: &str,
     settings: Arc<Settings>,
     proxies: Option<Arc<Proxies>>,
 ) {
     let route = UNIDIRECTIONAL.route();
-    routes.add("/connection/uni_websocket", route, move |call, _| {
+    routes.add(path, route, move |call, _| {
         let (settings, proxies) = (settings.clone(), proxies.clone());
         ready(Ok(accept(
             &UNIDIRECTIONAL,

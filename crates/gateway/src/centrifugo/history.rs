@@ -30,6 +30,8 @@ pub(super) struct Reader {
     edge: Edge,
     principal: Principal,
     topic: TopicName,
+    /// The number of newest messages that may be read.
+    size: u64,
 }
 
 impl Reader {
@@ -50,6 +52,7 @@ impl Reader {
         Ok(Self {
             edge: edge.clone(),
             principal,
+            size: settings.history_size(&topic),
             topic,
         })
     }
@@ -74,6 +77,10 @@ impl Reader {
                 .unwrap_or(usize::MAX)
                 .min(MAX_PUBLICATIONS),
             head: current.head,
+            floor: Position {
+                offset: Offset(current.head.offset.0.saturating_sub(self.size)),
+                ..current.head
+            },
             format,
             bytes: 0,
             max_bytes,
@@ -115,6 +122,9 @@ impl Reader {
         mut after: Option<Position>,
         page: &mut Page,
     ) -> Result<(), Refusal> {
+        if page.floor.offset > Offset(0) {
+            after = after.max(Some(page.floor));
+        }
         while page.wanted > 0 && after.is_none_or(|after| after < page.head) {
             let fetched = self
                 .fetch(after.map_or(Since::Earliest, Since::After), page.wanted)
@@ -187,6 +197,8 @@ struct Page {
     wanted: usize,
     /// The position that the reply reports. No publication is newer.
     head: Position,
+    /// The newest position that `centrifugo.history_size` hides.
+    floor: Position,
     format: Format,
     bytes: usize,
     max_bytes: usize,
@@ -194,6 +206,9 @@ struct Page {
 
 impl Page {
     fn add(&mut self, message: &Message) {
+        if message.position.offset <= self.floor.offset {
+            self.wanted = 0;
+        }
         if self.wanted == 0 || message.position > self.head || publication::skips_history(message) {
             return;
         }

@@ -1,11 +1,23 @@
 //! The form in which a client's details are stored in a message's tags and in a member's data.
 
+use std::ops::Not;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::payload::{Base64, either};
 use super::reply::ClientInfo;
+
+/// What a backend's `override` hides of a member from Centrifugo's clients.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Visibility {
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) unlisted: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(super) unannounced: bool,
+}
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -22,10 +34,16 @@ struct Stored {
     chan_info: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     b64chan_info: Option<Base64>,
+    #[serde(flatten, skip_deserializing)]
+    visibility: Visibility,
 }
 
 /// Returns a JSON object with the fields that are not empty.
 pub(super) fn store(info: ClientInfo) -> String {
+    store_member(info, Visibility::default())
+}
+
+pub(super) fn store_member(info: ClientInfo, visibility: Visibility) -> String {
     let (conn_info, b64conn_info) = split(info.conn_info);
     let (chan_info, b64chan_info) = split(info.chan_info);
     let stored = Stored {
@@ -35,6 +53,7 @@ pub(super) fn store(info: ClientInfo) -> String {
         b64conn_info,
         chan_info,
         b64chan_info,
+        visibility,
     };
     serde_json::to_string(&stored).expect("the fields are plain JSON values")
 }

@@ -11,7 +11,7 @@ use fanfare_protocol::presence::member_info;
 
 use super::codec::Format;
 use super::errors::malformed;
-use super::info;
+use super::info::{self, Visibility};
 use super::reply::{ClientInfo, MemberChange, Presence, PresenceStats, PushEvent, Reply};
 use crate::cluster::{Changes, MAX_MEMBERS, Members};
 use crate::problem::invalid;
@@ -21,13 +21,17 @@ use crate::problem::invalid;
 const CONNECTION_PREFIX: char = '$';
 
 /// Returns the member for a client.
-pub(super) fn member(mut client: ClientInfo, member_is_user: bool) -> Result<Member, Refusal> {
+pub(super) fn member(
+    mut client: ClientInfo,
+    member_is_user: bool,
+    visibility: Visibility,
+) -> Result<Member, Refusal> {
     let connection = std::mem::take(&mut client.client);
     let (id, data) = match member_is_user {
         true => (std::mem::take(&mut client.user), user_data(client)),
         false => (
             format!("{CONNECTION_PREFIX}{connection}"),
-            Some(info::store(client)),
+            Some(info::store_member(client, visibility)),
         ),
     };
     let too_large = |why: Refusal| {
@@ -84,6 +88,14 @@ pub(super) fn client_of(member: &Member) -> ClientInfo {
     client
 }
 
+/// Only the data of a connection counts, because a native client can choose its own.
+fn visibility(member: &Member) -> Visibility {
+    let is_connection = member.id.as_str().starts_with(CONNECTION_PREFIX);
+    let data = member.data.as_ref().filter(|_| is_connection);
+    data.and_then(|data| serde_json::from_str(data.as_str()).ok())
+        .unwrap_or_default()
+}
+
 /// The members of a channel.
 pub(super) struct Room {
     clients: BTreeMap<String, ClientInfo>,
@@ -94,7 +106,10 @@ pub(super) struct Room {
 impl Room {
     /// `own` is the caller's member, whose join may not have reached the leader yet.
     pub(super) fn new(list: &Members, own: Option<&Member>) -> Self {
-        let clients = own.into_iter().chain(&list.members).map(client_of);
+        let members = own.into_iter().chain(&list.members);
+        let clients = members
+            .filter(|one| !visibility(one).unlisted)
+            .map(client_of);
         let clients = BTreeMap::from_iter(clients.map(|one| (one.client.clone(), one)));
         // In a shorter list, the count differs only if members have joined between its pages.
         let unlisted = match list.members.len() as u64 >= MAX_MEMBERS {
@@ -133,10 +148,14 @@ pub(super) fn pushes(changes: &Changes, channel: &str, format: Format) -> Bytes 
         info: Some(client_of(member)),
     };
     let frames = changes.encoded(format.name(), || {
-        let left = changes.left.iter().map(change).map(PushEvent::Leave);
-        let joined = changes.joined.iter().map(change).map(PushEvent::Join);
+        let is_announced = |member: &&Member| !visibility(member).unannounced;
+        let left = changes.left.iter().filter(is_announced).map(change);
+        let joined = changes.joined.iter().filter(is_announced).map(change);
         let mut out = Vec::new();
-        for event in left.chain(joined) {
+        for event in left
+            .map(PushEvent::Leave)
+            .chain(joined.map(PushEvent::Join))
+        {
             format.put_frame(&mut out, &Reply::push(channel, event));
         }
         Bytes::from(out)

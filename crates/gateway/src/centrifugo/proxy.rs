@@ -1,7 +1,7 @@
 //! Asks an application's backend about connections, subscriptions, publications and RPC.
 //!
 //! A call runs in its connection's task, so a slow backend delays only the client that it concerns.
-//! Without a valid response in time, the client gets the temporary error 100 and no access.
+//! Without a valid response in time, the client gets the temporary error 100 and no new access.
 
 mod caller;
 mod results;
@@ -12,11 +12,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
+use fanfare_edge::{Metrics, ProxyResult};
 use fanfare_host::{Clock, LogThrottle, escape_controls, within};
 use fanfare_outbound::client::Target;
 use fanfare_outbound::proxy::ProxyClient;
 use http::{HeaderMap, HeaderName};
-use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
 use super::codec::MAX_CONTENT;
@@ -24,9 +24,9 @@ use super::config::{Patterns, ProxyConfig, passable};
 use super::errors::Failure;
 use crate::Gateway;
 pub(super) use caller::Caller;
-pub(super) use results::Edit;
 #[cfg(any(test, fuzzing))]
 pub(super) use results::read_all;
+pub(super) use results::{Edit, Extension, Renewal};
 
 /// What the connections of a node share.
 pub(super) struct Proxies {
@@ -34,6 +34,8 @@ pub(super) struct Proxies {
     subscribe: Option<Arc<Proxy>>,
     publish: Option<Arc<Proxy>>,
     rpc: Option<Arc<Proxy>>,
+    refresh: Option<Arc<Proxy>>,
+    sub_refresh: Option<Arc<Proxy>>,
     subscribe_topics: Patterns,
     publish_topics: Patterns,
     headers: Vec<HeaderName>,
@@ -65,6 +67,8 @@ impl Proxies {
             subscribe: proxy("subscribe", &config.subscribe_url),
             publish: proxy("publish", &config.publish_url),
             rpc: proxy("rpc", &config.rpc_url),
+            refresh: proxy("refresh", &config.refresh_url),
+            sub_refresh: proxy("sub_refresh", &config.sub_refresh_url),
             subscribe_topics: Patterns::new(&config.subscribe),
             publish_topics: Patterns::new(&config.publish),
             headers: passable(&config.headers),
@@ -74,11 +78,21 @@ impl Proxies {
             include_meta: config.include_meta,
             anonymous: config.anonymous,
         };
-        let urls = [&all.connect, &all.subscribe, &all.publish, &all.rpc];
+        let urls = [
+            &all.connect,
+            &all.subscribe,
+            &all.publish,
+            &all.rpc,
+            &all.refresh,
+            &all.sub_refresh,
+        ];
         let is_used = urls.iter().any(|one| one.is_some());
         is_used.then(|| Arc::new(all))
     }
 }
+
+/// Returns a backend's decision, or why the body of its response is not one.
+type Reader<T, E> = fn(&[u8]) -> Result<Result<T, E>, String>;
 
 /// One URL. Each has its own connections and limit, so that one that hangs leaves the others usable.
 struct Proxy {
@@ -91,22 +105,36 @@ struct Proxy {
 }
 
 impl Proxy {
-    /// Returns the `result` of the response, if it has one.
-    async fn call<T: DeserializeOwned>(
+    /// Returns the backend's decision. The outer error is that of a call without one.
+    async fn call<T, E>(
         &self,
+        metrics: &Metrics,
         headers: HeaderMap,
         body: Bytes,
-    ) -> Result<Option<T>, Failure> {
+        read: Reader<T, E>,
+    ) -> Result<Result<T, E>, Failure> {
+        let began = self.clock.now();
+        let decision = self.post(headers, body).await.and_then(|body| read(&body));
+        let result = match &decision {
+            Ok(Ok(_)) => ProxyResult::Allowed,
+            Ok(Err(_)) => ProxyResult::Refused,
+            Err(_) => ProxyResult::Failed,
+        };
+        metrics.proxy_calls.note(self.name, result);
+        metrics
+            .proxy_times
+            .add(self.clock.now().saturating_sub(began));
+        decision.map_err(|why| self.fail(&why))
+    }
+
+    async fn post(&self, headers: HeaderMap, body: Bytes) -> Result<Vec<u8>, String> {
         let Ok(_permit) = self.calls.try_acquire() else {
-            return Err(self.fail("too many calls are waiting (`centrifugo.proxy.max_calls`)"));
+            return Err("too many calls are waiting (`centrifugo.proxy.max_calls`)".to_owned());
         };
         // The handshakes of a new connection have large futures.
         let calling = Box::pin(self.client.call(headers, body, MAX_CONTENT));
-        let Some(response) = within(&*self.clock, self.timeout, calling).await else {
-            return Err(self.fail("no response in time (`centrifugo.proxy.timeout`)"));
-        };
-        let verdict = response.and_then(|body| results::read(&body));
-        verdict.map_err(|why| self.fail(&why))?
+        let response = within(&*self.clock, self.timeout, calling).await;
+        response.ok_or("no response in time (`centrifugo.proxy.timeout`)")?
     }
 
     /// Only the log has the cause, because it may describe the backend or quote its response.
@@ -114,10 +142,7 @@ impl Proxy {
         let name = self.name;
         if self.log.is_due(self.clock.now()) {
             let why = escape_controls(why);
-            tracing::warn!(
-                %why,
-                "a call to `centrifugo.proxy.{name}_url` has failed, so its client got error 100"
-            );
+            tracing::warn!(%why, "a call to `centrifugo.proxy.{name}_url` has failed");
         }
         let detail = format!("internal server error: the {name} proxy has failed");
         Refusal::new(Code::NotReady, detail).into()

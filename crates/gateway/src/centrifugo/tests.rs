@@ -4,6 +4,7 @@ mod backend;
 mod channels;
 mod client;
 mod proxies;
+mod refresh;
 mod restrictions;
 mod single_connection;
 mod uni_sse;

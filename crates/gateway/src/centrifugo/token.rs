@@ -10,20 +10,23 @@ use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
 use fanfare_edge::auth::{Client, Principal, Validity};
 use fanfare_edge::token::{self, BadToken, Signed};
+use fanfare_outbound::proxy::MAX_TIMEOUT;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::TRANSPORT;
 use super::client_id::ClientId;
 use super::config::Settings;
 use super::errors::{Failure, malformed};
 use super::payload::{Base64, either};
 use super::reply::Expiry;
+use super::{TRANSPORT, any_case};
 use crate::problem::unauthenticated;
 
 /// Clients request a new token only once the old one has expired, so it counts this much longer.
 pub(super) const GRACE: Duration = Duration::from_secs(25);
+/// What a refresh proxy extends counts this much longer, which outlasts the slowest call.
+pub(super) const PROXY_GRACE: Duration = MAX_TIMEOUT.saturating_add(GRACE);
 
 /// An option of a subscription that is refused, because ignoring it would reveal publications.
 pub(super) const FILTER: &str = "server_tags_filter";
@@ -125,6 +128,8 @@ pub(super) struct Login {
     pub(super) source: Source,
     /// The rights, which include the [`GRACE`] of a token.
     pub(super) principal: Principal,
+    /// Their end without it.
+    pub(super) ends_ms: Option<u64>,
     pub(super) expiry: Expiry,
     pub(super) info: Bytes,
     /// The data for the client's `connected` event.
@@ -134,12 +139,34 @@ pub(super) struct Login {
     pub(super) subscriptions: BTreeMap<String, ChannelOptions>,
 }
 
+impl Login {
+    /// Leaves the expiry to the refresh proxy, so the client is not told of it.
+    pub(super) fn leave_to_proxy(mut self) -> Self {
+        self.expiry = Expiry::default();
+        self.principal.rights.expires_ms = self.ends_ms;
+        self.principal = self.principal.with_grace(PROXY_GRACE);
+        self
+    }
+}
+
 /// What a subscription token or the subscribe proxy establishes.
 pub(super) struct Permit {
     /// The lifetime, which includes the [`GRACE`] of a token.
     pub(super) validity: Validity,
+    /// Its end without that.
+    pub(super) ends_ms: Option<u64>,
     pub(super) expiry: Expiry,
     pub(super) options: ChannelOptions,
+}
+
+impl Permit {
+    /// Like [`Login::leave_to_proxy`].
+    pub(super) fn leave_to_proxy(mut self) -> Self {
+        self.expiry = Expiry::default();
+        self.validity.expires_ms = self.ends_ms;
+        self.validity = self.validity.with_grace(PROXY_GRACE);
+        self
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -159,6 +186,7 @@ impl Verifier {
         if token.is_empty() {
             return Ok(Login {
                 source: Source::Nothing,
+                ends_ms: None,
                 principal: self.edge.access().authenticate(None, client)?,
                 expiry: Expiry::default(),
                 info: Bytes::new(),
@@ -219,6 +247,7 @@ impl Verifier {
         };
         Ok(Login {
             source: Source::Token,
+            ends_ms: principal.rights.expires_ms,
             expiry: expiry(&self.edge, principal.rights.expires_ms)?,
             principal: principal.with_grace(GRACE),
             info,
@@ -259,6 +288,7 @@ impl Verifier {
             .map_err(Failure::needs_new_token)?;
         Ok(Permit {
             validity: validity.with_grace(GRACE),
+            ends_ms: validity.expires_ms,
             expiry: expiry(&self.edge, validity.expires_ms)?,
             options: claims.options,
         })
@@ -274,7 +304,7 @@ impl Verifier {
             Err(_) => None,
         };
         match (self.edge.verify_token(token).await, own) {
-            (Ok(signed), _) => Ok((signed, Signer::Native)),
+            (Ok(signed), _) => Ok((normalize(signed)?, Signer::Native)),
             (Err(_), Some(signed)) => self.check_origin(signed),
             (Err(why), None) if why.is_retryable() => Err(why),
             (Err(_), None) => Err(unauthenticated(
@@ -285,6 +315,7 @@ impl Verifier {
 
     /// Refuses a token that was signed with `centrifugo.secret` for another purpose.
     fn check_origin(&self, signed: Signed) -> Result<(Signed, Signer), Refusal> {
+        let signed = normalize(signed)?;
         let Settings {
             issuer, audience, ..
         } = &*self.settings;
@@ -313,6 +344,20 @@ impl Verifier {
         validity.expires_ms = claims.expire_at.map_or(validity.expires_ms, expires_ms);
         Ok(validity)
     }
+}
+
+/// Accepts the spellings that Centrifugo does: names in any case, and times in quotes.
+fn normalize(mut signed: Signed) -> Result<Signed, Refusal> {
+    any_case::lower_claims(&mut signed.claims)
+        .map_err(|error| unauthenticated(malformed("a claim", error)))?;
+    for name in ["exp", "nbf", "iat"] {
+        if let Some(time) = signed.claims.get_mut(name)
+            && let Some(number) = time.as_str().and_then(|text| text.parse().ok())
+        {
+            *time = Value::Number(number);
+        }
+    }
+    Ok(signed)
 }
 
 /// Converts an `expire_at`, which is in seconds, and 0 for never.

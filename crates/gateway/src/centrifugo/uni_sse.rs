@@ -31,6 +31,7 @@ use crate::stream::{self, Output};
 
 pub(super) fn add_routes(
     routes: &mut Routes,
+    path: &str,
     settings: Arc<Settings>,
     proxies: Option<Arc<Proxies>>,
 ) {
@@ -38,7 +39,7 @@ pub(super) fn add_routes(
         streaming: true,
         ..Route::dialect("GET, OPTIONS", render_error)
     };
-    routes.add("/connection/uni_sse", route, move |call, _| {
+    routes.add(path, route, move |call, _| {
         accept(settings.clone(), proxies.clone(), call)
     });
 }

@@ -1,15 +1,14 @@
 //! Decodes the bodies of the server API.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use bytes::Bytes;
 use fanfare_core::code::Code;
 use fanfare_core::limit::{BATCH_LINES, FRAME};
 use fanfare_core::message::{Content, Key};
 use fanfare_core::receipt::Refusal;
-use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
-use serde::{Deserialize, Deserializer as _};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -18,10 +17,12 @@ use crate::centrifugo::errors::{CLOSE_CODES, Failure, close_code, malformed};
 use crate::centrifugo::orders::{self, Action};
 use crate::centrifugo::payload::Base64;
 use crate::centrifugo::wire::Order;
-use crate::centrifugo::{publication, token};
+use crate::centrifugo::{any_case, publication, token};
 use crate::problem::invalid;
 
 pub(crate) const BATCH: &str = "batch";
+/// Far more than any method has.
+const MAX_PARAMS: usize = 100;
 
 /// A command whose parameters are decoded when it runs, so that an error affects no other.
 pub(crate) struct Command<'a> {
@@ -69,7 +70,7 @@ fn lines(body: &[u8]) -> Result<Vec<Command<'_>>, Refusal> {
         let line = line.map_err(|error| invalid(malformed("the body", error)))?;
         let line = Params::parse(line.get().as_bytes())?;
         commands.push(Command {
-            method: line.get("method")?,
+            method: line.get::<String>("method")?.to_ascii_lowercase(),
             params: line.raw("params"),
         });
     }
@@ -121,28 +122,6 @@ pub(crate) struct Params<'a> {
     members: BTreeMap<String, &'a RawValue>,
 }
 
-/// Refuses an object with very many members, which would take far more memory than its text.
-struct FewMembers;
-
-impl<'a> Visitor<'a> for FewMembers {
-    type Value = BTreeMap<String, &'a RawValue>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(self, mut object: A) -> Result<Self::Value, A::Error> {
-        let mut members = BTreeMap::new();
-        for _ in 0..=100 {
-            match object.next_entry()? {
-                Some((name, value)) => members.insert(name, value),
-                None => return Ok(members),
-            };
-        }
-        Err(A::Error::custom("an object has more than 100 members"))
-    }
-}
-
 /// PHP writes an empty object as `[]`.
 fn is_unset(json: &[u8]) -> bool {
     matches!(json.trim_ascii(), b"" | b"null" | b"[]")
@@ -153,10 +132,7 @@ impl<'a> Params<'a> {
         if is_unset(json) {
             return Ok(Self::default());
         }
-        let mut parser = serde_json::Deserializer::from_slice(json);
-        let members = parser
-            .deserialize_map(FewMembers)
-            .and_then(|members| parser.end().map(|()| members))
+        let members = any_case::members(json, MAX_PARAMS)
             .map_err(|error| invalid(malformed("the JSON", error)))?;
         Ok(Self { json, members })
     }
@@ -182,8 +158,8 @@ impl<'a> Params<'a> {
     }
 
     /// Decodes the whole object.
-    pub(crate) fn all<T: Deserialize<'a>>(&self) -> Result<T, Refusal> {
-        serde_json::from_slice(self.json).map_err(|error| invalid(malformed("a parameter", error)))
+    pub(crate) fn all<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        any_case::decode(self.json).map_err(|error| invalid(malformed("a parameter", error)))
     }
 
     /// Returns the message of `publish` or `broadcast`, and its idempotency key.
@@ -256,11 +232,12 @@ impl<'a> Params<'a> {
         if method == Method::Subscribe || !channel.is_empty() {
             naming.topic(&channel)?;
         }
+        let since = Self::parse(self.raw("recover_since"))?;
         Ok(match method == Method::Subscribe {
             true => Order::Subscribe {
                 channel,
                 options: self.all()?,
-                since: self.get("recover_since")?,
+                since: (!since.json.is_empty()).then(|| since.all()).transpose()?,
                 expires_ms: token::expires_ms(self.get("expire_at")?),
             },
             false => Order::Unsubscribe { channel },

@@ -25,6 +25,10 @@ pub struct ProxyConfig {
     /// The patterns of topics for which `publish_url` replaces the grants.
     pub publish: Vec<String>,
     pub rpc_url: String,
+    pub refresh_url: String,
+    pub sub_refresh_url: String,
+    /// The patterns of topics whose subscriptions `sub_refresh_url` extends.
+    pub sub_refresh: Vec<String>,
     /// The names of the headers that are passed on from the client's HTTP request.
     pub headers: Vec<String>,
     /// The names of the headers that a client may set in its `connect` command.
@@ -51,6 +55,9 @@ impl Default for ProxyConfig {
             publish_url: String::new(),
             publish: Vec::new(),
             rpc_url: String::new(),
+            refresh_url: String::new(),
+            sub_refresh_url: String::new(),
+            sub_refresh: Vec::new(),
             headers: Vec::new(),
             emulated_headers: Vec::new(),
             static_headers: Hidden::default(),
@@ -70,6 +77,8 @@ impl ProxyConfig {
             ("centrifugo.proxy.subscribe_url", &self.subscribe_url),
             ("centrifugo.proxy.publish_url", &self.publish_url),
             ("centrifugo.proxy.rpc_url", &self.rpc_url),
+            ("centrifugo.proxy.refresh_url", &self.refresh_url),
+            ("centrifugo.proxy.sub_refresh_url", &self.sub_refresh_url),
         ] {
             if !url.is_empty()
                 && let Err(why) = Target::parse(url)
@@ -80,6 +89,7 @@ impl ProxyConfig {
         for (name, url, patterns) in [
             ("subscribe", &self.subscribe_url, &self.subscribe),
             ("publish", &self.publish_url, &self.publish),
+            ("sub_refresh", &self.sub_refresh_url, &self.sub_refresh),
         ] {
             let key = format!("centrifugo.proxy.{name}");
             check_patterns(&key, patterns, problem);

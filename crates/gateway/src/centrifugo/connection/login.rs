@@ -14,7 +14,7 @@ use super::prepare::{Plan, Ready, connection_permit};
 use super::{Connection, Link, Phase, respond, then};
 use crate::centrifugo::channel::Access;
 use crate::centrifugo::command::{Connect, StreamPosition, Subscribe};
-use crate::centrifugo::errors::Failure;
+use crate::centrifugo::errors::{Failure, INSUFFICIENT_STATE, protocol_error};
 use crate::centrifugo::reply::{Body, Connected, Expiry, Refreshed, Reply};
 use crate::centrifugo::token::{ChannelOptions, Login, Source};
 use crate::problem::unauthenticated;
@@ -90,12 +90,18 @@ impl Connection {
             extra_topics: usize::from(personal.is_some()),
             name: Some(request.name.clone()).filter(|name| !name.is_empty()),
         };
+        if self.settings.has_refresh_proxy {
+            login = login.leave_to_proxy();
+        }
         link.control().open(&login.principal, options)?;
         link.allow_granted_sizes();
         if let Some(caller) = &mut self.caller {
             caller.note_login(&login);
         }
         self.info = login.info;
+        if self.settings.has_refresh_proxy {
+            self.set_lease(link, None, login.ends_ms);
+        }
 
         // A unidirectional client names its channels here, unless the connect proxy has chosen them.
         let mut requested: Vec<&String> = Vec::new();
@@ -110,14 +116,17 @@ impl Connection {
             let why = format!("a connection can have at most {max} channels (`edge.max_topics`)");
             return Err(Refusal::new(Code::LimitExceeded, why));
         }
-        if let Some(channel) = personal {
+        if let Some(channel) = personal.clone() {
             login.subscriptions.entry(channel).or_default();
         }
         let since = |channel: &str| request.subs.get(channel).and_then(Subscribe::since);
         let mut plans = Vec::new();
         for (channel, options) in login.subscriptions {
             let topic = self.settings.naming.topic(&channel)?;
-            plans.push(Plan::server_side(link, topic, options, since(&channel))?);
+            plans.push(Plan {
+                is_from_token: login.source == Source::Token && Some(&channel) != personal.as_ref(),
+                ..Plan::server_side(link, topic, options, since(&channel))?
+            });
         }
         for channel in requested {
             plans.extend(self.plan_requested(link, channel, since(channel))?);
@@ -164,12 +173,13 @@ impl Connection {
             since,
             join_leave: false,
             is_server_side: true,
+            is_from_token: false,
         }))
     }
 
     fn welcome(
         &mut self,
-        link: &Link<'_>,
+        link: &mut Link<'_>,
         id: u32,
         expiry: &Expiry,
         data: Bytes,
@@ -220,30 +230,47 @@ impl Connection {
         id: u32,
         token: String,
     ) -> Result<(), Refusal> {
+        if self.settings.has_refresh_proxy {
+            return Err(protocol_error("the refresh proxy extends this connection"));
+        }
         if token.is_empty() {
             return Err(unauthenticated("`refresh` needs a token"));
         }
         let login = self.verify_login(link, token)?;
         link.spawn_exclusive(then(login, move |this, link, login| {
-            let result = login.and_then(|login| this.replace_login(link, login));
-            // Error 109 would stop a client here, whereas it reconnects after the close code.
-            let failure = |why: Refusal| match why.is_retryable() {
-                true => Failure::from(why),
-                false => Failure::fatal(why),
-            };
-            respond(link, id, result.map(Body::Refresh).map_err(failure));
+            let result = login
+                .map_err(refuse_refresh)
+                .and_then(|login| this.replace_login(link, login));
+            respond(link, id, result.map(Body::Refresh));
         }));
         Ok(())
     }
 
-    fn replace_login(&mut self, link: &Link<'_>, login: Login) -> Result<Refreshed, Refusal> {
+    /// Returns true if a token lists a channel that the client lacks, or omits one of the last token.
+    fn has_other_channels(&self, login: &Login) -> bool {
+        let (naming, listed) = (self.settings.naming, &login.subscriptions);
+        let is_subscribed = |channel: &String| {
+            let topic = naming.topic(channel);
+            topic.is_ok_and(|topic| self.subscription(&topic).is_some())
+        };
+        let mut earlier = self.subscriptions.iter().filter(|one| one.is_from_token);
+        !listed.keys().all(is_subscribed)
+            || earlier.any(|one| !listed.contains_key(&naming.channel(&one.topic)))
+    }
+
+    fn replace_login(&mut self, link: &Link<'_>, login: Login) -> Result<Refreshed, Failure> {
         let rights = &login.principal.rights;
         if rights.subject.as_deref().unwrap_or_default() != &*self.user {
-            return Err(unauthenticated(
-                "the new token must have the same `sub` as the connection",
-            ));
+            let why = "the new token must have the same `sub` as the connection";
+            return Err(Failure::fatal(unauthenticated(why)));
         }
-        link.control().refresh(&login.principal)?;
+        if self.has_other_channels(&login) {
+            let why = "the new token lists other channels";
+            return Err(Failure::chosen_close(INSUFFICIENT_STATE, why));
+        }
+        link.control()
+            .refresh(&login.principal)
+            .map_err(refuse_refresh)?;
         for subscription in &mut self.subscriptions {
             subscription.check_watch(&rights.grants);
         }
@@ -265,6 +292,15 @@ impl Connection {
 /// Only error 109 makes a client request a new token. It then closes the connection itself.
 fn refuse_login(why: Refusal) -> Failure {
     if why.code == Code::TokenExpired {
+        why.into()
+    } else {
+        Failure::fatal(why)
+    }
+}
+
+/// Error 109 would stop a client here, whereas it reconnects after the close code.
+fn refuse_refresh(why: Refusal) -> Failure {
+    if why.is_retryable() {
         why.into()
     } else {
         Failure::fatal(why)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use fanfare_core::bookmark::Bookmark;
 use fanfare_core::gap::Since;
 use fanfare_core::grant::{Act, Grants};
+use fanfare_core::level::PARTIAL_MEMBERS;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Offset;
 use fanfare_core::receipt::Refusal;
@@ -18,6 +19,7 @@ use crate::centrifugo::command::{History, StreamPosition};
 use crate::centrifugo::config::{Recovery, Settings};
 use crate::centrifugo::errors::Failure;
 use crate::centrifugo::history::Reader;
+use crate::centrifugo::info::Visibility;
 use crate::centrifugo::reply::{Expiry, Subscribed};
 use crate::centrifugo::token::{ChannelOptions, Permit};
 use crate::centrifugo::wire::CentrifugoWire;
@@ -31,6 +33,8 @@ pub(super) struct Plan {
     pub(super) since: Option<StreamPosition>,
     pub(super) join_leave: bool,
     pub(super) is_server_side: bool,
+    /// True if the connection token lists the channel.
+    pub(super) is_from_token: bool,
 }
 
 impl Plan {
@@ -46,6 +50,7 @@ impl Plan {
             since,
             join_leave: false,
             is_server_side: true,
+            is_from_token: false,
         })
     }
 
@@ -54,6 +59,7 @@ impl Plan {
         if let Some(permit) = &mut self.permit {
             permit.validity.issued_ms = Some(issued_ms);
             permit.validity.expires_ms = expires_ms;
+            permit.ends_ms = expires_ms;
         }
         self
     }
@@ -81,9 +87,20 @@ pub(super) fn connection_permit(
             issued_ms,
             ..Validity::default()
         },
+        ends_ms: None,
         expiry: Expiry::default(),
         options,
     })
+}
+
+/// A subscriber's part in the presence of its channel. The grant `presence` can allow more.
+#[derive(Clone, Copy)]
+pub(super) struct Role {
+    /// `None` if the subscriber is no member.
+    pub(super) visibility: Option<Visibility>,
+    pub(super) may_list: bool,
+    pub(super) may_watch: bool,
+    wants_joins: bool,
 }
 
 /// A subscription that can begin without waiting.
@@ -91,7 +108,7 @@ pub(super) struct Ready {
     pub(super) plan: Plan,
     pub(super) prepared: Prepared,
     pub(super) has_history: bool,
-    pub(super) is_member: bool,
+    pub(super) role: Role,
     pub(super) watch: Option<Watch>,
 }
 
@@ -131,6 +148,7 @@ pub(super) struct Preparer {
     control: Control<CentrifugoWire>,
     gateway: Gateway,
     settings: Arc<Settings>,
+    user: Arc<str>,
 }
 
 impl Connection {
@@ -139,6 +157,7 @@ impl Connection {
             control: link.control(),
             gateway: link.gateway().clone(),
             settings: self.settings.clone(),
+            user: self.user.clone(),
         }
     }
 }
@@ -146,7 +165,15 @@ impl Connection {
 impl Preparer {
     pub(super) async fn prepare(self, mut plan: Plan) -> Result<Ready, Failure> {
         let recovery = self.settings.recovery(&plan.topic);
-        let has_history = recovery != Recovery::Nothing;
+        let (settings, grants) = (&self.settings, self.control.handle().grants());
+        if settings.sub_refresh.contains(&plan.topic) {
+            plan.permit = plan.permit.map(Permit::leave_to_proxy);
+        }
+        let may_recover = plan.setting(
+            "force_recovery",
+            settings.forced_recovery.contains(&plan.topic),
+        ) || settings.shows_history(&self.user, &grants, &plan.topic);
+        let has_history = recovery != Recovery::Nothing && may_recover;
         if !has_history {
             plan.since = None;
         }
@@ -159,15 +186,8 @@ impl Preparer {
             let started = self.find_start(&plan, plan.since.as_ref()).await;
             started.map_err(Failure::recorded)?
         };
-        let topic = &plan.topic;
-        let is_member = plan.setting("presence", self.settings.presence.contains(topic));
-        let is_forced = plan.setting(
-            "force_push_join_leave",
-            self.settings.join_leave.contains(topic),
-        );
-        let watches = (plan.join_leave || is_forced)
-            && plan.setting("join_leave", true)
-            && (is_member || self.control.handle().grants().may(Act::Presence, topic));
+        let (topic, role) = (&plan.topic, self.role(&plan));
+        let watches = role.wants_joins && (role.may_watch || grants.may(Act::Presence, topic));
         let watch = match watches {
             true => Some(self.gateway.cluster().watch(topic, None).await?.1),
             false => None,
@@ -176,9 +196,39 @@ impl Preparer {
             plan,
             prepared,
             has_history,
-            is_member,
+            role,
             watch,
         })
+    }
+
+    fn role(&self, plan: &Plan) -> Role {
+        let (settings, topic) = (&self.settings, &plan.topic);
+        let (has_presence, pushes) = (
+            settings.presence.contains(topic),
+            settings.join_leave.contains(topic),
+        );
+        let is_listed = plan.setting("presence", has_presence);
+        let is_announced = plan.setting("join_leave", is_listed || (has_presence && pushes));
+        let is_forced = plan.setting("force_push_join_leave", pushes);
+        // While some node might show too much of a subscriber, it is hidden altogether.
+        let is_member = if self.gateway.edge().deps().view.borrow().level >= PARTIAL_MEMBERS {
+            is_listed || is_announced
+        } else {
+            is_listed && is_announced
+        };
+        let has_members = has_presence || is_listed;
+        let may_list = has_members && settings.subscriber_presence.allows(&self.user, topic);
+        Role {
+            visibility: is_member.then_some(Visibility {
+                unlisted: !is_listed,
+                unannounced: !is_announced,
+            }),
+            may_list,
+            may_watch: may_list
+                || (is_forced && has_members)
+                || plan.setting("force_push_join_leave", false),
+            wants_joins: plan.join_leave || is_forced,
+        }
     }
 
     /// Starts before the latest publication, unless the client has it already.
@@ -244,6 +294,14 @@ impl Preparer {
         };
         // A client that has just moved from Centrifugo has an epoch in another format.
         let offset = Offset(since.offset);
-        prepare(epoch.map_or(HEAD, |epoch| Start::Recover(Bookmark { epoch, offset }))).await
+        let start = epoch.map_or(HEAD, |epoch| Start::Recover(Bookmark { epoch, offset }));
+        let prepared = prepare(start).await?;
+        let head = prepared.resumed().head.offset.0;
+        if head.saturating_sub(prepared.bookmark().offset.0)
+            > self.settings.history_size(&plan.topic)
+        {
+            return prepare(HEAD).await;
+        }
+        Ok(prepared)
     }
 }

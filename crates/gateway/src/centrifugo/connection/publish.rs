@@ -66,12 +66,7 @@ impl Connection {
 
     /// Returns true if the client's subscription allows what its grants do not.
     fn publishes_as_subscriber(&self, link: &Link<'_>, topic: &TopicName) -> bool {
-        let patterns = if self.user.is_empty() {
-            &self.settings.anonymous_subscriber_publish
-        } else {
-            &self.settings.subscriber_publish
-        };
-        patterns.contains(topic)
+        self.settings.subscriber_publish.allows(&self.user, topic)
             && link.control().is_subscribed(topic)
             && !link.handle().grants().may(Act::Publish, topic)
     }

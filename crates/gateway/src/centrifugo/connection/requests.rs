@@ -1,5 +1,6 @@
 //! The commands that only return something: history, presence and RPC.
 
+use fanfare_core::code::Code;
 use fanfare_core::grant::Act;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
@@ -42,10 +43,15 @@ impl Connection {
     ) -> Result<(), Failure> {
         self.check_channel(&topic)?;
         let principal = link.control().principal().map_err(Failure::recorded)?;
-        let (reader, format) = (
-            history::Reader::new(link.edge(), &self.settings, principal, topic)?,
-            self.format,
-        );
+        let reader = history::Reader::new(link.edge(), &self.settings, principal, topic.clone())?;
+        if !self
+            .settings
+            .shows_history(&self.user, &link.handle().grants(), &topic)
+        {
+            let why = "permission denied: this channel's history needs the grant `history`";
+            return Err(Refusal::new(Code::Forbidden, why).topic(topic).into());
+        }
+        let format = self.format;
         self.spawn_read(link, id, async move {
             reader
                 .read(request, format, MAX_CONTENT)
@@ -63,12 +69,10 @@ impl Connection {
         topic: TopicName,
         as_list: bool,
     ) -> Result<(), Failure> {
-        let own = self
-            .check_channel(&topic)?
-            .and_then(Subscription::member)
-            .cloned();
+        let subscription = self.check_channel(&topic)?;
+        let own = subscription.and_then(Subscription::member).cloned();
         let principal = link.control().principal().map_err(Failure::recorded)?;
-        if own.is_none() {
+        if !subscription.is_some_and(|one| one.role.may_list) {
             principal.rights.check(Act::Presence, &topic)?;
         }
         let (cluster, format) = (link.gateway().cluster().clone(), self.format);

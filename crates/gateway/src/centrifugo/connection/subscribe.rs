@@ -13,12 +13,13 @@ use fanfare_edge::session::Wire as _;
 use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 
-use super::prepare::{Plan, Ready, connection_permit};
+use super::prepare::{Plan, Ready, Role, connection_permit};
 use super::{Connection, Link, Work, respond, then};
 use crate::centrifugo::channel::{self, Access};
 use crate::centrifugo::command::{SubRefresh, Subscribe};
 use crate::centrifugo::config::Recovery;
-use crate::centrifugo::errors::{ALREADY_SUBSCRIBED, Failure};
+use crate::centrifugo::errors::{ALREADY_SUBSCRIBED, Failure, protocol_error};
+use crate::centrifugo::info::Visibility;
 use crate::centrifugo::presence;
 use crate::centrifugo::reply::{Body, Reply};
 use crate::centrifugo::token::{ChannelOptions, Permit};
@@ -34,6 +35,8 @@ pub(super) struct Subscription {
     /// The subscription token's `info`.
     pub(super) info: Bytes,
     pub(super) is_server_side: bool,
+    pub(super) is_from_token: bool,
+    pub(super) role: Role,
     membership: Option<Box<(Membership, Member)>>,
     watch: Option<Box<Watch>>,
 }
@@ -45,7 +48,7 @@ impl Subscription {
 
     /// Stops the joins and leaves if the client may no longer see the members.
     pub(super) fn check_watch(&mut self, grants: &Grants) {
-        if self.membership.is_none() && !grants.may(Act::Presence, &self.topic) {
+        if !self.role.may_watch && !grants.may(Act::Presence, &self.topic) {
             self.watch = None;
         }
     }
@@ -68,6 +71,12 @@ impl Pending {
 impl Connection {
     pub(super) fn subscription(&self, topic: &TopicName) -> Option<&Subscription> {
         self.subscriptions.iter().find(|one| one.topic == *topic)
+    }
+
+    pub(super) fn subscription_mut(&mut self, topic: &TopicName) -> Option<&mut Subscription> {
+        self.subscriptions
+            .iter_mut()
+            .find(|one| one.topic == *topic)
     }
 
     pub(super) fn access(&self, topic: &TopicName) -> Result<Access, Refusal> {
@@ -103,6 +112,7 @@ impl Connection {
             since: request.since(),
             join_leave: request.join_leave,
             is_server_side: false,
+            is_from_token: false,
         };
         let (mut permitting, mut is_proxied) = (None, false);
         if !request.token.is_empty() {
@@ -125,7 +135,7 @@ impl Connection {
         };
         let work = self.add_pending(topic, preparing, move |this, link, ready| {
             let begun = ready.and_then(|ready| {
-                if must_recover && !ready.prepared.recovered() {
+                if must_recover && ready.has_history && !ready.prepared.recovered() {
                     return Err(Failure::position_lost());
                 }
                 let reply = Reply::new(id, Body::Subscribe(ready.reply()));
@@ -178,20 +188,21 @@ impl Connection {
     /// Starts a subscription. If that succeeds, `reply` precedes all pushes of the channel.
     pub(super) fn begin(
         &mut self,
-        link: &Link<'_>,
+        link: &mut Link<'_>,
         ready: Ready,
         reply: Option<&Reply>,
     ) -> Result<(), Failure> {
         let Ready {
             plan,
             prepared,
-            is_member,
+            role,
             watch,
             ..
         } = ready;
         let info = plan.options().map(ChannelOptions::info).unwrap_or_default();
-        let membership = is_member
-            .then(|| self.join(link, &plan.topic, info.clone()))
+        let membership = role
+            .visibility
+            .map(|visibility| self.join(link, &plan.topic, info.clone(), visibility))
             .transpose()?;
         let head = prepared.resumed().head;
         let has_missed = prepared.recovered() && prepared.bookmark().offset < head.offset;
@@ -205,10 +216,21 @@ impl Connection {
             leave(membership);
             return Err(Failure::recorded(why));
         }
+        if let Some(permit) = &plan.permit
+            && self.settings.sub_refresh.contains(&plan.topic)
+        {
+            self.set_lease(
+                link,
+                Some((plan.topic.clone(), permit.validity)),
+                permit.ends_ms,
+            );
+        }
         let mut subscription = Subscription {
             topic: plan.topic,
             info,
             is_server_side: plan.is_server_side,
+            is_from_token: plan.is_from_token,
+            role,
             membership,
             watch: watch.map(Box::new),
         };
@@ -227,10 +249,13 @@ impl Connection {
         link: &Link<'_>,
         topic: &TopicName,
         info: Bytes,
+        visibility: Visibility,
     ) -> Result<Box<(Membership, Member)>, Refusal> {
-        // Anonymous clients have no user to share.
-        let as_user = self.settings.member_is_user && !self.user.is_empty();
-        let member = presence::member(self.client_info(info), as_user)?;
+        // Anonymous clients have no user to share, and an override applies to one connection.
+        let as_user = self.settings.member_is_user
+            && !self.user.is_empty()
+            && visibility == Visibility::default();
+        let member = presence::member(self.client_info(info), as_user, visibility)?;
         let mut membership =
             link.edge()
                 .join(topic, Who::Member(member.id.clone()), member.data.clone())?;
@@ -248,7 +273,7 @@ impl Connection {
             let (frames, mut has_room) = (presence::pushes(changes, &channel, format), false);
             handle.write(|wire| {
                 has_room = wire.has_room();
-                if has_room {
+                if has_room && !frames.is_empty() {
                     wire.sink.push(frames);
                 }
             });
@@ -271,6 +296,7 @@ impl Connection {
             .subscriptions
             .iter()
             .position(|one| one.topic == *topic)?;
+        self.drop_lease(Some(topic));
         Some(self.subscriptions.swap_remove(index))
     }
 
@@ -283,6 +309,10 @@ impl Connection {
     ) -> Result<(), Failure> {
         if request.kind != 0 {
             return Err(Failure::not_offered(OTHER_KINDS));
+        }
+        if self.settings.sub_refresh.contains(&topic) {
+            let why = "the refresh proxy extends this subscription";
+            return Err(Failure::fatal(protocol_error(why)));
         }
         let verifying = self.verify_permit(link, topic.clone(), request.token);
         link.spawn_exclusive(then(verifying, move |this, link, permit| {
@@ -298,11 +328,7 @@ impl Connection {
         topic: &TopicName,
         permit: Permit,
     ) -> Result<Body, Failure> {
-        let subscription = self
-            .subscriptions
-            .iter_mut()
-            .find(|one| one.topic == *topic);
-        let subscription = subscription.ok_or_else(|| {
+        let subscription = self.subscription_mut(topic).ok_or_else(|| {
             Refusal::new(
                 Code::Forbidden,
                 "the client is not subscribed to this channel",

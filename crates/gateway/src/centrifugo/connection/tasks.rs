@@ -10,7 +10,7 @@ use super::{Connection, Link, then};
 use crate::centrifugo::errors::Ending;
 use crate::centrifugo::orders::{MAX_WAITING, busy};
 use crate::centrifugo::reply::{PushEvent, Reply, Unsubscribed};
-use crate::centrifugo::token::{self, GRACE};
+use crate::centrifugo::token;
 use crate::centrifugo::wire::{Order, Report, Task};
 
 impl Connection {
@@ -26,7 +26,7 @@ impl Connection {
         }
     }
 
-    fn report_loss(&mut self, link: &Link<'_>, topic: &TopicName, why: Refusal) {
+    pub(super) fn report_loss(&mut self, link: &Link<'_>, topic: &TopicName, why: Refusal) {
         let Some(subscription) = self.take_subscription(topic) else {
             return;
         };
@@ -103,7 +103,7 @@ impl Connection {
                 if let Some(info) = info {
                     self.info = info.to_string().into();
                 }
-                if let Err(why) = set_expiry(link, *expires_ms) {
+                if let Err(why) = self.refresh_by_order(link, *expires_ms) {
                     link.control().disconnect(why);
                 }
             }
@@ -130,16 +130,16 @@ impl Connection {
         });
         link.spawn(work);
     }
-}
 
-fn set_expiry(link: &Link<'_>, expires_ms: Option<u64>) -> Result<(), Refusal> {
-    let expiry = token::expiry(link.edge(), expires_ms)?;
-    let mut principal = link.control().principal()?;
-    // The principal's own grants include those of permits, which must end with their subscriptions.
-    principal.rights.grants = link.handle().grants();
-    principal.rights.expires_ms = expires_ms;
-    link.control().refresh(&principal.with_grace(GRACE))?;
-    link.handle()
-        .write(|wire| wire.reply(&Reply::push("", PushEvent::Refresh(expiry))));
-    Ok(())
+    fn refresh_by_order(
+        &mut self,
+        link: &mut Link<'_>,
+        expires_ms: Option<u64>,
+    ) -> Result<(), Refusal> {
+        let expiry = token::expiry(link.edge(), expires_ms)?;
+        self.set_expiry(link, expires_ms)?;
+        link.handle()
+            .write(|wire| wire.reply(&Reply::push("", PushEvent::Refresh(expiry))));
+        Ok(())
+    }
 }

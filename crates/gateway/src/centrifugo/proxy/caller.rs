@@ -7,6 +7,7 @@ use bytes::Bytes;
 use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
+use fanfare_edge::Metrics;
 use fanfare_edge::auth::Client;
 use futures_util::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 use http::header::{AUTHORIZATION, COOKIE};
@@ -16,8 +17,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::results::{Admission, Answer, Approval, Edit};
-use super::{Proxies, Proxy};
+use super::results::{self, Admission, Answer, Approval, Edit, Renewal};
+use super::{Proxies, Proxy, Reader};
 use crate::call::Call;
 use crate::centrifugo::client_id::ClientId;
 use crate::centrifugo::codec::{Format, to_json};
@@ -43,6 +44,9 @@ enum Subject<'a> {
         version: &'a str,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         channels: Vec<&'a String>,
+    },
+    User {
+        user: &'a str,
     },
     Channel {
         user: &'a str,
@@ -73,6 +77,7 @@ struct Request<'a> {
 /// Each method that asks a proxy returns `None` if none is responsible.
 pub(crate) struct Caller {
     proxies: Arc<Proxies>,
+    metrics: Arc<Metrics>,
     id: ClientId,
     format: Format,
     headers: HeaderMap,
@@ -111,6 +116,7 @@ impl Caller {
         headers.extend(proxies.static_headers.clone());
         Self {
             proxies,
+            metrics: Arc::clone(&call.edge().deps().metrics),
             id,
             format,
             headers,
@@ -137,8 +143,12 @@ impl Caller {
     pub(in crate::centrifugo) fn note_login(&mut self, login: &Login) {
         self.user = login.principal.rights.subject.clone().unwrap_or_default();
         self.is_stranger = login.source == Source::Nothing && !self.proxies.anonymous;
-        if self.proxies.include_meta && login.meta.is_some() {
-            self.meta.clone_from(&login.meta);
+        self.note_meta(login.meta.as_ref());
+    }
+
+    pub(in crate::centrifugo) fn note_meta(&mut self, meta: Option<&Value>) {
+        if self.proxies.include_meta && meta.is_some() {
+            self.meta = meta.cloned();
         }
     }
 
@@ -218,6 +228,31 @@ impl Caller {
         Some(data.boxed())
     }
 
+    /// Asks whether the subscription to a channel, or else the connection, continues.
+    pub(in crate::centrifugo) fn refresh(
+        &self,
+        channel: Option<&str>,
+    ) -> BoxFuture<'static, Renewal> {
+        let user = &*self.user;
+        let (proxy, subject) = match channel {
+            Some(channel) => (
+                &self.proxies.sub_refresh,
+                Subject::Channel { user, channel },
+            ),
+            None => (&self.proxies.refresh, Subject::User { user }),
+        };
+        let Some(proxy) = proxy.as_ref().filter(|_| !self.is_stranger) else {
+            return ready(Renewal::Refused).boxed();
+        };
+        let calling = self.call(proxy, subject, &Bytes::new(), results::read_renewal);
+        Box::pin(calling.map(|decision| match decision {
+            Ok(Ok(extension)) => Renewal::Granted(extension),
+            Ok(Err(())) => Renewal::Refused,
+            Err(_) => Renewal::Unanswered,
+        }))
+    }
+
+    /// Returns the `result` of the response, if it has one.
     fn ask<T: DeserializeOwned + Send + 'static>(
         &self,
         proxy: &Arc<Proxy>,
@@ -229,6 +264,17 @@ impl Caller {
                 "permission denied: connect with a token, or set `centrifugo.proxy.anonymous`";
             return ready(Err(Failure::from(Refusal::new(Code::Forbidden, why)))).boxed();
         }
+        let calling = self.call(proxy, subject, data, results::read::<T>);
+        Box::pin(async move { calling.await? })
+    }
+
+    fn call<T: Send + 'static, E: Send + 'static>(
+        &self,
+        proxy: &Arc<Proxy>,
+        subject: Subject<'_>,
+        data: &Bytes,
+        read: Reader<T, E>,
+    ) -> Asking<Result<T, E>> {
         let json = serde_json::from_slice::<&RawValue>(data).ok();
         let is_binary = self.proxies.base64 || (json.is_none() && !data.is_empty());
         let request = Request {
@@ -246,7 +292,7 @@ impl Caller {
             meta: self.meta.as_ref(),
         };
         let (proxy, headers) = (Arc::clone(proxy), self.headers.clone());
-        let body = Bytes::from(to_json(&request));
-        Box::pin(async move { proxy.call::<T>(headers, body).await })
+        let (metrics, body) = (Arc::clone(&self.metrics), Bytes::from(to_json(&request)));
+        Box::pin(async move { proxy.call(&metrics, headers, body, read).await })
     }
 }

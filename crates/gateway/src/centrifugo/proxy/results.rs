@@ -8,11 +8,12 @@ use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
 use fanfare_edge::auth::{Client, Validity};
 use fanfare_protocol::json::strip_bom;
-use serde::de::{DeserializeOwned, Error as _};
+use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use crate::centrifugo::any_case;
 use crate::centrifugo::command::or_default;
 use crate::centrifugo::errors::{CLOSE_CODES, Failure, malformed};
 use crate::centrifugo::payload::Base64;
@@ -30,8 +31,8 @@ struct Envelope {
 #[derive(Deserialize)]
 struct Objection {
     code: u16,
-    #[serde(alias = "reason")]
     message: Option<String>,
+    reason: Option<String>,
     temporary: Option<bool>,
 }
 
@@ -42,7 +43,7 @@ pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<Result<Option<T>,
         if !CLOSE_CODES.contains(&close.code) {
             return Err("`disconnect.code` must be from 3000 to 4999".to_owned());
         }
-        let reason = close.message.unwrap_or_default();
+        let reason = close.reason.or(close.message).unwrap_or_default();
         return Ok(Err(Failure::chosen_close(close.code, &reason)));
     }
     if let Some(error) = envelope.error {
@@ -50,7 +51,10 @@ pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<Result<Option<T>,
         if error.code == 0 {
             return Err("`error.code` must not be 0".to_owned());
         }
-        let (message, temporary) = (error.message.unwrap_or_default(), error.temporary);
+        let (message, temporary) = (
+            error.message.or(error.reason).unwrap_or_default(),
+            error.temporary,
+        );
         let failure = Failure::chosen_error(error.code, &message, temporary == Some(true));
         return Ok(Err(failure));
     }
@@ -59,12 +63,8 @@ pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<Result<Option<T>,
     Ok(Ok(result.transpose()?))
 }
 
-/// Decodes an object. serde alone would also fill a struct from a list.
 fn object<T: DeserializeOwned>(what: &str, json: &[u8]) -> Result<T, String> {
-    if !json.trim_ascii_start().starts_with(b"{") {
-        return Err(format!("{what} is not a JSON object"));
-    }
-    serde_json::from_slice(json).map_err(|error| malformed(what, error))
+    any_case::decode(json).map_err(|error| malformed(what, error))
 }
 
 /// The result of the connect proxy.
@@ -109,6 +109,7 @@ impl Admission {
         }
         Ok(Login {
             source: Source::Proxy,
+            ends_ms: validity.expires_ms,
             principal,
             expiry: Expiry::default(),
             info: self.options.info(),
@@ -135,6 +136,7 @@ impl Approval {
     pub(super) fn permit(self, edge: &Edge, asked_ms: u64) -> Result<Permit, Failure> {
         Ok(Permit {
             validity: validity(edge, asked_ms, self.expire_at)?,
+            ends_ms: token::expires_ms(self.expire_at),
             expiry: Expiry::default(),
             options: self.options,
         })
@@ -150,7 +152,7 @@ fn refuse_filter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<(), D::Er
 }
 
 /// Returns the lifetime of a backend's decision. The client is not told of it, because an SDK that
-/// has no token to refresh would stop for good. It is sent back to the proxy at the end instead.
+/// has no token to refresh would stop for good. A proxy is asked again at the end instead.
 fn validity(edge: &Edge, asked_ms: u64, expire_at: u64) -> Result<Validity, Failure> {
     let expires_ms = token::expires_ms(expire_at);
     token::expiry(edge, expires_ms).map_err(|_| Failure::expired())?;
@@ -158,6 +160,49 @@ fn validity(edge: &Edge, asked_ms: u64, expire_at: u64) -> Result<Validity, Fail
         issued_ms: Some(asked_ms),
         expires_ms,
         signed_by: None,
+    })
+}
+
+/// What a call to a refresh proxy has established.
+pub(crate) enum Renewal {
+    Granted(Extension),
+    Refused,
+    Unanswered,
+}
+
+#[derive(Default)]
+pub(crate) struct Extension {
+    pub(crate) expires_ms: Option<u64>,
+    /// Empty if it stays as it is.
+    pub(crate) info: Bytes,
+    pub(crate) meta: Option<Value>,
+}
+
+/// The result of either refresh proxy.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Refreshed {
+    #[serde(deserialize_with = "or_default")]
+    expired: bool,
+    #[serde(deserialize_with = "or_default")]
+    expire_at: u64,
+    meta: Option<Value>,
+    #[serde(flatten)]
+    options: ChannelOptions,
+}
+
+/// Returns the decision of a refresh proxy. A failed call leaves access as it is, so JSON that
+/// cannot be understood counts as a refusal, and only other bodies are errors.
+pub(super) fn read_renewal(body: &[u8]) -> Result<Result<Extension, ()>, String> {
+    serde_json::from_slice::<IgnoredAny>(strip_bom(body))
+        .map_err(|error| malformed("the body", error))?;
+    Ok(match read::<Refreshed>(body) {
+        Ok(Ok(Some(result))) if !result.expired => Ok(Extension {
+            expires_ms: token::expires_ms(result.expire_at),
+            info: result.options.info(),
+            meta: result.meta,
+        }),
+        _ => Err(()),
     })
 }
 
@@ -191,9 +236,10 @@ pub(crate) struct Edit {
 }
 
 impl Edit {
-    /// Returns the data that replaces the client's.
+    /// Returns the data that replaces the client's. Only in this result does `data` win over `b64data`.
     pub(crate) fn data(&self) -> Option<Bytes> {
-        data_of(self.data.as_deref(), self.b64data.as_ref())
+        let base64 = self.b64data.as_ref().filter(|_| self.data.is_none());
+        data_of(self.data.as_deref(), base64)
     }
 
     pub(crate) fn key(&self) -> Result<Option<Key>, Refusal> {
@@ -218,4 +264,5 @@ pub(crate) fn read_all(body: &[u8]) {
     read::<Approval>(body).ok();
     read::<Answer>(body).ok();
     read::<Edit>(body).ok();
+    read_renewal(body).ok();
 }

@@ -111,3 +111,38 @@ async fn backends_and_clients_may_publish_what_max_payload_allows_and_clients_ca
     drop(client);
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_configured_path_replaces_the_default() {
+    for (api, method) in [("/push/api/", "/push/api/publish"), ("/", "/publish")] {
+        let paths = json!({"api": api, "websocket": "/ws", "health": "/healthz"});
+        let fixture = configure(Fixture::start().await, json!({"paths": paths}));
+        for (path, status) in [
+            (method, 200),
+            ("/api/publish", 404),
+            ("/ws", 405),
+            ("/connection/websocket", 404),
+        ] {
+            let request = post(path).header("X-API-Key", "key");
+            assert_eq!(fixture.send(request, "{}").await.status, status, "{path}");
+        }
+        fixture.close().await;
+    }
+}
+
+#[test]
+fn a_path_that_another_route_may_have_is_refused() {
+    for path in [
+        "api",
+        "/{x}",
+        "/v1/ws",
+        "/ws/up/",
+        "/app",
+        "/connection/websocket/",
+    ] {
+        let config: Config = serde_json::from_value(json!({"paths": {"api": path}})).unwrap();
+        let mut is_refused = false;
+        config.validate(&mut |key, _| is_refused |= key == "centrifugo.paths.api");
+        assert!(is_refused, "{path}");
+    }
+}

@@ -20,7 +20,8 @@ use crate::testing::Fixture;
 /// The headers and the body of each call so far.
 type Calls = watch::Sender<Vec<(HeaderMap, Value)>>;
 
-/// Responds with the `status` and the `body` in the call's `data`, and never if that is `"hang"`.
+/// Responds with the `status` and the `body` in the call's `data` or else its `meta`, and never if
+/// that is `"hang"`. With a `location`, it redirects a call to `/` there.
 async fn respond(
     calls: Arc<Calls>,
     call: Request<Incoming>,
@@ -28,10 +29,16 @@ async fn respond(
     let (head, body) = call.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
     let body: Value = serde_json::from_slice(&body).unwrap();
-    let data = body["data"].clone();
+    let data = body.get("data").unwrap_or(&body["meta"]).clone();
     calls.send_modify(|all| all.push((head.headers, body)));
     if data == "hang" {
         std::future::pending::<()>().await;
+    }
+    if let Some(location) = data["location"].as_str()
+        && head.uri == "/"
+    {
+        let redirect = Response::builder().status(307).header("location", location);
+        return Ok(redirect.body(String::new()).unwrap());
     }
     let text = data["body"]
         .as_str()
@@ -40,8 +47,9 @@ async fn respond(
     Ok(Response::builder().status(status).body(text).unwrap())
 }
 
-/// Starts a node without any grants, whose proxies decide about the topics `chat.>`.
-async fn start(mut proxy: Value) -> (Fixture, Arc<Calls>) {
+/// Starts a node without any grants, whose proxies decide about the topics `chat.>`. A URL
+/// that is null becomes that of the backend.
+pub(super) async fn start(mut proxy: Value) -> (Fixture, Arc<Calls>) {
     let fixture = Fixture::with(|config| config.edge.auth.open = false).await;
     let listener = fixture.machine.listen(([127, 0, 0, 1], 0).into()).unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
@@ -56,20 +64,26 @@ async fn start(mut proxy: Value) -> (Fixture, Arc<Calls>) {
         }
     });
     for key in ["connect_url", "subscribe_url", "publish_url", "rpc_url"] {
-        if proxy[key].is_null() {
-            proxy[key] = url.as_str().into();
-        }
+        proxy
+            .as_object_mut()
+            .unwrap()
+            .entry(key)
+            .or_insert(Value::Null);
+    }
+    let values = proxy.as_object_mut().unwrap().values_mut();
+    for value in values.filter(|value| value.is_null()) {
+        *value = url.as_str().into();
     }
     (proxy["subscribe"], proxy["publish"]) = (json!(["chat.>"]), json!(["chat.>"]));
     (configure(fixture, json!({"proxy": proxy})), calls)
 }
 
 /// Returns a request for the channel `chat.a`, to which the backend responds with `result`.
-fn granting(result: &Value) -> Value {
+pub(super) fn granting(result: &Value) -> Value {
     json!({"channel": "chat.a", "method": "sum", "data": {"body": {"result": result}}})
 }
 
-fn last(calls: &Calls) -> (HeaderMap, Value) {
+pub(super) fn last(calls: &Calls) -> (HeaderMap, Value) {
     calls.borrow().last().unwrap().clone()
 }
 
@@ -144,6 +158,11 @@ async fn a_refusal_or_a_wrong_response_gives_no_access() {
             json!({"body": {"error": {"code": 429, "temporary": true}}}),
             429,
             true,
+        ),
+        (
+            json!({"body": {"Error": {"CODE": 403}, "error": null}}),
+            403,
+            false,
         ),
         (json!({"body": {"error": {"code": 0}}}), 100, true),
         (json!({"body": {"disconnect": {"code": 1000}}}), 100, true),
@@ -237,7 +256,7 @@ async fn calls_that_hang_are_bounded_and_delay_nobody_else() {
 async fn the_publish_proxy_can_change_a_publication() {
     let (fixture, _) = start(json!({})).await;
     let mut client = Client::connect(&fixture, json!({"sub": "anna"})).await;
-    let edit = json!({"data": "***", "tags": {"wasEdited": "yes"}});
+    let edit = json!({"data": "***", "b64data": "MQ==", "tags": {"wasEdited": "yes"}});
     let (hidden, kept) = (
         granting(&json!({"skip_history": true})),
         granting(&json!({})),
@@ -327,4 +346,46 @@ async fn a_client_without_a_credential_reaches_the_proxies_only_if_that_is_allow
         drop(client);
         fixture.close().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_result_has_names_in_any_case_but_channels_and_data_keep_theirs() {
+    let (fixture, calls) = start(json!({})).await;
+    let mut client = Client::dial(&fixture).await;
+    let data = json!({"Error": {"Code": 1}});
+    let result = json!({"User": "anna", "SUBS": {"News": {"Data": data}}});
+    let reply = client.call("connect", granting(&result)).await;
+    assert_eq!(reply["subs"]["News"]["data"], data);
+    let reply = client
+        .call("subscribe", granting(&json!({"Expire_At": 1})))
+        .await;
+    assert_eq!(reply["error"]["code"], 110);
+    assert_eq!(last(&calls).1["user"], "anna");
+    let close = json!({"data": {"body": {"Disconnect": {"Code": 4501}}}});
+    assert_eq!(client.call("rpc", close).await, 4501);
+    drop(client);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_redirect_is_followed_only_within_the_server_and_each_call_is_counted() {
+    let (fixture, calls) = start(json!({"static_headers": "X-Key: ours"})).await;
+    let mut client = Client::connect(&fixture, json!({})).await;
+    let mut ask = async |location: &str| {
+        let data = json!({"location": location, "body": {"error": {"code": 403}}});
+        client.call("rpc", json!({"data": data})).await["error"]["code"].take()
+    };
+    assert_eq!(ask("rpc/").await, 403);
+    let headers = last(&calls).0;
+    assert_eq!(headers["x-key"], "ours");
+    let other = headers["host"]
+        .to_str()
+        .unwrap()
+        .replace("127.0.0.1", "localhost");
+    assert_eq!(ask(&format!("http://{other}/rpc/")).await, 100);
+    assert_eq!(ask("/").await, 100);
+    let counts = fixture.deps.metrics.proxy_calls.get().into_iter();
+    assert_eq!(Vec::from_iter(counts.map(|(_, count)| count)), [0, 1, 2]);
+    drop(client);
+    fixture.close().await;
 }

@@ -121,3 +121,99 @@ async fn a_name_admits_its_users_only_in_the_listed_patterns() {
     drop(client);
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn claims_and_parameters_restrict_in_any_letter_case() {
+    let fixture = start().await;
+    for claims in [json!({"Exp": 1}), json!({"Expire_At": 1})] {
+        assert_eq!(connect(&fixture, claims).await["error"]["code"], 109);
+    }
+    let filtered = json!({"Subs": {"a": {"Server_Tags_Filter": {"key": "role"}}}});
+    assert_eq!(connect(&fixture, filtered).await, 3500);
+    let mut client = Client::connect(&fixture, json!({})).await;
+    let token = sign(&json!({"channel": "a", "Client": "other"}));
+    assert_eq!(
+        client
+            .call("subscribe", json!({"channel": "a", "token": token}))
+            .await,
+        3500
+    );
+
+    let publish =
+        |skips| json!({"Publish": {"Channel": "A", "Data": {"B": 1}, "Skip_History": skips}});
+    api(
+        &fixture,
+        "batch",
+        json!({"Commands": [publish(false), publish(true), publish(false)]}),
+    )
+    .await;
+    let request = json!({"Channel": "A", "Limit": -1, "Since": {"Offset": 1}});
+    let history = api(&fixture, "history", request).await;
+    assert_eq!(
+        history["result"]["publications"],
+        json!([{"data": {"B": 1}, "offset": 3}])
+    );
+    drop(client);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_guest_can_be_kept_from_the_history_and_the_members() {
+    let closed = Fixture::with(|config| config.edge.auth.open = false).await;
+    let settings = json!({
+        "presence": ["room"], "recovery": ["forced"],
+        "anonymous_subscriber_history": [], "anonymous_subscriber_presence": [],
+    });
+    let fixture = configure(closed, settings);
+    for (user, channel, recovers) in [
+        ("anna", "news", true),
+        ("", "forced", true),
+        ("", "room", false),
+    ] {
+        let mut client = Client::connect(&fixture, json!({"sub": user})).await;
+        let token = sign(&json!({"sub": user, "channel": channel}));
+        let request = json!({"channel": channel, "token": token, "recover": true});
+        let reply = client.call("subscribe", request.clone()).await;
+        assert!(reply["error"].is_null(), "{reply}");
+        assert_eq!(reply["recovered"] == true, recovers);
+        let reply = client.call("history", request.clone()).await;
+        assert_eq!(reply["error"]["code"] == 103, user.is_empty());
+        assert_eq!(client.call("presence", request).await["error"]["code"], 103);
+    }
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_history_can_be_shorter_than_what_is_retained() {
+    let fixture = configure(Fixture::start().await, json!({"history_size": ["*=2"]}));
+    fixture.cluster.publish_numbers("a", 1..=5);
+    for (reverse, offsets) in [(false, [4, 5]), (true, [5, 4])] {
+        let request = json!({"channel": "a", "limit": -1, "reverse": reverse});
+        let reply = api(&fixture, "history", request).await;
+        let all = reply["result"]["publications"].as_array().unwrap().iter();
+        assert_eq!(Vec::from_iter(all.map(|one| &one["offset"])), offsets);
+    }
+    for (offset, start) in [(2, 5), (3, 3)] {
+        let mut client = Client::connect(&fixture, json!({})).await;
+        let request = json!({"channel": "a", "recover": true, "offset": offset});
+        let reply = client.call("subscribe", request).await;
+        assert_eq!(reply["offset"], start);
+        assert_eq!(reply["recovered"] == true, offset == start);
+    }
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_time_may_be_in_quotes() {
+    let fixture = start().await;
+    let later = fixture.deps.clock.wall_ms() / 1_000 + 3_600;
+    assert_eq!(
+        connect(&fixture, json!({"exp": later.to_string()})).await["expires"],
+        true
+    );
+    assert_eq!(
+        connect(&fixture, json!({"exp": "1"})).await["error"]["code"],
+        109
+    );
+    fixture.close().await;
+}
