@@ -1,14 +1,18 @@
 //! `fanfare config import`: converts a configuration of Centrifugo, and prints or writes the result.
 
 mod channels;
+mod differences;
 mod draft;
+mod env_file;
 mod leftovers;
 mod notes;
 mod options;
 mod proxies;
 mod server;
+mod source;
 mod syntax;
 mod tokens;
+mod variables;
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -16,7 +20,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use fanfare_host::{Rng, SystemRng};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::args::ImportCentrifugo;
 use crate::failure::{Failure, or_usage_error};
@@ -25,6 +29,7 @@ use draft::{Draft, Imported};
 use notes::Kind;
 use options::Options;
 use proxies::Proxies;
+use source::Source;
 
 const CONFIG_FILE: &str = "fanfare.toml";
 const RULES_FILE: &str = "rules.toml";
@@ -45,10 +50,18 @@ pub fn centrifugo(args: &ImportCentrifugo) -> Result<(), Failure> {
         writes_files: args.out.is_some(),
         rng: &SystemRng,
     };
-    let imported = text::file(&args.file)
-        .and_then(|text| syntax::parse(&args.file, &text))
-        .and_then(|root| convert(&root, &request));
-    let imported = or_usage_error(&args.file.display().to_string(), imported)?;
+    let mut source = Source::new(json!({}));
+    if let Some(path) = &args.file {
+        let parsed = text::file(path).and_then(|text| Source::parse(path, &text));
+        source = or_usage_error(&path.display().to_string(), parsed)?;
+    }
+    for path in &args.env_file {
+        let added = text::file(path).and_then(|text| source.add_variables(path, &text));
+        or_usage_error(&path.display().to_string(), added)?;
+    }
+    let paths = args.file.iter().chain(&args.env_file);
+    let paths = Vec::from_iter(paths.map(|path| path.display().to_string()));
+    let imported = or_usage_error(&paths.join(" with "), convert(&source, &request))?;
     if let Some(dir) = &args.out {
         write(dir, &imported)?;
     }
@@ -65,8 +78,37 @@ pub fn centrifugo(args: &ImportCentrifugo) -> Result<(), Failure> {
     Ok(())
 }
 
-fn convert(root: &Value, request: &Request<'_>) -> Result<Imported, String> {
-    let mut options = Options::new(root, request.version)?;
+fn convert(source: &Source, request: &Request<'_>) -> Result<Imported, String> {
+    let (mut options, mut draft) = read(source, request.version, request)?;
+    // Without options in a file, the version is the one that knows more of the variables.
+    if request.version.is_none() && source.options == json!({}) {
+        let flat = read(source, Some(5), request)?;
+        if flat.0.variables.unused().count() < options.variables.unused().count() {
+            (options, draft) = flat;
+        }
+    }
+    options.check()?;
+    let usual = if source.variables.is_empty() {
+        "They override Centrifugo's file, and were not read. Name a file with the variables in \
+         --env-file, add what flags set, and import again."
+    } else {
+        "Flags override Centrifugo's file and variables, and were not read. Add what they set, and \
+         import again."
+    };
+    let why = source.unread.unwrap_or(usual);
+    draft
+        .notes
+        .add(Kind::ToDo, "CENTRIFUGO_* variables and flags", why);
+    draft.finish()
+}
+
+fn read(
+    source: &Source,
+    version: Option<u8>,
+    request: &Request<'_>,
+) -> Result<(Options, Draft), String> {
+    let mut options = Options::new(&source.options, version)?;
+    options.variables = source.variables.clone();
     let mut draft = Draft::default();
     server::convert(&mut options, &mut draft);
     tokens::convert(&mut options, &mut draft, request);
@@ -75,14 +117,8 @@ fn convert(root: &Value, request: &Request<'_>) -> Result<Imported, String> {
     proxies.convert(&mut options, &mut draft);
     server::explain_anonymous_access(&mut draft);
     leftovers::explain(&mut options, &mut draft);
-    options.check()?;
-    draft.notes.add(
-        Kind::ToDo,
-        "CENTRIFUGO_* variables and flags",
-        "They override Centrifugo's file, and were not read. If they set more than secrets, add \
-         that to the file and import it again.",
-    );
-    draft.finish()
+    differences::explain(&mut draft);
+    Ok((options, draft))
 }
 
 /// Writes all files or, if one of them exists, none.

@@ -53,17 +53,22 @@ pub enum ConfigImport {
 Examples:
   fanfare config import centrifugo config.json
   fanfare config import centrifugo config.yaml --out /etc/fanfare
+  fanfare config import centrifugo config.json --env-file .env
 
 It prints a node's configuration, followed by its rules file as comments. The output contains \
 secrets. The report goes to standard error, and also stands at the top of the configuration. Read \
 its restrictions before you let clients in.
 
-Centrifugo's environment variables and flags are not read.
+Centrifugo's flags are not read, nor the variables of this shell.
 
 Exit codes: 0 the file was converted, 2 it could not be read or has invalid values.")]
 pub struct ImportCentrifugo {
-    /// Centrifugo's configuration file: JSON, YAML or TOML.
-    pub file: PathBuf,
+    /// Centrifugo's configuration (JSON, YAML or TOML), Helm values, a Compose file or an env file.
+    #[arg(required_unless_present = "env_file")]
+    pub file: Option<PathBuf>,
+    /// An env file or Compose file whose CENTRIFUGO_* variables override it. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    pub env_file: Vec<PathBuf>,
     /// Write fanfare.toml and rules.toml into this directory. No file is overwritten.
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,

@@ -1,7 +1,7 @@
 //! Converts the options of Centrifugo's namespaces to grants, settings and rules. Where a limit on
 //! access cannot be carried over, the grant that it limited is left out too.
 
-use std::time::Duration;
+mod reading;
 
 use super::draft::{Draft, refusal};
 use super::notes::Kind;
@@ -11,15 +11,6 @@ use super::proxies::{Proxies, allows_tokenless_clients};
 /// Centrifugo's default for a client's message, and ours for a payload, in KiB.
 const PAYLOAD_KIB: u32 = 64;
 const MAX_PAYLOAD_KIB: u32 = 1024;
-/// The range of `retain_bytes`, in KiB. A small node would refuse a rule with much more.
-const MIN_RETAINED_KIB: u32 = 1024;
-const MAX_RETAINED_KIB: u32 = 16 * 1024;
-/// Up to this `history_size`, the most bytes hold messages of 4 KiB.
-const LARGE_HISTORY: u32 = MAX_RETAINED_KIB / 4;
-/// `topic apply` warns of a rule whose bytes hold fewer of the largest messages.
-const BURST: u32 = 16;
-const MAX_COUNT: u32 = 1_000_000_000;
-const MAX_AGE_SECONDS: u64 = 3650 * 86_400;
 
 /// What applies to all namespaces.
 struct Common {
@@ -60,6 +51,7 @@ struct Namespace<'a> {
 
 pub fn convert(options: &mut Options, draft: &mut Draft, proxies: &mut Proxies) {
     let common = Common::read(options, draft);
+    reading::deny_by_default(draft);
     let list = options.name("namespaces", "channel.namespaces");
     let top = options.name("", "channel.without_namespace.").to_owned();
     let mut all = vec![(String::new(), top, vec!["*".to_owned()])];
@@ -133,12 +125,20 @@ impl Common {
             let why = "A payload can have at most 1,000 KiB.";
             draft.notes.add(Kind::Missing, key, why);
         }
+        let payload_kib = kib.clamp(PAYLOAD_KIB, MAX_PAYLOAD_KIB);
+        let why = format!(
+            "The server API takes a payload of at most {} KiB, whereas Centrifugo's has no limit. A \
+             larger one gets error 107 with the status 200. `max_payload` and `retain_bytes` in the \
+             rules raise the limit to at most 1,000 KiB, for clients too.",
+            payload_kib.min(1_000)
+        );
+        draft.notes.add(Kind::Missing, "max_payload", &why);
         Self {
             is_insecure: options.flag(options.name("client_insecure", "client.insecure")),
             allows_tokenless: allows_tokenless_clients(options),
             has_usual_names,
             has_dot_boundary,
-            payload_kib: kib.clamp(PAYLOAD_KIB, MAX_PAYLOAD_KIB),
+            payload_kib,
         }
     }
 }
@@ -187,22 +187,11 @@ impl Namespace<'_> {
         self.publishing(proxies);
         self.history();
         self.presence();
-        if proxies
-            .of_channels(self.options, &self.prefix, "sub_refresh")
-            .is_some()
-        {
-            let option = self
-                .options
-                .name("proxy_sub_refresh", "sub_refresh_proxy_enabled");
-            let why = "At its `expire_at`, a subscription asks the subscribe proxy again. One \
-                       with a token needs a new token from the client.";
-            self.note(Kind::Missing, option, why);
-        }
+        self.proxy(proxies, "sub_refresh");
         let why = "Clients receive full publications.";
         self.report(Kind::Unneeded, "allowed_delta_types delta_publish", why);
-        let why = "A channel with a history always has positions and recovery.";
-        let names = "force_recovery allow_recovery force_positioning allow_positioning \
-                     history_meta_ttl";
+        let why = "A subscriber is always told when it has lost its position.";
+        let names = "force_positioning allow_positioning history_meta_ttl";
         self.report(Kind::Unneeded, names, why);
         let why = "Publications may have any data.";
         self.report(Kind::Restriction, "publication_data_format", why);
@@ -375,93 +364,28 @@ impl Namespace<'_> {
 
     fn publishing(&mut self, proxies: &mut Proxies) {
         let allowed = self.allowed("publish");
-        if self.proxy(proxies, "publish") {
-            return;
+        if !self.proxy(proxies, "publish") {
+            self.allow("publish", allowed);
         }
-        self.grant("publish", allowed);
-        // The grant lacks the channels with `$`, which a client can use only while subscribed.
+    }
+
+    /// Carries over the permissions for something other than subscribing.
+    fn allow(&mut self, action: &str, allowed: Allowed) {
+        self.grant(action, allowed);
+        self.allow_subscribers(action, allowed);
+        if allowed.client && self.is_grantable {
+            let why = "In a channel that begins with `$`, or that `#` reserves for other users, a \
+                       client has this right only while it is subscribed.";
+            self.note(Kind::Missing, &format!("allow_{action}_for_client"), why);
+        }
+    }
+
+    fn allow_subscribers(&mut self, action: &str, allowed: Allowed) {
         if (allowed.subscriber || allowed.client) && self.is_grantable {
-            self.enable("centrifugo.subscriber_publish");
+            self.enable(&format!("centrifugo.subscriber_{action}"));
             if allowed.anonymous {
-                self.enable("centrifugo.anonymous_subscriber_publish");
+                self.enable(&format!("centrifugo.anonymous_subscriber_{action}"));
             }
-        }
-    }
-
-    /// Returns true if Centrifugo allowed something to every subscriber, as fanfare does.
-    fn covers_subscribers(&self, allowed: Allowed) -> bool {
-        (allowed.client || allowed.subscriber)
-            && (allowed.anonymous || !self.common.allows_tokenless)
-    }
-
-    fn history(&mut self) {
-        let size = self.options.number(&self.key("history_size"));
-        let ttl = self.options.duration(&self.key("history_ttl"));
-        let allowed = self.allowed("history");
-        let is_cache = self.options.text(&self.key("force_recovery_mode")) == "cache";
-        if size == 0 || ttl == Duration::ZERO {
-            self.enable("centrifugo.no_history");
-            let lines = "class = \"ephemeral\"\nretain_age = \"1s\"\n";
-            return self.rules(lines, 0);
-        }
-        let (count, seconds) = (size.min(MAX_COUNT), ttl.as_secs().clamp(1, MAX_AGE_SECONDS));
-        let lines = format!("retain_count = {count}\nretain_age = \"{seconds}s\"\n");
-        self.rules(&lines, count);
-        if size > LARGE_HISTORY {
-            let why = "Each channel keeps at most 16 MiB. If that is too little for so many \
-                       messages, raise `retain_bytes` in the rules.";
-            self.note(Kind::ToDo, "history_size", why);
-        }
-        if is_cache {
-            self.enable("centrifugo.cache_recovery");
-        }
-        self.grant("history", allowed);
-        if !self.covers_subscribers(allowed) {
-            let why = "Every subscriber, with or without a user, may read and recover the \
-                       history. To prevent that, add the namespace to `centrifugo.no_history`.";
-            self.note(Kind::Restriction, "allow_history_for_subscriber", why);
-        }
-    }
-
-    /// Adds the rules, with room for `count` of the largest messages.
-    fn rules(&mut self, retention: &str, count: u32) {
-        let mut lines = retention.to_owned();
-        let payload = self.common.payload_kib;
-        let kib = count.max(BURST).saturating_mul(payload);
-        let kib = kib.min(MAX_RETAINED_KIB);
-        if kib > MIN_RETAINED_KIB {
-            lines.push_str(&format!("retain_bytes = \"{}MiB\"\n", kib.div_ceil(1024)));
-        }
-        if payload > PAYLOAD_KIB {
-            lines.push_str(&format!("max_payload = \"{payload}KiB\"\n"));
-        }
-        for pattern in &self.patterns {
-            self.draft.rule(pattern, &lines);
-        }
-    }
-
-    fn presence(&mut self) {
-        let (has_presence, has_joins) = (self.flag("presence"), self.flag("join_leave"));
-        let is_pushed = self.flag("force_push_join_leave");
-        let allowed = self.allowed("presence");
-        // Joins and leaves need members, but nobody gets them unless they are pushed or allowed.
-        let reports_joins = has_joins && (is_pushed || allowed.client || allowed.subscriber);
-        if !has_presence && !reports_joins {
-            return;
-        }
-        self.enable("centrifugo.presence");
-        self.draft.set("presence.max_info", "8KiB");
-        if has_joins && is_pushed {
-            self.enable("centrifugo.join_leave");
-        }
-        if has_presence {
-            self.grant("presence", allowed);
-        }
-        if !has_presence || !self.covers_subscribers(allowed) {
-            let why = "Every subscriber, with or without a user, may list the members with their \
-                       `info`, and request joins and leaves. To prevent that, remove the namespace \
-                       from `centrifugo.presence`.";
-            self.note(Kind::Restriction, "allow_presence_for_subscriber", why);
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::draft::Draft;
 use super::notes::Kind;
 use super::options::Options;
+use super::variables::PREFIX;
 
 /// Options that are reported if they are set. The first group that names one counts.
 struct Group {
@@ -89,24 +90,8 @@ const GROUPS: &[Group] = &[
     },
     Group {
         kind: Kind::Missing,
-        names: "consumers",
+        names: "consumers consumers.*",
         text: "fanfare has no consumers. Publish through the server API, or use its own outbox.",
-    },
-    Group {
-        kind: Kind::Missing,
-        names: "proxy_refresh_endpoint refresh_proxy_name client.proxy.refresh.enabled",
-        text: "At its `expire_at`, a connection asks the connect proxy again. One with a token \
-               needs a new token from the client.",
-    },
-    Group {
-        kind: Kind::Missing,
-        names: "websocket_handler_prefix=/connection/websocket api_handler_prefix=/api \
-                websocket.handler_prefix=/connection/websocket http_api.handler_prefix=/api \
-                uni_sse_handler_prefix=/connection/uni_sse health_handler_prefix=/health \
-                uni_sse.handler_prefix=/connection/uni_sse health.handler_prefix=/health \
-                uni_websocket_handler_prefix=/connection/uni_websocket \
-                uni_websocket.handler_prefix=/connection/uni_websocket",
-        text: "fanfare serves only the default paths. Rewrite this one in your proxy.",
     },
     Group {
         kind: Kind::Missing,
@@ -159,11 +144,16 @@ const GROUPS: &[Group] = &[
                 uni_grpc.* emulation_* emulation.* grpc_api_* grpc_api.* init.* shared_poll.* \
                 tls tls_* http_server.tls* proxy_* proxies[* client.proxy.* channel.proxy.* \
                 rpc.proxy.* rpc.ping.* rpc_ping_method rpc_namespace_boundary \
-                rpc.namespace_boundary connect_proxy_name subscription_token_* \
+                rpc.namespace_boundary connect_proxy_name refresh_proxy_name subscription_token_* \
                 client.subscription_token.* client.token.insecure_skip_jwks_*",
         text: "They belong to something that is off, or is not carried over.",
     },
 ];
+
+/// Options of the server or of a namespace that version 4 has removed.
+const BEFORE_VERSION_4: &str = "anonymous client_anonymous history_disable_for_client \
+    history_lifetime history_recover position presence_disable_for_client protected publish recover \
+    server_side subscribe_to_publish v3_use_offset";
 
 pub fn explain(options: &mut Options, draft: &mut Draft) {
     let mut unknown = Vec::new();
@@ -188,7 +178,23 @@ pub fn explain(options: &mut Options, draft: &mut Draft) {
         .notes
         .add(Kind::Restriction, "Centrifugo's default limits", why);
 
+    let why = "A publication can have 16 tags, with keys of 64 bytes and values of 256, and 4 KiB \
+               of its sender's `info`. A user's id can have 128 bytes, a proxy's response 1,020 KiB, \
+               and a request to the server API 8 MiB and 1,000 commands. A connected client that \
+               falls behind by more than the rules retain loses messages, and subscribes again.";
+    draft.notes.add(Kind::Missing, "fanfare's own limits", why);
+
     unknown.extend(options.unread());
+    let variables = Vec::from_iter(options.variables.unused().cloned());
+    let why = format!(
+        "Centrifugo {} has no such variables, or none of the namespaces that they name, so they were \
+         not applied. For another version, import again with --from-version.",
+        options.name("4 or 5", "6")
+    );
+    draft.notes.add_all(Kind::Unknown, &variables, &why);
+    if !options.is_nested {
+        explain_version_3(draft, unknown.iter().chain(&variables));
+    }
     for option in unknown {
         let why = if !options.is_of_other_layout(&option) {
             "They are misspelled, or belong to Centrifugo PRO or a version other than 4 to 6. If \
@@ -201,5 +207,24 @@ pub fn explain(options: &mut Options, draft: &mut Draft) {
              is for version 6, import it with --from-version 6."
         };
         draft.notes.add(Kind::Unknown, &option, why);
+    }
+}
+
+fn explain_version_3<'a>(draft: &mut Draft, unknown: impl Iterator<Item = &'a String>) {
+    let why = "If your server accepts these options, this is version 3 of Centrifugo, or an older \
+               one. fanfare does not speak the protocol of its SDKs, and its permissions are not \
+               converted. Move the configuration and the SDKs to version 4 or later, and import again.";
+    for option in unknown {
+        let name = option
+            .rsplit("].")
+            .next()
+            .unwrap_or_default()
+            .trim_start_matches(PREFIX);
+        if BEFORE_VERSION_4
+            .split(' ')
+            .any(|old| old.eq_ignore_ascii_case(name))
+        {
+            draft.notes.add(Kind::Missing, option, why);
+        }
     }
 }

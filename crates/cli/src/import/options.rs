@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
+
+use super::variables::Variables;
 
 /// The sections of Centrifugo 6. Earlier versions have nearly all options at the top level.
 const SECTIONS: &str = "admin broker channel client controller debug emulation engine graphite \
@@ -12,10 +14,20 @@ const SECTIONS: &str = "admin broker channel client controller debug emulation e
     presence_manager prometheus rpc shared_poll shutdown sse swagger uni_grpc uni_http_stream \
     uni_sse uni_websocket usage_stats websocket webtransport";
 
+/// The options that are outside of sections in all versions.
+const UNMOVED: [&str; 4] = [
+    "consumers",
+    "enable_unreleased_features",
+    "pid_file",
+    "proxies",
+];
+
 #[derive(Default)]
 pub struct Options {
     /// Whether the file has the layout of Centrifugo 6.
     pub is_nested: bool,
+    /// Each replaces the file's value once its option is read.
+    pub variables: Variables,
     values: BTreeMap<String, Value>,
     read: BTreeSet<String>,
     mistakes: BTreeSet<String>,
@@ -58,17 +70,37 @@ impl Options {
     /// Returns true if an option has the layout of another version than this file.
     pub fn is_of_other_layout(&self, key: &str) -> bool {
         if self.is_nested {
-            !key.contains('.') && !matches!(key, "pid_file" | "enable_unreleased_features")
+            !key.contains('.') && !UNMOVED.iter().any(|name| key.starts_with(name))
         } else {
             is_in_section(key)
         }
     }
 
     pub fn reject(&mut self, key: &str, why: &str) {
-        self.mistakes.insert(format!("`{key}` {why}"));
+        let name = self.variables.origin(key).unwrap_or(key);
+        self.mistakes.insert(format!("`{name}` {why}"));
+    }
+
+    /// Returns the variable of an option. Only Centrifugo 6 has them for the entries of a list.
+    fn variable(&mut self, key: &str) -> Option<String> {
+        if self.is_of_other_layout(key) || (!self.is_nested && key.contains('[')) {
+            return None;
+        }
+        self.variables.take(key)
+    }
+
+    fn apply_variable(&mut self, key: &str) {
+        if let Some(text) = self.variable(key) {
+            self.values.insert(key.to_owned(), text.into());
+        }
     }
 
     fn get<T: Default>(&mut self, key: &str, what: &str, parse: fn(&Value) -> Option<T>) -> T {
+        self.apply_variable(key);
+        self.parse(key, what, parse)
+    }
+
+    fn parse<T: Default>(&mut self, key: &str, what: &str, parse: fn(&Value) -> Option<T>) -> T {
         let Some(value) = self.values.get(key) else {
             return T::default();
         };
@@ -77,9 +109,14 @@ impl Options {
         } else {
             parse(value)
         };
+        let hint = if value.as_str().is_some_and(is_placeholder) {
+            ": fill in its placeholder"
+        } else {
+            ""
+        };
         self.read.insert(key.to_owned());
         parsed.unwrap_or_else(|| {
-            self.reject(key, &format!("must be {what}"));
+            self.reject(key, &format!("must be {what}{hint}"));
             T::default()
         })
     }
@@ -123,15 +160,42 @@ impl Options {
     /// Returns the texts of a table by their names.
     pub fn table(&mut self, key: &str) -> BTreeMap<String, String> {
         let prefix = format!("{key}.");
+        if let Some(json) = self.variable(key) {
+            self.values.retain(|one, _| !one.starts_with(&prefix));
+            match serde_json::from_str(&json) {
+                Ok(table @ Value::Object(_)) => self.insert(key, &table),
+                _ => self.reject(key, "must be a JSON object"),
+            }
+        }
         let keys = self.values.keys().filter(|one| one.starts_with(&prefix));
-        let keys: Vec<String> = keys.cloned().collect();
-        let pair = |key: &String| (key[prefix.len()..].to_owned(), self.text(key));
-        keys.iter().map(pair).collect()
+        let mut table = BTreeMap::new();
+        for key in Vec::from_iter(keys.cloned()) {
+            let text = self.parse(&key, "text in quotes", plain);
+            table.insert(key[prefix.len()..].to_owned(), self.variables.expand(&text));
+        }
+        table
+    }
+
+    /// Returns a list of tables. Its variable has JSON that replaces them, or the names of more.
+    fn items(&mut self, key: &str) -> Vec<Value> {
+        let mut items: Vec<Value> = self.parse(key, "a list", |value| value.as_array().cloned());
+        let Some(text) = self.variable(key) else {
+            return items;
+        };
+        self.read.insert(key.to_owned());
+        if self.is_nested && !text.trim_start().starts_with('[') {
+            items.extend(text.split_whitespace().map(|name| json!({ "name": name })));
+            return items;
+        }
+        serde_json::from_str(&text).unwrap_or_else(|_| {
+            self.reject(key, "must be a JSON list");
+            Vec::new()
+        })
     }
 
     /// Returns the names in a list of named tables. Their options become `KEY[NAME].OPTION`.
     pub fn entries(&mut self, key: &str) -> Vec<String> {
-        let items: Vec<Value> = self.get(key, "a list", |value| value.as_array().cloned());
+        let items = self.items(key);
         let mut names = Vec::new();
         for item in &items {
             let mut members = item.as_object().into_iter().flatten();
@@ -160,6 +224,17 @@ impl Options {
         let prefix = pattern.strip_suffix('*');
         let start = prefix.unwrap_or(pattern).to_owned();
         let matches = |key: &str| prefix.map_or(key == pattern, |prefix| key.starts_with(prefix));
+        let in_file = self
+            .values
+            .range(start.clone()..)
+            .map(|(key, _)| key.clone());
+        for key in Vec::from_iter(in_file.take_while(|key| matches(key))) {
+            self.apply_variable(&key);
+        }
+        let others = prefix.map(|prefix| self.variables.keys_below(prefix));
+        for key in others.unwrap_or_else(|| vec![start.clone()]) {
+            self.apply_variable(&key);
+        }
         let mut set = Vec::new();
         for (key, value) in self.values.range(start..) {
             if !matches(key) {
@@ -183,7 +258,7 @@ impl Options {
         if !self.mistakes.is_empty() {
             return Err(Vec::from_iter(self.mistakes).join("; "));
         }
-        if self.read.is_empty() && !self.values.is_empty() {
+        if self.read.is_empty() && !(self.values.is_empty() && self.variables.is_empty()) {
             return Err("it has no option of Centrifugo 4 to 6".to_owned());
         }
         Ok(())
@@ -213,6 +288,7 @@ fn plain(value: &Value) -> Option<String> {
 }
 
 fn is_off(value: &Value) -> bool {
-    plain(value).is_some_and(|text| matches!(&*text, "" | "0" | "0s" | "false"))
+    plain(value)
+        .is_some_and(|text| matches!(&*text.to_lowercase(), "" | "0" | "0s" | "false" | "[]"))
         || value.as_array().is_some_and(Vec::is_empty)
 }

@@ -42,14 +42,16 @@ impl Proxies {
             is_granular: !options.is_nested && options.flag("granular_proxy_mode"),
             chosen: BTreeMap::new(),
         };
-        let has_connect = if options.is_nested {
-            options.flag("client.proxy.connect.enabled")
-        } else {
-            proxies.is_set(options, "connect")
-        };
-        if has_connect {
-            let name = options.text("connect_proxy_name");
-            proxies.choose(options, draft, "connect", &name);
+        for kind in ["connect", "refresh"] {
+            let is_enabled = if options.is_nested {
+                options.flag(&format!("client.proxy.{kind}.enabled"))
+            } else {
+                proxies.is_set(options, kind)
+            };
+            if is_enabled {
+                let name = options.text(&format!("{kind}_proxy_name"));
+                proxies.choose(options, draft, kind, &name);
+            }
         }
         proxies.read_rpc(options, draft);
         proxies
@@ -115,7 +117,7 @@ impl Proxies {
         let prefix = match kind {
             _ if !is_default => format!("proxies[{name}]."),
             _ if !options.is_nested => format!("proxy_{kind}_"),
-            "connect" => "client.proxy.connect.".to_owned(),
+            "connect" | "refresh" => format!("client.proxy.{kind}."),
             "rpc" => "rpc.proxy.".to_owned(),
             _ => format!("channel.proxy.{kind}."),
         };
@@ -135,7 +137,14 @@ impl Proxies {
             self.chosen.insert(kind, proxy);
             return true;
         };
-        let text = format!("{why}, so what this proxy decided is refused.");
+        let text = if kind.ends_with("refresh") {
+            format!(
+                "{why}, so a client needs a new token at `expire_at`, or is made to connect or \
+                 subscribe again. Without a history, the messages in between are lost."
+            )
+        } else {
+            format!("{why}, so what this proxy decided is refused.")
+        };
         let option = format!("{prefix}endpoint");
         draft.notes.add(Kind::Missing, &option, &text);
         false

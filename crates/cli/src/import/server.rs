@@ -22,11 +22,23 @@ pub fn convert(options: &mut Options, draft: &mut Draft) {
     listener(options, draft);
     origins(options, draft);
     limits(options, draft);
+    paths(options, draft);
     if options.flag(options.name("uni_sse", "uni_sse.enabled")) {
         draft.set("centrifugo.uni_sse", true);
     }
     if options.flag(options.name("uni_websocket", "uni_websocket.enabled")) {
         draft.set("centrifugo.uni_websocket", true);
+    }
+}
+
+fn paths(options: &mut Options, draft: &mut Draft) {
+    for name in ["websocket", "uni_sse", "uni_websocket", "api", "health"] {
+        let key = match name {
+            _ if !options.is_nested => format!("{name}_handler_prefix"),
+            "api" => "http_api.handler_prefix".to_owned(),
+            _ => format!("{name}.handler_prefix"),
+        };
+        draft.set_text(&format!("centrifugo.paths.{name}"), &options.text(&key));
     }
 }
 

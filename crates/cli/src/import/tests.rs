@@ -1,19 +1,26 @@
+mod sources;
+
 use std::os::unix::fs::PermissionsExt as _;
 
 use fanfare_host::SeededRng;
 use fanfare_server::config::Layers;
 use fanfare_server::rules_file::RulesFile;
+use serde_json::Value;
 
 use super::*;
 use crate::failure::usage_error;
 
 fn try_import(root: &Value, version: Option<u8>) -> Result<Outcome, String> {
+    try_source(&Source::new(root.clone()), version)
+}
+
+fn try_source(source: &Source, version: Option<u8>) -> Result<Outcome, String> {
     let request = Request {
         version,
         writes_files: true,
         rng: &SeededRng::new(1),
     };
-    let imported = convert(root, &request)?;
+    let imported = convert(source, &request)?;
     let mut layers = Layers::default();
     layers.file("printed", &imported.as_one_file());
     layers.resolve().unwrap();
@@ -48,6 +55,14 @@ impl Outcome {
         let notes = notes.iter().filter(|note| note["kind"] == kind);
         let options = notes.flat_map(|note| note["options"].as_array().unwrap());
         options.map(|one| one.as_str().unwrap().into()).collect()
+    }
+
+    /// Returns what is not carried over, without what is reported whatever the options are.
+    fn missing(&self) -> Vec<String> {
+        let mut all = self.noted("missing");
+        let general = ["max_payload", "positions", "replies"];
+        all.retain(|one| !one.contains(' ') && !general.contains(&one.as_str()));
+        all
     }
 
     fn notes(&self, kind: &str, option: &str) -> bool {
@@ -85,6 +100,9 @@ fn both_layouts_give_the_same_settings() {
             "separator": ":", "escape_channels": true, "uni_sse": true, "personal_channel": true,
             "no_history": ["*"], "user_channel_patterns": ["chat.>"], "cache_recovery": both,
             "presence": both, "join_leave": both, "subscriber_publish": both,
+            "history_size": ["chat.>=50", "%24chat.>=50"], "recovery": [],
+            "subscriber_history": [], "anonymous_subscriber_history": [],
+            "subscriber_presence": [], "anonymous_subscriber_presence": [],
         });
         assert_eq!(out.get("centrifugo"), dialect);
         let edge = json!({
@@ -94,9 +112,9 @@ fn both_layouts_give_the_same_settings() {
         assert_eq!(out.get("edge"), edge);
         assert_eq!(out.get("auth.user"), json!({ "subscribe": ["chat.>"] }));
         assert_eq!(out.rule("*")["class"], "ephemeral");
-        assert_eq!(out.rule("chat.>")["retain_count"], 50);
+        assert_eq!(out.rule("chat.>")["retain_count"], 1_000);
         assert_eq!(out.rule("%24chat.>")["retain_age"], "5400s");
-        assert_eq!(out.noted("missing"), [""; 0]);
+        assert_eq!(out.missing(), [""; 0]);
         assert_eq!(out.noted("unknown"), [""; 0]);
     }
 }
@@ -113,21 +131,37 @@ fn a_namespace_inherits_nothing_from_the_top_level() {
 }
 
 #[test]
-fn restrictions_that_apply_by_default_are_reported() {
+fn subscribers_and_guests_read_only_what_centrifugo_allowed() {
     let out = import(&json!({ "namespaces": [
-        { "name": "quiet", "presence": true, "history_size": 5, "history_ttl": "1m" },
+        { "name": "quiet", "presence": true, "history_size": 5, "history_ttl": "1m",
+          "force_recovery": true },
         { "name": "open", "presence": true, "history_size": 5, "history_ttl": "1m",
           "allow_history_for_subscriber": true, "allow_presence_for_client": true },
     ]}));
-    let expected = [
+    for right in ["subscriber_history", "subscriber_presence"] {
+        assert_eq!(out.get("centrifugo")[right], json!(["open.>", "%24open.>"]));
+        assert_eq!(out.get(&format!("centrifugo.anonymous_{right}")), json!([]));
+    }
+    assert_eq!(
+        out.get("centrifugo.recovery"),
+        json!(["quiet.>", "%24quiet.>"])
+    );
+    for option in [
         "allowed_origins",
-        "namespaces[quiet].allow_history_for_subscriber",
-        "namespaces[quiet].allow_presence_for_subscriber",
         "namespaces",
+        "namespaces[open].join_leave",
         "allow_anonymous_connect_without_token",
         "Centrifugo's default limits",
-    ];
-    assert_eq!(out.noted("restriction"), expected);
+    ] {
+        assert!(out.notes("restriction", option), "{option}");
+    }
+    for option in [
+        "max_payload",
+        "fanfare's own limits",
+        "namespaces[open].allow_presence_for_client",
+    ] {
+        assert!(out.notes("missing", option), "{option}");
+    }
 }
 
 #[test]
@@ -240,7 +274,7 @@ fn one_proxy_does_not_decide_for_the_namespace_of_another() {
     let patterns = json!(["one.>", "%24one.>"]);
     assert_eq!(out.get("centrifugo.proxy.publish"), patterns);
     assert_eq!(out.get("auth.user"), Value::Null);
-    assert_eq!(out.noted("missing"), ["proxies[p2].endpoint"]);
+    assert_eq!(out.missing(), ["proxies[p2].endpoint"]);
 }
 
 #[test]
@@ -288,7 +322,8 @@ fn options_without_a_counterpart_are_named_unless_they_have_their_default() {
         "sse": true, "sockjs": false, "api_handler_prefix": "/api", "redis_password": "hunter2",
         "websocket_handler_prefix": "/ws", "internal_port": 9000, "channel_max_length": 64,
     }));
-    assert_eq!(out.noted("missing"), ["sse", "websocket_handler_prefix"]);
+    assert_eq!(out.missing(), ["sse"]);
+    assert_eq!(out.get("centrifugo.paths.websocket"), "/ws");
     assert_eq!(out.noted("unneeded"), ["redis_password"]);
     assert!(out.notes("restriction", "internal_port"));
     assert!(out.notes("restriction", "channel_max_length"));
@@ -318,7 +353,7 @@ fn what_a_node_would_refuse_is_left_out_and_named() {
     let origins = json!(["https://*.app.example", "http://*.app.example"]);
     assert_eq!(out.get("edge.allowed_origins"), origins);
     let missing = ["edge.allowed_origins", "centrifugo.secret"];
-    assert_eq!(out.noted("missing"), missing);
+    assert_eq!(out.missing(), missing);
     assert!(out.notes("todo", "api_key"));
 }
 
@@ -339,7 +374,7 @@ fn without_its_tls_a_node_listens_only_locally() {
     for option in ["tls", "tls_autocert"] {
         let out = import(&json!({ option: true }));
         assert_eq!(out.get("edge.listen"), "127.0.0.1:8000");
-        assert_eq!(out.noted("missing"), [option]);
+        assert_eq!(out.missing(), [option]);
     }
 }
 
@@ -353,37 +388,6 @@ fn invalid_values_stop_the_import() {
     assert!(error(json!({ "api_key": "a", "API_KEY": "b" })).contains("set twice"));
     assert!(error(json!({ "dependencies": 1 })).contains("no option of Centrifugo"));
     assert!(error(json!([])).contains("not a configuration"));
-}
-
-#[test]
-fn the_format_follows_from_the_name_or_the_text() {
-    let expected = json!({ "client": { "insecure": true } });
-    for (name, text) in [
-        ("c.JSON", "{\"client\":\r\n{\"insecure\": true}}"),
-        ("c.yml", "# note\r\nclient:\r\n  <<: {insecure: true}\r\n"),
-        ("c.toml", "# note\r[client]\rinsecure = true\r"),
-    ] {
-        for name in [name, "config.txt"] {
-            let parsed = syntax::parse(Path::new(name), text);
-            assert_eq!(parsed.unwrap(), expected, "{text}");
-        }
-    }
-}
-
-#[test]
-fn a_syntax_error_names_its_line_and_cause_but_no_secret() {
-    for (name, text, cause) in [
-        ("c.json", "{\n“api_key”: “hunter2”}", "typographic quotes"),
-        ("c.json", "{\n// hunter2\n}", "has a comment"),
-        ("c.json", "{\n\"api_key\": \"hunter2\",}", "trailing comma"),
-        ("c.json", "{\n\"port\": ${PORT}}", "placeholder"),
-        ("c.toml", "port = 1\napi_key = hunter2", "not valid TOML"),
-        ("c.yaml", "api_key: a\napi_key: hunter2\n", "not valid YAML"),
-    ] {
-        let error = syntax::parse(Path::new(name), text).unwrap_err();
-        assert!(error.contains(cause) && error.contains("line 2"), "{error}");
-        assert!(!error.contains("hunter2"), "{error}");
-    }
 }
 
 #[test]
@@ -441,13 +445,13 @@ fn channel_regex_is_carried_over_with_the_grants_of_users() {
 }
 
 #[test]
-fn uni_websocket_is_carried_over_but_not_its_path() {
+fn uni_websocket_is_carried_over_with_its_path() {
     let flat = import(&json!({ "uni_websocket": true }));
     assert_eq!(flat.get("centrifugo.uni_websocket"), true);
-    assert_eq!(flat.noted("missing"), [""; 0]);
+    assert_eq!(flat.missing(), [""; 0]);
     let nested = import(&json!({ "uni_websocket": { "enabled": true, "handler_prefix": "/ws" } }));
     assert_eq!(nested.get("centrifugo.uni_websocket"), true);
-    assert_eq!(nested.noted("missing"), ["uni_websocket.handler_prefix"]);
+    assert_eq!(nested.get("centrifugo.paths.uni_websocket"), "/ws");
 }
 
 #[test]
@@ -463,4 +467,11 @@ fn single_connection_is_carried_over_with_the_personal_channel() {
             assert_eq!(out.noted("unknown"), [""; 0]);
         }
     }
+}
+
+#[test]
+fn version_3_is_named() {
+    let out = import(&json!({ "namespaces": [{ "name": "chat", "protected": true }] }));
+    assert_eq!(out.missing(), ["namespaces[chat].protected"]);
+    assert!(out.0.config.contains("this is version 3"));
 }

@@ -82,8 +82,8 @@ fn native_tokens(draft: &mut Draft, option: &str, issuer: &str, audience: &str) 
     draft.set_text("auth.issuer", issuer);
     draft.set_text("auth.audience", audience);
     let why = "These tokens are also valid on fanfare's own routes. There, `auth.user` opens all \
-               topics of its patterns, including channels with `$` or `#`, no proxy is asked, and \
-               a claim `fanfare` can grant more.";
+               topics of its patterns and their history, including channels with `$` or `#`, no \
+               proxy is asked, and a claim `fanfare` can grant more.";
     draft.notes.add(Kind::Restriction, option, why);
     let why = "Give these tokens `sub`, and an `exp` within `auth.max_lifetime` (30 days).";
     draft.notes.add(Kind::ToDo, option, why);
@@ -126,7 +126,7 @@ fn api_key(options: &mut Options, draft: &mut Draft) {
         draft.notes.add_all(Kind::Unneeded, &internal, why);
     } else {
         let why = "The server API is on the clients' port, where only its key protects it. Block \
-                   `/api` in your proxy to keep it internal.";
+                   its path in your proxy to keep it internal.";
         draft.notes.add_all(Kind::Restriction, &internal, why);
     }
     if !is_disabled {
