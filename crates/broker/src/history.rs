@@ -117,6 +117,16 @@ async fn checkpoint(local: &LocalReplica) -> Result<u64, Fault> {
     written.map_err(|error| Fault::Unavailable(error.to_string()))
 }
 
+/// Deletes the files that have been replaced. Unlike a flush, this needs no room for the write buffer.
+async fn relist(local: &LocalReplica) -> Result<(), Fault> {
+    let archive = Arc::clone(&local.replica.archive);
+    if !archive.has_unlisted_tables() {
+        return Ok(());
+    }
+    let listed = (local.group).relist(move |through, write| archive.relist(through, write));
+    (listed.await).map_err(|error| Fault::Unavailable(error.to_string()))
+}
+
 async fn checkpoint_if_behind(local: &LocalReplica) -> Result<(), Fault> {
     let applied = *local.replica.applied().borrow();
     reach(local, applied).await

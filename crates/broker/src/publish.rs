@@ -158,6 +158,7 @@ impl PublishLink {
         };
         Work {
             draft,
+            probe: None,
             ticket: Ticket {
                 open: Some(open),
                 proposed: false,

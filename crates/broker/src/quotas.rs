@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::code::Outcome;
 use fanfare_core::fair::Tenants;
-use fanfare_core::leader::accounting::{self, Accounts, Amount, Finding, Next, Order};
+use fanfare_core::leader::accounting::refusals::is_undecided;
+use fanfare_core::leader::accounting::{self, Accounts, Claim, Finding, Next, Order};
 use fanfare_core::quota::{QuotaTable, Tenant};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{NodeState, View};
@@ -15,6 +17,9 @@ use crate::options::BrokerDeps;
 
 /// The longest time between two updates of the gauge of full tenants.
 const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a request waits for its tenant to be measured, and how often it checks.
+const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(2);
+const MEASUREMENT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) struct Quotas {
     deps: Arc<BrokerDeps>,
@@ -48,17 +53,42 @@ impl Quotas {
         }
     }
 
-    /// Decides whether a tenant may store `amount` more. Keep the charge until the outcome is known.
+    /// Decides whether a tenant may store more. Keep the charge until the outcome is known.
     pub(crate) fn charge(
         self: &Arc<Self>,
         now: Duration,
         tenant: Tenant<'_>,
-        amount: Amount,
+        claim: Claim,
     ) -> Result<Charge, Refusal> {
         let random = || self.deps.rng.next_u64() as u32;
-        let charge = self.update(|accounts| accounts.admit(now, tenant, amount, random))?;
+        let charge = self.update(|accounts| accounts.admit(now, tenant, claim, random))?;
         let quotas = Arc::clone(self);
         Ok(Charge { quotas, charge })
+    }
+
+    /// Like [`Self::charge`], for a request that is no publish. Its caller does not retry, so this waits
+    /// for a measurement that is out of date.
+    pub(crate) async fn charge_request(
+        self: &Arc<Self>,
+        tenant: Tenant<'_>,
+        claim: Claim,
+    ) -> Result<Charge, Refusal> {
+        let clock = &self.deps.groups.clock;
+        let end = clock.now() + MEASUREMENT_TIMEOUT;
+        loop {
+            let now = clock.now();
+            match self.charge(now, tenant, claim) {
+                Ok(charge) => return Ok(charge),
+                Err(refusal) if is_undecided(&refusal) && now < end => {}
+                Err(refusal) => {
+                    return Err(Refusal {
+                        outcome: Outcome::None,
+                        ..refusal
+                    });
+                }
+            }
+            clock.sleep(MEASUREMENT_POLL_INTERVAL).await;
+        }
     }
 
     /// Changes the accounts, and wakes [`Self::next_order`] if that has made a measurement due.

@@ -211,7 +211,7 @@ impl State {
                     let (now, mut pools) = (*now, lead.pools.lock());
                     let charge = |work: &mut Work, is_behind: bool| -> Result<(), Refusal> {
                         if let Some(tenant) = view.quotas.tenant_of(&work.draft.topic) {
-                            let charge = |amount| lead.quotas.charge(now, tenant, amount);
+                            let charge = |claim| lead.quotas.charge(now, tenant, claim);
                             work.ticket.charge =
                                 charge_draft(&work.draft, tenant, is_behind, &shard, charge)?;
                         }

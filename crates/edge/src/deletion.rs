@@ -161,6 +161,9 @@ pub(crate) async fn trim(
     }
     let shard = state.directory.shard_of(&topic).ok_or_else(no_shards)?;
     require_level_for(&state.deps.view.borrow(), TRIMS_ON_REQUEST, "through")?;
+    state
+        .publisher
+        .admit_deletion(&topic, &operator.rights, 0)?;
     let touched = format!("messages up to {through}");
     let mut entry = AuditEntry::new(operator, "topic trimmed", &topic, touched);
     let command = TopicCommand::Trim {
@@ -182,6 +185,10 @@ pub(crate) async fn delete_messages(
     let shard = state.directory.shard_of(topic).ok_or_else(no_shards)?;
     let what = "messages can only be deleted";
     require_level(&state.deps.view.borrow(), ON_DISK, what)?;
+    let announcements = usize::from(deletion.announce) * deletion.offsets.len();
+    state
+        .publisher
+        .admit_deletion(topic, &operator.rights, announcements)?;
     let mut entry = AuditEntry::new(operator, "messages deleted", topic, describe(&deletion));
     let delete = |peer: Arc<dyn Peer>| peer.delete_messages(shard, deletion.clone());
     let deleted = until_known(state, shard, topic, delete).await;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::call;
 use crate::support::{
     TIMEOUT, contains, ephemeral, metric, metric_total, post_batch, post_text, publish_keyed,
-    wait_for_metric,
+    succeeds, wait_for_metric,
 };
 
 const LIMIT: u64 = 64 << 10;
@@ -217,4 +217,47 @@ fn the_rust_client_waits_for_the_rate_in_order_and_gives_up_at_a_full_quota() ->
 
 fn text(topic: &str) -> Result<Draft> {
     Ok(Draft::new(topic.parse()?, "text/plain".parse()?, "hello"))
+}
+
+async fn delete(node: &Node, ack: &Value, announce: bool) -> Result<Value> {
+    let position = ack["position"].as_str().unwrap_or_default();
+    let query = format!("topic=t.a.x&position={position}&announce={announce}");
+    call(node, &format!("DELETE /v1/messages?{query}"), "").await
+}
+
+#[test]
+fn a_full_tenant_makes_room_by_deleting_messages_that_are_in_files() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let (node, mut acks) = (cluster.node(0), Vec::new());
+        for key in 0..30 {
+            acks.push(publish(node, "t.a.x", &format!("old-{key}")).await?);
+        }
+        set_quota(cluster, 1, json!({ "bytes": LIMIT })).await?;
+        ensure_refused(&fill(node, |_| "t.a.x".to_owned()).await?, "quota.bytes")?;
+        succeeds(node, &["cluster", "scrub"]).await?;
+        for ack in acks.iter().step_by(2) {
+            ensure!(delete(node, ack, true).await?["deleted"] == true);
+        }
+        until("room", TIMEOUT, || async {
+            ensure_acked(&publish(node, "t.a.x", "again").await?)
+        })
+        .await
+    })
+}
+
+#[test]
+fn announced_deletions_count_towards_the_rate() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        let ack = publish(node, "t.a.x", "first").await?;
+        set_quota(cluster, 1, json!({ "rate": 1 })).await?;
+        until("a refusal", TIMEOUT, || async {
+            let result = delete(node, &ack, true).await?;
+            ensure!(result["field"] == "quota.rate", "{result}");
+            Ok(())
+        })
+        .await?;
+        ensure!(delete(node, &ack, false).await?["deleted"] == true);
+        Ok(())
+    })
 }

@@ -13,7 +13,7 @@ use fanfare_core::injected::bug;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::shard::{Command, Unreadable};
 
-use super::{TOPICS_PER_ENTRY, checkpoint_if_behind, propose};
+use super::{TOPICS_PER_ENTRY, checkpoint_if_behind, propose, relist};
 use crate::archive::Fault;
 use crate::directory::LocalReplica;
 use crate::leadership::Leadership;
@@ -63,6 +63,10 @@ pub(super) async fn enforce(
 ) -> Result<(), Fault> {
     let (share, began) = (schedule.share(shared, shard), shared.deps.now());
     let bytes = || local.replica.archive.tables().bytes();
+    // The files that a merge has replaced would stay until the next flush, and can double the size.
+    if bytes() > share / 2 {
+        relist(local).await?;
+    }
     let lead = local.leader.as_ref().map(|leader| &*leader.lead);
     let floor = local.replica.read().paging().map_or(0, |all| all.floor);
     if let Some((_, messages)) = schedule.uncertain.take_if(|(wanted, _)| *wanted <= floor) {
@@ -92,7 +96,8 @@ pub(super) async fn enforce(
     };
     if bytes() > share || wants_count {
         let (until, limit) = schedule.pause;
-        if began < until && bytes() <= limit && !is_overrun {
+        let is_awaited = lead.is_some_and(|lead| lead.pools.lock().protected.awaits_count());
+        if began < until && bytes() <= limit && !is_overrun && !is_awaited {
             return Ok(());
         }
         reclaim(local, share).await?;
@@ -175,7 +180,7 @@ async fn reclaim(local: &LocalReplica, share: u64) -> Result<(), Fault> {
     let archive = &local.replica.archive;
     let has_many_rows = archive.tables().row_bytes() > share / 8;
     archive.reclaim(RECLAIM_PERCENT, has_many_rows).await?;
-    Ok(())
+    relist(local).await
 }
 
 async fn trim(

@@ -8,7 +8,7 @@ use fanfare_consensus::OtherReplica;
 use fanfare_core::readiness::Store;
 use fanfare_host::within;
 
-use super::checkpoint_if_behind;
+use super::{checkpoint_if_behind, relist};
 use crate::archive::{Archive, Fault};
 use crate::directory::LocalReplica;
 use crate::shared::Shared;
@@ -74,16 +74,6 @@ async fn leader_of(local: &LocalReplica) -> Option<(OtherReplica, u64)> {
     let leader = local.group.other(leader);
     let applied = Archive::applied_at(&leader).await?;
     Some((leader, applied))
-}
-
-/// Deletes the files that have been replaced. Unlike a flush, this needs no room for the write buffer.
-async fn relist(local: &LocalReplica) -> Result<(), Fault> {
-    let archive = Arc::clone(&local.replica.archive);
-    if !archive.has_unlisted_tables() {
-        return Ok(());
-    }
-    let listed = (local.group).relist(move |through, write| archive.relist(through, write));
-    (listed.await).map_err(|error| Fault::Unavailable(error.to_string()))
 }
 
 async fn free(local: &LocalReplica, leader: Option<(OtherReplica, u64)>) -> Result<(), Fault> {

@@ -1,12 +1,14 @@
 //! Deletes and trims messages at the shard's leader.
 
 use fanfare_core::code::Code;
+use fanfare_core::leader::accounting::claim_announcements;
 use fanfare_core::leader::refusals::from_refused;
+use fanfare_core::level::FREEING_DELETIONS;
 use fanfare_core::link::ReadError;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::shard::{Command, Outcome, Refused, ValueAt};
+use fanfare_core::shard::{Command, Footprint, Outcome, Refused, Unreadable, ValueAt};
 use fanfare_core::state::StateRequest;
 use fanfare_rpc::topics::Deletion;
 
@@ -14,6 +16,7 @@ use super::{change, confirm, refused, unreadable};
 use crate::archive::Fault;
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
+use crate::quotas::Charge;
 
 /// Commits a deletion, and returns how many of its messages were newly deleted.
 pub(super) async fn execute(leader: &LeaderHandle, deletion: Deletion) -> Result<u64, ReadError> {
@@ -24,7 +27,59 @@ pub(super) async fn execute(leader: &LeaderHandle, deletion: Deletion) -> Result
         found = find_values(&leader.lead, &deletion).await?;
     }
     let values = found.map_err(|why| ReadError::Refused(explain(why)))?;
-    commit(leader, deletion, values).await
+    let footprints = find_footprints(&leader.lead, &deletion).await?;
+    let _charge = charge_announcements(&leader.lead, &deletion, &footprints, &values).await?;
+    commit(leader, deletion, &footprints, values).await
+}
+
+/// Returns the footprint of each message.
+async fn find_footprints(
+    lead: &Leadership,
+    deletion: &Deletion,
+) -> Result<Vec<Footprint>, ReadError> {
+    let offsets = deletion.offsets.clone();
+    let read = lead.replica.query(
+        &deletion.topic,
+        |_| Err(Unreadable::OnDisk),
+        move |reading, files| reading.footprints(files, &offsets),
+    );
+    match read.await {
+        Ok(Ok(footprints)) => Ok(footprints),
+        // A forgotten topic has no messages, and a damaged file must not stop a deletion.
+        Ok(Err(_)) | Err(Fault::Damaged(_)) => {
+            Ok(vec![Footprint::default(); deletion.offsets.len()])
+        }
+        Err(fault) => Err(unreadable(lead, &fault)),
+    }
+}
+
+/// Applies the tenant's quota to the announcements that a deletion asks for.
+async fn charge_announcements(
+    lead: &Leadership,
+    deletion: &Deletion,
+    footprints: &[Footprint],
+    values: &[ValueAt],
+) -> Result<Option<Charge>, ReadError> {
+    let (topic, view) = (&deletion.topic, lead.deps.view());
+    let Some(tenant) = view.quotas.tenant_of(topic).filter(|_| deletion.announce) else {
+        return Ok(None);
+    };
+    let claim = {
+        let shard = lead.replica.read_with(topic).await;
+        let shard = shard.map_err(|fault| unreadable(lead, &fault))?;
+        let messages = deletion
+            .offsets
+            .iter()
+            .copied()
+            .zip(footprints.iter().copied());
+        claim_announcements(topic, messages, values, &shard)
+    };
+    let Some(claim) = claim else { return Ok(None) };
+    let charged = lead.quotas.charge_request(tenant, claim).await;
+    charged.map(Some).map_err(|mut refusal| {
+        refusal.detail += ". A deletion without `announce` needs no room";
+        ReadError::Refused(refusal)
+    })
 }
 
 /// Returns those of the messages that are values. All messages must exist by now, or one could become
@@ -57,12 +112,16 @@ async fn find_values(
 async fn commit(
     leader: &LeaderHandle,
     deletion: Deletion,
+    footprints: &[Footprint],
     values: Vec<ValueAt>,
 ) -> Result<u64, ReadError> {
+    let frees = leader.lead.replica.read().level() >= FREEING_DELETIONS;
+    let freed = if frees { footprints } else { &[] };
     let command = Command::DeleteMessages {
         topic: deletion.topic,
         epoch: deletion.epoch,
         offsets: deletion.offsets,
+        costs: freed.iter().map(|found| found.cost).collect(),
         announce: deletion.announce,
         wall_ms: leader.lead.clock.wall_ms(),
         values,

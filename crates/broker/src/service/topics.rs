@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::{self, Code};
+use fanfare_core::code::Code;
 use fanfare_core::leader::accounting::Amount;
-use fanfare_core::leader::accounting::refusals::is_undecided;
 use fanfare_core::leader::refusals::{from_refused, rules_behind};
 use fanfare_core::link::ReadError;
 use fanfare_core::name::TopicName;
@@ -29,9 +28,6 @@ use crate::quotas::Charge;
 const MAX_LIST: u32 = 1_000;
 /// How long a change to a topic waits for its shard to apply new rules.
 const RULES_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the creation of a topic waits for its tenant to be measured, and how often it checks.
-const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(2);
-const MEASUREMENT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Executes an administrative command on the shard's topics.
 pub(super) async fn execute(
@@ -148,8 +144,7 @@ async fn await_rules(lead: &Leadership, name: &TopicName, view: &View) -> Result
     waited.unwrap_or_else(late)
 }
 
-/// Applies the quota of topics to one that is about to be created. Unlike publishers, the callers do
-/// not retry, so this waits for a measurement that is out of date.
+/// Applies the quota of topics to one that is about to be created.
 async fn charge_topic(
     lead: &Leadership,
     name: &TopicName,
@@ -166,21 +161,11 @@ async fn charge_topic(
     if !is_new || view.rules.resolve(name, own).class != Class::Durable {
         return Ok(None);
     }
-    let (bytes, topics, end) = (0, 1, lead.clock.now() + MEASUREMENT_TIMEOUT);
-    loop {
-        let now = lead.clock.now();
-        match lead.quotas.charge(now, tenant, Amount { bytes, topics }) {
-            Ok(charge) => return Ok(Some(charge)),
-            Err(refusal) if is_undecided(&refusal) && now < end => {}
-            Err(refusal) => {
-                return Err(ReadError::Refused(Refusal {
-                    outcome: code::Outcome::None,
-                    ..refusal
-                }));
-            }
-        }
-        lead.clock.sleep(MEASUREMENT_POLL_INTERVAL).await;
-    }
+    let (bytes, topics) = (0, 1);
+    let charged = lead
+        .quotas
+        .charge_request(tenant, Amount { bytes, topics }.into());
+    charged.await.map(Some).map_err(ReadError::Refused)
 }
 
 fn check_ranges(rules: &RuleLayer, view: &View) -> Result<(), ReadError> {

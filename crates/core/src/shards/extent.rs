@@ -14,6 +14,11 @@ use crate::injected::bug;
 use crate::position::{Epoch, Offset};
 pub use exempt::ExemptRun;
 
+/// A deleted message leaves a mark and a header. Beyond this many in a topic, each counts towards a
+/// quota with the next amount, or publishing and deleting would store them without a limit.
+const FREE_MARKS: u64 = 1_000;
+const MARK_COST: u64 = 64;
+
 /// Where and when a message was appended. All fields but `wall_ms` rise with the offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
@@ -87,6 +92,11 @@ pub struct Deletion {
     /// The stamp of the newest message at the time. Once that would be trimmed, so is the deleted
     /// message, and the mark can go.
     pub bound: Stamp,
+    /// The cost of the message, or 0 if that is unknown. Requires feature level 12.
+    pub cost: u64,
+    /// The last announcement of its request, or 0. The mark stays for as long as that is retained, so
+    /// that a repeated request announces nothing. Requires feature level 12.
+    pub announced: Offset,
 }
 
 /// The rules that raise the cuts, and the state of the shard to which they are applied.
@@ -285,14 +295,56 @@ impl Extent {
         (marks * size_of::<Deletion>()) as u64
     }
 
-    /// Marks messages as deleted. Returns false, and marks none, if there would be too many marks.
-    pub(crate) fn delete(&mut self, offsets: &[Offset]) -> bool {
-        let bound = self.newest;
-        let new = offsets.iter().map(|&offset| Deletion { offset, bound });
-        let needed = |mark: &Deletion| self.retains(mark.offset, &mark.bound);
-        let new: Vec<Deletion> = new.filter(needed).collect();
+    /// Returns by how much deletions have lowered the usage of the messages from `start` on.
+    pub(crate) fn freed_bytes(&self, start: Offset) -> u64 {
+        let marks = self.deletions.iter().flat_map(|all| all.iter());
+        let freeing = marks.filter(|mark| mark.offset >= start && mark.cost > 0);
+        let (count, bytes) = freeing.fold((0_u64, 0_u64), |(count, bytes), mark| {
+            (count + 1, bytes + mark.cost)
+        });
+        bytes.saturating_sub(count.saturating_sub(FREE_MARKS) * MARK_COST)
+    }
+
+    fn needs(&self, mark: &Deletion) -> bool {
+        self.retains(mark.offset.max(mark.announced), &mark.bound)
+    }
+
+    /// Ties the marks of these offsets to the newest message, at `head`, which ends their
+    /// announcements. Trimmed messages get a mark too, if there is room.
+    pub(crate) fn mark_announced(&mut self, offsets: &[Offset], head: Offset) {
+        if let Some(marks) = self.deletions.as_mut().map(Arc::make_mut) {
+            for offset in offsets {
+                if let Ok(at) = marks.binary_search_by_key(offset, |mark| mark.offset) {
+                    (marks[at].announced, marks[at].bound) = (head, self.newest);
+                }
+            }
+        }
+        let unmarked = offsets.iter().filter(|offset| !self.is_deleted(**offset));
+        let marks = unmarked.map(|&offset| Deletion {
+            offset,
+            bound: self.newest,
+            cost: 0,
+            announced: head,
+        });
+        self.add_marks(marks.collect());
+    }
+
+    /// Marks messages of these costs as deleted. Returns false, and marks none, if there would be too
+    /// many marks.
+    pub(crate) fn delete(&mut self, messages: &[(Offset, u64)]) -> bool {
+        let marks = messages.iter().map(|&(offset, cost)| Deletion {
+            offset,
+            bound: self.newest,
+            cost,
+            announced: Offset(0),
+        });
+        self.add_marks(marks.collect())
+    }
+
+    fn add_marks(&mut self, mut new: Vec<Deletion>) -> bool {
+        new.retain(|mark| self.needs(mark));
         let old = self.deletions.as_deref().map_or(&[][..], Vec::as_slice);
-        let kept = old.iter().filter(|mark| needed(mark)).count();
+        let kept = old.iter().filter(|mark| self.needs(mark)).count();
         if kept + new.len() > Self::MAX_DELETIONS {
             return false;
         }
@@ -300,7 +352,7 @@ impl Extent {
         let mut shared = self.deletions.take().unwrap_or_default();
         let marks = Arc::make_mut(&mut shared);
         if kept < marks.len() {
-            marks.retain(|mark| self.retains(mark.offset, &mark.bound));
+            marks.retain(|mark| self.needs(mark));
         }
         let first = new.iter().map(|mark| mark.offset).min();
         let unmoved = marks.partition_point(|mark| first.is_none_or(|first| mark.offset <= first));
@@ -319,9 +371,9 @@ fn marks_are_added_in_place_and_in_order_and_those_of_trimmed_messages_go() {
         let offsets: Vec<u64> = all.iter().map(|mark| mark.offset.0).collect();
         (offsets, Arc::as_ptr(all))
     };
-    assert!(extent.delete(&[2, 5, 9].map(Offset)));
+    assert!(extent.delete(&[2, 5, 9].map(|at| (Offset(at), 0))));
     let (_, address) = marks(&extent);
     extent.cuts.offset = Offset(2);
-    assert!(extent.delete(&[1, 7, 10].map(Offset)));
+    assert!(extent.delete(&[1, 7, 10].map(|at| (Offset(at), 0))));
     assert_eq!(marks(&extent), (vec![5, 7, 9, 10], address));
 }

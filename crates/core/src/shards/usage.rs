@@ -11,7 +11,7 @@ use crate::quota::TenantPattern;
 /// The sums over durable topics, apart from those that are due to be forgotten.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// The retained bytes. Deleted messages count until they are trimmed.
+    /// The bytes of the values and of the retained messages, less what deletions have freed.
     pub bytes: u64,
     pub topics: u64,
     /// The messages that these topics have received, retained or not. Its growth between two

@@ -280,6 +280,7 @@ impl World {
         let work = Work {
             draft: request.draft,
             ticket,
+            probe: None,
             arrived: now,
             deadline: now + Duration::from_millis(request.timeout_ms.into()),
         };

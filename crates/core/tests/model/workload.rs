@@ -91,6 +91,7 @@ impl World {
             topic: topic.clone(),
             epoch,
             offsets,
+            costs: Vec::new(),
             announce: false,
             wall_ms: 0,
             values: Vec::new(),

@@ -1,11 +1,14 @@
-//! Counts messages and events towards the quota `rate` of their topics' tenants.
+//! Counts messages, events and deletions towards the quota `rate` of their topics' tenants.
 
 use std::time::Duration;
 
+use fanfare_core::code::Outcome;
+use fanfare_core::grant::Rights;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 
 use super::{Publisher, Shared};
+use crate::limits::UNIT_BYTES;
 
 impl Publisher {
     /// Counts an event that an adapter delivers without publishing it, or refuses it for the rate of
@@ -14,6 +17,28 @@ impl Publisher {
         let (shared, deps) = (&self.shared, &self.shared.deps);
         let counted = shared.check_rate(deps.clock.now(), topic, bytes, || Ok(()));
         counted.inspect_err(|refusal| deps.metrics.quota_refusals.note(refusal))
+    }
+
+    /// Counts a request that deletes or trims messages: once, or once for each announcement.
+    ///
+    /// An erasure must not take hours, nor wait for the flood that it cleans up. So an administrator's
+    /// request counts at most once, and only if it asks for announcements.
+    pub(crate) fn admit_deletion(
+        &self,
+        topic: &TopicName,
+        rights: &Rights,
+        announcements: usize,
+    ) -> Result<(), Refusal> {
+        let count = match (rights.grants.admin, announcements) {
+            (true, 0) => return Ok(()),
+            (true, _) | (false, 0) => 1,
+            (false, count) => count,
+        };
+        let counted = self.admit_event(topic, count * UNIT_BYTES);
+        counted.map_err(|refusal| Refusal {
+            outcome: Outcome::None,
+            ..refusal.topic(topic.clone())
+        })
     }
 }
 

@@ -42,6 +42,7 @@ fn the_same_log_leaves_the_same_ends_deadlines_and_values() {
         topic: topic("board"),
         epoch: Epoch(1_000_001),
         offsets: vec![offset],
+        costs: Vec::new(),
         announce: false,
         wall_ms: WALL_MS,
         values: vec![ValueAt { name, offset }],

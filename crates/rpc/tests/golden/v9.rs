@@ -44,6 +44,7 @@ fn shard() -> Shard {
         topic: topic("orders"),
         epoch: Epoch(1_000_001),
         offsets: vec![Offset(3)],
+        costs: Vec::new(),
         announce: true,
         wall_ms: 1_767_300_001_000,
         values: Vec::new(),

@@ -118,12 +118,17 @@ fn messages_that_retain_last_keeps_above_the_share_stay_and_publishes_are_refuse
         };
         cluster.put_rule("inbox.*", keep(1_000)).await?;
         let (mut inboxes, node) = (Inboxes::default(), cluster.node(0));
-        let error = loop {
-            if let Some(error) = inboxes.try_round(node).await? {
-                break error;
-            }
-        };
-        assert_eq!(error["code"], "storage_full");
+        while inboxes.try_round(node).await?.is_none() {}
+        let line = format!(
+            "{}\n",
+            json!({ "topic": "inbox.new", "data": "x".repeat(20_000) })
+        );
+        let error = until("a count of the protected bytes", TIMEOUT, || async {
+            let error = post_batch(&node.edge, None, &line).await?.json()?["error"].take();
+            ensure!(error["code"] == "storage_full", "{error}");
+            Ok(error)
+        })
+        .await?;
         contains(&error.to_string(), &["retain_last"])?;
         inboxes.verify(node).await?;
         status_with(node, &["refuses durable messages", "retain_last"]).await?;

@@ -92,6 +92,7 @@ impl Log {
             topic: name.clone(),
             epoch: self.shard.epoch(name).unwrap_or_default(),
             offsets: vec![Offset(offset)],
+            costs: Vec::new(),
             announce,
             wall_ms: self.now_ms + 1,
             values: values.collect(),

@@ -8,6 +8,7 @@ mod account;
 mod accounts;
 #[cfg(test)]
 mod model_tests;
+mod overdraft;
 pub mod refusals;
 mod schedule;
 #[cfg(test)]
@@ -17,9 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::message::Draft;
+use crate::name::TopicName;
+use crate::position::Offset;
 use crate::quota::{Resource, Tenant};
 use crate::receipt::Refusal;
-use crate::shard::Shard;
+use crate::shard::{Footprint, Shard, ValueAt};
 
 pub use accounts::{Accounts, Next};
 
@@ -73,6 +76,23 @@ impl Amount {
     }
 }
 
+/// What a write asks of its tenant's account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Claim {
+    pub amount: Amount,
+    /// True if it is a write that a full tenant needs, and may repeat only up to a limit.
+    pub may_overdraw: bool,
+}
+
+impl From<Amount> for Claim {
+    fn from(amount: Amount) -> Self {
+        Self {
+            amount,
+            may_overdraw: false,
+        }
+    }
+}
+
 /// What has been admitted, and may not be visible to a measurement until it is
 /// [settled](Accounts::settle).
 #[derive(Debug)]
@@ -119,29 +139,32 @@ impl Finding {
 }
 
 /// Charges a durable draft with `charge`, unless its tenant may store any amount. `is_behind` says
-/// whether drafts of its topic are queued or in flight.
+/// whether drafts of its topic may be stored ahead of it. The first of them was charged for the topic.
 pub fn charge_draft<C>(
     draft: &Draft,
     tenant: Tenant<'_>,
     is_behind: bool,
     shard: &Shard,
-    charge: impl FnOnce(Amount) -> Result<C, Refusal>,
+    charge: impl FnOnce(Claim) -> Result<C, Refusal>,
 ) -> Result<Option<C>, Refusal> {
     let limits = Amount::limits_of(tenant);
     if limits == Amount::UNLIMITED {
         return Ok(None);
     }
     let may_add_topic = limits.topics < u64::MAX && !is_behind;
+    let (meta, growth) = (&draft.content.meta, shard.value_growth(draft));
+    let may_overdraw = meta.set().is_some() && growth == 0;
     let amount = Amount {
-        bytes: draft.content.cost() + shard.value_growth(draft),
+        bytes: draft.content.cost() + growth,
         topics: u64::from(may_add_topic && shard.publish_adds_topic(&draft.topic)),
     };
-    let refusal = match charge(amount) {
+    let refusal = match charge(Claim {
+        amount,
+        may_overdraw,
+    }) {
         Ok(charged) => return Ok(Some(charged)),
-        // The retry of a stored publish stays a duplicate.
-        Err(_) if shard.has_key(draft) => return Ok(None),
-        // One of the drafts ahead may remove the value, which exempts only one `unset`.
-        Err(_) if is_behind && draft.content.meta.unset().is_some() && shard.is_exempt(draft) => {
+        // One of the drafts ahead may remove or shrink the value, which exempts only one draft.
+        Err(_) if is_behind && meta.end().is_none() && shard.is_exempt(draft) => {
             refusals::undecided(tenant.name)
         }
         Err(_) if shard.is_exempt(draft) => return Ok(None),
@@ -150,4 +173,28 @@ pub fn charge_draft<C>(
         Err(refusal) => refusal,
     };
     Err(refusal.topic(draft.topic.clone()))
+}
+
+/// Returns what announcing the deletion of these messages asks of the account, if anything.
+///
+/// An announcement that replaces a stored message or value is free, because each has only one. There is
+/// no such limit for messages that are trimmed, or are announcements themselves.
+pub fn claim_announcements(
+    topic: &TopicName,
+    messages: impl Iterator<Item = (Offset, Footprint)>,
+    values: &[ValueAt],
+    shard: &Shard,
+) -> Option<Claim> {
+    let unpaid = messages.filter_map(|(offset, found)| {
+        let is_stored = found.cost > 0 || values.iter().any(|value| value.offset == offset);
+        (found.is_announcement || !is_stored).then_some(offset)
+    });
+    let amount = Amount {
+        bytes: shard.announcement_bytes(topic, unpaid),
+        topics: shard.create_adds_topic(topic).into(),
+    };
+    (amount.bytes > 0).then_some(Claim {
+        amount,
+        may_overdraw: true,
+    })
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::maintenance::takes_rules;
 use super::pending::Pending;
 use super::pools::{Ahead, Pools};
+use super::probe::Probe;
 use super::refusals;
 use super::work::{Decision, Response, Standing, Ticket, Work, refuse, verdict};
 use crate::id::Term;
@@ -60,6 +61,8 @@ pub struct Drafts<T> {
     in_flight: VecDeque<InFlight<T>>,
     pending: Pending,
     next: u64,
+    /// Drafts with an unknown outcome may still be stored until this batch, or a later one, is applied.
+    in_doubt_until: Option<BatchId>,
     /// False until the shard has applied its first entries and has its rules. Until then, drafts
     /// are queued without being checked against the shard.
     is_ready: bool,
@@ -105,6 +108,7 @@ impl<T: Ticket> Drafts<T> {
             in_flight: VecDeque::new(),
             pending: Pending::default(),
             next: 0,
+            in_doubt_until: None,
             is_ready: false,
             lost_majority: false,
             wanted_rules: RuleTable::default(),
@@ -138,8 +142,8 @@ impl<T: Ticket> Drafts<T> {
 
     /// Admits a new or retried draft. Returns `None` if it was queued.
     ///
-    /// `charge` applies the quota to a durable draft, and is told whether others of its topic are
-    /// ahead of it.
+    /// `charge` applies the quota to a durable draft, and is told whether others of its topic may
+    /// be stored ahead of it.
     pub fn admit(
         &mut self,
         mut work: Work<T>,
@@ -152,6 +156,7 @@ impl<T: Ticket> Drafts<T> {
         // This is normalized here and not on apply, where replicas of older releases must reach the
         // same result.
         work.draft.normalize_expectation();
+        work.probe = None;
         if work.ticket.must_reroute() || !standing.leads {
             return Some(Decision::Reroute(work));
         }
@@ -174,7 +179,7 @@ impl<T: Ticket> Drafts<T> {
             } else {
                 // The rules take one entry, which is too short a time to make a publisher retry.
                 self.awaited_rules.get_or_insert(self.wanted_rules.version);
-                self.pending.add(&work.draft);
+                self.pending.add(&work);
                 self.queue.push_back(work);
                 return None;
             };
@@ -200,13 +205,19 @@ impl<T: Ticket> Drafts<T> {
                 None => {
                     let ahead = Ahead {
                         drafts: self.len() as u64,
-                        of_topic: self.pending.topics.of(topic) as u64,
+                        of_topic: self.pending.storable(topic),
                         value_bytes: self.pending.value_bytes,
                     };
                     let charged = charge(&mut work, ahead.of_topic > 0);
                     let admitted = charged.and_then(|()| pools.admit(&work.draft, ahead, shard));
+                    let admitted = admitted.or_else(|refusal| {
+                        let in_doubt = self.in_doubt_until.is_some();
+                        let probe = Probe::instead_of(refusal, &work.draft, shard, in_doubt)?;
+                        work.probe = Some(probe);
+                        Ok(())
+                    });
                     let Err(refusal) = admitted else {
-                        self.pending.add(&work.draft);
+                        self.pending.add(&work);
                         self.queue.push_back(work);
                         return None;
                     };
@@ -265,7 +276,7 @@ impl<T: Ticket> Drafts<T> {
             };
             if let Err(refusal) = may_go {
                 work.ticket.refuse_later(&refusal);
-                self.pending.remove(&work.draft);
+                self.pending.remove(&work);
                 refused.push(refuse(work, refusal));
                 continue;
             }
@@ -304,9 +315,14 @@ impl<T: Ticket> Drafts<T> {
     /// resends them, so the stored ones must have been acknowledged by then.
     pub fn next_responses(&mut self, standing: &Standing) -> Option<Vec<Decision<T>>> {
         let end = self.in_flight.front_mut()?.end.take()?;
-        let works = self.in_flight.pop_front()?.works;
+        let InFlight { id, works, .. } = self.in_flight.pop_front()?;
+        if matches!(end, BatchEnd::Unknown) {
+            self.in_doubt_until = Some(BatchId(self.next));
+        } else if matches!(end, BatchEnd::Applied(..)) {
+            self.in_doubt_until.take_if(|until| *until <= id);
+        }
         for work in works.iter().flatten() {
-            self.pending.remove(&work.draft);
+            self.pending.remove(work);
         }
         let count = works.len();
         Some(match end {
@@ -355,9 +371,12 @@ impl<T: Ticket> Drafts<T> {
         let over: Vec<_> = in_flight
             .filter_map(|work| work.take_if(late).map(Some))
             .collect();
+        if !over.is_empty() {
+            self.in_doubt_until = Some(BatchId(self.next));
+        }
         expired.extend(unknown(over, "sent to the replicas, but no result in time"));
         for response in &expired {
-            self.pending.remove(&response.work.draft);
+            self.pending.remove(&response.work);
         }
         expired
     }
@@ -386,7 +405,7 @@ impl<T: Ticket> Drafts<T> {
     pub fn take_queue(&mut self) -> Vec<Work<T>> {
         let queue: Vec<_> = self.queue.drain(..).collect();
         for work in &queue {
-            self.pending.remove(&work.draft);
+            self.pending.remove(work);
         }
         queue
     }
@@ -410,6 +429,13 @@ impl<T: Ticket> Drafts<T> {
 }
 
 fn applied<T: Ticket>(mut work: Work<T>, outcome: &DraftOutcome, rules: &RuleTable) -> Decision<T> {
+    if let Some(refusal) = work
+        .probe
+        .take()
+        .and_then(|probe| probe.refusal_after(outcome))
+    {
+        return refuse(work, refusal).into();
+    }
     match verdict(&work.draft.topic, outcome, Class::Durable) {
         Some(mut verdict) => {
             if let Verdict::Placed(receipt) = &mut verdict {

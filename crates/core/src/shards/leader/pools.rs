@@ -28,7 +28,7 @@ const VALUE_DIVISOR: u64 = 2;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ahead {
     pub(super) drafts: u64,
-    /// Those of the same topic.
+    /// Those of the same topic that may be stored.
     pub(super) of_topic: u64,
     /// The most that they can add to the shard's values.
     pub(super) value_bytes: u64,
@@ -85,11 +85,8 @@ impl Pools {
         ahead: Ahead,
         shard: &Shard,
     ) -> Result<(), Refusal> {
-        match self.take_room(draft, ahead, shard) {
-            // The retry of a stored publish stays a duplicate.
-            Err(_) if shard.has_key(draft) => Ok(()),
-            result => result.map_err(|refusal| refusal.topic(draft.topic.clone())),
-        }
+        let taken = self.take_room(draft, ahead, shard);
+        taken.map_err(|refusal| refusal.topic(draft.topic.clone()))
     }
 
     fn take_room(&mut self, draft: &Draft, ahead: Ahead, shard: &Shard) -> Result<(), Refusal> {
@@ -111,14 +108,15 @@ impl Pools {
         }
         let mut open = shard.open_fill();
         open.used += ahead.drafts;
-        if open.is_at_limit() && ahead.of_topic == 0 && shard.would_open(draft) {
+        // A draft ahead may be an end, which has taken no room here and can still fail.
+        if open.is_at_limit() && shard.would_open(draft) {
             self.open_topics
                 .refresh(open, &self.tenants, || shard.open_holders(SAMPLED_TOPICS));
             let admitted = self.open_topics.admit(topic.as_str(), 1, open);
             admitted.map_err(|crowded| refusals::open_topics_full(&crowded))?;
         }
         let growth = shard.value_growth(draft);
-        if growth > 0 && !shard.is_exempt(draft) {
+        if growth > 0 {
             // The last byte of the value must fit too.
             let mut values = self.value_fill(shard);
             values.used += ahead.value_bytes + growth - 1;
@@ -137,7 +135,11 @@ impl Pools {
             && let Err(crowded) = self.protected.admit(topic, bytes, &self.tenants)
             && !shard.is_exempt(draft)
         {
-            return Err(refusals::protected_full(&crowded));
+            return Err(if self.protected.is_counted_full() {
+                refusals::protected_full(&crowded)
+            } else {
+                refusals::trims_behind()
+            });
         }
         Ok(())
     }

@@ -1,7 +1,8 @@
 //! A leader's estimate of the bytes that no trim can free: rows, values, and what `retain_last` keeps.
 //!
 //! A count of the files takes time and misses the write buffer. So the estimate is the last count,
-//! plus what has been admitted since it began.
+//! plus what has been admitted since it began. That is too high if later messages have released some
+//! of it, so only a count can say that the pool is full.
 
 use std::collections::VecDeque;
 
@@ -32,7 +33,8 @@ struct Sample {
 pub struct Protected {
     fill: Fill,
     reserve: Reserve,
-    /// Who held what at the last count.
+    /// The result of the last count, and who held what.
+    counted_bytes: u64,
     counted: Vec<(String, u64)>,
     samples: VecDeque<Sample>,
     admitted: u64,
@@ -47,6 +49,7 @@ impl Default for Protected {
         Self {
             fill: Fill { used, limit },
             reserve: Reserve::default(),
+            counted_bytes: 0,
             counted: Vec::new(),
             samples: VecDeque::new(),
             admitted: 0,
@@ -74,9 +77,20 @@ impl Protected {
         self.fill.is_at_limit() || (has_grown && used >= limit - limit / NEAR_DIVISOR)
     }
 
+    /// Returns true if drafts may be refused on the estimate alone, so that a count must not wait.
+    pub fn awaits_count(&self) -> bool {
+        let has_grown = self.admitted - self.counted_at > self.fill.limit / NEAR_DIVISOR;
+        has_grown && self.fill.is_at_limit() && !self.is_counted_full()
+    }
+
+    pub(super) fn is_counted_full(&self) -> bool {
+        self.counted_bytes >= self.fill.limit
+    }
+
     /// Takes the result of a count. `admitted` is the value of [`Self::admitted`] before its checkpoint.
     pub fn record_count(&mut self, contents: &Contents, admitted: u64) {
         self.fill.used = contents.protected + self.admitted.saturating_sub(admitted);
+        self.counted_bytes = contents.protected;
         self.counted.clone_from(&contents.holders);
         self.counted_at = admitted.min(self.admitted);
         self.samples.retain(|sample| sample.at > admitted);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::probe::Probe;
 use super::refusals;
 use crate::code::Code;
 use crate::link::Verdict;
@@ -39,13 +40,18 @@ pub struct Work<T> {
     /// When the draft arrived and when its publisher stops waiting, in monotonic time.
     pub arrived: Duration,
     pub deadline: Duration,
+    /// Admission sets this if the draft must not be stored.
+    pub probe: Option<Probe>,
 }
 
 impl<T> Work<T> {
-    /// Returns a copy of the draft whose key age includes the time spent at this leader.
+    /// Returns the draft as it is to be applied. Its key age includes the time spent at this leader.
     pub fn aged(&self, now: Duration) -> Draft {
         let mut draft = self.draft.clone();
         draft.key_age_ms = self.key_age_ms(now);
+        if self.probe.is_some() {
+            draft.expect = Some(Probe::EXPECTATION);
+        }
         draft
     }
 

@@ -205,6 +205,7 @@ impl Shard {
                 topic,
                 epoch,
                 offsets,
+                costs,
                 announce,
                 wall_ms,
                 values,
@@ -212,6 +213,7 @@ impl Shard {
                 let deletion = Deletion {
                     epoch: *epoch,
                     offsets,
+                    costs,
                     values,
                     announce: *announce,
                     wall_ms: *wall_ms,

@@ -100,6 +100,9 @@ pub enum Command {
         topic: TopicName,
         epoch: Epoch,
         offsets: Vec<Offset>,
+        /// The cost of each message, which then counts towards no quota. Applying reads no message,
+        /// so the leader looks them up. It may be empty, and requires feature level 12.
+        costs: Vec<u64>,
         announce: bool,
         wall_ms: u64,
         /// Those of the messages that the leader has found to be values. Each that still is one is
@@ -160,6 +163,7 @@ pub struct ValueAt {
 pub(super) struct Deletion<'a> {
     pub(super) epoch: Epoch,
     pub(super) offsets: &'a [Offset],
+    pub(super) costs: &'a [u64],
     pub(super) values: &'a [ValueAt],
     pub(super) announce: bool,
     pub(super) wall_ms: u64,

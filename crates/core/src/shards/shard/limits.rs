@@ -4,12 +4,15 @@
 //! differ between replicas, so the leader decides that before it proposes a draft.
 
 use super::Shard;
+use super::command::{Cause, Refused};
+use crate::code::Code;
 use crate::dedup::Dedup;
 use crate::fair::{Fill, Reserve};
 use crate::level::{FAIR_POOLS, FEW_SHARDS};
 use crate::message::{Action, Draft};
 use crate::name::TopicName;
 use crate::rule::{Class, CreatePolicy};
+use crate::state::value_cost;
 
 /// About the bytes that a row takes in a file, without its name.
 const FILED_ROW_BYTES: u64 = 96;
@@ -110,18 +113,32 @@ impl Shard {
         })
     }
 
+    /// Returns `Some` if applying a draft now would store nothing, for a reason that its publisher must
+    /// learn. The value is a final error that stays truthful even if that reason goes away.
+    pub(crate) fn obstacle(&self, draft: &Draft) -> Option<Refused> {
+        if self.has_key(draft) {
+            return Some(Code::IdempotencyExpired.into());
+        }
+        let ended = self.end_of(&draft.topic).map(Cause::Ended);
+        let cause = ended.or_else(|| self.missing_rule(draft))?;
+        let head = self.find(&draft.topic).map(|topic| topic.history().head());
+        Some(Refused::because(cause, head.unwrap_or_default()))
+    }
+
     /// Returns true if limits of bytes do not refuse a draft, because it is small and finishes something
-    /// that is stored, or because applying refuses it for a reason that its publisher must learn.
+    /// that is stored, or because it frees as much as it adds.
     pub(crate) fn is_exempt(&self, draft: &Draft) -> bool {
-        let name = &draft.topic;
-        let finishes = match draft.content.meta.action() {
-            Some(Action::End(_)) => self.find(name).is_some(),
-            Some(Action::Unset(value)) => self.value(name, value).is_some(),
-            Some(Action::Set(_)) | None => false,
-        };
-        (finishes && draft.content.cost() <= MAX_EXEMPT_COST)
-            || self.end_of(name).is_some()
-            || self.missing_rule(draft).is_some()
+        let (name, cost) = (&draft.topic, draft.content.cost());
+        let is_small = cost <= MAX_EXEMPT_COST;
+        match draft.content.meta.action() {
+            Some(Action::End(_)) => is_small && !self.create_adds_topic(name),
+            Some(Action::Unset(value)) => is_small && self.value(name, value).is_some(),
+            Some(Action::Set(value)) => {
+                let added = cost + value_cost(value, &draft.content);
+                self.value(name, value).is_some_and(|old| old.cost >= added)
+            }
+            None => false,
+        }
     }
 
     /// Returns true if a publish would create a topic that has not existed before.

@@ -56,7 +56,7 @@ pub use paging::Review;
 pub use pattern_search::{MatchPlan, PatternPage, PatternSearch, Visit};
 pub(crate) use place::check_key;
 pub use read::Unreadable;
-pub use reading::Reading;
+pub use reading::{Footprint, Reading};
 pub use repair::{EPOCH_ORIGIN_MS, repair_seconds};
 pub use residence::{Flush, ROW_BYTES};
 pub use restore::Restore;

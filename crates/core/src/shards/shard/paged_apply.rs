@@ -11,7 +11,7 @@ use super::paging::newly_protected;
 use crate::code::Code;
 use crate::extent::Retention;
 use crate::history::Limits;
-use crate::level::{EXEMPT_ANNOUNCEMENTS, ON_DISK, TRIMS_ON_REQUEST};
+use crate::level::{EXEMPT_ANNOUNCEMENTS, FREEING_DELETIONS, ON_DISK, TRIMS_ON_REQUEST};
 use crate::message::{Action, Content, EventName, Message};
 use crate::millis;
 use crate::name::TopicName;
@@ -324,10 +324,13 @@ impl Shard {
         let head = self.check_deletion(name, deletion.epoch, deletion.offsets)?;
         let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
         let has_ended = topic.end().is_some();
-        let mut new = deletion.offsets.to_vec();
-        new.retain(|offset| !topic.extent().is_some_and(|all| all.is_deleted(*offset)));
+        let has_level = self.row.level >= FREEING_DELETIONS;
+        let costs = if has_level { deletion.costs } else { &[] };
+        let costs = costs.iter().copied().chain(std::iter::repeat(0));
+        let mut new = Vec::from_iter(deletion.offsets.iter().copied().zip(costs));
+        new.retain(|(offset, _)| !topic.extent().is_some_and(|all| all.is_deleted(*offset)));
         new.sort_unstable();
-        new.dedup();
+        new.dedup_by_key(|(offset, _)| *offset);
         if new.is_empty() {
             return Ok(0);
         }
@@ -340,7 +343,8 @@ impl Shard {
         is_marked.flatten().ok_or(Code::LimitExceeded)?;
         step.effects.erased.push(name.clone());
         let values = self.delete_values(name, deletion.values, step);
-        for &offset in &new {
+        let mut announced = Vec::new();
+        for &(offset, _) in &new {
             step.digest.number(offset.0);
             // Only the announcement tells a reader of the state that its value is gone.
             if has_ended || !(deletion.announce || values.contains(&offset)) {
@@ -358,9 +362,34 @@ impl Shard {
             }
             if let Some(message) = self.append_paged(name, &content, deletion.wall_ms, step) {
                 step.record_placed(name, message);
+                announced.push(offset);
             }
         }
+        if has_level && !announced.is_empty() {
+            self.edit(name, step, |topic, _| {
+                if let Some(paged) = &mut topic.paged {
+                    paged
+                        .extent
+                        .mark_announced(&announced, topic.history.head().offset);
+                }
+            });
+        }
         Ok(new.len() as u64)
+    }
+
+    /// Returns the bytes that announcing the deletion of these messages would append to a loaded topic.
+    pub(crate) fn announcement_bytes(
+        &self,
+        name: &TopicName,
+        offsets: impl Iterator<Item = Offset>,
+    ) -> u64 {
+        let Some(topic) = self.find(name).filter(|topic| topic.end().is_none()) else {
+            return 0;
+        };
+        let head = topic.history().head();
+        let new = offsets.filter(|at| !topic.extent().is_some_and(|all| all.is_deleted(*at)));
+        new.map(|offset| announcement(Position { offset, ..head }).cost())
+            .sum()
     }
 }
 

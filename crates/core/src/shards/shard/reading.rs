@@ -13,7 +13,7 @@ use crate::extent::{Extent, Retention, Stamp};
 use crate::gap::{Answer, Gap, GapReason, Page, Policy, Resumed, Since, TrimmedBy};
 use crate::history::{Limits, Record};
 use crate::id::Term;
-use crate::message::Message;
+use crate::message::{EventName, Message};
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
 use crate::topic::{Filed, Topic};
@@ -33,6 +33,24 @@ pub struct Reading {
     repaired: Epoch,
     /// A reader that has waited for the topic since this epoch has missed no earlier stream (C27).
     waiting_from: Epoch,
+}
+
+/// What a quota needs to know about a message that is to be deleted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Footprint {
+    /// It is 0 if the message is gone.
+    pub cost: u64,
+    pub is_announcement: bool,
+}
+
+impl Footprint {
+    fn of(message: &Message) -> Self {
+        let event = message.content.meta.event.as_ref();
+        Self {
+            cost: message.content.cost(),
+            is_announcement: event.is_some_and(|event| event.as_str() == EventName::DELETED),
+        }
+    }
 }
 
 /// The first retained offset from a wanted one on, and the limit that removed the one before, if any.
@@ -248,6 +266,37 @@ impl Reading {
             bytes,
             ..self.info.clone()
         })
+    }
+
+    /// Returns the bytes of the messages that count towards a quota.
+    pub(super) fn used_bytes<F: Files>(&self, files: &F) -> Result<u64, F::Error> {
+        let TopicInfo { start, bytes, .. } = self.info(files)?;
+        Ok(bytes.saturating_sub(self.extent.freed_bytes(start.offset)))
+    }
+
+    /// Looks up the message at each of these ascending offsets.
+    pub fn footprints<F: Files>(
+        &self,
+        files: &F,
+        offsets: &[Offset],
+    ) -> Result<Vec<Footprint>, F::Error> {
+        let walk = self.walk(files, offsets.first().copied().unwrap_or(Offset(1)))?;
+        let footprint = |offset: &Offset| {
+            let message = match offset.0.checked_sub(self.filed.0.next().0) {
+                Some(nth) => {
+                    let mut records = self
+                        .topic
+                        .history
+                        .records(nth.try_into().unwrap_or(usize::MAX));
+                    records.next().map(|record| Arc::clone(&record.message))
+                }
+                None => walk
+                    .record(*offset)?
+                    .and_then(|record| self.message(record).ok()),
+            };
+            Ok(message.as_deref().map(Footprint::of).unwrap_or_default())
+        };
+        offsets.iter().map(footprint).collect()
     }
 
     /// Returns how many retained messages other limits would trim now.

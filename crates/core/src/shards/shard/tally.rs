@@ -16,7 +16,7 @@ pub struct Tally {
     /// The leader's running time, which is ahead of that of an idle shard.
     now_ms: u64,
     tenants: Vec<(TopicName, Usage)>,
-    /// The topics whose size only files can tell, each with the index of its tenant.
+    /// The topics whose size may need files, each with the index of its tenant.
     unread: Vec<(usize, Reading)>,
     /// The start of the first tenant for which the step had no room.
     cut_off: Option<String>,
@@ -45,7 +45,7 @@ impl Tally {
         let (mut bytes, is_exact) = match shard.row.current_extent(name, topic) {
             Some(extent) => (
                 extent.max_bytes(head),
-                extent.retains(extent.oldest_offset, &extent.oldest),
+                extent.retains(extent.oldest_offset, &extent.oldest) && extent.deletions.is_none(),
             ),
             None => (topic.history().bytes(), true),
         };
@@ -91,7 +91,7 @@ impl Tally {
     ) -> Result<UsageStep, F::Error> {
         let mut tenants = self.tenants.clone();
         for (at, reading) in &self.unread {
-            tenants[*at].1.bytes += reading.info(files)?.bytes;
+            tenants[*at].1.bytes += reading.used_bytes(files)?;
         }
         // A scan goes on to the end of the rows in memory, whether or not they can match.
         let prefix = self.request.pattern.topics().prefix();

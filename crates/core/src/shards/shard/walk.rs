@@ -188,6 +188,27 @@ impl<'a, F: Files> Walk<'a, F> {
         self.extent.trimmed_by(self.before.0, &self.before.1)
     }
 
+    /// Returns the record at an offset, unless it is trimmed or in memory.
+    pub(super) fn record(&self, offset: Offset) -> Result<Option<Filed>, F::Error> {
+        let Some(run) = self
+            .runs
+            .iter()
+            .find(|run| (run.first..=run.last).contains(&offset))
+        else {
+            return Ok(None);
+        };
+        let stream = (self.name, self.extent.stream);
+        match self
+            .files
+            .records(stream, run.entry, offset)
+            .next()
+            .transpose()?
+        {
+            Some(record) if record.offset == offset => Ok(Some(record)),
+            Some(_) | None => Err(self.files.missing(self.name, run.entry)),
+        }
+    }
+
     /// Calls `visit` for each record in the files, in order, until it returns false. Returns true
     /// if it has seen them all.
     pub(super) fn read(&self, mut visit: impl FnMut(Filed) -> bool) -> Result<bool, F::Error> {

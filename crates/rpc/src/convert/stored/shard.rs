@@ -28,7 +28,7 @@ wire_oneof! {
             delete_forgotten: DeleteForgotten { pattern }
             end_idle: EndIdle { topics, wall_ms }
             pause_deadlines: PauseDeadlines { is_paused }
-            delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms, values }
+            delete_messages: DeleteMessages { topic, epoch, offsets, announce, wall_ms, values, costs }
             announce: Announce { wall_ms, rooms }
         }
         values {

@@ -153,6 +153,8 @@ pub fn encode_row(row: &Row) -> Bytes {
         pb::row::Deletion {
             offset: mark.offset.0.wrapping_sub(offset.0),
             bound: Some(delta(&bound, &mark.bound)),
+            cost: mark.cost,
+            announced: mark.announced.0,
         }
     });
     put(&pb::Row {
@@ -201,7 +203,12 @@ pub fn decode_row(value: &Bytes) -> Result<Option<Row>, Malformed> {
         let offset = Offset(previous.0.0.wrapping_add(mark.offset));
         let bound = moved(&previous.1, mark.bound);
         previous = (offset, bound);
-        Deletion { offset, bound }
+        Deletion {
+            offset,
+            bound,
+            cost: mark.cost,
+            announced: Offset(mark.announced),
+        }
     });
     let extent = Extent {
         stream: Epoch(raw.stream.unwrap_or(raw.epoch)),

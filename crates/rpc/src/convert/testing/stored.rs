@@ -100,6 +100,7 @@ pub(crate) fn entry() -> impl Strategy<Value = Entry> {
             topic: topic(),
             epoch: id(Epoch),
             offsets: vec(id(Offset), 0..3),
+            costs: vec(number(), 0..3),
             announce: any::<bool>(),
             wall_ms: number(),
             values: vec(

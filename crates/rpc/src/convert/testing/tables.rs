@@ -36,7 +36,9 @@ fn extent() -> impl Strategy<Value = Extent> {
     });
     let deletion = made!(Deletion {
         offset: id(Offset),
-        bound: stamp()
+        bound: stamp(),
+        cost: number(),
+        announced: id(Offset)
     });
     let lapse = made!(Lapse {
         kept_from: id(Offset),

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Amount, Finding, Order, refusals};
+use super::overdraft::Overdraft;
+use super::{Amount, Claim, Finding, Order, refusals};
 use crate::quota::Resource;
 use crate::receipt::Refusal;
 
@@ -48,6 +49,7 @@ pub(super) struct Account {
     /// What `used` may lack, and the part of that which is not settled.
     admitted: Amount,
     in_flight: Amount,
+    overdraft: Overdraft,
     pub(super) waits_for: Option<Reason>,
     pub(super) is_being_measured: bool,
 }
@@ -65,6 +67,7 @@ impl Account {
             paused_until: Duration::ZERO,
             admitted: Amount::default(),
             in_flight: Amount::default(),
+            overdraft: Overdraft::default(),
             waits_for: None,
             is_being_measured: false,
         }
@@ -85,14 +88,25 @@ impl Account {
         Amount::RESOURCES.iter().any(|one| self.has_reached(*one))
     }
 
-    pub(super) fn admit(&mut self, now: Duration, amount: Amount) -> Result<(), Refusal> {
-        let refuses = |resource: &Resource| amount.of(*resource) > 0 && self.has_reached(*resource);
+    pub(super) fn admit(&mut self, now: Duration, claim: Claim, nodes: u64) -> Result<(), Refusal> {
+        let (amount, mut checked) = (claim.amount, claim.amount);
+        let overdraws = claim.may_overdraw && self.has_reached(Resource::Bytes);
+        if overdraws && self.overdraft.has_room(self.limits.bytes, nodes) {
+            checked.bytes = 0;
+        }
+        let refuses =
+            |resource: &Resource| checked.of(*resource) > 0 && self.has_reached(*resource);
         if let Some(resource) = Amount::RESOURCES.into_iter().find(refuses) {
-            if self.measured_at.is_some_and(|at| now > at + VALID_FOR) {
+            let may_get_back = overdraws && self.admitted.bytes > 0;
+            if may_get_back || self.measured_at.is_some_and(|at| now > at + VALID_FOR) {
                 return Err(refusals::undecided(&self.name));
             }
             let max = self.limits.of(resource);
             return Err(refusals::full(&self.name, resource, max));
+        }
+        if overdraws {
+            self.overdraft
+                .take(amount.bytes, self.used.plus(self.admitted).bytes);
         }
         self.admitted = self.admitted.plus(amount);
         self.in_flight = self.in_flight.plus(amount);
@@ -166,6 +180,13 @@ impl Account {
         // For a higher limit, the bytes may be only an upper bound.
         self.measured_at = (order.limits == self.limits).then_some(now);
         self.admitted = self.admitted.minus(order.covered);
+        if !self.is_partial {
+            if self.used.bytes < self.limits.bytes {
+                self.overdraft = Overdraft::default();
+            } else {
+                self.overdraft.correct(self.used.plus(self.admitted).bytes);
+            }
+        }
         let pause = MIN_PAUSE.max(finding.cost() * PAUSE_FACTOR);
         self.paused_until = self.paused_until.max(self.started_at) + pause;
     }

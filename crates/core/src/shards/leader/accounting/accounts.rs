@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::account::{Account, Reason};
 use super::schedule::{Schedule, Table};
-use super::{Amount, Charge, Finding, Order};
+use super::{Amount, Charge, Claim, Finding, Order};
 use crate::name::TopicName;
 use crate::quota::{QuotaTable, Tenant};
 use crate::receipt::Refusal;
@@ -74,12 +74,12 @@ impl Accounts {
         });
     }
 
-    /// Decides whether a tenant may store `amount` more.
+    /// Decides whether a tenant may store more.
     pub fn admit(
         &mut self,
         now: Duration,
         tenant: Tenant<'_>,
-        amount: Amount,
+        claim: Claim,
         random: impl FnMut() -> u32,
     ) -> Result<Charge, Refusal> {
         let limits = Amount::limits_of(tenant);
@@ -94,14 +94,17 @@ impl Accounts {
             }
         };
         account.set_limits(limits);
-        let admitted = account.admit(now, amount);
+        let admitted = account.admit(now, claim, self.storage_nodes);
         let need = account.need(self.storage_nodes, self.quota_changes);
         if let Some(reason) = need.max(admitted.is_err().then_some(Reason::Repeat)) {
             self.has_news |= self.schedule.add(account, reason);
         }
         admitted?;
         let tenant = Arc::clone(&account.name);
-        Ok(Charge { tenant, amount })
+        Ok(Charge {
+            tenant,
+            amount: claim.amount,
+        })
     }
 
     /// Records that what was admitted has been stored, or has failed.

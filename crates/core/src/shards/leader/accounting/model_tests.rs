@@ -95,7 +95,7 @@ impl Model {
 
     fn publish(&mut self, shard: usize, amount: Amount) {
         let (now, node) = (self.now(), self.leaders[shard]);
-        match self.nodes[node].admit(now, tenant("t.a"), amount, || 0) {
+        match self.nodes[node].admit(now, tenant("t.a"), amount.into(), || 0) {
             Ok(charge) => self.in_flight.push(InFlight {
                 shard,
                 stored_at: self.tick + self.random.below(10),
@@ -252,7 +252,7 @@ fn slow_writers_beyond_the_capacity_stay_within_the_bound_on_average() {
         };
         let amount = Amount { bytes, topics: 0 };
         let draw = || random.below(u32::MAX as usize) as u32;
-        if let Ok(charge) = accounts.admit(now, tenant(name), amount, draw) {
+        if let Ok(charge) = accounts.admit(now, tenant(name), amount.into(), draw) {
             accounts.settle(&charge);
             stored[at] = stored[at].plus(amount);
         }

@@ -16,7 +16,11 @@ const UNDECIDED: &str = "quota";
 pub(super) fn full(tenant: &str, resource: Resource, max: u64) -> Refusal {
     let max = resource.show(QuotaLimit::Max(max));
     let (field, unit, remedy) = if resource == Resource::Bytes {
-        (BYTES, "", "delete topics, lower their retention,")
+        (
+            BYTES,
+            "",
+            "delete messages or topics, lower their retention,",
+        )
     } else {
         (TOPICS, " topics", "delete some,")
     };

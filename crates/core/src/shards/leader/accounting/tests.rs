@@ -40,7 +40,8 @@ impl Node {
     }
 
     fn admit(&mut self, tenant: Tenant<'_>, amount: Amount) -> Result<Charge, Refusal> {
-        self.accounts.admit(self.now, tenant, amount, || u32::MAX)
+        self.accounts
+            .admit(self.now, tenant, amount.into(), || u32::MAX)
     }
 
     fn store(&mut self, name: &str, bytes: u64) -> Result<(), Refusal> {
@@ -224,7 +225,7 @@ fn a_draft_adds_a_topic_only_if_it_is_the_first_of_one_that_does_not_count() {
     let topics = |world: &World, name: &str, is_behind: bool| {
         let (draft, tenant) = (draft(name, "x"), tenant("t.a", LIMIT));
         let charged = charge_draft(&draft, tenant, is_behind, &world.shard, Ok);
-        charged.unwrap().unwrap().topics
+        charged.unwrap().unwrap().amount.topics
     };
     assert_eq!(topics(&world, "t.a.old", false), 0);
     assert_eq!(topics(&world, "t.a.new", false), 1);
@@ -234,10 +235,9 @@ fn a_draft_adds_a_topic_only_if_it_is_the_first_of_one_that_does_not_count() {
 }
 
 #[test]
-fn a_full_tenant_can_repeat_what_is_stored_and_waits_for_what_may_be() {
+fn a_full_tenant_waits_for_a_key_that_may_be_about_to_be_stored() {
     let mut world = World::new();
     let row = |key| outbox_row("t.a.x", key, (1, 1));
-    world.store(keyed("t.a.x", "x", "old"));
     world.store(row(1));
     let code = |draft: Draft, is_behind: bool| {
         let full = |_| Err::<(), _>(refusals::full("t.a", Resource::Bytes, LIMIT));
@@ -246,8 +246,10 @@ fn a_full_tenant_can_repeat_what_is_stored_and_waits_for_what_may_be() {
         assert_eq!(refusal.topic, Some(topic("t.a.x")));
         Some(refusal.code)
     };
-    assert_eq!(code(keyed("t.a.x", "x", "old"), true), None);
-    assert_eq!(code(row(1), false), None);
+    assert_eq!(
+        code(keyed("t.a.x", "x", "new"), true),
+        Some(Code::Overloaded)
+    );
     assert_eq!(code(row(2), false), Some(Code::LimitExceeded));
     assert_eq!(code(row(2), true), Some(Code::Overloaded));
     assert_eq!(code(draft("t.a.x", "x"), true), Some(Code::LimitExceeded));
@@ -263,8 +265,8 @@ fn a_value_is_charged_beside_its_message_and_a_full_tenant_can_finish_what_it_ha
     world.rules("t.a.>", shared_state());
     let set = setting("t.a.x", "a", "1");
     let charged = |world: &World| {
-        let amount = charge_draft(&set, tenant, false, &world.shard, Ok);
-        amount.unwrap().unwrap().bytes
+        let claim = charge_draft(&set, tenant, false, &world.shard, Ok);
+        claim.unwrap().unwrap().amount.bytes
     };
     assert_eq!(charged(&world), 2 * set.content.cost() + 1);
     world.store(set.clone());
@@ -276,11 +278,6 @@ fn a_value_is_charged_beside_its_message_and_a_full_tenant_can_finish_what_it_ha
     let end = |topic: &str| ending(EndReason::Done, draft(topic, ""));
     assert!(passes_when_full(&world, end("t.a.x")));
     assert!(!passes_when_full(&world, end("t.a.new")));
-    world.store(end("t.a.x"));
-    assert!(
-        passes_when_full(&world, draft("t.a.x", "")),
-        "its writer learns of the end"
-    );
 }
 
 #[test]
@@ -305,4 +302,51 @@ fn a_full_tenant_cannot_store_payloads_in_ends_and_unsets() {
     }
     assert_eq!(code(&end, 0, true), None);
     assert_eq!(code(&unset, 0, true), Some(Code::Overloaded));
+}
+
+#[test]
+fn a_set_that_does_not_grow_may_overdraw_and_one_that_frees_room_needs_nothing() {
+    let (mut world, tenant) = (World::new(), tenant("t.a", LIMIT));
+    world.rules("t.a.>", shared_state());
+    let set = |bytes: usize| setting("t.a.x", "a", vec![0; bytes]);
+    world.store(set(1_000));
+    let may_overdraw = |bytes| {
+        let claim = charge_draft(&set(bytes), tenant, false, &world.shard, Ok);
+        claim.unwrap().unwrap().may_overdraw
+    };
+    assert_eq!([1_000, 1_001].map(may_overdraw), [true, false]);
+    let code = |bytes, is_behind| {
+        let full = |_| Err::<(), _>(refusals::full("t.a", Resource::Bytes, LIMIT));
+        let charged = charge_draft(&set(bytes), tenant, is_behind, &world.shard, full);
+        charged.err().map(|refusal| refusal.code)
+    };
+    assert_eq!(code(900, false), Some(Code::LimitExceeded));
+    assert_eq!(code(100, false), None);
+    assert_eq!(code(100, true), Some(Code::Overloaded));
+}
+
+#[test]
+fn an_overdraft_ends_at_its_limit_and_returns_as_far_as_the_usage_falls() {
+    let claim = Claim {
+        amount: amount(1_024, 0),
+        may_overdraw: true,
+    };
+    let exhaust = |node: &mut Node| {
+        let refused = (0..100).find_map(|count| {
+            let charge = node
+                .accounts
+                .admit(node.now, tenant("t.a", LIMIT), claim, || 0);
+            let settled = charge.map(|charge| node.accounts.settle(&charge));
+            Some((count, settled.err()?.code))
+        });
+        node.now += SECOND;
+        refused.unwrap()
+    };
+    let mut node = Node::after(amount(3 * LIMIT, 1));
+    assert_eq!(exhaust(&mut node), (16, Code::Overloaded));
+    node.measure(amount(3 * LIMIT + 16 * 1_024, 1));
+    assert_eq!(exhaust(&mut node), (0, Code::LimitExceeded));
+    node.measure(amount(3 * LIMIT + 10 * 1_024, 1));
+    assert!(node.store("t.a", 1).is_err());
+    assert_eq!(exhaust(&mut node), (6, Code::Overloaded));
 }

@@ -1,5 +1,7 @@
 //! Tests of drafts at a leader, without a log or publishers.
 
+mod probes;
+
 use super::*;
 use crate::code::Code;
 use crate::position::Position;
@@ -54,6 +56,7 @@ fn work(nth: u64, bytes: usize, timeout_ms: u32) -> Work<Nth> {
     Work {
         draft,
         ticket: Nth { nth, held: false },
+        probe: None,
         arrived: Duration::ZERO,
         deadline: MS * timeout_ms,
     }

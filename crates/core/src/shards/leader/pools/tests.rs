@@ -100,7 +100,7 @@ fn a_flood_of_topics_is_refused_before_its_neighbour() {
 }
 
 #[test]
-fn a_flood_of_keys_is_refused_before_its_neighbour_and_its_retries_are_not() {
+fn a_flood_of_keys_is_refused_before_its_neighbour() {
     // One in two keys is sampled.
     const LIMIT: u64 = 16_384;
     let mut leader = Leader::with_keys(LIMIT as usize, FAIR_POOLS);
@@ -108,7 +108,6 @@ fn a_flood_of_keys_is_refused_before_its_neighbour_and_its_retries_are_not() {
     let (stored, refusal) = leader.flood(noisy);
     assert_eq!((stored, refusal.code), (LIMIT / 4 * 5, Code::Overloaded));
     assert_eq!(leader.named(Pool::Keys).as_deref(), Some("t.noisy"));
-    assert_eq!(leader.admit(&noisy(7)), Ok(()));
     let (stored, _) = leader.flood(|n| keyed("t.quiet.chat", "x", n.to_string()));
     assert_eq!(stored, LIMIT / 8);
 
@@ -156,7 +155,7 @@ fn a_protected_flood_is_refused_before_any_count_and_only_where_it_grows() {
     let (stored, refusal) = leader.flood(|n| metric("noisy", n, 10_000));
     // It is under three heavy prefixes, so it gets an eighth more than the share.
     assert!((114..=116).contains(&stored), "{stored}");
-    assert_eq!(refusal.code, Code::StorageFull);
+    assert_eq!(refusal.code, Code::Overloaded);
     let named = leader.named(Pool::Protected);
     assert_eq!(named.as_deref(), Some("t.noisy.metric"));
     assert!(leader.admit(&metric("noisy", 0, 10_001)).is_err());
@@ -263,4 +262,27 @@ fn a_flood_of_open_topics_is_refused_before_its_neighbour() {
     assert_eq!(leader.named(Pool::OpenTopics).as_deref(), Some("t.noisy"));
     let (stored, _) = leader.flood(|n| draft(&format!("t.quiet.{n}"), "x"));
     assert_eq!((stored, leader.world.shard.open_fill().used), (8, 88));
+}
+
+#[test]
+fn only_a_count_says_that_the_protected_bytes_fill_the_share() {
+    let mut leader = Leader::with_retain_last();
+    let count = |leader: &mut Leader, protected| {
+        let pool = &mut leader.pools.protected;
+        assert!(pool.awaits_count());
+        let contents = Contents {
+            protected,
+            ..Contents::default()
+        };
+        pool.record_count(&contents, pool.admitted());
+        assert!(!pool.awaits_count());
+    };
+    // Each large message is released by the next.
+    let (_, refusal) = leader.flood(|n| metric("a", n / 2, if n % 2 == 0 { 60_000 } else { 4 }));
+    assert_eq!(refusal.code, Code::Overloaded);
+    count(&mut leader, 10_000);
+    leader.flood(|n| metric("b", n, 60_000));
+    count(&mut leader, 2 * SHARE);
+    let refusal = leader.admit(&metric("b", 999, 1)).unwrap_err();
+    assert_eq!(refusal.code, Code::StorageFull);
 }

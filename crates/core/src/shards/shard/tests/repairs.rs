@@ -44,6 +44,7 @@ impl World {
             topic: name(topic),
             epoch: at.epoch,
             offsets: vec![at.offset],
+            costs: Vec::new(),
             announce: true,
             wall_ms: 1,
             values: Vec::new(),
