@@ -45,7 +45,7 @@ export function plain(value, key) {
 }
 
 /** Adds methods to an inbox of SDK events, each of which has its name in `event`. */
-function withEvents(inbox) {
+export function withEvents(inbox) {
   const named = (name) => inbox.all.filter(({ event }) => event === name);
   return Object.assign(inbox, {
     named,

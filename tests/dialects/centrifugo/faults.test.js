@@ -1,10 +1,10 @@
 // Centrifugo clients while nodes fail.
 
 import assert from "node:assert/strict";
-import { CentClient } from "cent.js";
-import { RESTARTS, balance, releaseTest, startCluster, traffic, until } from "../harness.js";
+import { RESTARTS, balance, releaseTest, startCluster, until } from "../harness.js";
 import { assertHas } from "../outcomes.js";
-import { API_KEY, ENV, FORMATS, api, connect, endpoint, login, open, post, publish, python, sign, unique } from "./client.js";
+import { ENV, FORMATS, api, connect, endpoint, login, open, post, publish, python, sign, unique } from "./client.js";
+import { assertDeliveryThroughRestarts } from "./restarts.js";
 
 const cluster = await startCluster({ env: ENV });
 const { nodes, edge } = cluster;
@@ -20,25 +20,7 @@ for (const { signal, fault, declare } of RESTARTS) {
       readers.push(connect(t, balancer, { format, token: sign({ sub: "anna", channels: [channel] }) }));
       if (first < 2) readers.push(python(t, "follow", endpoint(balancer), format, sign({ sub: "anna" }), channel));
     }
-    for (const reader of readers) await reader.event("subscribed");
-
-    const load = traffic(t, nodes, (data, node) => {
-      return new CentClient({ url: `${node.url}/api`, apiKey: API_KEY }).publish({ channel, data, idempotency_key: `${data}` });
-    });
-    const progress = async () => {
-      const last = await load.more();
-      for (const reader of readers) await reader.event("publication", ({ data }) => data === last);
-    };
-    await progress();
-    await cluster.restartEach(signal, progress);
-    await load.more();
-    const acked = await load.stop();
-
-    for (const reader of readers) {
-      await reader.receives(acked);
-      const returns = reader.named("subscribed").slice(1);
-      assert.ok(returns.length > 0 && returns.every(({ recovered }) => recovered), JSON.stringify(returns));
-    }
+    await assertDeliveryThroughRestarts(t, cluster, signal, channel, readers);
   });
 }
 
