@@ -1,7 +1,7 @@
 //! `fanfare backup`: exports topics with their rules, values, retained messages, ends and quotas as
 //! JSON lines for `fanfare restore`.
 
-mod contents;
+pub mod contents;
 pub mod marker;
 
 use fanfare_client::{
@@ -18,7 +18,7 @@ use crate::progress::Progress;
 use crate::scan::{self, Page, Topics};
 use crate::topic::{default_layer, defaults, rules_json};
 use crate::{connection, output, quota};
-use contents::Contents;
+use contents::{Contents, Exported};
 use marker::Marker;
 
 /// The state of a cluster that no export has. Both commands print this.
@@ -230,7 +230,7 @@ impl Export {
         self.items(page.row, &items)
     }
 
-    fn items(&mut self, row: &TopicRow, items: &[Received]) -> Result<(), Failure> {
+    fn items(&mut self, row: &TopicRow, items: &[Exported]) -> Result<(), Failure> {
         if items.is_empty() {
             return Ok(());
         }
@@ -241,14 +241,14 @@ impl Export {
             self.line(self.filler())?;
         }
         let mut lines = Vec::new();
-        for item in items {
-            match item {
+        for exported in items {
+            match &exported.item {
                 Received::Message(_) => self.messages += 1,
                 // The gap stays in the backup, so that every position is accounted for.
                 Received::Gap(gap) => self.gaps += u64::from(!gap.reason.is_deleted()),
                 Received::Other(_) => {}
             }
-            item.put(&mut lines);
+            exported.put(&mut lines);
             lines.push(b'\n');
         }
         lines.pop();

@@ -6,6 +6,7 @@ mod completeness;
 mod fingerprint;
 mod line;
 mod lookup;
+mod omissions;
 mod policy;
 mod preflight;
 mod publishing;
@@ -20,11 +21,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_client::{
-    AdminError, Code, Content, EventName, Pending, PublishOptions, Publisher, Received,
-    ReceivedMessage, RuleLayer, TopicName, TopicPattern,
+    AdminError, Code, Pending, PublishOptions, Publisher, Received, ReceivedMessage, RuleLayer,
+    TopicName, TopicPattern,
 };
 use fanfare_core::credential::check_subject;
-use fanfare_core::message::Action;
 use fanfare_core::quota::QuotaTable;
 use fanfare_core::rule::{CreatePolicy, RuleTable};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -32,6 +32,7 @@ use tokio::io::AsyncRead;
 
 use crate::args::Restore;
 use crate::ask::count;
+use crate::backup::contents::{REPLACED, is_announcement};
 use crate::backup::marker::Marker;
 use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal, or_usage_error};
@@ -41,6 +42,7 @@ use crate::{backup, connection, output, token, topic};
 use batch::Batch;
 use completeness::Completeness;
 use line::Line;
+use omissions::Omissions;
 use repeats::Repeats;
 use report::{Report, Row};
 
@@ -99,6 +101,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             messages: 0,
             completeness: Completeness::default(),
             repeats: Repeats::default(),
+            omissions: Omissions::default(),
             report,
             batch: Batch::default(),
             pending: VecDeque::new(),
@@ -170,6 +173,7 @@ struct Run<'a> {
     messages: u64,
     completeness: Completeness,
     repeats: Repeats,
+    omissions: Omissions,
     report: Report,
     progress: Progress,
     batch: Batch,
@@ -217,7 +221,7 @@ impl Run<'_> {
                 if !self.batch.has_room_for(&message.topic) {
                     self.flush().await?;
                 }
-                self.add_message(message, bytes.len());
+                self.add_message(message, line.json[REPLACED] == true, bytes.len());
                 continue;
             }
             self.completeness.record(number, line.marker);
@@ -233,7 +237,7 @@ impl Run<'_> {
     /// Returns true if the last message is of a topic that a pause in the input would abandon, and if
     /// the rest of that topic is sure to follow.
     fn awaits_end(&self) -> bool {
-        let is_open = |last: &ReceivedMessage| {
+        let is_open = |(last, _): &(ReceivedMessage, bool)| {
             last.message.content.meta.end().is_none() && self.table.end_after(&last.topic).is_some()
         };
         self.completeness.is_inside_export() && self.batch.messages.last().is_some_and(is_open)
@@ -282,15 +286,11 @@ impl Run<'_> {
             && !tenants.iter().any(|tenant| tenant.topics().matches(name))
     }
 
-    fn add_message(&mut self, mut message: ReceivedMessage, size: usize) {
+    fn add_message(&mut self, mut message: ReceivedMessage, is_replaced: bool, size: usize) {
         for (tenant, excepted) in &mut self.report.excepted_tenants {
             *excepted += u64::from(tenant.topics().matches(&message.topic));
         }
-        // Only a node can publish `$deleted`, and the position that it names does not survive a
-        // restore.
-        let event = message.message.content.meta.event.as_ref();
-        let is_announcement = event.is_some_and(|event| event.as_str() == EventName::DELETED);
-        if is_announcement || !self.is_wanted(&message.topic) {
+        if is_announcement(&message.message) || !self.is_wanted(&message.topic) {
             return;
         }
         if self.repeats.is_repeat(&message) {
@@ -298,19 +298,23 @@ impl Run<'_> {
             return;
         }
         let author = message.message.content.meta.by();
-        if let Some(excepted) = author.and_then(|by| self.report.excepted.get_mut(by)) {
+        let excepted = author.and_then(|by| self.report.excepted.get_mut(by));
+        let is_excepted = excepted.is_some();
+        if let Some(excepted) = excepted {
             *excepted += 1;
             // The topic is in the backup, even if none of its messages remain.
             self.unmatched
                 .retain(|wanted| !wanted.matches(&message.topic));
-            // The end belongs to the topic, and not to the author of its last message.
-            let Some(end) = message.message.content.meta.end() else {
+        }
+        if !self.args.except_by.is_empty() {
+            let Some(kept) = self.omissions.filter(message, is_excepted) else {
                 return;
             };
-            message.message.content = Content::empty(Action::End(end));
+            message = kept;
         }
         self.messages += 1;
-        self.batch.add_message(message, size);
+        self.batch
+            .add_message(message, is_replaced && !is_excepted, size);
     }
 
     /// Restores the batch. Its last messages stay in flight while the next batch is prepared.
@@ -326,8 +330,8 @@ impl Run<'_> {
         self.await_rules().await?;
         self.create_topics(batch.creations, true).await?;
         self.open_topics(&batch.messages).await?;
-        for message in batch.messages {
-            self.message(message).await?;
+        for (message, is_replaced) in batch.messages {
+            self.message(message, is_replaced).await?;
         }
         Ok(())
     }
@@ -366,8 +370,8 @@ impl Run<'_> {
 
     /// Looks up the topics of these messages, except those that are already open. Creates the missing
     /// ones if publishing would not.
-    async fn open_topics(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
-        let names = messages.iter().map(|message| &message.topic);
+    async fn open_topics(&mut self, messages: &[(ReceivedMessage, bool)]) -> Result<(), Failure> {
+        let names = messages.iter().map(|(message, _)| &message.topic);
         let names = names.filter(|name| !self.topics.contains_key(*name));
         let names: BTreeSet<TopicName> = names.cloned().collect();
         if self.table.create == CreatePolicy::Explicit {
@@ -406,6 +410,7 @@ impl Run<'_> {
         let lookups = stream::iter(lookups).buffer_unordered(CONCURRENT_TOPICS);
         lookups.try_collect::<()>().await?;
         self.fingerprints = 0;
+        self.omissions.retain(keep);
         for (name, row) in std::mem::take(&mut self.topics) {
             if keep.contains(&name) {
                 self.fingerprints += row.state.fingerprints();

@@ -2,8 +2,9 @@
 
 use std::process::Stdio;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
+use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Node;
 use serde_json::{Value, json};
 
@@ -118,6 +119,67 @@ fn an_end_is_restored_although_its_message_is_gone_or_left_out() -> Result<()> {
             copy.contains("hello") && !copy.contains("private"),
             "{copy}"
         );
+        Ok(())
+    })
+}
+
+#[test]
+fn an_ended_topic_is_restored_with_its_changes_and_no_replaced_value_returns() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        succeeds(
+            node,
+            &["topic", "set", "lot.*", "--state=shared", "--end-after=30d"],
+        )
+        .await?;
+        let mut last = String::new();
+        for (name, data, author) in [
+            ("title", "draft", "ben"),
+            ("title", "Lamp", "ben"),
+            ("bid", "low", "ben"),
+            ("bid", "high", "anna"),
+            ("note", "old", "ben"),
+            ("note", "spam", "ben"),
+        ] {
+            last = succeeds(
+                node,
+                &["pub", "lot.1", data, "--set", name, "--author", author],
+            )
+            .await?;
+        }
+        succeeds(node, &["message", "delete", "lot.1", last.trim()]).await?;
+        succeeds(node, &["pub", "lot.1", "sold", "--end=done"]).await?;
+        let export = succeeds(node, &["backup"]).await?;
+        let (interrupted, _) = export.split_once(r#""unset""#).context("no unset")?;
+        for (flags, values) in [
+            (&[][..], &["high", "Lamp"][..]),
+            (&["--except-by=anna"], &["Lamp"]),
+        ] {
+            succeeds(node, &["topic", "delete", "lot.1", "--yes"]).await?;
+            restore(node, interrupted, flags).await?.exits(2)?;
+            for note in [
+                "2 messages of 1 topic restored",
+                "0 messages of 1 topic restored",
+            ] {
+                contains(
+                    &restore(node, &export, flags).await?.done()?.stderr,
+                    &[note],
+                )?;
+            }
+            let state = http::get(&node.edge, "/v1/state?topic=lot.1")
+                .await?
+                .json()?;
+            let items = state["items"].as_array().context("no items")?;
+            assert_eq!(
+                Vec::from_iter(items.iter().map(|item| item["data"].clone())),
+                values
+            );
+            assert_eq!(end_of(node, "lot.1").await?, json!("done"));
+            let history = http::get(&node.edge, "/v1/poll?topic=lot.1&from=first")
+                .await?
+                .json()?;
+            assert_eq!(history["items"][0]["set"], "title");
+        }
         Ok(())
     })
 }

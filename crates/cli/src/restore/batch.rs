@@ -14,8 +14,8 @@ pub struct Batch {
     pub topics: BTreeSet<TopicName>,
     /// The topics to create with their own rules, before any message is published.
     pub creations: Vec<(TopicName, RuleLayer)>,
-    /// The messages, in the order of the backup.
-    pub messages: Vec<ReceivedMessage>,
+    /// The messages, in the order of the backup, each with whether it is a replaced value.
+    pub messages: Vec<(ReceivedMessage, bool)>,
     bytes: usize,
 }
 
@@ -26,9 +26,9 @@ impl Batch {
     }
 
     /// Adds a message whose line has `size` bytes.
-    pub fn add_message(&mut self, message: ReceivedMessage, size: usize) {
+    pub fn add_message(&mut self, message: ReceivedMessage, is_replaced: bool, size: usize) {
         self.topics.insert(message.topic.clone());
-        self.messages.push(message);
+        self.messages.push((message, is_replaced));
         self.bytes += size;
     }
 

@@ -32,7 +32,7 @@ impl Fingerprint {
     }
 
     /// Returns true if both can be the same message. One may lack the action of the other, because
-    /// an export removes `set` from a value that has been replaced.
+    /// a value that has been replaced is compared without `set`.
     pub fn matches(self, other: Self) -> bool {
         let actions = self.action.zip(other.action);
         self.content == other.content && actions.is_none_or(|(own, other)| own == other)

@@ -21,7 +21,7 @@ const COMPRESSED: [(&[u8], &str); 5] = [
 
 pub struct Line {
     pub item: Received,
-    /// All members, or null for a message.
+    /// All members, or null for a message that sets no value.
     pub json: Value,
     pub marker: Option<Marker>,
 }
@@ -53,9 +53,11 @@ pub fn read(number: usize, bytes: &[u8]) -> Result<Option<Line>, Failure> {
             return Err(unreadable(&why));
         }
     };
-    let json = match item {
-        Received::Message(_) => Value::Null,
-        Received::Gap(_) | Received::Other(_) => serde_json::from_str(&text).unwrap_or_default(),
+    let json = match &item {
+        Received::Message(one) if one.message.content.meta.set().is_none() => Value::Null,
+        Received::Message(_) | Received::Gap(_) | Received::Other(_) => {
+            serde_json::from_str(&text).unwrap_or_default()
+        }
     };
     let marker = Marker::of(&json);
     Ok(Some(Line { item, json, marker }))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_client::{Content, ContentType, Draft, PublishError, ReceivedMessage, TopicName};
+use fanfare_client::{Content, ContentType, Draft, Meta, PublishError, ReceivedMessage, TopicName};
 use fanfare_core::credential::check_subject;
 use fanfare_core::end::EndReason;
 use fanfare_core::limit::PAYLOAD;
@@ -26,9 +26,19 @@ const STALL_NOTE_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Run<'_> {
     /// Publishes a message of an open topic, if it is missing there.
-    pub(super) async fn message(&mut self, mut message: ReceivedMessage) -> Result<(), Failure> {
+    pub(super) async fn message(
+        &mut self,
+        mut message: ReceivedMessage,
+        is_replaced: bool,
+    ) -> Result<(), Failure> {
         let name = message.topic.clone();
         let row = self.topics.entry(name.clone()).or_default();
+        // A replaced value expires like any other message, so it is compared and counted as one.
+        let content = &mut message.message.content;
+        let replaced = content.meta.set().filter(|_| is_replaced).cloned();
+        if replaced.is_some() {
+            *content = without_action(content);
+        }
         row.record_read(&message.message);
         let content = &mut message.message.content;
         let (is_value, had_author) = (content.meta.set().is_some(), content.meta.by().is_some());
@@ -44,6 +54,12 @@ impl Run<'_> {
             }
             Decision::Missing => {
                 let mut content = message.message.content;
+                if let Some(value) = replaced
+                    && self.table.state(&name) != StateRule::Off
+                {
+                    let meta = Meta::clone(&content.meta);
+                    content.meta = Arc::new(meta.with_action(Some(Action::Set(value))));
+                }
                 let changed = content.meta.action().and_then(Action::name);
                 if changed.is_some_and(|changed| row.state.has_other_value(changed)) {
                     content = without_action(&content);
@@ -57,6 +73,9 @@ impl Run<'_> {
                     return Ok(());
                 }
                 self.report.lost_authors += u64::from(had_author && author.is_none());
+                self.fingerprints -= row.state.fingerprints();
+                row.state.record_published(content.meta.action());
+                self.fingerprints += row.state.fingerprints();
                 self.publish(name, content, author).await?;
             }
             Decision::Conflict | Decision::NoRoom | Decision::Ended => {

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::topic_state::{Decision, TopicState};
 use crate::ask::count;
+use crate::backup::contents::is_stand_in;
 use crate::failure::Failure;
 use crate::{backup, output};
 
@@ -46,7 +47,10 @@ pub struct Row {
 impl Row {
     /// Records the next message of the backup.
     pub fn record_read(&mut self, message: &Message) {
-        self.is_unordered |= self.last_read.replace(message.position) >= Some(message.position);
+        // An `unset` that an export has added has the position of an earlier message.
+        if !is_stand_in(message) || message.content.meta.unset().is_none() {
+            self.is_unordered |= self.last_read.replace(message.position) >= Some(message.position);
+        }
         if self.bytes == 0 && message.content.meta.set().is_some() {
             self.leading_values += 1;
         } else {

@@ -1,13 +1,15 @@
 //! Compares a backup with the current state of a topic, to decide which messages already exist and
 //! whether the rest can be appended. Does no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fanfare_client::{Message, Position, ReceivedMessage, Rules};
 use fanfare_core::end::EndReason;
+use fanfare_core::message::Action;
 use fanfare_core::name::ValueName;
 
 use super::fingerprint::Fingerprint;
+use crate::backup::contents::is_stand_in;
 
 /// What to do with a message of the backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +39,8 @@ pub struct TopicState {
     known: BTreeMap<u64, Fingerprint>,
     /// The offset of each value.
     values: BTreeMap<ValueName, u64>,
+    /// The names whose values this restore has published.
+    published: BTreeSet<ValueName>,
     end: Option<EndReason>,
     /// True if the topic has the same offsets as the backup, as after an accepted data loss. False
     /// if its offsets have restarted.
@@ -103,6 +107,18 @@ impl TopicState {
         }
     }
 
+    pub fn record_published(&mut self, action: Option<&Action>) {
+        match action {
+            Some(Action::Set(name)) => {
+                self.published.insert(name.clone());
+            }
+            Some(Action::Unset(name)) => {
+                self.published.remove(name);
+            }
+            Some(Action::End(_)) | None => {}
+        }
+    }
+
     pub fn record_end(&mut self, end: EndReason) {
         self.end = Some(end);
     }
@@ -112,10 +128,8 @@ impl TopicState {
     }
 
     /// Returns true if an export wrote this message only to carry an end, which the topic has too.
-    /// Such a message is empty and has no time.
     fn has_end_of_stand_in(&self, message: &Message) -> bool {
-        let is_stand_in = message.wall_ms == 0 && message.content.payload.is_empty();
-        is_stand_in && self.has_ended() && self.end == message.content.meta.end()
+        is_stand_in(message) && self.has_ended() && self.end == message.content.meta.end()
     }
 
     /// Returns true if the name has a value from the other messages, after which the backup is added.
@@ -125,19 +139,29 @@ impl TopicState {
         offset.is_some_and(|offset| self.appending || *offset <= self.before)
     }
 
-    /// Returns the number of messages that were recorded.
+    /// Returns the number of messages and names that were recorded.
     pub fn fingerprints(&self) -> usize {
-        self.known.len()
+        self.known.len() + self.published.len()
     }
 
     /// Decides what to do with the next message of the backup. With `append`, the backup is added
     /// after any other messages.
     pub fn decide(&mut self, received: &ReceivedMessage, append: bool) -> Decision {
+        let meta = &received.message.content.meta;
+        if let Some(name) = meta.unset().filter(|_| is_stand_in(&received.message)) {
+            return self.decide_removal(name, received.message.position);
+        }
         let decision = match self.stopped {
             Some(stopped) => stopped,
             None => self.compare(received, append),
         };
-        let (Decision::NoRoom, Some(name)) = (decision, received.message.content.meta.set()) else {
+        // Otherwise the name would keep an outdated value.
+        let changed = meta.action().and_then(Action::name);
+        if decision == Decision::NoRoom && changed.is_some_and(|name| self.published.contains(name))
+        {
+            return Decision::Missing;
+        }
+        let (Decision::NoRoom, Some(name)) = (decision, meta.set()) else {
             return decision;
         };
         // Retention does not limit values.
@@ -149,6 +173,25 @@ impl TopicState {
         } else {
             Decision::Missing
         }
+    }
+
+    /// Decides about an `unset` that the original topic does not have. It is needed only where this
+    /// restore has set the name, or an earlier one that ended before this message.
+    fn decide_removal(&mut self, name: &ValueName, at: Position) -> Decision {
+        if self.has_other_value(name) {
+            return Decision::Present;
+        }
+        self.seen += 1;
+        let is_copy = self.compared && self.stopped.is_none() && self.same_offsets != Some(true);
+        let ends_before =
+            |head: Position| head.epoch != at.epoch && head.offset.0 < self.seen + self.before;
+        let is_left_over =
+            is_copy && self.values.contains_key(name) && self.head.is_some_and(ends_before);
+        if self.published.contains(name) || (is_left_over && !self.has_ended()) {
+            self.room.0 = self.room.0.saturating_sub(1);
+            return Decision::Missing;
+        }
+        Decision::Present
     }
 
     /// Returns whether the topic has this message at an offset, if that is known.
