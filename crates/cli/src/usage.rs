@@ -2,19 +2,30 @@
 
 use std::cmp::Reverse;
 
-use fanfare_client::{Admin, Resource, TenantPattern, UsageQuery, UsageRow};
+use fanfare_client::{Quota, Resource, TenantPattern, UsageQuery, UsageRow};
 use fanfare_server::admin_json;
 
 use crate::args::Usage;
 use crate::ask::count;
-use crate::failure::Failure;
+use crate::failure::{Failure, or_usage_error};
 use crate::progress::Progress;
 use crate::table::{bytes, or_dash};
 use crate::{connection, output, quota};
 
 pub fn run(args: &Usage) -> Result<(), Failure> {
     connection::run_admin(&args.common.connection, async |machine, admin| {
-        let mut query = UsageQuery::new(args.pattern.clone());
+        // The rows that a program gets must not change when somebody sets a quota.
+        let follows_quotas = args.pattern.is_none() && !args.common.json;
+        let quotas = if follows_quotas {
+            admin.quotas().await?
+        } else {
+            Vec::new()
+        };
+        let pattern = args
+            .pattern
+            .clone()
+            .map_or_else(|| default_pattern(&quotas), Ok)?;
+        let mut query = UsageQuery::new(pattern.clone());
         query.limit = UsageQuery::MAX_LIMIT;
         let mut progress = Progress::start(&machine.clock);
         let (mut rows, mut is_partial) = (Vec::<UsageRow>::new(), false);
@@ -29,30 +40,46 @@ pub fn run(args: &Usage) -> Result<(), Failure> {
             progress.update(|| format!("measured {}", count(rows.len() as u64, "tenant")));
         }
         rows.sort_by_key(|row| Reverse(row.bytes));
-        print(&rows, args)?;
+        print(&rows, &pattern, args.common.json)?;
         if is_partial {
             output::note(
                 "warning: this is incomplete, because a shard did not respond or a tenant took more \
                  than 5 s. Check `fanfare cluster status`, or use a longer pattern",
             );
         }
-        if args.pattern.as_str() == "*.>" && !args.common.json {
-            suggest_declared(&admin).await;
+        if !quotas.is_empty() {
+            output::note(&format!(
+                "this is the output of `fanfare usage '{pattern}'`"
+            ));
+            suggest_others(&quotas, &pattern);
         }
         Ok(())
     })
 }
 
-/// Names the commands for the tenants that are longer than the one segment of the default pattern.
-async fn suggest_declared(admin: &Admin) {
-    let quotas = admin.quotas().await.unwrap_or_default();
+/// Returns the first quota's pattern that declares many tenants, or else that of a single tenant and
+/// its neighbours.
+fn default_pattern(quotas: &[Quota]) -> Result<TenantPattern, Failure> {
+    let mut patterns = quotas.iter().map(|quota| &quota.pattern);
+    if let Some(wide) = patterns.clone().find(|one| one.as_str().contains('*')) {
+        return Ok(wide.clone());
+    }
+    let parent = patterns
+        .next()
+        .and_then(|one| one.as_str().rsplitn(3, '.').nth(2));
+    let text = parent.map_or_else(|| "*.>".to_owned(), |parent| format!("{parent}.*.>"));
+    or_usage_error("PATTERN", text.parse::<TenantPattern>())
+}
+
+/// Names the commands for the declared tenants that were not shown.
+fn suggest_others(quotas: &[Quota], shown: &TenantPattern) {
     let mut widest = Vec::<&TenantPattern>::new();
     // A wider pattern is listed before its exceptions.
     for pattern in quotas.iter().map(|quota| &quota.pattern) {
         let is_covered = widest
             .iter()
             .any(|wide| wide.topics().covers(pattern.topics()));
-        if !is_covered && pattern.as_str().split('.').count() > 2 {
+        if !is_covered && !shown.topics().covers(pattern.topics()) {
             widest.push(pattern);
         }
     }
@@ -64,17 +91,17 @@ async fn suggest_declared(admin: &Admin) {
     if !commands.is_empty() {
         let commands = quota::first_few(&commands);
         output::note(&format!(
-            "for the tenants that quotas declare, run {commands}"
+            "for the other tenants that quotas declare, run {commands}"
         ));
     }
 }
 
-fn print(rows: &[UsageRow], args: &Usage) -> Result<(), Failure> {
-    if args.common.json {
+fn print(rows: &[UsageRow], pattern: &TenantPattern, json: bool) -> Result<(), Failure> {
+    if json {
         return output::lines(rows.iter().map(admin_json::usage));
     }
     if rows.is_empty() {
-        output::note(&format!("found no durable topic under {}", args.pattern));
+        output::note(&format!("found no durable topic under {pattern}"));
         return Ok(());
     }
     let rows = Vec::from_iter(rows.iter().map(cells));

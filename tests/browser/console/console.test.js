@@ -117,13 +117,12 @@ describe("the console", () => {
     await tab.see(/^Could not load this$/);
   });
 
-  test("finds the largest and the busiest tenant in two clicks", async () => {
+  test("finds the largest and the busiest of the declared tenants in one click", async () => {
     const env = { FANFARE_GRPC: n1.grpc, FANFARE_TOKEN: ADMIN };
     await promisify(execFile)(process.env.FANFARE_BIN, ["quota", "set", "shop.*.>", "--bytes=1GiB", "--rate=off"], { env });
     await n2.publish(...range(9, () => ({ topic: "shop.large.files", data: "x".repeat(60_000) })), { topic: "shop.busy.orders", data: 0 });
     await tab.go("topics");
     await tab.click("Size and rate by prefix", "link");
-    await tab.click("shop", "link");
     const names = (title) => tab.texts(`[aria-label=${title}] tbody code`);
     await until("the busiest tenant", async () => {
       await n2.publish({ topic: "shop.busy.orders", data: 1 });

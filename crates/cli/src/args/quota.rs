@@ -69,15 +69,16 @@ Examples:
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  fanfare usage                # by the first segment of the topics' names
+  fanfare usage                # the tenants that quotas declare
   fanfare usage 't.*.>'        # t.acme, t.big and so on
   fanfare usage 't.acme.>' --json
 
 It counts durable topics, and works without quotas.")]
 pub struct Usage {
     /// One or more names or `*`, and then `>`, in quotes. Each matching prefix is a tenant.
-    #[arg(default_value = "*.>", value_parser = parse_tenants)]
-    pub pattern: TenantPattern,
+    /// The default follows the quotas. Without any, and with --json, it is '*.>'.
+    #[arg(value_parser = parse_tenants)]
+    pub pattern: Option<TenantPattern>,
     #[command(flatten)]
     pub common: CommonArgs,
 }

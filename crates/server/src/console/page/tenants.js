@@ -142,9 +142,18 @@ function revokeButton(pattern, onRevoked, signal) {
   return place;
 }
 
+/**
+ * Returns the first quota's pattern that declares many tenants, or else that of a single tenant and its neighbours.
+ * @param {AbortSignal} signal
+ */
+async function defaultPattern(signal) {
+  const patterns = (await request("v1/quotas", {}, { signal })).quotas.map(({ pattern }) => pattern);
+  return patterns.find((pattern) => pattern.includes("*")) ?? patterns.at(0)?.replace(/[^.]+\.>$/, "*.>") ?? "*.>";
+}
+
 /** @type {View} */
 export function tenantsPage(query, signal) {
-  const pattern = query.get("pattern") || "*.>";
+  const pattern = query.get("pattern") ?? "";
   const [result, revoked] = [h("div", { role: "status" }), revokedTenantsCard(signal)];
   function onRevoked() {
     update(result, notice("good", "The tenant's tokens are revoked"));
@@ -152,11 +161,18 @@ export function tenantsPage(query, signal) {
   }
   const search = input({ type: "search", value: pattern, placeholder: "t.*.>", maxlength: "255" });
   const show = () => location.assign(href("tenants", { pattern: search.value.trim() }));
+  const [errors, usage] = [h("div"), h("div", {}, loading())];
+  repeat(errors, signal, async () => {
+    const shown = pattern || (await defaultPattern(signal));
+    search.value ||= shown;
+    usage.replaceChildren(usagePanel(shown, signal));
+    return false;
+  }, FIRST_PAUSE_MS);
   return [
     heading("Tenants", "Each prefix that the pattern matches is a tenant. Open one to see the prefixes below it.", revokeButton(pattern, onRevoked, signal)),
     result,
     h("section", { class: "card" }, form("fields", show, field("Pattern", search), submit("Measure"))),
-    usagePanel(pattern, signal),
+    h("div", { class: "stack" }, errors, usage),
     quotasCard(signal),
     revoked.element,
   ];
