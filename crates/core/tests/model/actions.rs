@@ -272,6 +272,7 @@ impl World {
         }
         let epoch = self.position(&board, Some(offset)).epoch;
         self.apply(Command::DeleteMessages {
+            costs: Vec::new(),
             topic: board,
             epoch,
             offsets: vec![offset],

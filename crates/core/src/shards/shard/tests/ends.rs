@@ -174,6 +174,7 @@ fn the_end_outlasts_its_message_and_a_repair() {
     let mut world = World::with_runs();
     let head = world.end(RUN, Done);
     let outcome = world.apply(Command::DeleteMessages {
+        costs: Vec::new(),
         topic: name(RUN),
         epoch: head.epoch,
         offsets: vec![head.offset],

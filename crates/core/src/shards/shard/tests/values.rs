@@ -49,6 +49,7 @@ impl World {
     fn delete_value(&mut self, value: &str, at: Position) -> Vec<Arc<Message>> {
         let (name, offset) = (value_name(value), at.offset);
         let outcome = self.apply(Command::DeleteMessages {
+            costs: Vec::new(),
             topic: crate::testing::topic(BOARD),
             epoch: at.epoch,
             offsets: vec![offset],
