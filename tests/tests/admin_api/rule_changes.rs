@@ -1,4 +1,4 @@
-//! Rule changes that could drop messages: dry runs, `may_drop` and `inherit`.
+//! Rule changes with permanent effects: dry runs, `may_drop` and `inherit`.
 
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::Cluster;
@@ -97,5 +97,85 @@ fn a_longer_retention_for_one_tenant_keeps_its_messages_and_its_classes() -> Res
         let lower = "PUT /v1/rules?pattern=t.*.chat&dry_run=true";
         ensure!(call(node, lower, r#"{"retain_count":4}"#).await?["dropped"] == 1);
         Ok(())
+    })
+}
+
+#[test]
+fn every_permanent_effect_is_reported_and_can_be_forbidden() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        for (pattern, rules) in [
+            ("t.*", r#"{"state":"shared"}"#),
+            ("t.votes", r#"{"state":"own"}"#),
+            ("t.run", r#"{"end_after":"1h"}"#),
+            ("t.lot", r#"{"state":"shared","end_after":"1h"}"#),
+        ] {
+            call(node, &format!("PUT /v1/rules?pattern={pattern}"), rules).await?;
+        }
+        for query in [
+            "t.board&set=a",
+            "t.votes&set=a",
+            "t.run",
+            "t.lot&set=a",
+            "t.lot&end=done",
+        ] {
+            call(node, &format!("POST /v1/publish?topic={query}"), "hi").await?;
+        }
+        for (method, pattern, rules, effects) in [
+            (
+                "PUT",
+                "t.*",
+                r#"{"state":"shared","end_after":"1h"}"#,
+                json!({ "gains_end_after": 1, "expires_values": 1 }),
+            ),
+            ("PUT", "t.run", LONGER, json!({ "loses_end_after": 1 })),
+            ("DELETE", "t.votes", "", json!({ "shares_values": 1 })),
+            (
+                "PUT",
+                "t.lot",
+                r#"{"state":"shared","end_after":"1h","forget_after":"1m","retain_age":"30m"}"#,
+                json!({ "expires_values": 1 }),
+            ),
+            ("PUT", "t.run", r#"{"end_after":"2h"}"#, Value::Null),
+            ("DELETE", "t.lot", "", Value::Null),
+        ] {
+            let request = format!("{method} /v1/rules?pattern={pattern}");
+            let tried = call(node, &format!("{request}&dry_run=true"), rules).await?;
+            ensure!(tried["effects"] == effects, "{request}: {tried}");
+            let guarded = call(node, &format!("{request}&may_drop=false"), rules).await?;
+            ensure!(guarded["code"].is_null() == effects.is_null(), "{guarded}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn the_messages_of_an_ephemeral_topic_that_becomes_durable_count_as_dropped() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        start_chat(node).await?;
+        call(node, "POST /v1/publish?topic=t.big.typing", "hi").await?;
+        let tried = call(node, "DELETE /v1/rules?pattern=t.*.typing&dry_run=true", "").await?;
+        ensure!(tried["dropped"] == 1, "{tried}");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_file_needs_confirmation_if_its_rules_together_let_a_chat_end() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let (node, file) = (cluster.node(0), tempfile::NamedTempFile::new()?);
+        cluster.publish(0, "t.big.chat", 1..=1).await?;
+        let apply = async |exception: &str| {
+            let wide = "{ pattern = 't.*.>', end_after = '30s' }";
+            std::fs::write(
+                &file,
+                format!("rule = [{wide}, {{ pattern = '{exception}' }}]"),
+            )?;
+            piped(node, &["topic", "apply", &file.path().to_string_lossy()]).await
+        };
+        let refusal = apply("t.*.talk").await?.stderr;
+        contains(&refusal, &["gives `end_after` to 1 topic", "add --yes"])?;
+        apply("t.*.chat").await?.done().map(drop)
     })
 }

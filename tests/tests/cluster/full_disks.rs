@@ -9,7 +9,9 @@ use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 
+use super::actions;
 use super::disks::{SHARDS, count_in_log, wait_for_full_nodes, with_faults};
+use super::ends::write_in_vain;
 use crate::support::{TIMEOUT, contains, expect_status, piped, post_text, publish_keyed, send_as};
 
 const TOPIC: &str = "news";
@@ -228,5 +230,20 @@ fn a_change_of_rules_fails_with_the_shards_that_cannot_apply_it() -> Result<()> 
             expect_status(&put(count).await?, 200)
         })
         .await
+    })
+}
+
+#[test]
+fn a_writer_that_full_disks_refuse_is_not_silent() -> Result<()> {
+    story(async |cluster, faults| {
+        let (node, followers) = (cluster.node(0), [&faults[1], &faults[2]]);
+        actions::set_rules(node).await?;
+        actions::publish(node, "topic=run.1", "word").await?;
+        fill(cluster, &followers, true, 2).await?;
+        write_in_vain(&node.edge, "storage_full").await?;
+        fill(cluster, &followers, false, 0).await?;
+        actions::publish(node, "topic=run.1", "word")
+            .await
+            .map(drop)
     })
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::support::{
     Running, TIMEOUT, contains, expect_status, fanfare, next_attached, next_gap, piped, post_batch,
-    read_numbers, send_as, subscribe, succeeds, token, with_secret,
+    post_text, put_rules, read_numbers, send_as, subscribe, succeeds, token, with_secret,
 };
 
 /// Returns the payloads in a backup of these topics, and the reasons of its gaps.
@@ -188,4 +188,48 @@ fn after_an_erasure_no_node_serves_a_trimmed_message_from_its_caches() -> Result
         }
         Ok(())
     })
+}
+
+#[test]
+fn deleting_a_tenant_or_a_pattern_leaves_nothing_of_its_forgotten_topics() -> Result<()> {
+    for command in [
+        "erase --tenant t.a --yes --no-scrub",
+        "topic delete t.a.> --yes",
+    ] {
+        Cluster::run(3, async |cluster| {
+            let (first, other) = (cluster.node(0), cluster.node(1));
+            succeeds(first, &["quota", "set", "t.*.>", "--topics", "9"]).await?;
+            put_rules(
+                &first.edge,
+                None,
+                "t.a.run",
+                json!({ "end_after": "1h", "inherit": true }),
+            )
+            .await?;
+            cluster.publish(0, "t.a.chat", 1..=1).await?;
+            expect_status(
+                &post_text(&first.edge, "topic=t.a.run&end=done", "").await?,
+                200,
+            )?;
+            let before = cluster.position("t.a.chat", 1).await?;
+            let mut staff = subscribe(Transport::Sse, other, "t.a.chat", &before).await?;
+            next_attached(&mut staff).await?;
+            cluster.publish(0, "t.a.chat", 2..=2).await?;
+            read_numbers(&mut staff, 2..=2).await?;
+            let brief = json!({ "retain_age": "1s", "dedup_age": "1s", "forget_after": "1s" });
+            put_rules(&first.edge, None, "t.a.*", brief).await?;
+            until("the topics to be forgotten", TIMEOUT, || async {
+                let page: Value = http::get(&first.edge, "/v1/topics").await?.json()?;
+                ensure!(page["topics"] == json!([]), "{page}");
+                Ok(())
+            })
+            .await?;
+
+            succeeds(first, &Vec::from_iter(command.split(' '))).await?;
+            next_gap(&mut subscribe(Transport::Sse, other, "t.a.chat", &before).await?).await?;
+            ensure!(next_gap(&mut staff).await?.reason == "epoch_changed");
+            cluster.publish(0, "t.a.run", 1..=1).await.map(drop)
+        })?;
+    }
+    Ok(())
 }
