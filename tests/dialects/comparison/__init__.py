@@ -1,0 +1,1 @@
+"""Plays the same seeded sessions against Centrifugo and fanfare. See docs/contributing/centrifugo-comparison.md."""
