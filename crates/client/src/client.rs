@@ -24,6 +24,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
+use crate::arrivals::Arrivals;
 use crate::closing::Closing;
 use crate::draft_queue::PublishTimeouts;
 use crate::endpoint::Endpoints;
@@ -319,8 +320,10 @@ impl Client {
     }
 
     fn requester(&self) -> Requester {
+        let mut machine = self.0.settings.machine.clone();
         Requester {
-            machine: self.0.settings.machine.clone(),
+            arrivals: Arrivals::watch(&mut machine),
+            machine,
             tokens: self.0.tokens.clone(),
             endpoints: self.0.settings.endpoints.clone(),
             timeout: self.0.settings.timeout,

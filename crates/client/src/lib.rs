@@ -64,6 +64,7 @@
 //! fields of other structs do not change.
 
 mod admin;
+mod arrivals;
 mod chain;
 mod client;
 mod closing;

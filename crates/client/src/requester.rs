@@ -8,6 +8,7 @@ use std::time::Duration;
 use fanfare_types::code::Code;
 use fanfare_types::name::TopicName;
 
+use crate::arrivals::Arrivals;
 use crate::credential::{Cause, Credential};
 use crate::endpoint::{Address, Endpoints};
 use crate::error::Error;
@@ -16,12 +17,13 @@ use crate::reconnect::{Next, ReconnectPolicy, wait_before};
 use crate::server_error::{Ending, ServerError};
 use crate::tokens::{Need, Store};
 
-/// The timeout for one attempt.
+/// The timeout for one attempt, and for a pause in the response to a read.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The addresses, tokens and timeout for a client's single requests.
 pub(crate) struct Requester {
     pub(crate) machine: Machine,
+    pub(crate) arrivals: Arrivals,
     pub(crate) endpoints: Endpoints,
     pub(crate) timeout: Duration,
     /// How long a node works on a request, which the timeouts do not count.
@@ -34,6 +36,7 @@ impl Requester {
     pub(crate) fn with_extra_time(&self, extra_time: Duration) -> Self {
         Self {
             machine: self.machine.clone(),
+            arrivals: self.arrivals.clone(),
             endpoints: self.endpoints.clone(),
             timeout: self.timeout,
             extra_time,
@@ -108,6 +111,11 @@ impl Requester {
         // A refusal that a newer token may avoid, and the number of the token call that returned
         // the refused token.
         let mut denied: Option<(Ending, u64)> = None;
+        // Only reads of a topic have large responses. Other requests may share their requester.
+        let silence = match (login, topic) {
+            (None, Some(_)) => ATTEMPT_TIMEOUT.min(self.timeout),
+            _ => Duration::ZERO,
+        };
         let mut node = 0_usize;
         loop {
             let at = node.checked_rem(addresses.len());
@@ -147,7 +155,7 @@ impl Requester {
                     }
                     Err(ending) => ending,
                 },
-                () = machine.clock.sleep_until(attempt_deadline) => {
+                () = self.arrivals.until_silent(attempt_deadline, silence) => {
                     Ending::Cut(format!("{address}: no answer in time"))
                 }
             };

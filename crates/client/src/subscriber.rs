@@ -13,6 +13,7 @@ use fanfare_protocol::json::Received;
 use fanfare_rpc::client::PublicClient;
 use fanfare_types::name::TopicName;
 
+use crate::arrivals::Arrivals;
 use crate::credential::{Cause, Credential};
 use crate::endpoint::Endpoints;
 use crate::fallback::TransportFallback;
@@ -40,6 +41,7 @@ enum Entry {
 /// application calls [`processed`](Self::processed).
 pub struct Subscriber {
     machine: Machine,
+    arrivals: Arrivals,
     endpoints: Endpoints,
     options: SubscribeOptions,
     topics: Vec<TopicName>,
@@ -79,6 +81,8 @@ pub struct Subscriber {
     /// Nothing has arrived since the application asked to reconnect, so the session may be dead.
     hurried: bool,
     awake: Stamp,
+    /// The session has received data, so only silence ends it.
+    is_receiving: bool,
     url_limit: usize,
     /// The number of consecutive attempts that a proxy refused.
     proxy_refusals: usize,
@@ -103,7 +107,7 @@ impl Subscriber {
     }
 
     pub(crate) fn with_tokens(
-        machine: Machine,
+        mut machine: Machine,
         endpoints: Endpoints,
         options: SubscribeOptions,
         tokens: Arc<Store>,
@@ -126,9 +130,11 @@ impl Subscriber {
             parked_at: 0,
             denial: None,
             credential: Credential::new(tokens, machine.clock.clone()),
+            is_receiving: false,
             awake: Stamp::read(&*machine.clock),
             url_limit: URL_LIMIT,
             proxy_refusals: 0,
+            arrivals: Arrivals::watch(&mut machine),
             machine,
             endpoints,
             topics,
@@ -331,7 +337,7 @@ impl Subscriber {
     /// Returns the session's next event, or an error if it has ended or was silent for too long.
     /// Returns `None` if something else needs attention.
     async fn receive(&mut self) -> Result<Option<SessionEvent>, Ending> {
-        let deadline = self.call_deadline();
+        let deadline = self.call_deadline().filter(|_| !self.is_receiving);
         let Some(session) = &mut self.session else {
             return Ok(None);
         };
@@ -353,6 +359,11 @@ impl Subscriber {
             }
             () = self.credential.changed() => return Ok(None),
             () = self.machine.clock.sleep_until(wake) => {}
+        }
+        if let Some(at) = self.arrivals.after(self.received_at) {
+            // A part of a large frame or poll has arrived.
+            (self.received_at, self.is_receiving) = (at, true);
+            return Ok(None);
         }
         if wake == silent {
             let why = format!("nothing was received for {} s", silence.as_secs());

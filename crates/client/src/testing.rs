@@ -329,3 +329,12 @@ fn stream(pieces: &[&str], silent: bool) -> FakeResponse {
     let frames = futures_util::stream::iter(pieces).chain(rest);
     Response::new(StreamBody::new(frames).boxed_unsync())
 }
+
+/// Precedes a JSON body with spaces that take two minutes to arrive.
+pub(crate) fn trickling(response: FakeResponse) -> FakeResponse {
+    let spaces = futures_util::stream::iter(0..120).then(|_| async {
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        Ok(Frame::data(Bytes::from_static(&[b' '; 1_000])))
+    });
+    response.map(|body| BoxBody::new(StreamBody::new(spaces.chain(BodyStream::new(body)))))
+}

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 
 use fanfare_host::within;
 use fanfare_types::end::EndReason;
-use fanfare_types::name::{TopicName, ValueName};
+use fanfare_types::name::TopicName;
 use fanfare_types::position::{Offset, Position};
 use fanfare_types::state::StateRequest;
 use parking_lot::Mutex;
@@ -49,8 +49,7 @@ impl View {
 struct Shared {
     client: Client,
     topic: TopicName,
-    /// Updates of one name take turns, or all but one of them would conflict in each round.
-    turns: Mutex<HashMap<ValueName, Weak<tokio::sync::Mutex<()>>>>,
+    turns: Mutex<HashMap<String, Weak<changes::Turn>>>,
     _follower: AbortOnDropHandle<()>,
 }
 
@@ -112,6 +111,7 @@ fn request_from(topic: &TopicName, reached: Option<Position>) -> StateRequest {
 /// also across outages, until the last clone is dropped.
 ///
 /// After a gap it loads the values again, and the old ones stay visible meanwhile. A logout clears them.
+/// The changes of one name take effect in the order in which their futures are first polled.
 #[derive(Clone)]
 pub struct StateStore {
     shared: Arc<Shared>,

@@ -128,7 +128,7 @@ impl Subscriber {
         self.credential.on_connect(token);
         let held = |topic: &TopicName| wanted.cursor.is_some() && !self.fresh.contains(topic);
         self.unconfirmed = topics.into_iter().filter(held).collect();
-        self.heartbeat = self.options.heartbeat;
+        (self.heartbeat, self.is_receiving) = (self.options.heartbeat, false);
         let (machine, poll_every) = (self.machine.clone(), self.options.poll_every);
         let late = machine.clock.now().saturating_add(OPEN_TIMEOUT);
         let late = self.call_deadline().map_or(late, |at| at.min(late));

@@ -29,6 +29,9 @@ use super::channel::{ClientSettings, Dialer, MAX_MESSAGE};
 
 /// The time allowed for a call in addition to the server's deadline.
 const GRACE: Duration = Duration::from_secs(1);
+/// The time in which the largest page or state arrives on a slow link. The call's own deadline limits
+/// the wait for its headers, and keepalives end a connection that is silent.
+const BODY_TIME: Duration = Duration::from_secs(600);
 
 /// A client for the public services at one address. Clones share the connection, which is opened on
 /// first use and reopened after a failure.
@@ -154,7 +157,7 @@ impl PublicClient {
         call.set_timeout(within);
         let mut client =
             HistoryClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
-        let page = await_response(within, client.page(call)).await?;
+        let page = await_response(within.saturating_add(BODY_TIME), client.page(call)).await?;
         Ok(page.try_into()?)
     }
 
@@ -165,7 +168,7 @@ impl PublicClient {
         call.set_timeout(within);
         let mut client =
             HistoryClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
-        let state = await_response(within, client.state(call)).await?;
+        let state = await_response(within.saturating_add(BODY_TIME), client.state(call)).await?;
         Ok(state.try_into()?)
     }
 

@@ -15,12 +15,14 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::{Mutex, RwLock};
 
 use super::{StateStore, request_from};
 use crate::client::publish::{Publish, Series};
 use crate::error::Error;
 use crate::item::Delivery;
 use crate::payload::Payload;
+use crate::server_error::ServerError;
 use crate::values::ValueMap;
 
 /// Each conflict means that another writer has succeeded, so only one that starves reaches this.
@@ -30,12 +32,22 @@ const MAX_CONFLICT_DELAY_MS: u64 = 100;
 /// Computes the next value of a name from the current one.
 type NextValue<'a> = Box<dyn FnMut(Option<&Delivery>) -> Result<Payload, Error> + Send + 'a>;
 
+/// Keeps the changes of one name in order.
+#[derive(Default)]
+pub(super) struct Turn {
+    /// A change holds this until no later one can overtake it.
+    queue: Mutex<()>,
+    /// An update waits for all earlier changes, or it would only conflict with them.
+    in_flight: RwLock<()>,
+}
+
 impl StateStore {
     /// Publishes a message that becomes the value of a name. Awaiting the result waits until it is
     /// stored, and then, for at most the client's timeout, until this store has it.
     pub fn set(&self, name: impl fmt::Display, payload: impl Into<Payload>) -> ChangeValue<'_> {
         ChangeValue {
             store: self,
+            name: name.to_string(),
             message: self.message(payload).set(name),
         }
     }
@@ -44,6 +56,7 @@ impl StateStore {
     pub fn unset(&self, name: impl fmt::Display) -> ChangeValue<'_> {
         ChangeValue {
             store: self,
+            name: name.to_string(),
             message: self.message("").unset(name),
         }
     }
@@ -73,15 +86,16 @@ impl StateStore {
         self.shared.client.publish(&self.shared.topic, payload)
     }
 
-    /// Returns the lock for the updates of a name.
-    fn turn(&self, name: &ValueName) -> Arc<tokio::sync::Mutex<()>> {
+    fn turn(&self, name: &str) -> Arc<Turn> {
         let mut turns = self.shared.turns.lock();
         if let Some(turn) = turns.get(name).and_then(Weak::upgrade) {
             return turn;
         }
-        turns.retain(|_, turn| turn.strong_count() > 0);
-        let turn = Arc::new(tokio::sync::Mutex::new(()));
-        turns.insert(name.clone(), Arc::downgrade(&turn));
+        if turns.len() == turns.capacity() {
+            turns.retain(|_, turn| turn.strong_count() > 0);
+        }
+        let turn = Arc::new(Turn::default());
+        turns.insert(name.to_owned(), Arc::downgrade(&turn));
         turn
     }
 
@@ -126,6 +140,7 @@ fn data_of<T: DeserializeOwned>(value: &Delivery) -> Result<T, Error> {
 #[must_use = "the value changes when this is awaited"]
 pub struct ChangeValue<'a> {
     store: &'a StateStore,
+    name: String,
     message: Publish,
 }
 
@@ -167,7 +182,16 @@ impl<'a> IntoFuture for ChangeValue<'a> {
 
     fn into_future(self) -> Self::IntoFuture {
         async move {
-            let acked = self.message.await?;
+            let tokens = &self.store.shared.client.0.tokens;
+            let (turn, login) = (self.store.turn(&self.name), tokens.login());
+            let queued = turn.queue.lock().await;
+            let _in_flight = turn.in_flight.read().await;
+            if tokens.login() != login {
+                return Err(Error::Refused(ServerError::logged_out().into()).into_not_published());
+            }
+            let mut pending = self.message.submit().await?;
+            drop(queued);
+            let acked = pending.outcome().await?;
             self.store.wait_for(acked.position).await;
             Ok(acked)
         }
@@ -217,8 +241,8 @@ impl UpdateValue<'_> {
         let store = self.store;
         let inner = &store.shared.client.0;
         let (machine, login) = (&inner.settings.machine, inner.tokens.login());
-        let turn = store.turn(&name);
-        let _turn = turn.lock().await;
+        let turn = store.turn(&self.name);
+        let _turn = (turn.queue.lock().await, turn.in_flight.write().await);
         let known = store.live_values().map(|values| values.get(&name).cloned());
         let mut old = match known {
             Some(old) => old,

@@ -7,6 +7,7 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::StateStore;
+use crate::testing::trickling;
 
 const GAP: &str = "event: $gap\ndata: {\"type\":\"gap\",\"topic\":\"news\",\"reason\":\"deleted\",\"from\":\"7-41\",\"to\":\"7-42\",\"missed\":1}\n\n";
 
@@ -163,4 +164,38 @@ async fn an_update_whose_key_is_stored_is_a_duplicate_although_its_value_differs
         (ack.position, ack.duplicate),
         (Some(Position::new(7, 40)), true)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_set_does_not_overtake_an_update_that_has_to_try_again() {
+    let edge = FakeEdge::routes(|_, uri| match uri {
+        _ if uri.contains("min_position") => state_at(50),
+        _ if is_read(uri) => state_at(41),
+        _ if uri.contains("expect_value=7-41") => conflict(),
+        _ if uri.starts_with("/v1/publish") => respond(200, &ack_json("news", 52)),
+        _ => silent_after(&[SUBSCRIBED]),
+    });
+    let store = over_http(machine(), &edge).state("news").await.unwrap();
+    let update = store.update("votes", |old: Option<u64>| old.unwrap_or(0) + 1);
+    tokio::try_join!(update, store.set("votes", "0")).unwrap();
+    let requests = edge.received_requests();
+    let published = requests.iter().filter(|one| one.uri.contains("set=votes"));
+    let bodies: Vec<String> = published.flat_map(|one| one.texts()).collect();
+    assert_eq!(bodies, ["42", "51", "0"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_state_and_a_poll_that_take_minutes_are_read_while_they_arrive() {
+    let edge = FakeEdge::routes(|_, uri| {
+        if is_read(uri) {
+            return trickling(state_at(41));
+        }
+        trickling(crate::testing::poll(&[votes(42)], false, "C"))
+    });
+    let client = over_http(machine(), &edge).transports(vec![Transport::LongPoll]);
+    let mut store = client.state("news").await.unwrap();
+    while shown(&store) != Some(42) {
+        store.next().await.unwrap();
+    }
+    assert_eq!(reads(&edge).len(), 1);
 }
