@@ -123,6 +123,8 @@ describe("the console", () => {
     await n2.publish(...range(9, () => ({ topic: "shop.large.files", data: "x".repeat(60_000) })), { topic: "shop.busy.orders", data: 0 });
     await tab.go("topics");
     await tab.click("Size and rate by prefix", "link");
+    await tab.see(/^shop$/);
+    await tab.click("Tenants", "link");
     const names = (title) => tab.texts(`[aria-label=${title}] tbody code`);
     await until("the busiest tenant", async () => {
       await n2.publish({ topic: "shop.busy.orders", data: 1 });

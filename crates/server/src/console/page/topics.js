@@ -47,7 +47,7 @@ export function topicsPage(query, signal) {
   });
   return [
     heading("Topics", "Open a topic to read its history, watch it live, or publish a test message.",
-      h("a", { href: href("tenants") }, "Size and rate by prefix")),
+      h("a", { href: href("tenants", { pattern: "*.>" }) }, "Size and rate by prefix")),
     h("section", { class: "card" }, form("fields", find, field("Name begins with", search), submit("Search")), list.element),
   ];
 }
