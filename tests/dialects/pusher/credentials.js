@@ -159,7 +159,11 @@ export function credentials({ nodes: [n1, n2], edge, addEdge, cli }) {
     assert.equal(ended.channel, "private-acme.chat");
     await backend(n1).trigger("private-acme2.chat", "still-here", 1);
     await raw.next(named("still-here"));
-    assert.equal((await subscribe("private-acme.chat")).event, SUCCEEDED);
+    const { channel } = ended;
+    raw.send({ event: "pusher:subscribe", data: { channel, auth: raw.sign(channel) } });
+    assert.equal(await raw.closed(), 4200);
+    const again = await connectRaw(t, n1);
+    assert.equal((await again.subscribe(channel, { auth: again.sign(channel) })).event, SUCCEEDED);
   });
 
   it("accepts a signed path with and without the base path", async () => {

@@ -39,6 +39,8 @@ type Link<'a> = crate::socket::Link<'a, Connection>;
 pub(super) struct Connection {
     app: Arc<App>,
     socket: SocketId,
+    /// The wall time at which the client got its socket id. None of its signatures is older.
+    opened_ms: u64,
     subscriptions: Vec<Subscription>,
     user: Option<Box<User>>,
     /// Numbers the requests that need background work, so that an outdated result is recognized.
@@ -61,6 +63,7 @@ impl Connection {
         Self {
             app,
             socket,
+            opened_ms: 0,
             subscriptions: Vec::new(),
             user: None,
             last_serial: 0,
@@ -74,7 +77,7 @@ impl Connection {
     }
 
     fn principal(&self, link: &Link<'_>, user: Option<&str>) -> Result<Principal, Refusal> {
-        // A signature has no time, but it is for this connection, and therefore recent.
+        // A signature has no time, so `check_revocations` has ruled out an old one.
         let validity = Validity {
             issued_ms: user.map(|_| link.edge().deps().clock.wall_ms()),
             ..Validity::default()
@@ -86,6 +89,30 @@ impl Connection {
         link.edge()
             .access()
             .principal(user, grants, validity, client)
+    }
+
+    /// Refuses a signature if its user or its channel's tenant was revoked during this connection. An
+    /// old signature equals a new one, so the client must reconnect and ask its backend again.
+    fn check_revocations(
+        &self,
+        link: &Link<'_>,
+        user: Option<&str>,
+        channel: &Channel,
+    ) -> Result<(), Refusal> {
+        let check = |issued_ms| {
+            let validity = Validity {
+                issued_ms: Some(issued_ms),
+                ..Validity::default()
+            };
+            let rights = validity.permit_rights(user.map(Arc::from), channel.topic());
+            link.edge().access().check_still_valid(&rights)
+        };
+        if check(self.opened_ms).is_ok() {
+            return Ok(());
+        }
+        check(link.edge().deps().clock.wall_ms())?;
+        let why = "the signature may be older than a revocation: reconnect for a new one";
+        Err(Refusal::new(Code::SessionExpired, why))
     }
 
     fn handle(&mut self, link: &mut Link<'_>, request: Request) {
@@ -117,6 +144,7 @@ impl Protocol for Connection {
     type Done = Done;
 
     fn open(&mut self, link: &mut Link<'_>) {
+        self.opened_ms = link.edge().deps().clock.wall_ms();
         let options = Options {
             heartbeat: DEFAULT_HEARTBEAT,
             fixed_heartbeat: false,
@@ -195,7 +223,7 @@ fn refuse(link: &Link<'_>, code: Option<u16>, why: &Refusal) {
 /// Like [`refuse`], but a temporary failure closes the connection, because clients repeat a request
 /// only when they reconnect.
 fn fail(link: &Link<'_>, code: Option<u16>, why: Refusal) {
-    match why.is_retryable() {
+    match why.is_retryable() || why.code == Code::SessionExpired {
         true => link.control().disconnect(why),
         false => refuse(link, code, &why),
     }

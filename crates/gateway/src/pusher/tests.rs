@@ -3,7 +3,11 @@
 mod client;
 mod settings;
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use fanfare_core::code::Code;
+use fanfare_core::credential::{Revocations, Revoked};
 use fanfare_core::testing::{retain, retain_age};
 use fanfare_edge::testing::NODES;
 use serde_json::json;
@@ -238,5 +242,33 @@ async fn max_payload_applies_to_each_channel_and_one_excess_refuses_the_request(
     );
     assert_eq!(trigger(&fixture, json!([event("news")])).await, 200);
     assert_eq!(fixture.cluster.placed(NEWS).len(), 1);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_signature_that_may_predate_a_revocation_needs_a_new_connection() {
+    let fixture = start().await;
+    let sign_in = async |client: &mut Client<'_>| {
+        let user = r#"{"id":"anna"}"#;
+        let auth = format!("key:{}", sign(&format!("{}::user::{user}", client.id)));
+        client
+            .send("pusher:signin", json!({"auth": auth, "user_data": user}))
+            .await;
+    };
+    let mut old = Client::connect(&fixture).await;
+    let revoked = Revoked::new(fixture.deps.clock.wall_ms(), u64::MAX);
+    fixture.view.send_modify(|view| {
+        let credentials = Arc::make_mut(&mut Arc::make_mut(view).credentials);
+        credentials.version += 1;
+        credentials.revoked = Revocations::from_iter([("anna".into(), revoked)]);
+    });
+    // A revocation covers its whole second.
+    tokio::time::advance(Duration::from_secs(2)).await;
+    sign_in(&mut old).await;
+    assert_eq!(old.close_code().await, 4200);
+    let mut new = Client::connect(&fixture).await;
+    sign_in(&mut new).await;
+    new.expect("pusher:signin_success").await;
+    drop(new);
     fixture.close().await;
 }

@@ -43,6 +43,9 @@ impl Connection {
                 .map_err(|why| why.topic(topic))
         });
         if let Err(why) = started {
+            if why.code == Code::SessionExpired {
+                return link.control().disconnect(why);
+            }
             link.control().refused(why.topic.as_ref(), &why);
             send(link, encode::subscription_error(&request.channel, &why));
         }
@@ -65,6 +68,9 @@ impl Connection {
             None
         };
         let id = member.as_ref().map(|member| member.id.clone());
+        if matches!(channel.kind(), Kind::Private | Kind::Presence) {
+            self.check_revocations(link, id.as_ref().map(MemberId::as_str), &channel)?;
+        }
         if let Some(id) = &id {
             // Laravel Echo never signs in, so this is the only name that its users have.
             link.control().attribute_to(id.as_str());

@@ -64,6 +64,7 @@ impl Connection {
                 "this connection has signed in as another user",
             ));
         }
+        self.check_revocations(link, Some(id.as_str()), &channel)?;
         link.control()
             .refresh(&self.principal(link, Some(id.as_str()))?)?;
         link.handle().write(|wire| {
