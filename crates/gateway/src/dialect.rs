@@ -1,5 +1,7 @@
 //! What a node needs to know about a dialect, which is the protocol of another system.
 
+use serde_json::{Map, Value};
+
 use crate::Gateway;
 use crate::router::Routes;
 pub(crate) use crate::secret::Secret;
@@ -30,4 +32,14 @@ pub trait Dialect {
 
     /// Adds the routes of an enabled dialect. This runs once, before the gateway has an edge.
     fn add_routes(&self, routes: &mut Routes, gateway: &Gateway);
+}
+
+/// Sets a claim that a token has only in another letter case, which servers written in Go accept.
+pub(crate) fn respell_claim(claims: &mut Map<String, Value>, name: &str) {
+    let mut set = claims.iter().filter(|(_, value)| !value.is_null());
+    if claims.get(name).is_none_or(Value::is_null)
+        && let Some((_, value)) = set.find(|(other, _)| other.eq_ignore_ascii_case(name))
+    {
+        claims.insert(name.to_owned(), value.clone());
+    }
 }

@@ -9,6 +9,8 @@ use serde::de::{DeserializeOwned, Error as _, MapAccess, Visitor};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};
 
+use crate::dialect::respell_claim;
+
 /// Ten times the channels that a connection can have.
 const MAX_MEMBERS: usize = 10_000;
 /// The claims that Centrifugo reads.
@@ -74,15 +76,10 @@ pub(super) fn members(json: &[u8], max: usize) -> serde_json::Result<Members<'_>
     Reader { max, keeps_case }.read(json)
 }
 
-/// Adds Centrifugo's claims under their usual names, which win if a token has several spellings.
+/// Adds Centrifugo's claims under their usual names.
 pub(super) fn lower_claims(claims: &mut Map<String, Value>) -> serde_json::Result<()> {
     for name in CLAIMS.split(' ') {
-        let mut set = claims.iter().filter(|(_, value)| !value.is_null());
-        if claims.get(name).is_none_or(Value::is_null)
-            && let Some((_, value)) = set.find(|(other, _)| other.eq_ignore_ascii_case(name))
-        {
-            claims.insert(name.to_owned(), value.clone());
-        }
+        respell_claim(claims, name);
         if let Some(shape) = Shape::Top.of_member(name)
             && let Some(value) = claims.get_mut(name).filter(|value| value.is_object())
         {

@@ -46,7 +46,7 @@ struct Backend {
 }
 
 pub(super) fn add_routes(routes: &mut Routes, path: &str, settings: &Arc<Settings>) {
-    let methods = format!("{}/{{method}}", path.trim_end_matches('/'));
+    let methods = format!("{path}/{{method}}");
     for path in [path, &methods] {
         let (route, settings) = (
             Route::backend("POST, OPTIONS", render_error),

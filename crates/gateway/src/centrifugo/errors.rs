@@ -20,7 +20,7 @@ pub(super) const UNKNOWN_METHOD: u16 = 104;
 pub(super) const ALREADY_SUBSCRIBED: u16 = 105;
 const LIMIT_EXCEEDED: u16 = 106;
 const BAD_REQUEST: u16 = 107;
-pub(super) const NOT_OFFERED: u16 = 108;
+const NOT_OFFERED: u16 = 108;
 const TOKEN_EXPIRED: u16 = 109;
 const EXPIRED: u16 = 110;
 pub(super) const TOO_MANY_REQUESTS: u16 = 111;
@@ -67,6 +67,11 @@ impl Failure {
 
     pub(super) fn not_offered(feature: &str) -> Self {
         Self::new(NOT_OFFERED, format!("fanfare does not offer {feature}"))
+    }
+
+    pub(super) fn no_history() -> Self {
+        let why = "not available: this channel has no history (`centrifugo.no_history`)";
+        Self::new(NOT_OFFERED, why)
     }
 
     /// Creates the error that a backend has chosen.

@@ -19,7 +19,7 @@ use fanfare_edge::session::TopicStart;
 use super::codec::Format;
 use super::command::{self, StreamPosition};
 use super::config::{Recovery, Settings};
-use super::errors::{Failure, NOT_OFFERED};
+use super::errors::Failure;
 use super::publication;
 use super::reply::{History, Publication};
 
@@ -44,8 +44,7 @@ impl Reader {
         edge.access().check_still_valid(&principal.rights)?;
         principal.rights.check(Act::Read, &topic)?;
         if settings.recovery(&topic) == Recovery::Nothing {
-            let why = "not available: this channel has no history (`centrifugo.no_history`)";
-            return Err(Failure::new(NOT_OFFERED, why));
+            return Err(Failure::no_history());
         }
         // Each page would otherwise appear in the user's trace as a client that polls.
         principal.rights.subject = None;

@@ -17,6 +17,7 @@ use super::errors::Failure;
 use super::form::fields;
 use super::hub::Hub;
 use crate::call::Call;
+use crate::dialect::respell_claim;
 
 pub(super) fn authenticate(
     hub: &Hub,
@@ -28,13 +29,17 @@ pub(super) fn authenticate(
         Action::Subscribe => (&hub.subscribers, "subscriber"),
     };
     let token = find_token(hub, call, action)?;
-    let signed = token::verify(token.expose(), &role.secret.keys()).map_err(|bad| {
+    let mut signed = token::verify(token.expose(), &role.secret.keys()).map_err(|bad| {
         if !matches!(bad, BadToken::Unsigned(_) | BadToken::UnknownKey { .. }) {
             return bad.into();
         }
         let why = format!("the token is not a JWT that `mercure.{name}_secret` or `mercure.{name}_key_file` verifies");
         Refusal::new(Code::Unauthenticated, why)
     })?;
+    // Without these, the token would never expire, or escape a revocation.
+    for claim in ["exp", "nbf", "iat", "sub"] {
+        respell_claim(&mut signed.claims, claim);
+    }
     let (subject, access) = (subject_of(&signed), call.edge().access());
     let verified = access.validity(&signed).and_then(|validity| {
         let (grants, client) = (hub.log.grants.clone(), call.client.clone());

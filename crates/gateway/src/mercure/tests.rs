@@ -280,3 +280,12 @@ async fn a_held_cluster_makes_subscribers_and_publishers_try_again() {
     assert_eq!(response.status, 503, "{}", response.body);
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_token_expires_whatever_the_letter_case_of_its_claim() {
+    let fixture = with_publishers(Fixture::start().await, false);
+    let token = sign_jwt(&json!({"mercure": {"publish": ["*"]}, "Exp": 1}));
+    let request = remote_post(HUB_PATH).header("Authorization", format!("Bearer {token}"));
+    assert_eq!(fixture.send(request, "topic=a").await.status, 401);
+    fixture.close().await;
+}

@@ -5,12 +5,14 @@ use fanfare_core::grant::Act;
 use fanfare_core::limit::BATCH_BYTES;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
+use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_edge::Operator;
 use serde_json::{Value, json};
 
 use super::params::{Method, Params};
 use super::{Backend, Outcome, json, member};
 use crate::centrifugo::codec::Format;
+use crate::centrifugo::config::Recovery;
 use crate::centrifugo::errors::Failure;
 use crate::centrifugo::orders::Orders;
 use crate::centrifugo::presence::Room;
@@ -80,10 +82,21 @@ impl Backend {
         Ok(Room::new(&self.cluster().members(topic).await?, None))
     }
 
-    async fn remove_history(&self, topic: TopicName) -> Result<Empty, Refusal> {
+    async fn remove_history(&self, topic: TopicName) -> Result<Empty, Failure> {
         let (edge, request_id) = (self.call.edge(), &self.call.context.id.text);
+        let class = edge
+            .deps()
+            .view
+            .borrow()
+            .rules
+            .resolve(&topic, &RuleLayer::default())
+            .class;
+        // Clearing it would end its subscriptions, for messages that no client can read.
+        if class == Class::Ephemeral && self.settings.recovery(&topic) == Recovery::Nothing {
+            return Err(Failure::no_history());
+        }
         match edge.clear_topic(&self.principal, request_id, topic).await {
-            Err(why) if why.code != Code::TopicNotFound => Err(why),
+            Err(why) if why.code != Code::TopicNotFound => Err(why.into()),
             _ => Ok(Empty {}),
         }
     }

@@ -46,8 +46,8 @@ impl Paths {
             let is_shared = |other: &(&str, &String)| other.0 != name && route(other.1) == own;
             let why = if !path.starts_with('/') || !path.bytes().all(in_path) {
                 "must be a path such as /ws, of letters, digits or any of `/._~-`"
-            } else if matches!(path.split('/').nth(1), Some("v1" | ".well-known")) {
-                "must not be under /v1 or /.well-known, which have other routes"
+            } else if matches!(path.split('/').nth(1), Some("" | "v1" | ".well-known")) {
+                "must not be /, or under /v1 or /.well-known, which have other routes"
             } else if name != "health" && ends_in(&health::PATHS) {
                 "must not end like the path of a health check"
             } else if name == "api" && ends_in(&["/app", "/apps"]) {
@@ -64,8 +64,5 @@ impl Paths {
 
 /// Returns a path without a final slash, as Centrifugo serves it.
 pub(crate) fn route(path: &str) -> &str {
-    match path.trim_end_matches('/') {
-        "" => "/",
-        path => path,
-    }
+    path.trim_end_matches('/')
 }

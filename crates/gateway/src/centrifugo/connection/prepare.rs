@@ -262,15 +262,19 @@ impl Preparer {
         let page = reader.read(request, Format::Protobuf, MAX_CONTENT).await?;
         let latest = page.publications.first().map(|one| one.offset);
         let current = latest.unwrap_or(page.offset).max(1)..=page.offset;
-        let offset = if known.epoch == page.epoch && current.contains(&known.offset) {
-            known.offset
-        } else if let Some(latest) = latest {
-            latest.saturating_sub(1)
-        } else {
+        // One epoch has several spellings, so only a recovery shows whether it is the client's.
+        if !known.epoch.is_empty() && current.contains(&known.offset) {
+            let started = self.find_start(plan, Some(known)).await;
+            let prepared = started.map_err(Failure::recorded)?;
+            if prepared.recovered() {
+                return Ok(prepared);
+            }
+        }
+        let Some(latest) = latest else {
             return Ok(at_head);
         };
         let since = StreamPosition {
-            offset,
+            offset: latest.saturating_sub(1),
             epoch: page.epoch,
         };
         let started = self.find_start(plan, Some(&since)).await;

@@ -310,6 +310,9 @@ impl Connection {
         if request.kind != 0 {
             return Err(Failure::not_offered(OTHER_KINDS));
         }
+        if self.subscription(&topic).is_none() {
+            return Err(not_subscribed().into());
+        }
         if self.settings.sub_refresh.contains(&topic) {
             let why = "the refresh proxy extends this subscription";
             return Err(Failure::fatal(protocol_error(why)));
@@ -328,18 +331,20 @@ impl Connection {
         topic: &TopicName,
         permit: Permit,
     ) -> Result<Body, Failure> {
-        let subscription = self.subscription_mut(topic).ok_or_else(|| {
-            Refusal::new(
-                Code::Forbidden,
-                "the client is not subscribed to this channel",
-            )
-        })?;
+        let subscription = self.subscription_mut(topic).ok_or_else(not_subscribed)?;
         link.control()
             .renew(topic, permit.validity)
             .map_err(Failure::recorded)?;
         subscription.info = permit.options.info();
         Ok(Body::SubRefresh(permit.expiry))
     }
+}
+
+fn not_subscribed() -> Refusal {
+    Refusal::new(
+        Code::Forbidden,
+        "the client is not subscribed to this channel",
+    )
 }
 
 /// Leaves without the grace period that a user has after losing a connection.

@@ -114,7 +114,10 @@ async fn backends_and_clients_may_publish_what_max_payload_allows_and_clients_ca
 
 #[tokio::test(start_paused = true)]
 async fn a_configured_path_replaces_the_default() {
-    for (api, method) in [("/push/api/", "/push/api/publish"), ("/", "/publish")] {
+    for (api, method) in [
+        ("/push/api/", "/push/api/publish"),
+        ("/up/x", "/up/x/publish"),
+    ] {
         let paths = json!({"api": api, "websocket": "/ws", "health": "/healthz"});
         let fixture = configure(Fixture::start().await, json!({"paths": paths}));
         for (path, status) in [
@@ -134,6 +137,7 @@ async fn a_configured_path_replaces_the_default() {
 fn a_path_that_another_route_may_have_is_refused() {
     for path in [
         "api",
+        "/",
         "/{x}",
         "/v1/ws",
         "/ws/up/",

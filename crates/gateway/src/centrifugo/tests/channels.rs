@@ -1,5 +1,8 @@
 //! The settings that change how a channel is named, recovered and published to.
 
+use std::sync::Arc;
+
+use fanfare_core::rule::{Class, PatternRules, RuleLayer};
 use serde_json::{Value, json};
 
 use super::client::{Client, api, configure, sign, start};
@@ -31,6 +34,16 @@ async fn a_channel_without_history_replays_nothing() {
         api(&fixture, "history", request).await["error"]["code"],
         108
     );
+    let layer = RuleLayer {
+        class: Some(Class::Ephemeral),
+        ..RuleLayer::default()
+    };
+    fixture.view.send_modify(|view| {
+        let table = &mut Arc::make_mut(view).rules;
+        assert!(table.put("*".parse().unwrap(), PatternRules::new(layer, None)));
+    });
+    let removal = api(&fixture, "history_remove", json!({"channel": "ring"})).await;
+    assert_eq!(removal["error"]["code"], 108);
     fixture.cluster.publish("ring", "4");
     assert_eq!(client.next().await["push"]["pub"]["offset"], 4);
     drop(client);
@@ -45,6 +58,7 @@ async fn a_cache_recovery_returns_the_latest_publication_unless_the_client_has_i
     let reply = client.call("subscribe", empty).await;
     assert!(reply["was_recovering"] == true && reply["recovered"].is_null());
 
+    let of_empty = client.call("history", json!({"channel": "price"})).await["epoch"].take();
     fixture.cluster.publish_numbers("price", 1..=3);
     let hidden = json!({"channel": "price", "data": 4, "skip_history": true});
     let epoch = api(&fixture, "publish", hidden).await["result"]["epoch"].take();
@@ -53,6 +67,7 @@ async fn a_cache_recovery_returns_the_latest_publication_unless_the_client_has_i
         (&epoch, 1, true),
         (&epoch, 3, false),
         (&epoch, 4, false),
+        (&of_empty, 3, false),
         (&epoch, 9, true),
         (&json!("xyz"), 3, true),
     ] {

@@ -102,6 +102,10 @@ async fn each_subscription_lasts_until_its_proxy_stops_extending_it() {
     client
         .call("unsubscribe", json!({"channel": "chat.0"}))
         .await;
+    let reply = client
+        .call("sub_refresh", json!({"channel": "chat.0"}))
+        .await;
+    assert_eq!(reply["error"]["code"], 103);
     for _ in 1..10 {
         assert_eq!(client.next().await["push"]["unsubscribe"]["code"], 2501);
     }
