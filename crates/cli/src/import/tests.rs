@@ -60,8 +60,9 @@ impl Outcome {
     /// Returns what is not carried over, without what is reported whatever the options are.
     fn missing(&self) -> Vec<String> {
         let mut all = self.noted("missing");
-        let general = ["max_payload", "positions", "replies"];
-        all.retain(|one| !one.contains(' ') && !general.contains(&one.as_str()));
+        let plain = import(&json!({ "proxy_refresh_endpoint": "http://app/" }));
+        let general = plain.noted("missing");
+        all.retain(|one| !general.contains(one));
         all
     }
 
