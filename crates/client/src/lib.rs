@@ -180,7 +180,9 @@ pub use fanfare_types::replica::{Copy, Verdict};
 pub use fanfare_types::rule::{
     Class, CreatePolicy, EndAfter, Html, PatternRules, PushAfter, RuleLayer, Rules, Slow, StateRule,
 };
-pub use fanfare_types::rule_change::{Dropped, RuleChange, RuleImpact, RuleOptions};
+pub use fanfare_types::rule_change::{
+    Dropped, RuleChange, RuleEffect, RuleEffects, RuleImpact, RuleOptions, RuleReport,
+};
 pub use fanfare_types::state::StateRequest;
 pub use history::{History, ReadHistory};
 pub use item::{Delivery, Item, PatternItem, distance};

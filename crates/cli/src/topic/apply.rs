@@ -7,9 +7,8 @@ mod quotas;
 use std::io::Read as _;
 use std::path::Path;
 
-use fanfare_client::{Admin, AdminError, Code, RuleChange};
+use fanfare_client::{Admin, AdminError, Code, RuleChange, RuleReport};
 use fanfare_core::rule::RuleTable;
-use fanfare_core::shard::RuleReport;
 use fanfare_server::rules_file::{Mistake, RulesFile, Section};
 
 use super::change::{add_harm, await_rules, describe_harm, estimate_impact};

@@ -3,10 +3,9 @@
 
 use fanfare_client::{
     Admin, AdminError, Code, PatternRules, Position, RuleChange, RuleImpact, RuleLayer,
-    RuleOptions, TopicName, TopicPattern, TopicRow,
+    RuleOptions, RuleReport, TopicName, TopicPattern, TopicRow,
 };
 use fanfare_core::rule::RuleTable;
-use fanfare_core::shard::RuleReport;
 use serde_json::{Value, json};
 
 use super::{default_layer, retention, rule, rules_json};

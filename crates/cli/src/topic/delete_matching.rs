@@ -88,8 +88,8 @@ pub async fn run(
         }
         deleted?;
         end_registrations(client, pattern).await?;
+        finish(client, pattern).await?;
     }
-    finish(client, pattern).await?;
     let json = json!({
         "pattern": pattern.as_str(), "topics": totals.topics, "presence_rooms": totals.rooms,
         "dropped": { "topics": totals.losing, "messages": totals.messages },

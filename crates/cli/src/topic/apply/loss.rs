@@ -1,10 +1,9 @@
 //! Counts the permanent effects of several changes. A node can weigh only one change, so each
 //! topic that may suffer one is weighed with the rules that it will have in the end.
 
-use fanfare_client::{PatternRules, RuleChange, TopicRow};
+use fanfare_client::{PatternRules, RuleChange, RuleReport, TopicRow};
 use fanfare_core::rule::{Class, EndAfter, PushAfter, RuleTable};
 use fanfare_core::rule_change::SAMPLED_TOPICS;
-use fanfare_core::shard::RuleReport;
 use futures_util::future::try_join_all;
 
 use crate::connection::RetryingAdmin;
