@@ -122,6 +122,14 @@ pub async fn run(
         Some(impact) => Some(format!("this {}", describe_harm(impact))),
         None => Some("this may drop messages that could not be counted".to_owned()),
     };
+    // A node cannot weigh the policy, which decides whether topics are forgotten at all.
+    let policy_harm = plan
+        .lets_values_expire(&table)
+        .then(|| "this may let the values of topics that have ended expire".to_owned());
+    let loss = loss
+        .into_iter()
+        .chain(policy_harm)
+        .reduce(|one, other| format!("{one}, and {other}"));
     note_surprises(&plan, &table);
     if !plan.kept.is_empty() && (has_rules || !has_quotas) {
         note_kept(&plan.kept.join(" "));

@@ -171,6 +171,13 @@ impl<'a> Plan<'a> {
         table
     }
 
+    /// Returns true if topics begin to be forgotten, and `table` lets their final values go with them.
+    pub fn lets_values_expire(&self, table: &RuleTable) -> bool {
+        let forgets = |change: &Change<'_>| matches!(change, Change::Policy { new, .. } if *new == CreatePolicy::OnUse);
+        let has_state = table.rows().iter().any(|(_, rules)| rules.has_state());
+        self.changes.iter().any(forgets) && has_state && table.has_ends()
+    }
+
     /// Returns the number of patterns that have no rules yet.
     pub fn added(&self) -> usize {
         let is_new = |change: &&Change<'_>| matches!(change, Change::Put { old: None, .. });
