@@ -210,7 +210,7 @@ class State {
         if (!options?.key) throw refusal;
         checkUser();
         return this.#swap(name, "", NO_SUCH_POSITION, options).catch((error) => {
-          throw ["expectation_failed", "topic_ended", "limit_exceeded"].includes(error.code) ? refusal : error;
+          throw ["expectation_failed", "limit_exceeded"].includes(error.code) ? refusal : error;
         });
       }
       checkUser();

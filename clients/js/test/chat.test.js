@@ -215,6 +215,30 @@ story("a connection without room for the reply reports that, and tries again aft
   await allShow([tablet], "ready", "One?", "One.");
 });
 
+story("an open page says that its chat was deleted", async ({ laptop, phone, pass }) => {
+  (await laptop.ask("One?")).finish("One.");
+  await pass(100);
+  laptop.fanfare.deleteTopic(LOG);
+  await pass(1000);
+  assert.equal(phone.chat.error?.code, "gap");
+});
+
+story("a large question that is no longer retained is reported", async ({ laptop, server, device, pass }) => {
+  (await laptop.ask("x".repeat(20_000))).finish("One.");
+  await pass(100);
+  laptop.fanfare.deleteTopic(`run.anna%2E7.${server.messages(LOG)[0].data.attachment}`);
+  await pass(100);
+  const tablet = device();
+  await pass(1000);
+  assert.equal(tablet.chat.error?.code, "gap");
+});
+
+story("a question outlasts the rate limit of its tenant", async ({ laptop, both, allShow }) => {
+  laptop.network.refusals = [Response.json({ code: "rate_limited", detail: "too fast" }, { status: 429 })];
+  await laptop.ask("One?");
+  await allShow(both, "streaming", "One?", "");
+});
+
 story("a logout removes the messages", async ({ device, pass }) => {
   let token = await grant("s".repeat(32), "anna");
   const tablet = device({ token: () => token });

@@ -14,7 +14,7 @@ STATE_PATH = "/v1/state"
 _NO_VALUE = "0-0"
 # No value has this position. A node checks the key first, so a write that expects it only looks up its key.
 _NO_SUCH_POSITION = "1-999999999999999"
-_AFTER_THE_KEY_CHECK = ("expectation_failed", "topic_ended", "limit_exceeded")
+_AFTER_THE_KEY_CHECK = ("expectation_failed", "limit_exceeded")
 # Each conflict means that another writer has succeeded, so this is reached only by one that starves.
 _MAX_CONFLICTS = 1_000
 _MAX_CONFLICT_DELAY = 100

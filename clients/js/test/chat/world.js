@@ -83,7 +83,7 @@ function newNetwork(server, handle) {
     async toBackend(url, init) {
       check();
       await sleep(network.delay);
-      const response = await handle(new Request(`http://app${url}`, init));
+      const response = network.refusals?.shift() ?? await handle(new Request(`http://app${url}`, init));
       check();
       if (!network.lostResponses) return response;
       network.lostResponses--;

@@ -40,7 +40,7 @@ test("exactly the stored bids are reported as accepted, although each is sent to
   const topic = "t.acme.lot.1", client = backend(t), lot = auction(client, topic), bids = [];
   await lot.open(100);
   let closing;
-  await Promise.all(["anna", "ben", "cleo", "dan"].map(async (user, index) => {
+  await Promise.all(["anna", "ben", "Zoë 李", "dan"].map(async (user, index) => {
     const [first, second] = [auction(backend(t), topic), auction(backend(t), topic)];
     for (let id = 0; id < 8; id++) {
       const amount = 100 + 10 * id + ((index + id) % 3), lost = first.bid(id, user, amount);
@@ -74,5 +74,6 @@ test("a full tenant recognizes its stored bids, and closes the lot", async (t) =
   assert.equal(await lot.bid(2, "ben", 120), "accepted");
   assert.deepEqual(await lot.close(), { user: "ben", amount: 120 });
   assert.equal(await lot.bid(1, "maximilian", 130), "closed");
+  assert.equal(await lot.bid(3, "ben", 1), "closed");
   assert.equal(await lot.bid(2, "ben", 120), "accepted");
 });

@@ -64,7 +64,9 @@ export function follow(client, topics, stored, on) {
   /** @param {import("../../deletions.js").Item} item */
   function receive(item) {
     unread.push({ position: positionAfter(item), entry: KINDS.includes(item.data?.kind) ? item.data : undefined });
-    if (state.loaded && item.type === "gap" && item.reason === "trimmed") hasMissed = true;
+    // An empty log may change its epoch without having lost anything.
+    const isLoss = item.type === "gap" ? item.reason === "trimmed" || state.turn : item.event === "$deleted";
+    if (state.loaded && isLoss) hasMissed = true;
     state.head = undefined;
     arrival.resolve();
   }
@@ -108,6 +110,7 @@ export function follow(client, topics, stored, on) {
     if (entry.attachment) await readRun(client, topics.run(entry.attachment), signal, (value) => (tail = value));
     signal.throwIfAborted();
     apply(state, entry, tail);
+    if (entry.attachment && !tail) state.error = failure({ code: "gap", topic: topics.run(entry.attachment), detail: "a large message is no longer retained" });
     on.entry(entry);
     if (state.run) await readReply(state.run);
   }

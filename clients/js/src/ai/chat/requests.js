@@ -51,7 +51,7 @@ export function newRequests(options) {
       if (response?.status === 204) return;
       const error = response ? await refusalOf(response) : failure({ code: "unreachable", detail: "the chat's backend does not respond", cause });
       if (error.code === "expectation_failed") return;
-      if (response && !TEMPORARY.includes(response.status)) throw error;
+      if (response && !TEMPORARY.includes(response.status) && error.code !== "rate_limited") throw error;
       const isOffline = !response && ["connecting", "checking"].includes(options().fanfare.status.state);
       if (!isOffline && ++failures >= MAX_FAILURES) throw error;
       await sleep(backOff(Math.min(tries, MAX_DOUBLINGS), randomInt()));
