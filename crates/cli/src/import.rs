@@ -88,17 +88,17 @@ fn convert(source: &Source, request: &Request<'_>) -> Result<Imported, String> {
         }
     }
     options.check()?;
-    let usual = if source.variables.is_empty() {
-        "They override Centrifugo's file, and were not read. Name a file with the variables in \
-         --env-file, add what flags set, and import again."
+    let (subject, usual) = if source.variables.is_empty() {
+        let why = "They override Centrifugo's file, and were not read. Name a file with the \
+                   variables in --env-file, add what flags set, and import again.";
+        ("CENTRIFUGO_* variables and flags", why)
     } else {
-        "Flags override Centrifugo's file and variables, and were not read. Add what they set, and \
-         import again."
+        let why = "They were not read. Add what they set, and import again.";
+        ("Centrifugo's flags", why)
     };
-    let why = source.unread.unwrap_or(usual);
     draft
         .notes
-        .add(Kind::ToDo, "CENTRIFUGO_* variables and flags", why);
+        .add(Kind::ToDo, subject, source.unread.unwrap_or(usual));
     draft.finish()
 }
 

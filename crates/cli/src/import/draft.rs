@@ -8,6 +8,7 @@ use fanfare_server::rules_file::RulesFile;
 use toml::Value;
 
 use super::notes::{Kind, Notes};
+use super::options::is_placeholder;
 use super::{CONFIG_FILE, RULES_FILE};
 
 #[derive(Default)]
@@ -90,6 +91,12 @@ impl Draft {
         };
         for doubt in doubts {
             self.notes.add(Kind::ToDo, CONFIG_FILE, &doubt);
+        }
+        for (key, value) in &self.settings {
+            if is_placeholder(value.as_str().unwrap_or(&value.to_string())) {
+                let why = "It has a placeholder, which a node takes literally. Replace it with its value.";
+                self.notes.add(Kind::ToDo, key, why);
+            }
         }
         let rules = self.rules.join("\n");
         if let Err(mistakes) = RulesFile::parse(&rules) {

@@ -79,20 +79,39 @@ fn assignment<'a>(
     let text = rest.trim_start();
     let value = match text.chars().next() {
         Some('\'') => quoted(&text[1..], '\'', more)?,
-        Some('"') => expand(&quoted(&text[1..], '"', more)?, earlier),
+        Some('"') => interpolate(&quoted(&text[1..], '"', more)?, earlier),
         Some('“' | '”' | '„' | '‘' | '’') => {
             return Err("has typographic quotes: replace them with plain ones");
         }
         _ => {
             let mut marks = rest.match_indices('#').map(|(at, _)| &rest[..at]);
             let before_comment = marks.find(|before| before.ends_with(char::is_whitespace));
-            expand(before_comment.unwrap_or(rest).trim(), earlier)
+            interpolate(before_comment.unwrap_or(rest).trim(), earlier)
         }
     };
     if value.len() > MAX_VALUE_BYTES {
         return Err("has a value of more than 1 MiB");
     }
     Ok((name, value))
+}
+
+/// Expands `$NAME` like `${NAME}`, so that an unknown one is a placeholder too. `\$` is a plain `$`.
+fn interpolate(text: &str, earlier: &BTreeMap<String, String>) -> String {
+    let ends_name = |c: char| !c.is_ascii_alphanumeric() && c != '_';
+    let pieces = text.split("\\$").map(|piece| {
+        let mut parts = piece.split('$');
+        let mut braced = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (name, rest) = part.split_at(part.find(ends_name).unwrap_or(part.len()));
+            if name.starts_with(|c: char| c.is_ascii_uppercase()) {
+                braced.extend(["${", name, "}", rest]);
+            } else {
+                braced.extend(["$", part]);
+            }
+        }
+        expand(&braced, earlier)
+    });
+    Vec::from_iter(pieces).join("$")
 }
 
 /// Reads a value up to its closing quote, which may be on a later line.
@@ -108,7 +127,7 @@ fn quoted<'a>(
             Some('\\') if quote == '"' => match letters.next() {
                 Some('n') => value.push('\n'),
                 Some('r') => value.push('\r'),
-                Some(letter @ ('"' | '\\' | '$')) => value.push(letter),
+                Some(letter @ ('"' | '\\')) => value.push(letter),
                 Some(letter) => value.extend(['\\', letter]),
                 None => {}
             },

@@ -258,11 +258,6 @@ impl Sends {
         let mut statics = Vec::from_iter(statics.map(|(name, value)| format!("{name}: {value}")));
         statics.retain(|line| draft.accepts(key, line.as_str()));
         draft.set_text(key, &statics.join("\n"));
-        if statics.iter().any(|line| line.contains("${")) {
-            let why = "Replace each `${…}` with its value, or set the variable \
-                       FANFARE_CENTRIFUGO__PROXY__STATIC_HEADERS.";
-            draft.notes.add(Kind::ToDo, key, why);
-        }
         if self.base64 {
             draft.set("centrifugo.proxy.base64", true);
         }

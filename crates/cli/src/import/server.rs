@@ -44,11 +44,13 @@ fn paths(options: &mut Options, draft: &mut Draft) {
 
 fn listener(options: &mut Options, draft: &mut Draft) {
     let key = options.name("port", "http_server.port");
-    let port = match u16::try_from(options.number(key)) {
+    let text = options.text(key);
+    let port = match text.parse::<u16>() {
+        _ if text.is_empty() => DEFAULT_PORT,
         Ok(0) => DEFAULT_PORT,
         Ok(port) => port,
         Err(_) => {
-            options.reject(key, "must be at most 65535");
+            options.reject(key, "must be a number of at most 65535");
             DEFAULT_PORT
         }
     };

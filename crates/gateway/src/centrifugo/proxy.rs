@@ -58,6 +58,7 @@ impl Proxies {
                     clock: Arc::clone(&deps.clock),
                     timeout: config.timeout,
                     calls: Semaphore::new(config.max_calls),
+                    queues: name.ends_with("refresh"),
                     log: LogThrottle::every(Duration::from_secs(10)),
                 })
             })
@@ -101,6 +102,8 @@ struct Proxy {
     clock: Arc<dyn Clock>,
     timeout: Duration,
     calls: Semaphore,
+    /// True if calls beyond the limit wait, because a failure would extend access unasked.
+    queues: bool,
     log: LogThrottle,
 }
 
@@ -128,7 +131,12 @@ impl Proxy {
     }
 
     async fn post(&self, headers: HeaderMap, body: Bytes) -> Result<Vec<u8>, String> {
-        let Ok(_permit) = self.calls.try_acquire() else {
+        let permit = if self.queues {
+            self.calls.acquire().await.ok()
+        } else {
+            self.calls.try_acquire().ok()
+        };
+        let Some(_permit) = permit else {
             return Err("too many calls are waiting (`centrifugo.proxy.max_calls`)".to_owned());
         };
         // The handshakes of a new connection have large futures.

@@ -123,3 +123,15 @@ envSecret: [{name: CENTRIFUGO_HTTP_API_KEY, secretKeyRef: {name: keys, key: api}
         assert_eq!(out.noted("unknown"), [""; 0]);
     }
 }
+
+#[test]
+fn a_reference_is_filled_in_or_reported() {
+    let text = r#"PART=b
+        CENTRIFUGO_API_KEY="a$PART-\$PART"
+        CENTRIFUGO_TOKEN_HMAC_SECRET_KEY=a$OTHER
+        CENTRIFUGO_TOKEN_ISSUER=${OTHER:-me}"#;
+    let out = import_file(".env", text).unwrap();
+    assert_eq!(out.get("centrifugo.api_key"), "ab-$PART");
+    assert_eq!(out.get("centrifugo.secret"), Value::Null);
+    assert!(out.notes("todo", "token_hmac_secret_key") && out.notes("todo", "centrifugo.issuer"));
+}

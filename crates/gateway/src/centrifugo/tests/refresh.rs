@@ -113,3 +113,21 @@ async fn each_subscription_lasts_until_its_proxy_stops_extending_it() {
     drop(client);
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_limit_on_calls_extends_nothing_unasked() {
+    let mut settings = with_refresh();
+    settings["max_calls"] = 1.into();
+    let (fixture, _) = start(settings).await;
+    let claims = json!({"exp": now(&fixture) + 5, "meta": {"body": {}}});
+    let mut clients = Vec::new();
+    for _ in 0..3 {
+        clients.push(Client::connect(&fixture, claims.clone()).await);
+    }
+    for mut client in clients {
+        assert_eq!(client.next().await, 3005);
+    }
+    let counts = fixture.deps.metrics.proxy_calls.get().into_iter();
+    assert_eq!(Vec::from_iter(counts.map(|(_, count)| count)), [0, 3, 0]);
+    fixture.close().await;
+}
