@@ -31,7 +31,7 @@ pub use pressure::Pressure;
 pub(crate) use pressure::no_memory;
 pub(crate) use slots::{Full, Slot, Slots};
 pub(crate) use subjects::{Registrations, Subjects};
-pub(crate) use tenants::{TenantRates, UNIT_BYTES};
+pub(crate) use tenants::TenantRates;
 
 /// Parses an entry of `X-Forwarded-For`. Some proxies add the port.
 fn parse_forwarded(text: &str) -> Option<IpAddr> {

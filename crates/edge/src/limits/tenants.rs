@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::buckets::Rate;
 
 /// A message counts once for each started unit of its payload.
-pub(crate) const UNIT_BYTES: usize = 4 << 10;
+const UNIT_BYTES: usize = 4 << 10;
 /// The maximum number of tenants that are tracked. Further ones are not limited, because sharing a
 /// bucket would refuse them below their quotas.
 const MAX_TENANTS: usize = 100_000;

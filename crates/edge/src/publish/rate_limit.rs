@@ -8,7 +8,9 @@ use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 
 use super::{Publisher, Shared};
-use crate::limits::UNIT_BYTES;
+
+/// About the payload of an announcement. The largest deletion then counts less than a message of 64 KiB.
+const ANNOUNCEMENT_BYTES: usize = 32;
 
 impl Publisher {
     /// Counts an event that an adapter delivers without publishing it, or refuses it for the rate of
@@ -19,22 +21,20 @@ impl Publisher {
         counted.inspect_err(|refusal| deps.metrics.quota_refusals.note(refusal))
     }
 
-    /// Counts a request that deletes or trims messages: once, or once for each announcement.
+    /// Counts a request that deletes or trims messages, like one message with all its announcements.
     ///
     /// An erasure must not take hours, nor wait for the flood that it cleans up. So an administrator's
-    /// request counts at most once, and only if it asks for announcements.
+    /// request counts only if it asks for announcements.
     pub(crate) fn admit_deletion(
         &self,
         topic: &TopicName,
         rights: &Rights,
         announcements: usize,
     ) -> Result<(), Refusal> {
-        let count = match (rights.grants.admin, announcements) {
-            (true, 0) => return Ok(()),
-            (true, _) | (false, 0) => 1,
-            (false, count) => count,
-        };
-        let counted = self.admit_event(topic, count * UNIT_BYTES);
+        if rights.grants.admin && announcements == 0 {
+            return Ok(());
+        }
+        let counted = self.admit_event(topic, announcements * ANNOUNCEMENT_BYTES);
         counted.map_err(|refusal| Refusal {
             outcome: Outcome::None,
             ..refusal.topic(topic.clone())
