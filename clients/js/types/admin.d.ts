@@ -107,7 +107,7 @@ export interface RuleLoss {
   /** The number of stored messages that the change drops. It is absent if there are none, and `null` if they could not be counted. */
   dropped?: number | null;
   /** The number of existing topics with each other permanent effect. It is absent if there are none. */
-  effects?: Partial<Record<"gains_end_after" | "loses_end_after" | "shares_values" | "expires_values" | "drops_pushes", number>>;
+  effects?: Partial<Record<"gains_end_after" | "shortens_end_after" | "loses_end_after" | "shares_values" | "expires_values" | "drops_pushes", number>>;
 }
 
 export interface Rule extends Rules {

@@ -129,6 +129,12 @@ fn every_permanent_effect_is_reported_and_can_be_forbidden() -> Result<()> {
                 json!({ "gains_end_after": 1, "expires_values": 1 }),
             ),
             ("PUT", "t.run", LONGER, json!({ "loses_end_after": 1 })),
+            (
+                "PUT",
+                "t.run",
+                r#"{"end_after":"1s"}"#,
+                json!({ "shortens_end_after": 1 }),
+            ),
             ("DELETE", "t.votes", "", json!({ "shares_values": 1 })),
             (
                 "PUT",

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
+use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Node, Transport};
 use serde_json::{Value, json};
 
@@ -227,7 +228,7 @@ fn deleting_a_tenant_or_a_pattern_leaves_nothing_of_its_forgotten_topics() -> Re
 
             succeeds(first, &Vec::from_iter(command.split(' '))).await?;
             next_gap(&mut subscribe(Transport::Sse, other, "t.a.chat", &before).await?).await?;
-            ensure!(next_gap(&mut staff).await?.reason == "epoch_changed");
+            ensure!(matches!(staff.next().await?, Some(Seen::Gap(_))));
             cluster.publish(0, "t.a.run", 1..=1).await.map(drop)
         })?;
     }

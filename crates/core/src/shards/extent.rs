@@ -225,7 +225,7 @@ impl Extent {
 
     /// Starts to protect the newest `count` messages, except those that are already gone.
     pub(crate) fn keep_newest(&mut self, head: Offset, count: u64) {
-        let first = Offset(head.next().0.saturating_sub(count)).max(self.cuts.offset.next());
+        let first = exempt::first_offset(&self.exempt, head, count).max(self.cuts.offset.next());
         if first >= self.cuts.kept_from || !self.retains(head, &self.newest) {
             return;
         }

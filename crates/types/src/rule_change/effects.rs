@@ -9,6 +9,8 @@ use std::fmt;
 pub enum RuleEffect {
     /// It gains `end_after`, so a publisher or a pause can end it.
     GainsEndAfter,
+    /// Its `end_after` shrinks, so a pause that was harmless can end it.
+    ShortensEndAfter,
     /// It loses `end_after` before its end, so its readers may wait for ever.
     LosesEndAfter,
     /// Every publisher may now replace the values of others.
@@ -20,8 +22,9 @@ pub enum RuleEffect {
 }
 
 impl RuleEffect {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::GainsEndAfter,
+        Self::ShortensEndAfter,
         Self::LosesEndAfter,
         Self::SharesValues,
         Self::ExpiresValues,
@@ -32,6 +35,7 @@ impl RuleEffect {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::GainsEndAfter => "gains_end_after",
+            Self::ShortensEndAfter => "shortens_end_after",
             Self::LosesEndAfter => "loses_end_after",
             Self::SharesValues => "shares_values",
             Self::ExpiresValues => "expires_values",
@@ -51,6 +55,7 @@ impl RuleEffect {
             Self::SharesValues => format!(
                 "makes the `state` of {topics} `shared`, so that any publisher can replace any value"
             ),
+            Self::ShortensEndAfter => format!("shortens the `end_after` of {topics}"),
             Self::ExpiresValues => format!("shortens the life of the values of {topics}"),
             Self::DropsPushes => format!("drops the waiting push notifications of {topics}"),
         }

@@ -73,7 +73,7 @@ fn risky_rules(row: &TopicRow, table: &RuleTable) -> Option<PatternRules> {
     rules.state = Some(table.state(name));
     let switches = |rules: &PatternRules| {
         (
-            rules.end_delay().is_some(),
+            rules.end_delay(),
             rules.push_delay().is_some(),
             rules.state.unwrap_or_default(),
         )

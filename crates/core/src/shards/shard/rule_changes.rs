@@ -141,6 +141,7 @@ impl Shard {
         let (is_writable, has_values) = (info.end.is_none(), info.values > 0);
         let [could_end, can_end] =
             [old, table].map(|rules| is_writable && rules.end_after(name).is_some());
+        let ends_sooner = can_end && table.end_after(name) < old.end_after(name);
         let state = old.state(name);
         let was_protected = state == StateRule::Own || (state == StateRule::Off && has_values);
         let shares = is_writable && was_protected && table.state(name) == StateRule::Shared;
@@ -150,6 +151,7 @@ impl Shard {
         [
             (can_end && !could_end).then_some(RuleEffect::GainsEndAfter),
             (could_end && !can_end).then_some(RuleEffect::LosesEndAfter),
+            ends_sooner.then_some(RuleEffect::ShortensEndAfter),
             shares.then_some(RuleEffect::SharesValues),
             expires.then_some(RuleEffect::ExpiresValues),
             drops_pushes.then_some(RuleEffect::DropsPushes),
