@@ -10,7 +10,9 @@ Test = Callable[[Difference], object]
 READS = ("history", "presence", "presence_stats")
 SUBSCRIBED = ("connect", "subscribe", "push subscribe")
 POSITION = ("recoverable", "positioned", "epoch", "offset", "was_recovering")
-ANY = ".*"
+ANY, REFUSED = ".*", "(error|close) .*"
+REFUSALS = ("token: another key", "token: unsigned", "token: expired", "token: another channel", "answer: error",
+            "answer: Error", "answer: disconnect", "answer: Disconnect", "answer: status 403")
 
 
 @dataclass
@@ -51,6 +53,13 @@ def may(d: Difference, action: str) -> bool:
     """Returns true if the namespace allows something to the client while it is subscribed."""
     allowed = {whom for whom in ("client", "subscriber", "anonymous") if f"allow_{action}_for_{whom}" in d.options}
     return bool(allowed - {"anonymous"}) and ("anonymous" in allowed or not is_guest(d))
+
+
+def unchecked(d: Difference) -> str:
+    """Returns the outcomes that fanfare may have where it lacks a check at which Centrifugo has stopped."""
+    action = d.step.method.removesuffix("_stats")
+    has_right = not d.step.client or claims(d) or d.step.answers or may(d, action)
+    return ANY if has_right and not d.after(*REFUSALS) else REFUSED
 
 
 def may_recover(d: Difference) -> bool:
@@ -101,7 +110,7 @@ def two_spellings(d: Difference) -> object:
 
 @listed("A client may renew any subscription with a valid token")
 def unexpected_refresh(d: Difference) -> object:
-    return d.source == "sub_refresh" and d.was_subscribed and d.outcomes("close 3501", ANY)
+    return d.source == "sub_refresh" and d.was_subscribed and d.outcomes("close 3501", unchecked(d))
 
 
 @listed("A token before its `nbf` is invalid")
@@ -122,15 +131,14 @@ def stale_refresh(d: Difference) -> object:
 @listed("a namespace that is not listed")
 def unlisted_namespace(d: Difference) -> object:
     if d.source in ("connect", "refresh"):
-        return "unlisted:" in f"{d.step.params}{d.step.answers}" and d.outcomes("error 102|close 3500", ANY)
-    has_credential = claims(d) or not d.step.client
-    return namespace(d.channel) == "unlisted" and d.outcomes("error 102", ANY if has_credential else "error 10[38]")
+        return "unlisted:" in f"{d.step.params}{d.step.answers}" and d.outcomes("error 102", unchecked(d))
+    return namespace(d.channel) == "unlisted" and d.outcomes("error 102", unchecked(d))
 
 
 @listed("may have characters outside ASCII")
 def not_ascii(d: Difference) -> object:
     is_concerned = not d.channel.isascii() and "channel_regex" not in d.options
-    return is_concerned and (d.outcomes("error 107", ANY) or (d.source.endswith("proxy") and not d.centrifugo))
+    return is_concerned and (d.outcomes("error 107", unchecked(d)) or (d.source.endswith("proxy") and not d.centrifugo))
 
 
 @listed("has this right only while it is subscribed", "allow_{}_for_client")
@@ -243,6 +251,15 @@ def unannounced_override(d: Difference) -> object:
     return has_no_members or had(d, "override: presence False")
 
 
+@listed("leaves and returns at once may not be announced")
+def quick_return(d: Difference) -> object:
+    # With `presence`, a session waits until the member has left.
+    if not is_change(d) or d.fanfare or d.step.method != "subscribe" or "presence" in d.options:
+        return False
+    changes = [one for one in d.accepted[:-1] if one.method in ("subscribe", "unsubscribe")]
+    return changes and changes[-1].method == "unsubscribe" and d.client in changes[-1].subscribers
+
+
 @listed("A member keeps the `info` with which it has joined")
 def stale_info(d: Difference) -> object:
     is_member = d.member == "presence" or (d.source, d.member) == ("push leave", "info")
@@ -288,7 +305,7 @@ def silent_expiry(d: Difference) -> object:
 
 @listed("The RPC proxy gets every method")
 def rpc_namespace(d: Difference) -> object:
-    is_asked = d.outcomes("error 104", ANY) or (d.source == "rpc proxy" and not d.centrifugo)
+    is_asked = d.outcomes("error 104", unchecked(d)) or (d.source == "rpc proxy" and not d.centrifugo)
     return d.step.params.get("method") == "unlisted:sum" and is_asked
 
 

@@ -51,7 +51,8 @@ class Lockstep:
         async def exchange() -> list[Difference]:
             replies[:] = await asyncio.gather(*map(self.send, self.sides))
             step.reply, ours = self.centrifugo.comparable(replies[0]), self.fanfare.comparable(replies[1])
-            return list(self.compare(step.client.name if step.client else "", step.name, step.channel, step.reply, ours))
+            client = step.client.name if step.client else ""
+            return list(self.compare(client, step.name, step.channel, step.reply, ours))
 
         differences = await (self.until_listed(exchange) if step.method.startswith("presence") else exchange())
         self.record.transcript += [f"    Centrifugo: {replies[0]}", f"    fanfare:    {replies[1]}"]

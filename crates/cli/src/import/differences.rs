@@ -91,9 +91,10 @@ const DIFFERENCES: &[Difference] = &[
         kind: Kind::Missing,
         subject: "members",
         needs: "",
-        text: "A member keeps the `info` with which it has joined. Unless a namespace has both \
-               `join_leave` and `force_push_join_leave`, joins and leaves that depend on an \
-               `override` can be missing.",
+        text: "A member keeps the `info` with which it has joined. One that leaves and returns at \
+               once may not be announced. Unless a namespace has both `join_leave` and \
+               `force_push_join_leave`, joins and leaves that depend on an `override` can be \
+               missing.",
     },
 ];
 
