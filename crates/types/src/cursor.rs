@@ -2,6 +2,7 @@
 //!
 //! A cursor is opaque to clients and valid on every node and transport. It grants no rights.
 
+mod mark;
 mod pattern;
 mod place;
 mod replay;
@@ -15,7 +16,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
 
-pub use pattern::{ItemKey, Mark, PatternPlace};
+pub use mark::{ItemKey, Mark};
+pub use pattern::PatternPlace;
 pub use place::ShardPlace;
 pub use replay::{Baseline, ReplayTime, ShardReplay};
 

@@ -92,7 +92,7 @@ fn the_commands_point_out_full_tenants_and_misleading_patterns() -> Result<()> {
         let table = succeeds(node, &["usage", "t.*.>"]).await?;
         contains(&table, &["topics 1 (full)"])?;
         let default = piped(node, &["usage"]).await?.done()?;
-        contains(&default.stdout, &["t.a", "t.b"])?;
+        contains(&default.stdout, &["t.a", "(full)"])?;
         contains(&default.stderr, &["`fanfare usage 't.*.>'`"])?;
         let braces = piped(node, &["quota", "set", "t.{tenant}.>"]).await?;
         contains(&braces.done()?.stderr, &["write `*`"])

@@ -106,7 +106,7 @@ fn an_export_keeps_the_current_values_with_their_authors_and_no_others() -> Resu
         contains(&refused.stderr, &["4 messages skipped", "--state"])?;
 
         set_rule(node, "own").await?;
-        for note in ["4 messages of 1 topic restored", "4 already there"] {
+        for note in ["5 messages of 1 topic restored", "5 already there"] {
             let restored = restore(node, &export, &[]).await?.done()?;
             contains(&restored.stderr, &[note])?;
             ensure!(!restored.stderr.contains("warning"), "{restored}");

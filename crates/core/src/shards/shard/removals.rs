@@ -1,4 +1,4 @@
-//! The topics that a replica has recently trimmed or forgotten on a command. A row does not say when
+//! The topics that a replica has recently trimmed, deleted or forgotten. A row does not say when
 //! that happened, but a replay must know whether it was after its baseline. This is not replicated.
 
 use std::collections::VecDeque;
@@ -41,6 +41,8 @@ impl Removals {
                 | Command::Shrink { .. }
                 | Command::ShrinkThrough { .. }
                 | Command::Cut { .. }
+                | Command::Delete { .. }
+                | Command::DeleteTopics { .. }
         ) {
             command.topics().for_each(|name| self.note(entry, name, 0));
         }
@@ -59,7 +61,7 @@ impl Removals {
         });
     }
 
-    /// Returns whether a command may have trimmed a topic after `entry`, if that is known.
+    /// Returns whether a command may have trimmed or deleted a topic after `entry`, if that is known.
     pub(super) fn has_trimmed(&self, entry: u64, topic: &TopicName) -> Option<bool> {
         self.any_after(entry, |one| one.topic == *topic)
     }

@@ -48,7 +48,6 @@ async fn earliest_has_a_gap_only_for_what_is_removed_during_the_replay() {
     log.push(delete("a.2"));
     let began = log.entries.len();
     assert_replays(&log, began, None, &["a.1 1", "b.1 2", "b.2 1"]).await;
-    log.now_ms += 1;
     log.publish("b.2", "x");
     log.push(delete("a.1"));
     let expected = [

@@ -210,7 +210,7 @@ impl PatternPage {
             if self.gaps.len() > MAX_GAPS {
                 break;
             }
-            if self.search.reports(stone) {
+            if self.search.reports(shard, stone) {
                 let to = Position::new(stone.counter.0, 0);
                 self.add(Matched {
                     entry: stone.newest_index,

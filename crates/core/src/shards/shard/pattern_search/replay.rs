@@ -95,7 +95,7 @@ impl PatternSearch {
         let deleted = shard
             .tombstones
             .after(0)
-            .filter(|stone| self.reports(stone));
+            .filter(|stone| self.reports(shard, stone));
         deleted.for_each(|stone| seek.include(stone.newest_index));
         matches.through = self.after.advanced(seek.after, None);
         // The times of a forgotten topic's messages are not known, apart from their minimum age.
@@ -116,9 +116,12 @@ impl PatternSearch {
     }
 
     /// Returns true if a deleted topic with messages after the reader's place is a gap for it.
-    pub(super) fn reports(&self, stone: &Tombstone) -> bool {
+    pub(super) fn reports(&self, shard: &Shard, stone: &Tombstone) -> bool {
         let was_gone = self.replay.is_some_and(|ShardReplay { baseline, .. }| {
-            stone.time_ms <= baseline.running_ms && stone.newest_index <= baseline.index
+            let is_later = stone.time_ms > baseline.running_ms
+                || (stone.time_ms == baseline.running_ms
+                    && shard.removals.has_trimmed(baseline.index, &stone.topic) == Some(true));
+            !is_later && stone.newest_index <= baseline.index
         });
         !was_gone && self.pattern.matches(&stone.topic)
     }
@@ -205,9 +208,12 @@ impl Past<'_> {
         let was_protected = offset.0.saturating_add(now.retain_last) > size.0.0;
         let may_be_released =
             was_protected && !is_unchanged && source.extent.trimmed_by(offset, &stamp).is_some();
+        // After `retain_last` was raised, fewer messages may be protected than it says.
+        let head = topic.history.head().offset;
+        let retain_last = head.next().0.saturating_sub(source.extent.cuts.kept_from.0);
         // What the limits have not removed, an earlier command has.
         let by_command = is_trimmed_since.is_some()
-            && !exceeds(&now, (topic.history.head().offset, self.stored.bytes))
+            && !exceeds(&Retention { retain_last, ..now }, (head, self.stored.bytes))
             && !may_be_released;
         Ok(by_command || exceeds(&then, size))
     }
