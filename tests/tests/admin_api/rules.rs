@@ -75,6 +75,10 @@ fn a_backend_sets_lists_and_deletes_rules() -> Result<()> {
             let ack = call(node, &format!("POST /v1/publish?topic=chat.{class}"), "hi").await?;
             ensure!(ack["class"] == class, "the rule applies at once: {ack}");
         }
+        ensure!(
+            call(node, put, "{}").await?["dropped"] == 1,
+            "the ephemeral message"
+        );
         let rule = call(node, put, r#"{"retain_age":"30d","retain_bytes":"2MiB"}"#).await?;
         ensure!(
             rule == json!({ "pattern": "chat.>", "retain_age": "30d", "retain_bytes": 2 << 20 })

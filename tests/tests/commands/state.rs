@@ -161,7 +161,7 @@ fn deleting_by_author_finds_the_values_that_a_backend_has_set_for_them() -> Resu
 
         let delete = ["message", "delete", "--by", "anna", "board"];
         let counted = piped(node, &delete).await?.exits(2)?;
-        contains(&counted.stderr, &["2 messages in 1 topic", "trim 2 old"])?;
+        contains(&counted.stderr, &["2 messages in 1 topic by anna."])?;
         let deleted = succeeds(node, &[&delete[..], &["--yes"]].concat()).await?;
         contains(&deleted, &["deleted 2 messages in 1 topic"])?;
         assert_eq!(values(node).await?, json!([["b", "on", "ben"]]));
