@@ -48,6 +48,7 @@ async fn earliest_has_a_gap_only_for_what_is_removed_during_the_replay() {
     log.push(delete("a.2"));
     let began = log.entries.len();
     assert_replays(&log, began, None, &["a.1 1", "b.1 2", "b.2 1"]).await;
+    log.now_ms += 1;
     log.publish("b.2", "x");
     log.push(delete("a.1"));
     let expected = [
@@ -118,4 +119,19 @@ async fn a_replay_has_each_message_that_was_retained_at_its_start_or_a_gap_for_i
             reader.assert_complete(&expected);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_in_the_first_millisecond_of_a_replay_is_a_gap() {
+    let mut log = log_of(&["a.1"]);
+    let reader = replay(&log.entries, ">", None);
+    log.push(Command::Delete {
+        topic: topic("a.1"),
+        epoch: None,
+    });
+    let reader = reader
+        .finish(&Node::after(&log.entries).await)
+        .await
+        .unwrap();
+    assert_eq!(reader.summary(), ["a.1 0 EpochChanged"]);
 }

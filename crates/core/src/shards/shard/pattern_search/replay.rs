@@ -186,7 +186,7 @@ impl Past<'_> {
         }
         let limits = Limits::from(&topic.rules(source.name, &header.rules));
         let now = header.retention(source.name, limits);
-        let then = Retention {
+        let mut then = Retention {
             now_ms: baseline.running_ms,
             floor: baseline.floor,
             ..now
@@ -211,6 +211,9 @@ impl Past<'_> {
         // After `retain_last` was raised, fewer messages may be protected than it says.
         let head = topic.history.head().offset;
         let retain_last = head.next().0.saturating_sub(source.extent.cuts.kept_from.0);
+        if size.0 == head {
+            then.retain_last = retain_last;
+        }
         // What the limits have not removed, an earlier command has.
         let by_command = is_trimmed_since.is_some()
             && !exceeds(&Retention { retain_last, ..now }, (head, self.stored.bytes))
