@@ -43,6 +43,18 @@ export function presence(cluster, format) {
     assertHas(await balancer.offline(() => watcher.event("leave")), { info });
   });
 
+  it("the only member is announced each time that it returns", async (t) => {
+    const channel = unique("room.loud.");
+    const member = await connect(t, n1, { format }).subscribe(channel);
+    await member.event("join");
+    for (let round = 0; round < 3; round += 1) {
+      member.sdk.unsubscribe();
+      await until("an empty channel", async () => !(await api(n1, "presence_stats", { channel })).num_clients);
+      member.sdk.subscribe();
+      await member.event("join");
+    }
+  });
+
   it("an override hides a subscriber from the list or from joins, and it still sees the others", async (t) => {
     const channel = unique("room.loud.");
     const enter = (user, override) => connect(t, n2, { format, user }).subscribe(channel, { token: sign({ sub: user, channel, override }) });

@@ -12,6 +12,9 @@ API_KEY = "the-api-key-of-the-comparison"
 CONNECTION_HEADER = "X-Connection"
 # This is enough for a busy machine, and less than the 10 s that both servers allow for connecting.
 PROXY_TIMEOUT = 8
+# Centrifugo ends expired subscriptions and renews members at this interval. Most sessions are shorter, which matters
+# because a renewal can restore a member that is just leaving.
+SWEEP_INTERVAL = 15
 NAMESPACES = [f"ns{number}" for number in range(12)]
 
 
@@ -47,8 +50,7 @@ class Configuration:
         self.client: Object = {
             "token": {"hmac_secret_key": SECRET, **{name: "shop" for name in flags(rng, audience=0.3, issuer=0.3)}},
             "proxy": {kind: {"enabled": True, **proxy(kind)} for kind in flags(rng, connect=0.6, refresh=0.4)},
-            # Centrifugo looks for expired subscriptions at this interval.
-            "presence_update_interval": "1s",
+            "presence_update_interval": f"{SWEEP_INTERVAL}s",
             **flags(rng, allow_anonymous_connect_without_token=0.4, disallow_anonymous_connection_tokens=0.15),
         }
         if rng.random() < 0.25:

@@ -5,7 +5,7 @@ from contextlib import suppress
 from random import Random
 from time import time
 
-from .configuration import API_KEY, NAMESPACES, Object
+from .configuration import API_KEY, NAMESPACES, SWEEP_INTERVAL, Object
 from .difference import Client, Step
 from .inputs import DISMISSAL, ENCODED, HOUR, Answer, Inputs, capitalized, in_seconds
 from .lockstep import Diverged, Lockstep, Record
@@ -14,8 +14,8 @@ from .wire import EPOCH
 MOVES = 20
 # A credential that is to expire lasts long enough to be accepted on a busy machine.
 LIFETIME = 10
-# Both servers wait 25 s for a new token, and Centrifugo checks once a second.
-GRACE = 25 + 3
+# Both servers wait 25 s for a new token, and Centrifugo counts whole seconds.
+GRACE = 25 + SWEEP_INTERVAL + 2
 # No event says that nothing else will come, so a session listens this long at its end.
 LINGER = 0.3
 

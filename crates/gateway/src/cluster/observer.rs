@@ -166,6 +166,7 @@ impl Cluster {
 #[derive(Default)]
 struct Observer {
     current: Arc<Snapshot>,
+    has_read: bool,
     watchers: Vec<Weak<Mutex<Watcher>>>,
     /// When to read again without a signal.
     recheck_at: Option<Duration>,
@@ -225,7 +226,8 @@ impl Observer {
         let next = self.current.after(list);
         // The stream omits a change that is undone before its next message, so a list that has
         // changed is read again until it is stable. That message can take as long as a report of guests.
-        let has_changed = next != *self.current;
+        // The first list counts as changed even if it is empty, since a member may have just left.
+        let has_changed = !std::mem::replace(&mut self.has_read, true) || next != *self.current;
         let delay = match next.counts().guests > MANY_GUESTS && !next.may_be_sampled() {
             true => GUESTS_INTERVAL + RECHECK_DELAY,
             false => RECHECK_DELAY * pages.max(1),
