@@ -251,13 +251,14 @@ def unannounced_override(d: Difference) -> object:
     return has_no_members or had(d, "override: presence False")
 
 
-@listed("leaves and returns at once may not be announced")
-def quick_return(d: Difference) -> object:
-    # With `presence`, a session waits until the member has left.
-    if not is_change(d) or d.fanfare or d.step.method != "subscribe" or "presence" in d.options:
+@listed("can also deny what the client itself requests")
+def denied_by_override(d: Difference) -> object:
+    if d.fanfare or not (step := subscription(d)):
         return False
-    changes = [one for one in d.accepted[:-1] if one.method in ("subscribe", "unsubscribe")]
-    return changes and changes[-1].method == "unsubscribe" and d.client in changes[-1].subscribers
+    if is_change(d):
+        return "override: force_push_join_leave False" in step.labels and "presence" not in d.options
+    is_position = d.source == "subscribe" and d.member in (*POSITION, "recovered")
+    return is_position and d.after("override: force_recovery False") and not may(d, "history")
 
 
 @listed("A member keeps the `info` with which it has joined")
@@ -293,8 +294,9 @@ def malformed_renewal(d: Difference) -> object:
 def requests_through_proxy(d: Difference) -> object:
     if not (step := subscription(d)) or not step.answers:
         return False
-    if d.member == "recovered":
-        return d.fanfare and not step.reply.get("recoverable") and may_recover(d)
+    is_resumed = d.member == "offset" and (d.fanfare or 0) == step.params.get("offset")
+    if d.source == "subscribe" and (is_resumed or (d.member == "recovered" and d.fanfare)):
+        return not step.reply.get("recoverable") and may_recover(d)
     return is_extra_change(d) and step.params.get("join_leave") and may(d, "presence")
 
 
