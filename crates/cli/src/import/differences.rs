@@ -85,7 +85,8 @@ const DIFFERENCES: &[Difference] = &[
         subject: "tokens",
         needs: "",
         text: "A token before its `nbf` is invalid, so the SDKs stop instead of fetching another. \
-               `sub_refresh` refuses an expired token.",
+               `sub_refresh` refuses an expired token. An `override` that turns `force_recovery` or \
+               `force_push_join_leave` off can also deny what the client itself requests.",
     },
     Difference {
         kind: Kind::Missing,

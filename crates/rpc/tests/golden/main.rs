@@ -20,6 +20,7 @@ mod v11_tenants;
 mod v11_transfers;
 mod v11_trim;
 mod v11_zones;
+mod v12;
 mod v2;
 mod v4;
 mod v5;
