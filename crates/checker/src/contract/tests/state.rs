@@ -76,6 +76,8 @@ pub(super) const ANOMALIES: &[Anomaly] = &[
         h.add_ms(12_000, state(4, &[2, 3], None));
     }),
     ("an end loses a value", Verdict::WrongState, |h| {
+        let (prefix, after_ms) = (TOPIC.to_owned(), 3_000);
+        h.add_ms(0, Event::EndRule { prefix, after_ms });
         h.acts("a1", Action::Set("a".to_owned()), None);
         h.acts("last", Action::End("done".to_owned()), None);
         h.store(TOPIC, &["a1", "last"]);
