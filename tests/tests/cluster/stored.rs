@@ -97,7 +97,7 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     if level >= Some(12) {
         assert_eq!(
             actions::values(&node.node, "stored.lot").await?,
-            ["price=110"]
+            ["price=sold"]
         );
         actions::ends_as(&node.node, "stored.lot", "done").await?;
     }

@@ -7,8 +7,8 @@ use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::grpc::pb::history_client::HistoryClient;
 use fanfare_tests::wire::grpc::{self, pb};
-use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::{Begin, Node, Session, TRANSPORTS};
+use fanfare_tests::wire::{http, machine};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -138,7 +138,7 @@ fn final_values_reach_early_and_late_stores_and_go_with_their_topic() -> Result<
     with_board(async |node| {
         let mut rules = json!({ "state": "shared", "end_after": "1h" });
         put_rules(&node.edge, None, "board", rules.clone()).await?;
-        let client = Client::new(&format!("http://{}", node.edge))?;
+        let client = Client::with(machine::current(), node.endpoints("http"));
         let early = client.state("board").await?;
         let raise = |old: Option<u64>| old.unwrap_or(100) + 10;
         let bid = early.update("price", raise).key("bid").await?;
