@@ -6,12 +6,16 @@ use std::collections::BTreeSet;
 use fanfare_consensus::Status;
 use fanfare_core::id::ReplicaId;
 use fanfare_core::membership::{self, Members, Wanted};
-pub(crate) use fanfare_core::membership::{CAUGHT_UP, Step};
+pub(crate) use fanfare_core::membership::{CAUGHT_UP, MembershipChange};
 use fanfare_core::view::{Replica, ShardRow};
 
 /// Returns the next step for the leader `me`. Returns `None` if the group matches the view, or if a
 /// future voter has not caught up yet.
-pub(crate) fn next_step(row: &ShardRow, status: &Status, me: ReplicaId) -> Option<Step> {
+pub(crate) fn next_step(
+    row: &ShardRow,
+    status: &Status,
+    me: ReplicaId,
+) -> Option<MembershipChange> {
     let planned: BTreeSet<_> = row.replicas.iter().map(|replica| replica.id).collect();
     if planned.is_empty() || !row.begun {
         return None;

@@ -25,7 +25,7 @@ use crate::merge::{Merge, ReadError};
 use crate::observation::{Event, Line, Position};
 use crate::order::Order;
 use crate::presence::Presence;
-use crate::run::Run;
+use crate::run::RunSettings;
 use crate::slots::{Slot, Slots};
 use crate::verdict::{Report, Verdict};
 use ends::Ends;
@@ -62,7 +62,7 @@ struct Topic {
 /// Checks the observations of one run against the contract.
 #[derive(Debug, Default)]
 pub struct ContractChecker {
-    run: Run,
+    run: RunSettings,
     names: BTreeMap<String, TopicId>,
     topics: Vec<Topic>,
     drafts: Drafts,
@@ -91,7 +91,7 @@ pub struct ContractChecker {
 
 impl ContractChecker {
     /// Creates a checker for a run with these settings.
-    pub fn of(run: Run) -> Self {
+    pub fn of(run: RunSettings) -> Self {
         Self {
             run,
             ..Self::default()
@@ -450,7 +450,7 @@ fn head(slots: &Slots, drafts: &Drafts, until: u64) -> Option<Position> {
 /// Checks all `*.jsonl` files in a directory, merged by time. Uses the settings in its `run.json`,
 /// if there is one.
 pub fn verify_dir(dir: &Path) -> Result<Report, ReadError> {
-    let mut checker = ContractChecker::of(Run::read(dir)?.unwrap_or_default());
+    let mut checker = ContractChecker::of(RunSettings::read(dir)?.unwrap_or_default());
     let mut lines = Merge::dir(dir)?;
     while let Some(line) = lines.next()? {
         checker.see(&line);

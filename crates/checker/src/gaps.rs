@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::drafts::Drafts;
 use crate::observation::Position;
-use crate::run::Run;
+use crate::run::RunSettings;
 use crate::slots::Slots;
 use crate::verdict::{Report, Verdict};
 
@@ -63,7 +63,7 @@ impl Gaps {
     pub(crate) fn check(
         &mut self,
         topic: &str,
-        run: &Run,
+        run: &RunSettings,
         heads: &BTreeMap<u64, u64>,
         slots: &Slots,
         drafts: &Drafts,
@@ -117,7 +117,7 @@ impl Gaps {
 fn early(
     gap: &Trimmed,
     topic: &str,
-    run: &Run,
+    run: &RunSettings,
     heads: &BTreeMap<u64, u64>,
     slots: &Slots,
     drafts: &Drafts,

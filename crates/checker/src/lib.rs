@@ -30,7 +30,7 @@ pub use observation::{
 };
 pub use reading::{Finding, SubscriberState};
 pub use roll::{Named, Parting, Roll, Trouble};
-pub use run::{Quota, Rule, Run};
+pub use run::{Quota, Rule, RunSettings};
 pub use verdict::{
     EndCounts, IsolationCounts, PresenceCounts, ReaderCounts, Report, StateCounts, Verdict, Witness,
 };

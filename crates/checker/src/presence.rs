@@ -20,7 +20,7 @@ use self::troubles::FaultIntervals;
 use self::visits::Visit;
 use crate::observation::{Event, Line, Position};
 use crate::roll::Roll;
-use crate::run::Run;
+use crate::run::RunSettings;
 use crate::verdict::{Report, Verdict};
 
 /// The prefix of the topic that carries another topic's member lists and changes.
@@ -195,7 +195,7 @@ impl Presence {
     }
 
     /// Checks all topics at the end of the run. `end` is the time of the last client event.
-    pub(crate) fn check(self, run: &Run, end: u64, report: &mut Report) {
+    pub(crate) fn check(self, run: &RunSettings, end: u64, report: &mut Report) {
         let times = self.troubles.times(run);
         for (name, mut topic) in self.topics {
             let followed = topic.followers.into_values();

@@ -11,7 +11,7 @@ use crate::merge::{ReadError, open};
 /// How the cluster of a run was set up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Run {
+pub struct RunSettings {
     /// The number of replicas of a durable topic.
     pub replicas: usize,
     /// T_heal, in ms (C26): the cluster must be healthy this long after the last fault.
@@ -60,7 +60,7 @@ pub struct Rule {
     pub retain_age_ms: Option<u64>,
 }
 
-impl Default for Run {
+impl Default for RunSettings {
     fn default() -> Self {
         Self {
             replicas: 3,
@@ -77,7 +77,7 @@ impl Default for Run {
     }
 }
 
-impl Run {
+impl RunSettings {
     /// Returns the default settings with this number of replicas.
     pub fn with_replicas(replicas: usize) -> Self {
         Self {

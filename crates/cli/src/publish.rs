@@ -65,7 +65,7 @@ pub fn run(args: Publish) -> Result<(), Failure> {
             port,
             addresses: addresses.clone(),
         };
-        let done = Run::new(&args, template, to)
+        let done = Publishing::new(&args, template, to)
             .publish(source, &publisher)
             .await;
         port.explain(&machine, &addresses, done).await
@@ -80,7 +80,7 @@ struct Destination {
 }
 
 /// The state of one run of the command.
-struct Run {
+struct Publishing {
     to: Destination,
     template: Template,
     /// True if each line of stdin is a message.
@@ -118,7 +118,7 @@ struct Run {
     keepalives: Keepalives,
 }
 
-impl Run {
+impl Publishing {
     fn new(args: &Publish, template: Template, to: Destination) -> Self {
         let clock = to.machine.clock.clone();
         let (now, lines) = (clock.now(), template.reads_lines());

@@ -80,7 +80,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         publisher.insist(true);
         let limit = Duration::MAX;
         let by = by.as_ref().and_then(|token| token::subject(token.expose()));
-        let mut run = Run {
+        let mut run = Importer {
             table: backup::table(&admin).await?,
             has_new_rules: false,
             quotas: QuotaTable::default(),
@@ -150,7 +150,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
     })
 }
 
-struct Run<'a> {
+struct Importer<'a> {
     args: &'a Restore,
     /// The topics to restore. If empty, all are restored.
     only: Vec<TopicPattern>,
@@ -180,7 +180,7 @@ struct Run<'a> {
     pending: VecDeque<(TopicName, Pending)>,
 }
 
-impl Run<'_> {
+impl Importer<'_> {
     async fn read(&mut self, mut lines: Lines<impl AsyncRead + Unpin>) -> Result<(), Failure> {
         let mut number: usize = 0;
         let clock = self.client.clock.clone();

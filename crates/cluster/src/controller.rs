@@ -12,7 +12,7 @@ use fanfare_consensus::barrier::Barrier;
 use fanfare_consensus::{ChangeError, Group, Status};
 use fanfare_core::id::{Generation, NodeId, ReplicaId, ShardId};
 use fanfare_core::level;
-use fanfare_core::membership::{self, CAUGHT_UP, Members, Step, Wanted};
+use fanfare_core::membership::{self, CAUGHT_UP, Members, MembershipChange, Wanted};
 use fanfare_core::placement;
 use fanfare_core::slow_disks::SlowDisks;
 use fanfare_core::view::{Command, Node, Outcome, Replica, StoreState, View};
@@ -86,7 +86,7 @@ pub(crate) async fn control(shared: Arc<Shared>) {
             away: rebuilt,
         };
         if let Some(step) = next_step(&view, &status, group.replica(), &unresponsive) {
-            if let Step::Vote(_) = step {
+            if let MembershipChange::Vote(_) = step {
                 shared.deps.barriers.pass(Barrier::MetaVoters, None).await;
             }
             let taking = Box::pin(take(&group, step.clone()));
@@ -307,7 +307,7 @@ fn next_step(
     status: &Status,
     me: ReplicaId,
     unresponsive: &Unresponsive<'_>,
-) -> Option<Step> {
+) -> Option<MembershipChange> {
     let mut members = Members::from(status);
     // Do not promote a node before its first start is recorded, because the cluster cannot hold it
     // to its promises until then.
@@ -333,12 +333,12 @@ fn next_step(
     membership::next_step(&members, &wanted, me)
 }
 
-async fn take(group: &Group<MetaMachine>, step: Step) -> Result<(), ChangeError> {
+async fn take(group: &Group<MetaMachine>, step: MembershipChange) -> Result<(), ChangeError> {
     match step {
-        Step::Learn(replica) => group.add_learner(replica).await,
-        Step::Vote(voters) => group.change_voters(voters).await,
-        Step::Leave(gone) => group.remove_learners(gone).await,
-        Step::HandOver(to) => {
+        MembershipChange::Learn(replica) => group.add_learner(replica).await,
+        MembershipChange::Vote(voters) => group.change_voters(voters).await,
+        MembershipChange::Leave(gone) => group.remove_learners(gone).await,
+        MembershipChange::HandOver(to) => {
             let handed = group.hand_over(to, HAND_OVER_TIMEOUT).await;
             handed.map_err(|error| ChangeError::Refused(error.to_string()))
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_checker::{Report, Run};
+use fanfare_checker::{Report, RunSettings};
 use fanfare_client::Transport;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::{Class, RuleLayer};
@@ -96,8 +96,8 @@ pub fn run(plan: Plan) -> Result<Outcome> {
     load.finish(world)
 }
 
-fn checker_settings(world: &World, replicas: usize) -> Result<Run> {
-    Ok(Run {
+fn checker_settings(world: &World, replicas: usize) -> Result<RunSettings> {
+    Ok(RunSettings {
         heal_ms: u64::try_from(HEAL.as_millis())?,
         // Four hops: from a client to its node and on to the leader, each behind data already in
         // flight.
@@ -110,7 +110,7 @@ fn checker_settings(world: &World, replicas: usize) -> Result<Run> {
         } else {
             Vec::new()
         },
-        ..Run::with_replicas(replicas)
+        ..RunSettings::with_replicas(replicas)
     })
 }
 

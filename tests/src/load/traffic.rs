@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fanfare_checker::{Event, Line, Run};
+use fanfare_checker::{Event, Line, RunSettings};
 use fanfare_workload::{
     Balancer, Environment, EventLog, Node, PublisherOptions, SubscriberOptions, verify,
 };
@@ -133,11 +133,11 @@ impl Traffic {
 }
 
 /// Describes the cluster's configuration for the checker. `serving` are the nodes that clients use.
-pub(super) fn setup(plan: &Plan, replicas: usize, serving: &[Node]) -> Run {
+pub(super) fn setup(plan: &Plan, replicas: usize, serving: &[Node]) -> RunSettings {
     let edges = serving.iter().filter(|_| plan.edges > 0);
-    let run = Run {
+    let run = RunSettings {
         edge_nodes: edges.map(|node| node.edge.clone()).collect(),
-        ..Run::with_replicas(replicas)
+        ..RunSettings::with_replicas(replicas)
     };
     match process::election() {
         Some(_) => users::with_slow_nodes(run),

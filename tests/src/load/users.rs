@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_checker::Run;
+use fanfare_checker::RunSettings;
 use fanfare_client::Tokens;
 use fanfare_client::Transport::{Grpc, LongPoll, Poll, Sse, Tail, Ws};
 use fanfare_workload::{
@@ -128,8 +128,8 @@ pub fn roaming(start: Start) -> SubscriberOptions {
 
 /// Adjusts the checker's settings for nodes with an election timeout of seconds, which can stall
 /// for that long while they are alive.
-pub fn with_slow_nodes(run: Run) -> Run {
-    Run {
+pub fn with_slow_nodes(run: RunSettings) -> RunSettings {
+    RunSettings {
         lag_ms: 3_000,
         relink_ms: 10_000,
         ..run

@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fanfare_checker::{ContractChecker, Report, Run};
+use fanfare_checker::{ContractChecker, Report, RunSettings};
 use fanfare_workload::EventLog;
 use parking_lot::Mutex;
 
@@ -50,7 +50,7 @@ impl Screen {
     }
 
     /// Checks observations as they are recorded and prints progress, forever.
-    pub(super) async fn watch(self, events: Arc<EventLog>, run: Run) {
+    pub(super) async fn watch(self, events: Arc<EventLog>, run: RunSettings) {
         let mut checker = ContractChecker::of(run);
         let mut tick = tokio::time::interval(Duration::from_secs(1));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -124,7 +124,7 @@ async fn elections(cluster: &Cluster) -> Result<u64> {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_checker::Run;
+    use fanfare_checker::RunSettings;
     use fanfare_tests::load::clients::{Clients, ENDLESS, record_replicas};
     use fanfare_tests::wire::machine;
     use fanfare_workload::{PublisherOptions, verify};
@@ -140,9 +140,9 @@ mod tests {
             Storm::new(clients.env.clone(), 1).catch_up(&topics).await?;
             clients.finish().await?;
             let replicas = record_replicas(&clients.env.events, cluster.node(0), &topics).await?;
-            let run = || Run {
+            let run = || RunSettings {
                 replicas,
-                ..Run::default()
+                ..RunSettings::default()
             };
             let mut lines = clients.env.events.take();
             let report = verify(&lines, run());

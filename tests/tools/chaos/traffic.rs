@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fanfare_checker::{Line, Rule, Run};
+use fanfare_checker::{Line, Rule, RunSettings};
 use fanfare_client::{Admin, Machine};
 use fanfare_host::TcpListener;
 use fanfare_tests::load::clients::{Clients, ENDLESS};
@@ -52,13 +52,13 @@ pub(super) fn topics() -> Vec<String> {
 }
 
 /// Describes the cluster's configuration for the checker.
-pub(super) fn setup(plan: &Plan) -> Run {
+pub(super) fn setup(plan: &Plan) -> RunSettings {
     let rule = |topic: String| Rule {
         retain_count: Some(if topic.ends_with(".0") { FEW } else { MANY }),
         topic,
         ..Rule::default()
     };
-    let mut run = Run {
+    let mut run = RunSettings {
         replicas: 3,
         heal_ms: u64::try_from(HEAL.as_millis()).unwrap_or(u64::MAX),
         rules: topics().into_iter().map(rule).collect(),
@@ -69,7 +69,7 @@ pub(super) fn setup(plan: &Plan) -> Run {
             .into_iter()
             .map(|edge| edge.node.edge)
             .collect(),
-        ..Run::default()
+        ..RunSettings::default()
     };
     // An older binary has no quotas, and keeps its history in memory, where the budget may trim it.
     if plan.old_binary.is_none() {

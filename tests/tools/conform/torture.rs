@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fanfare_checker::Run;
+use fanfare_checker::RunSettings;
 use fanfare_host::RealClock;
 use fanfare_tests::load::clients::record_replicas;
 use fanfare_tests::load::print_progress;
@@ -48,8 +48,7 @@ pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
         .collect();
     let relay = Relay::open(&edges).await?;
     let events = EventLog::new(Arc::new(RealClock::new()));
-    let mut witness =
-        Witness::start(&plan.driver.clone(), relay.urls(), &events, plan.rate).await?;
+    let mut witness = Witness::start(plan, relay.urls(), &events).await?;
     let began = Instant::now();
     let time = plan
         .minutes
@@ -64,8 +63,8 @@ pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
         if number % 100 == 50 {
             kill(&mut cluster, &witness).await?;
         }
-        // One time in 200, the client must reconnect without `retry`.
-        let unaided = number % 200 == 199;
+        // One time in 200, the client must reconnect without `retry`. A basic one has no such call.
+        let unaided = plan.basic || number % 200 == 199;
         let before = witness.seen();
         let limit = if unaided {
             UNAIDED_RECOVERY_TIMEOUT
@@ -151,11 +150,11 @@ async fn verify_run(cluster: &Processes, events: &EventLog, dir: &Path) -> Resul
     cluster.ready().await?;
     let topics = TOPICS.map(str::to_owned);
     let replicas = record_replicas(events, &cluster.nodes[0].node, &topics).await?;
-    let run = Run {
+    let run = RunSettings {
         // The run has already waited for every acked message.
         heal_ms: 0,
         dedup_ms: None,
-        ..Run::with_replicas(replicas)
+        ..RunSettings::with_replicas(replicas)
     };
     let lines = events.take();
     save(dir, &lines, &run)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fanfare_bench::{Latency, histogram};
-use fanfare_checker::{Event, Line, Run};
+use fanfare_checker::{Event, Line, RunSettings};
 use fanfare_client::Transport;
 use fanfare_tests::load::clients::{Clients, ENDLESS};
 use fanfare_tests::process::{Process, Processes};
@@ -118,7 +118,7 @@ async fn until_sessions(nodes: &[Process], wanted: usize, peak: &mut u64) -> Res
 /// Verifies the deliveries, and describes the resumes after the time `killed`.
 fn summarize(events: &EventLog, killed: Duration) -> Result<String> {
     let lines = events.take();
-    let report = verify(&lines, Run::default());
+    let report = verify(&lines, RunSettings::default());
     ensure!(report.is_clean(), "{report}");
     let (mut resumes, mut last) = (histogram(), Duration::ZERO);
     let (mut requested, mut with_gaps, mut missed) = (BTreeMap::new(), BTreeSet::new(), 0);

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use fanfare_checker::{ContractChecker, Event, Line, Reached, Recorder, Report, Run, Trouble};
+use fanfare_checker::{
+    ContractChecker, Event, Line, Reached, Recorder, Report, RunSettings, Trouble,
+};
 use fanfare_client::{Clock, Position, TopicName};
 use parking_lot::Mutex;
 
@@ -51,7 +53,7 @@ impl EventLog {
     }
 
     /// Checks the observations so far.
-    pub fn verify(&self, run: Run) -> Report {
+    pub fn verify(&self, run: RunSettings) -> Report {
         verify(&self.state.lock().lines, run)
     }
 
@@ -226,14 +228,14 @@ impl EventLog {
 }
 
 /// Checks lines that are sorted by time against the contract.
-pub fn verify(lines: &[Line], run: Run) -> Report {
+pub fn verify(lines: &[Line], run: RunSettings) -> Report {
     let mut checker = ContractChecker::of(run);
     lines.iter().for_each(|line| checker.see(line));
     checker.finish()
 }
 
 /// Writes the lines and the checker's settings to `dir`, so that the run can be verified again.
-pub fn save(dir: &Path, lines: &[Line], run: &Run) -> Result<()> {
+pub fn save(dir: &Path, lines: &[Line], run: &RunSettings) -> Result<()> {
     let file = std::fs::File::create(dir.join("observations.jsonl"))?;
     let recorder = Recorder::new(std::io::BufWriter::new(file));
     lines.iter().try_for_each(|line| recorder.record(line))?;

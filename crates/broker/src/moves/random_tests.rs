@@ -9,7 +9,7 @@ use fanfare_core::testing::running_cluster;
 use fanfare_core::view::{Command, Outcome, Placement, ShardRow, View};
 use fanfare_host::{Rng as _, SeededRng};
 
-use super::{Step, left, next_step};
+use super::{MembershipChange, left, next_step};
 
 type Ids = BTreeSet<ReplicaId>;
 
@@ -157,13 +157,13 @@ impl World {
         };
         let mut next = self.members.clone();
         match step {
-            Step::Learn(id) => {
+            MembershipChange::Learn(id) => {
                 // A replica that is added again has missed entries in the meantime.
                 self.full.remove(&id);
                 next.learners.insert(id);
                 self.change(next, !dies);
             }
-            Step::Vote(voters) => {
+            MembershipChange::Vote(voters) => {
                 let lagging_voter = voters.iter().find(|id| !self.full.contains(*id));
                 assert_eq!(
                     lagging_voter, None,
@@ -181,11 +181,11 @@ impl World {
                 next.voters = voters;
                 self.change(next, !dies);
             }
-            Step::Leave(gone) => {
+            MembershipChange::Leave(gone) => {
                 next.learners.retain(|id| !gone.contains(id));
                 self.change(next, !dies);
             }
-            Step::HandOver(successor) => {
+            MembershipChange::HandOver(successor) => {
                 assert!(
                     self.full.contains(&successor),
                     "the successor lacks entries"

@@ -21,18 +21,18 @@ fn ids(ids: &[u64]) -> BTreeSet<ReplicaId> {
 }
 
 /// Returns the next step of the leader `me` towards the `planned` replicas.
-fn step(planned: &[u64], status: &Status, me: u64) -> Option<Step> {
+fn step(planned: &[u64], status: &Status, me: u64) -> Option<MembershipChange> {
     next_step(&row(planned), status, ReplicaId(me))
 }
 
-fn vote(voters: &[u64]) -> Option<Step> {
-    Some(Step::Vote(ids(voters)))
+fn vote(voters: &[u64]) -> Option<MembershipChange> {
+    Some(MembershipChange::Vote(ids(voters)))
 }
 
 #[test]
 fn a_new_replica_catches_up_and_becomes_a_voter_before_the_old_one_leaves() {
     let step = |status| step(&[1, 2, 4], &status, 1);
-    let learn = Some(Step::Learn(ReplicaId(4)));
+    let learn = Some(MembershipChange::Learn(ReplicaId(4)));
     assert_eq!(step(status(&[1, 2, 3], &[], &[])), learn);
     let far = status(&[1, 2, 3], &[4], &[(4, 5_000)]);
     assert_eq!(step(far), None, "it has not caught up");
@@ -47,7 +47,7 @@ fn a_leaving_leader_skips_unresponsive_successors() {
     let mut all = status(&[1, 2, 3, 4], &[], &[(2, 0), (3, 0), (4, 0)]);
     all.exclude_unready(|id| id != ReplicaId(3));
     let step = next_step(&row, &all, ReplicaId(1));
-    assert_eq!(step, Some(Step::HandOver(ReplicaId(2))));
+    assert_eq!(step, Some(MembershipChange::HandOver(ReplicaId(2))));
     all.exclude_unready(|_| false);
     assert_eq!(
         next_step(&row, &all, ReplicaId(1)),
@@ -68,7 +68,10 @@ fn an_interrupted_joint_change_is_repeated() {
 #[test]
 fn unplanned_learners_are_removed() {
     let stray = status(&[1, 2, 3], &[9], &[]);
-    assert_eq!(step(&[1, 2, 3], &stray, 1), Some(Step::Leave(ids(&[9]))));
+    assert_eq!(
+        step(&[1, 2, 3], &stray, 1),
+        Some(MembershipChange::Leave(ids(&[9])))
+    );
 }
 
 #[test]

@@ -18,7 +18,9 @@ use crate::directory::LocalReplica;
 use crate::history;
 use crate::machine::ShardMachine;
 use crate::messages;
-use crate::moves::{CAUGHT_UP, Step, discount_slow_learners, has_left, left, next_step};
+use crate::moves::{
+    CAUGHT_UP, MembershipChange, discount_slow_learners, has_left, left, next_step,
+};
 use crate::shared::Shared;
 use crate::successors::{Successors, is_fit};
 
@@ -178,7 +180,7 @@ impl State {
                     tracing::debug!(%shard, ?step, %error, "a shard's replicas were not changed")
                 }
             }
-            taken.is_ok() && !matches!(step, Step::HandOver(_))
+            taken.is_ok() && !matches!(step, MembershipChange::HandOver(_))
         };
         self.shared
             .deps
@@ -346,23 +348,23 @@ async fn take(
     shared: &Shared,
     shard: ShardId,
     local: &LocalReplica,
-    step: Step,
+    step: MembershipChange,
 ) -> Result<(), ChangeError> {
     let group: &Group<ShardMachine> = &local.group;
     let pass = |barrier| shared.deps.pass(barrier, shard);
     match step {
-        Step::Learn(replica) => {
+        MembershipChange::Learn(replica) => {
             pass(Barrier::LearnerChosen).await;
             group.add_learner(replica).await?;
             pass(Barrier::LearnerAdded).await;
         }
-        Step::Vote(voters) => {
+        MembershipChange::Vote(voters) => {
             pass(Barrier::CaughtUp).await;
             group.change_voters(voters).await?;
             pass(Barrier::VotersChanged).await;
         }
-        Step::Leave(gone) => group.remove_learners(gone).await?,
-        Step::HandOver(to) => {
+        MembershipChange::Leave(gone) => group.remove_learners(gone).await?,
+        MembershipChange::HandOver(to) => {
             pass(Barrier::HandingOver).await;
             // Look the leader up again, because the leadership may have ended meanwhile.
             let leader = shared

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::spans::{NEVER, Span, Spans, ns};
 use crate::roll::Trouble;
-use crate::run::Run;
+use crate::run::RunSettings;
 
 /// The recorded fault intervals, by node and kind.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ pub(super) struct NodeTimes {
 /// The timing bounds and fault intervals of a run.
 #[derive(Debug)]
 pub(super) struct Times {
-    /// `lag_ms` and `relink_ms` of [`Run`], in ns.
+    /// `lag_ms` and `relink_ms` of [`RunSettings`], in ns.
     pub(super) lag: u64,
     pub(super) relink: u64,
     nodes: BTreeMap<String, NodeTimes>,
@@ -62,7 +62,7 @@ impl FaultIntervals {
         rows.flat_map(|(_, spans)| spans.iter().copied())
     }
 
-    pub(super) fn times(&self, run: &Run) -> Times {
+    pub(super) fn times(&self, run: &RunSettings) -> Times {
         use Trouble::{Clock, Cut, Disk, Down, Stalled};
         const UNREACHABLE: &[Trouble] = &[Down, Cut, Stalled];
         let relink = ns(run.relink_ms);
@@ -136,9 +136,9 @@ fn edge_nodes_that_are_down_do_not_cost_a_majority() {
     faults.see(10, "a", Trouble::Down, false);
     faults.see(10, "b", Trouble::Down, false);
     let times = |edge_nodes| {
-        faults.times(&Run {
+        faults.times(&RunSettings {
             edge_nodes,
-            ..Run::default()
+            ..RunSettings::default()
         })
     };
     assert_eq!(times(Vec::new()).no_majority.iter().count(), 1);

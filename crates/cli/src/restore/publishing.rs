@@ -11,7 +11,7 @@ use fanfare_core::limit::PAYLOAD;
 use fanfare_core::message::Action;
 use fanfare_core::rule::{RuleTable, StateRule};
 
-use super::Run;
+use super::Importer;
 use super::fingerprint::without_action;
 use super::topic_state::Decision;
 use crate::failure::Failure;
@@ -24,7 +24,7 @@ const MAX_PENDING_LARGE: usize = 4;
 /// Interval between notes about a stall.
 const STALL_NOTE_INTERVAL: Duration = Duration::from_secs(5);
 
-impl Run<'_> {
+impl Importer<'_> {
     /// Publishes a message of an open topic, if it is missing there.
     pub(super) async fn message(
         &mut self,

@@ -7,11 +7,11 @@ use fanfare_core::rule::{Definition, Kind};
 use fanfare_server::admin_json::set_rule;
 use serde_json::Value;
 
-use super::{Run, policy, quotas};
+use super::{Importer, policy, quotas};
 use crate::failure::{Failure, or_usage_error};
 use crate::{output, topic};
 
-impl Run<'_> {
+impl Importer<'_> {
     /// Restores the rules on a line that has no message, unless that would harm existing topics.
     /// Existing rules are kept, because they may have been changed on purpose.
     pub(super) async fn rules(&mut self, kind: &str, line: &Value) -> Result<(), Failure> {

@@ -14,13 +14,18 @@ fn view(nodes: u64) -> View {
 }
 
 /// Returns the next step of the leader n1 while all nodes respond.
-fn step(view: &View, voters: &[u64], learners: &[u64], behind: &[(u64, u64)]) -> Option<Step> {
+fn step(
+    view: &View,
+    voters: &[u64],
+    learners: &[u64],
+    behind: &[(u64, u64)],
+) -> Option<MembershipChange> {
     let status = status(voters, learners, behind);
     step_without(view, &status, ReplicaId(1), [&[], &[]])
 }
 
-fn vote(voters: &[u64]) -> Option<Step> {
-    Some(Step::Vote(ids(voters)))
+fn vote(voters: &[u64]) -> Option<MembershipChange> {
+    Some(MembershipChange::Vote(ids(voters)))
 }
 
 /// Returns the next step, given the nodes that are silent and those that are down.
@@ -29,7 +34,7 @@ fn step_without(
     status: &Status,
     me: ReplicaId,
     unresponsive: [&[u64]; 2],
-) -> Option<Step> {
+) -> Option<MembershipChange> {
     let [silent, away] = unresponsive.map(|ids| ids.iter().copied().map(NodeId).collect());
     let unresponsive = Unresponsive {
         silent: &silent,
@@ -55,7 +60,7 @@ fn ids(ids: &[u64]) -> BTreeSet<ReplicaId> {
 #[test]
 fn every_node_is_a_learner_and_three_are_voters() {
     let view = view(5);
-    let learn = |id| Some(Step::Learn(ReplicaId(id)));
+    let learn = |id| Some(MembershipChange::Learn(ReplicaId(id)));
     assert_eq!(step(&view, &[1, 2, 3], &[], &[]), learn(4));
     assert_eq!(step(&view, &[1, 2, 3], &[4], &[(4, 9_999)]), learn(5));
     assert_eq!(step(&view, &[1, 2, 3], &[4, 5], &[]), None);
@@ -115,7 +120,7 @@ fn a_removed_node_leaves_after_losing_its_vote() {
     let next = step(&view, &[1, 2, 3], &[4], &[(4, 0)]);
     assert_eq!(next, vote(&[1, 2, 4]));
     let next = step(&view, &[1, 2, 4], &[3], &[(4, 0)]);
-    assert_eq!(next, Some(Step::Leave(ids(&[3]))));
+    assert_eq!(next, Some(MembershipChange::Leave(ids(&[3]))));
 }
 
 #[test]

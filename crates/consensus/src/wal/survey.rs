@@ -47,7 +47,7 @@ pub struct Survey {
 }
 
 /// An item found while reading a segment from its start.
-enum Step<'a> {
+enum SegmentPart<'a> {
     Record(usize, Found<'a>),
     /// Nothing is readable between these two offsets.
     Bad(usize, usize),
@@ -56,20 +56,20 @@ enum Step<'a> {
 }
 
 /// Calls `see` for each item in a segment, skipping corrupt ranges, until it returns false.
-fn walk<'a>(bytes: &'a [u8], salt: u32, mut see: impl FnMut(Step<'a>) -> bool) {
+fn walk<'a>(bytes: &'a [u8], salt: u32, mut see: impl FnMut(SegmentPart<'a>) -> bool) {
     let mut at = usize::try_from(BODY).unwrap_or(0);
     loop {
         while let Some(found) = record::decode(&bytes[at..], salt) {
-            if !see(Step::Record(at, found)) {
+            if !see(SegmentPart::Record(at, found)) {
                 return;
             }
             at += found.size();
         }
         let Some(next) = resume(&bytes[at..], salt) else {
-            see(Step::End(at));
+            see(SegmentPart::End(at));
             return;
         };
-        if !see(Step::Bad(at, at + next)) {
+        if !see(SegmentPart::Bad(at, at + next)) {
             return;
         }
         at += next;
@@ -156,7 +156,7 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
             continue;
         };
         walk(&whole.bytes, whole.salt, |step| {
-            if let Step::Record(_, found) = step
+            if let SegmentPart::Record(_, found) = step
                 && found.kind == RecordKind::Mark
             {
                 let known = durable_ends.entry(found.term).or_default();
@@ -210,13 +210,13 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
         let mut end = BODY;
         walk(&whole.bytes, whole.salt, |step| {
             let (from, to) = match step {
-                Step::Record(at, found) => {
+                SegmentPart::Record(at, found) => {
                     end = (at + found.size()) as u64;
                     take(&found, (number, at as u64), lost, &mut index, &mut scan);
                     return true;
                 }
-                Step::Bad(from, to) => (from as u64, to as u64),
-                Step::End(at) => (at as u64, durable),
+                SegmentPart::Bad(from, to) => (from as u64, to as u64),
+                SegmentPart::End(at) => (at as u64, durable),
             };
             // Anything past the last durability mark is a torn write, not corruption.
             if from >= durable {

@@ -47,7 +47,7 @@ pub struct Updated {
 
 /// What to do next about one owner.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum KeeperAction {
     /// Call [`Keeper::check`] at this time.
     CheckAt(Duration),
     /// Ask all nodes whether the owner is alive, and call [`Keeper::on_responses`].
@@ -102,15 +102,17 @@ impl Keeper {
     }
 
     /// Checks whether an owner has been silent for too long.
-    pub fn check(&mut self, owner: u64, now: Duration) -> Step {
+    pub fn check(&mut self, owner: u64, now: Duration) -> KeeperAction {
         match self.copies.get(&owner) {
-            Some(copy) if now < copy.updated + SILENCE => Step::CheckAt(copy.updated + SILENCE),
-            Some(copy) if !copy.records.is_empty() => Step::Ask,
+            Some(copy) if now < copy.updated + SILENCE => {
+                KeeperAction::CheckAt(copy.updated + SILENCE)
+            }
+            Some(copy) if !copy.records.is_empty() => KeeperAction::Ask,
             Some(_) | None => self.forget(owner),
         }
     }
 
-    /// Takes the responses to [`Step::Ask`]: whether each node that responded holds the owner to be
+    /// Takes the responses to [`KeeperAction::Ask`]: whether each node that responded holds the owner to be
     /// alive. `storage` has all storage nodes.
     pub fn on_responses(
         &mut self,
@@ -118,7 +120,7 @@ impl Keeper {
         responses: &BTreeMap<NodeId, bool>,
         storage: &[NodeId],
         now: Duration,
-    ) -> Step {
+    ) -> KeeperAction {
         if responses.values().any(|is_alive| *is_alive) {
             // The copy is outdated. The owner replaces it when it reaches this node again.
             return self.forget(owner);
@@ -126,14 +128,14 @@ impl Keeper {
         let reached = storage.iter().filter(|id| responses.contains_key(*id));
         if reached.count() * 2 <= storage.len() {
             // This node may be the one that is cut off.
-            return Step::CheckAt(now + RETRY_DELAY);
+            return KeeperAction::CheckAt(now + RETRY_DELAY);
         }
         let Some(copy) = self.copies.get_mut(&owner) else {
-            return Step::Stop;
+            return KeeperAction::Stop;
         };
         // The copy is about to lose records, so an owner that returns must replace it.
         copy.sequence = 0;
-        Step::PublishEnds(copy.records.clone())
+        KeeperAction::PublishEnds(copy.records.clone())
     }
 
     /// Removes a record whose end has been published.
@@ -148,8 +150,8 @@ impl Keeper {
         self.copies.is_empty()
     }
 
-    fn forget(&mut self, owner: u64) -> Step {
+    fn forget(&mut self, owner: u64) -> KeeperAction {
         self.copies.remove(&owner);
-        Step::Stop
+        KeeperAction::Stop
     }
 }

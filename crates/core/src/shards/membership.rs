@@ -33,7 +33,7 @@ pub struct Wanted {
 
 /// The leader's next membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MembershipChange {
     /// Add a replica as a learner.
     Learn(ReplicaId),
     /// Make these replicas the voters.
@@ -54,13 +54,13 @@ impl Members {
 
 /// Returns the next step for the leader `me`. Returns `None` if the target is reached, or if a
 /// future voter has not caught up yet.
-pub fn next_step(members: &Members, wanted: &Wanted, me: ReplicaId) -> Option<Step> {
+pub fn next_step(members: &Members, wanted: &Wanted, me: ReplicaId) -> Option<MembershipChange> {
     let Members {
         voters, learners, ..
     } = members;
     let is_member = |id: &&ReplicaId| voters.contains(*id) || learners.contains(*id);
     if let Some(missing) = wanted.replicas.iter().find(|id| !is_member(id)) {
-        return Some(Step::Learn(*missing));
+        return Some(MembershipChange::Learn(*missing));
     }
     // A leader that must leave is removed last, after it has become a follower.
     let mut with_me = wanted.voters.clone();
@@ -68,18 +68,18 @@ pub fn next_step(members: &Members, wanted: &Wanted, me: ReplicaId) -> Option<St
     let done = *voters == with_me && !members.joint;
     let can_vote = |id: &ReplicaId| voters.contains(id) || members.is_near(*id);
     if !done && !wanted.voters.is_empty() && with_me.iter().all(can_vote) {
-        return Some(Step::Vote(with_me));
+        return Some(MembershipChange::Vote(with_me));
     }
     let gone: BTreeSet<_> = learners.difference(&wanted.replicas).copied().collect();
     if !gone.is_empty() {
-        return Some(Step::Leave(gone));
+        return Some(MembershipChange::Leave(gone));
     }
     if !done || wanted.voters.contains(&me) {
         return None;
     }
     let near = wanted.voters.iter().filter(|id| members.is_near(**id));
     let successor = near.min_by_key(|id| Some(**id) != wanted.preferred);
-    successor.copied().map(Step::HandOver)
+    successor.copied().map(MembershipChange::HandOver)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_checker::{AckLevel, ContractChecker, Event, Line, Reached, Run, hash};
+use fanfare_checker::{AckLevel, ContractChecker, Event, Line, Reached, RunSettings, hash};
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::message::Message;
 use fanfare_core::name::TopicName;
@@ -70,11 +70,11 @@ impl Oracle {
     pub(crate) fn new(replicas: usize, outside_only: bool) -> Self {
         Self {
             // Observations are numbered and not timed, so the oracle checks durations itself.
-            checker: Some(ContractChecker::of(Run {
+            checker: Some(ContractChecker::of(RunSettings {
                 replicas,
                 heal_ms: u64::MAX,
                 dedup_ms: None,
-                ..Run::default()
+                ..RunSettings::default()
             })),
             outside_only,
             ..Self::default()

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use fanfare_core::keeper::{RETRY_DELAY, Records, Step, Update};
+use fanfare_core::keeper::{KeeperAction, RETRY_DELAY, Records, Update};
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
 use futures_util::future::BoxFuture;
@@ -106,21 +106,21 @@ impl Cluster {
         let mut step = check();
         loop {
             step = match step {
-                Step::CheckAt(time) => {
+                KeeperAction::CheckAt(time) => {
                     self.clock().sleep_until(time).await;
                     check()
                 }
-                Step::Ask => self.ask_about(owner).await,
-                Step::PublishEnds(records) => {
+                KeeperAction::Ask => self.ask_about(owner).await,
+                KeeperAction::PublishEnds(records) => {
                     self.publish_ends(owner, records).await;
-                    Step::CheckAt(self.clock().now() + RETRY_DELAY)
+                    KeeperAction::CheckAt(self.clock().now() + RETRY_DELAY)
                 }
-                Step::Stop => return,
+                KeeperAction::Stop => return,
             };
         }
     }
 
-    async fn ask_about(&self, owner: u64) -> Step {
+    async fn ask_about(&self, owner: u64) -> KeeperAction {
         let responses = self.call_all::<bool>(encode(IS_ALIVE, &owner)).await;
         let responses = responses.into_iter().flatten();
         let responses = responses.map(|(id, _, is_alive)| (id, is_alive)).collect();

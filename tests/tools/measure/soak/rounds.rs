@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use fanfare_checker::{Event, Rule, Run};
+use fanfare_checker::{Event, Rule, RunSettings};
 use fanfare_client::Tokens;
 use fanfare_host::{Listener as _, TcpListener};
 use fanfare_tests::load::clients::Clients;
@@ -101,10 +101,10 @@ impl Soak {
             retain_age_ms: Some(CYCLE.as_millis() as u64),
         };
         // Scrubs and snapshots share the machine's cores with the nodes.
-        let run = with_slow_nodes(Run {
+        let run = with_slow_nodes(RunSettings {
             rules: feeds.into_iter().map(rule).collect(),
             edge_nodes: vec![self.cluster.nodes[STORAGE_NODES].node.edge.clone()],
-            ..Run::default()
+            ..RunSettings::default()
         });
         let report = verify(&lines, run.clone());
         self.count("checked rounds", 1);

@@ -8,7 +8,7 @@ use crate::observation::{AckLevel, Reached, SinceText};
 /// A run with ten messages on `news` (durable, epoch 7, the last eight retained), five on `chat`
 /// (ephemeral, epochs 3 and 4), and their subscribers.
 pub(super) struct History {
-    pub(super) run: Run,
+    pub(super) run: RunSettings,
     pub(super) lines: Vec<(u64, Event)>,
 }
 
@@ -147,14 +147,14 @@ fn dump(node: &str) -> Event {
 
 impl History {
     pub(super) fn good() -> Self {
-        let run = Run {
+        let run = RunSettings {
             heal_ms: 10_000,
             rules: vec![Rule {
                 topic: "news".to_owned(),
                 retain_count: Some(8),
                 retain_age_ms: None,
             }],
-            ..Run::default()
+            ..RunSettings::default()
         };
         let mut history = Self {
             run,

@@ -13,7 +13,7 @@ fn new(offset: u64) -> Position {
 /// Returns a run in which `news` was repaired at second 6, after these faults.
 fn repaired(faults: &[&str]) -> History {
     let mut history = History {
-        run: Run::default(),
+        run: RunSettings::default(),
         lines: Vec::new(),
     };
     let old = (1..=5).map(|offset| (offset, format!("d{offset}"), at(offset)));

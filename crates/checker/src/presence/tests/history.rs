@@ -6,7 +6,7 @@ use crate::contract::ContractChecker;
 use crate::contract::tests::history::{attached, closed, gap, subscribe};
 use crate::observation::{Event, Line, Position};
 use crate::roll::{Named, Parting, Roll, Trouble};
-use crate::run::Run;
+use crate::run::RunSettings;
 use crate::verdict::Report;
 
 const CHAT: &str = "chat";
@@ -236,7 +236,7 @@ impl History {
         let last = self.lines.iter().rfind(is_received).unwrap();
         self.unfollow(last.t / 1_000_000_000);
         self.lines.sort_by_key(|line| line.t);
-        let mut checker = ContractChecker::of(Run::default());
+        let mut checker = ContractChecker::of(RunSettings::default());
         for line in &self.lines {
             let text = serde_json::to_string(line).unwrap();
             checker.see(&serde_json::from_str(&text).unwrap());

@@ -21,13 +21,13 @@ fn send(owner: &mut Owner, keeper: &mut Keeper, now: Duration) -> Updated {
 }
 
 /// Tells the keeper that these nodes have not heard from the owner.
-fn unheard_by(keeper: &mut Keeper, nodes: &[u64]) -> Step {
+fn unheard_by(keeper: &mut Keeper, nodes: &[u64]) -> KeeperAction {
     let responses = nodes.iter().map(|id| (NodeId(*id), false)).collect();
     keeper.on_responses(RUN, &responses, &[1, 2, 3, 4].map(NodeId), SILENCE)
 }
 
 fn ends(keeper: &mut Keeper) -> Vec<u64> {
-    let Step::PublishEnds(records) = unheard_by(keeper, &[1, 2, 3]) else {
+    let KeeperAction::PublishEnds(records) = unheard_by(keeper, &[1, 2, 3]) else {
         panic!("a majority has not heard from the owner");
     };
     records.into_keys().collect()
@@ -40,14 +40,14 @@ fn an_owner_is_vouched_for_during_half_of_the_silence_after_which_it_is_suspecte
     assert!(keeper.has_heard_from(RUN, SILENCE / 2));
     assert!(!keeper.has_heard_from(RUN, HEARTBEAT + SILENCE / 2));
     let deadline = HEARTBEAT + SILENCE;
-    assert_eq!(keeper.check(RUN, SILENCE), Step::CheckAt(deadline));
-    assert_eq!(keeper.check(RUN, deadline), Step::Ask);
+    assert_eq!(keeper.check(RUN, SILENCE), KeeperAction::CheckAt(deadline));
+    assert_eq!(keeper.check(RUN, deadline), KeeperAction::Ask);
 }
 
 #[test]
 fn half_of_the_storage_nodes_and_an_edge_node_end_nothing() {
     let step = unheard_by(&mut pair().1, &[1, 2, 9]);
-    assert_eq!(step, Step::CheckAt(SILENCE + RETRY_DELAY));
+    assert_eq!(step, KeeperAction::CheckAt(SILENCE + RETRY_DELAY));
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_copy_is_dropped_if_any_node_has_heard_from_its_owner() {
     let responses = [(NODE, false), (NodeId(9), true)].into();
     assert_eq!(
         keeper.on_responses(RUN, &responses, &[NODE], SILENCE),
-        Step::Stop
+        KeeperAction::Stop
     );
     assert!(keeper.is_empty());
 }
@@ -65,11 +65,11 @@ fn a_copy_is_dropped_if_any_node_has_heard_from_its_owner() {
 fn the_ends_of_a_dead_owner_are_retried_until_all_are_published() {
     let (_, mut keeper) = pair();
     for (id, left) in [(0, vec![0, 1]), (1, vec![1])] {
-        assert_eq!(keeper.check(RUN, SILENCE), Step::Ask);
+        assert_eq!(keeper.check(RUN, SILENCE), KeeperAction::Ask);
         assert_eq!(ends(&mut keeper), left);
         keeper.on_end_published(RUN, id);
     }
-    assert_eq!(keeper.check(RUN, SILENCE), Step::Stop);
+    assert_eq!(keeper.check(RUN, SILENCE), KeeperAction::Stop);
     assert!(keeper.is_empty());
 }
 
@@ -98,5 +98,5 @@ fn updates_stop_after_the_one_that_removes_the_last_record() {
     owner.remove(1);
     send(&mut owner, &mut keeper, START);
     assert_eq!(owner.next_update(RUN, NODE), None);
-    assert_eq!(keeper.check(RUN, SILENCE), Step::Stop);
+    assert_eq!(keeper.check(RUN, SILENCE), KeeperAction::Stop);
 }

@@ -10,7 +10,7 @@ const MIN_UNSORTED: usize = 4_096;
 
 /// What is trimmed together.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Run {
+pub(super) struct AgeSpan {
     /// The ages of its oldest and of its newest piece.
     pub(super) first: u64,
     pub(super) last: u64,
@@ -19,7 +19,7 @@ pub(super) struct Run {
     pub(super) messages: u64,
 }
 
-impl Run {
+impl AgeSpan {
     /// Adds a run that does not begin earlier.
     pub(super) fn join(&mut self, other: Self) {
         self.last = self.last.max(other.last);
@@ -40,7 +40,7 @@ impl Run {
 /// The runs of many topics.
 #[derive(Debug, Default)]
 pub(super) struct Ages {
-    runs: Vec<Run>,
+    runs: Vec<AgeSpan>,
     /// The number of runs after they were last joined.
     joined: usize,
     bytes: u64,
@@ -51,7 +51,7 @@ impl Ages {
         self.bytes
     }
 
-    pub(super) fn add(&mut self, run: Run) {
+    pub(super) fn add(&mut self, run: AgeSpan) {
         self.bytes += run.bytes;
         self.runs.push(run);
         if self.runs.len() >= MIN_UNSORTED.max(2 * self.joined) {
@@ -69,7 +69,7 @@ impl Ages {
 
     /// Removes the oldest runs until at most `bytes` are left. No age is in two of them, or also in
     /// one that is left.
-    pub(super) fn take_oldest(&mut self, bytes: u64) -> Vec<Run> {
+    pub(super) fn take_oldest(&mut self, bytes: u64) -> Vec<AgeSpan> {
         if self.bytes <= bytes {
             return Vec::new();
         }

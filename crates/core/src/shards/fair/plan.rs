@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::ages::Run;
+use super::ages::AgeSpan;
 use super::heavy::Heavy;
 use super::tenants::Tenants;
 use crate::name::TopicName;
@@ -34,13 +34,13 @@ pub struct Cut<M> {
 
 /// The oldest pieces that are left of a branch.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Step<M> {
-    pub(super) run: Run,
+pub(super) struct TrimStep<M> {
+    pub(super) run: AgeSpan,
     /// The mark of its last piece, if the branch is a topic.
     pub(super) mark: Option<M>,
 }
 
-impl<M> Step<M> {
+impl<M> TrimStep<M> {
     /// Returns true if a later plan could take a part of it.
     fn is_divisible(&self) -> bool {
         match self.mark {
@@ -63,7 +63,7 @@ pub(super) struct Branch<M> {
     /// The number of all topics under it.
     pub(super) topics: u64,
     pub(super) protected: u64,
-    pub(super) steps: Vec<Step<M>>,
+    pub(super) steps: Vec<TrimStep<M>>,
 }
 
 impl<M> Branch<M> {
@@ -80,7 +80,7 @@ impl<M> Branch<M> {
 }
 
 /// A step with the index of its branch.
-type Turn<'a, M> = (usize, &'a Step<M>);
+type Turn<'a, M> = (usize, &'a TrimStep<M>);
 
 /// What a pool holds, as a [`Planner`](super::Planner) has counted it.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl<M: Copy> Plan<M> {
     /// They free more only if the last step cannot be divided, or is the only one. If they free less,
     /// the next plan frees more.
     pub fn cuts(&self, least: u64, most: u64) -> Vec<Cut<M>> {
-        let mut taken: BTreeMap<usize, Step<M>> = BTreeMap::new();
+        let mut taken: BTreeMap<usize, TrimStep<M>> = BTreeMap::new();
         let mut freed = 0;
         for (at, step) in self.order((0..self.branches.len()).collect(), 0) {
             // The first step would be the same in the next plan.
@@ -107,7 +107,7 @@ impl<M: Copy> Plan<M> {
                 break;
             }
             freed += step.run.bytes;
-            let extend = |all: &mut Step<M>| {
+            let extend = |all: &mut TrimStep<M>| {
                 all.run.join(step.run);
                 all.mark = step.mark;
             };
@@ -156,7 +156,7 @@ impl<M: Copy> Plan<M> {
         of_children.chain(own).collect()
     }
 
-    fn cut(&self, branch: &Branch<M>, step: &Step<M>) -> Option<Cut<M>> {
+    fn cut(&self, branch: &Branch<M>, step: &TrimStep<M>) -> Option<Cut<M>> {
         let below = step.run.last + 1;
         let reach = match &branch.owner {
             Owner::Topic(topic) => Reach::Topic {

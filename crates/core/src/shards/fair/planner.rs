@@ -3,8 +3,8 @@
 //! When a branch ends, what makes it large becomes its steps, and the rest goes to its parent. So the
 //! memory depends on the number of large branches, and not on the number of topics or messages.
 
-use super::ages::{Ages, Run};
-use super::plan::{Branch, Owner, Plan, Step};
+use super::ages::{AgeSpan, Ages};
+use super::plan::{Branch, Owner, Plan, TrimStep};
 use super::tenants::Tenants;
 use crate::name::TopicName;
 
@@ -47,7 +47,7 @@ struct Rest {
 struct Current<M> {
     name: TopicName,
     protected: u64,
-    steps: Vec<Step<M>>,
+    steps: Vec<TrimStep<M>>,
 }
 
 /// Counts what a pool holds. `M` is the type of [`Piece::mark`].
@@ -114,7 +114,7 @@ impl<M: Copy> Planner<M> {
             return;
         };
         self.counted += piece.bytes;
-        let run = Run {
+        let run = AgeSpan {
             first: piece.age,
             last: piece.age,
             bytes: piece.bytes,
@@ -129,7 +129,7 @@ impl<M: Copy> Planner<M> {
         } else {
             0
         };
-        push_step(&mut topic.steps, Step { run, mark }, max_bytes);
+        push_step(&mut topic.steps, TrimStep { run, mark }, max_bytes);
     }
 
     pub fn finish(mut self) -> Plan<M> {
@@ -190,15 +190,15 @@ impl<M: Copy> Planner<M> {
     }
 
     /// Turns all but the newest `left` bytes into steps.
-    fn steps_by_age(&self, ages: &mut Ages, left: u64) -> Vec<Step<M>> {
+    fn steps_by_age(&self, ages: &mut Ages, left: u64) -> Vec<TrimStep<M>> {
         let mut steps = Vec::new();
         for run in ages.take_oldest(left) {
-            push_step(&mut steps, Step { run, mark: None }, self.step_bytes());
+            push_step(&mut steps, TrimStep { run, mark: None }, self.step_bytes());
         }
         steps
     }
 
-    fn list(&mut self, owner: Owner, steps: Vec<Step<M>>, rest: &mut Rest) {
+    fn list(&mut self, owner: Owner, steps: Vec<TrimStep<M>>, rest: &mut Rest) {
         let protected = std::mem::take(&mut rest.unlisted);
         if protected > 0 || !steps.is_empty() {
             self.branches.push(Branch {
@@ -224,7 +224,7 @@ impl<M: Copy> Planner<M> {
 }
 
 /// Appends a step, as a part of the last one if they have at most `max_bytes` together.
-fn push_step<M>(steps: &mut Vec<Step<M>>, step: Step<M>, max_bytes: u64) {
+fn push_step<M>(steps: &mut Vec<TrimStep<M>>, step: TrimStep<M>, max_bytes: u64) {
     match steps.last_mut() {
         Some(last) if last.run.bytes + step.run.bytes <= max_bytes => {
             last.run.join(step.run);

@@ -36,14 +36,14 @@ pub struct Handover<R> {
 #[derive(Clone, Debug)]
 struct Transfer<R> {
     successor: ReplicaId,
-    step: Step,
+    phase: TransferPhase,
     began: Duration,
     until: Duration,
     held: Waiting<R>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum TransferPhase {
     /// Waiting for the batches in flight.
     Settling,
     /// Sending the last entries to the successor, and then asking it to stand for election.
@@ -94,7 +94,7 @@ impl<R: Request> Handover<R> {
         queued.for_each(|request| held.push(request));
         self.transfer = Some(Transfer {
             successor,
-            step: Step::Settling,
+            phase: TransferPhase::Settling,
             began: now,
             until: now + DRAIN_TIMEOUT,
             held,
@@ -126,7 +126,7 @@ impl<R: Request> Handover<R> {
     /// Returns true if the handover is waiting for the batches in flight.
     pub fn is_settling(&self) -> bool {
         let transfer = self.transfer.as_ref();
-        transfer.is_some_and(|one| one.step == Step::Settling)
+        transfer.is_some_and(|one| one.phase == TransferPhase::Settling)
     }
 
     /// Returns the replica to ask to take over, and how long it may take to receive the last
@@ -140,7 +140,7 @@ impl<R: Request> Handover<R> {
             return None;
         }
         let transfer = self.transfer.as_mut()?;
-        transfer.step = Step::Asking;
+        transfer.phase = TransferPhase::Asking;
         let within = transfer.until.saturating_sub(now);
         Some((transfer.successor, within))
     }
@@ -148,7 +148,7 @@ impl<R: Request> Handover<R> {
     /// Records that the successor was asked. Returns it and the time since the handover began.
     pub fn on_transfer_requested(&mut self, now: Duration) -> Option<(ReplicaId, Duration)> {
         let transfer = self.transfer.as_mut()?;
-        transfer.step = Step::Requested;
+        transfer.phase = TransferPhase::Requested;
         transfer.until = now + ELECTION_TIMEOUT;
         let took = now.saturating_sub(transfer.began);
         Some((transfer.successor, took))
@@ -165,7 +165,7 @@ impl<R: Request> Handover<R> {
     pub fn is_late(&self, now: Duration) -> bool {
         let transfer = self.transfer.as_ref();
         // During `Asking`, the caller that makes the request reports the timeout.
-        transfer.is_some_and(|one| one.until <= now && one.step != Step::Asking)
+        transfer.is_some_and(|one| one.until <= now && one.phase != TransferPhase::Asking)
     }
 
     /// Aborts the handover. This replica continues to lead, and the held requests must be admitted

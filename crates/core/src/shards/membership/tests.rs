@@ -5,7 +5,7 @@ fn ids(ids: &[u64]) -> BTreeSet<ReplicaId> {
 }
 
 /// Returns the steps from one set of voters to another, applying each step at once.
-fn steps(from: &[u64], to: &[u64], mut me: u64) -> Vec<Step> {
+fn steps(from: &[u64], to: &[u64], mut me: u64) -> Vec<MembershipChange> {
     let wanted = Wanted {
         replicas: ids(to),
         voters: ids(to),
@@ -18,17 +18,17 @@ fn steps(from: &[u64], to: &[u64], mut me: u64) -> Vec<Step> {
     let mut steps = Vec::new();
     while let Some(step) = next_step(&members, &wanted, ReplicaId(me)) {
         match &step {
-            Step::Learn(id) => {
+            MembershipChange::Learn(id) => {
                 members.learners.insert(*id);
             }
-            Step::Vote(voters) => {
+            MembershipChange::Vote(voters) => {
                 let out = members.voters.difference(voters).copied();
                 members.learners.extend(out.collect::<Vec<_>>());
                 members.learners.retain(|id| !voters.contains(id));
                 members.voters.clone_from(voters);
             }
-            Step::Leave(gone) => members.learners.retain(|id| !gone.contains(id)),
-            Step::HandOver(successor) => me = successor.0,
+            MembershipChange::Leave(gone) => members.learners.retain(|id| !gone.contains(id)),
+            MembershipChange::HandOver(successor) => me = successor.0,
         }
         let all = members.voters.union(&members.learners);
         members.behind = all.map(|id| (*id, 0)).collect();
@@ -41,11 +41,11 @@ fn steps(from: &[u64], to: &[u64], mut me: u64) -> Vec<Step> {
 #[test]
 fn a_leader_that_must_leave_is_removed_last() {
     let expected = [
-        Step::Learn(ReplicaId(4)),
-        Step::Vote(ids(&[1, 2, 3, 4])),
-        Step::HandOver(ReplicaId(2)),
-        Step::Vote(ids(&[2, 3, 4])),
-        Step::Leave(ids(&[1])),
+        MembershipChange::Learn(ReplicaId(4)),
+        MembershipChange::Vote(ids(&[1, 2, 3, 4])),
+        MembershipChange::HandOver(ReplicaId(2)),
+        MembershipChange::Vote(ids(&[2, 3, 4])),
+        MembershipChange::Leave(ids(&[1])),
     ];
     assert_eq!(steps(&[1, 2, 3], &[2, 3, 4], 1), expected);
 }
@@ -67,5 +67,5 @@ fn a_replica_votes_only_after_catching_up() {
     members.behind.insert(ReplicaId(2), CAUGHT_UP);
     assert_eq!(step(&members), None);
     members.behind.insert(ReplicaId(2), CAUGHT_UP - 1);
-    assert_eq!(step(&members), Some(Step::Vote(ids(&[1, 2]))));
+    assert_eq!(step(&members), Some(MembershipChange::Vote(ids(&[1, 2]))));
 }

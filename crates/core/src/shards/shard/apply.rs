@@ -25,7 +25,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// The results collected while one entry is applied.
 #[derive(Default)]
-pub(super) struct Step {
+pub(super) struct Applying {
     /// The entry's log index, or 0 below the feature level that records indexes.
     pub(super) index: u64,
     pub(super) effects: Effects,
@@ -35,7 +35,7 @@ pub(super) struct Step {
     pub(super) digest: Digest,
 }
 
-impl Step {
+impl Applying {
     pub(super) fn record_backlog(&mut self, reader: Reader, topic: &TopicName) {
         if !self.is_unwatched {
             self.effects.backlogged.insert((reader, topic.clone()));
@@ -68,10 +68,10 @@ impl Shard {
     }
 
     fn apply_entry(&mut self, at: At, entry: &Entry, is_unwatched: bool) -> (Outcome, Effects) {
-        let mut step = Step {
+        let mut applying = Applying {
             index: self.recorded_index(at),
             is_unwatched,
-            ..Step::default()
+            ..Applying::default()
         };
         self.advance(entry.running_ms);
         // Drafts are checked when their row turns out to be missing, which saves a lookup for each.
@@ -83,11 +83,11 @@ impl Shard {
             assert!(is_loaded, "a value of {topic} is not loaded");
         }
         self.removals.note_command(at.index, &entry.command);
-        let outcome = self.perform(&entry.command, &mut step);
+        let outcome = self.perform(&entry.command, &mut applying);
         self.start_paging(at.index);
-        self.sweep(&mut step);
-        self.seal(at, &step.digest);
-        (outcome, step.effects)
+        self.sweep_in_memory(&mut applying);
+        self.seal(at, &applying.digest);
+        (outcome, applying.effects)
     }
 
     pub(super) fn assert_loaded(&self, name: &TopicName) {
@@ -95,7 +95,7 @@ impl Shard {
     }
 
     fn recorded_index(&self, at: At) -> u64 {
-        match self.row.level >= INDEXES {
+        match self.header.level >= INDEXES {
             true => at.index,
             false => 0,
         }
@@ -110,71 +110,71 @@ impl Shard {
     /// chains.
     fn seal(&mut self, at: At, changes: &Digest) {
         let mut digest = Digest::default();
-        digest.number128(self.row.chain);
+        digest.number128(self.header.chain);
         digest.at(at);
-        digest.number(self.row.running_ms);
-        digest.number(self.row.counter.0);
-        digest.number(self.row.forgotten.0);
+        digest.number(self.header.running_ms);
+        digest.number(self.header.counter.0);
+        digest.number(self.header.forgotten.0);
         digest.number128(changes.finish());
-        self.row.chain = digest.finish();
-        self.row.applied = at;
+        self.header.chain = digest.finish();
+        self.header.applied = at;
     }
 
     fn advance(&mut self, running_ms: u64) {
-        let now = self.row.running_ms.max(running_ms);
-        if now / HOUR_MS != self.row.running_ms / HOUR_MS {
-            self.row.hour_counter = self.row.counter;
+        let now = self.header.running_ms.max(running_ms);
+        if now / HOUR_MS != self.header.running_ms / HOUR_MS {
+            self.header.hour_counter = self.header.counter;
         }
-        self.row.running_ms = now;
+        self.header.running_ms = now;
         self.dedup.expire(now);
         self.drop_tombstones();
     }
 
     fn drop_tombstones(&mut self) {
-        let (dropped, index) = self.tombstones.drop_old(self.row.running_ms);
-        self.row.forgotten = self.row.forgotten.max(dropped);
-        self.row.forgotten_index = self.row.forgotten_index.max(index);
+        let (dropped, index) = self.tombstones.drop_old(self.header.running_ms);
+        self.header.forgotten = self.header.forgotten.max(dropped);
+        self.header.forgotten_index = self.header.forgotten_index.max(index);
     }
 
-    fn perform(&mut self, command: &Command, step: &mut Step) -> Outcome {
+    fn perform(&mut self, command: &Command, applying: &mut Applying) -> Outcome {
         match command {
             Command::Begin {
                 epoch_counter,
                 secret,
                 level,
             } => {
-                if !self.row.begun {
-                    self.row.begun = true;
-                    self.row.counter = self.row.counter.max(Epoch(*epoch_counter));
-                    self.row.hour_counter = self.row.counter;
+                if !self.header.begun {
+                    self.header.begun = true;
+                    self.header.counter = self.header.counter.max(Epoch(*epoch_counter));
+                    self.header.hour_counter = self.header.counter;
                     if *level >= FORGETS_BEFORE_BEGIN {
-                        self.row.forgotten = self.row.counter;
+                        self.header.forgotten = self.header.counter;
                     }
-                    self.row.secret = *secret;
-                    self.row.level = *level;
+                    self.header.secret = *secret;
+                    self.header.level = *level;
                 }
             }
-            Command::Place(batch) => return Outcome::Placed(self.place(batch, step)),
+            Command::Place(batch) => return Outcome::Placed(self.place(batch, applying)),
             Command::Create { topic, own } => {
-                return Outcome::Created(self.create(topic, own, step).map(Box::new));
+                return Outcome::Created(self.create(topic, own, applying).map(Box::new));
             }
             Command::SetOwn { topic, own, whole } => {
-                let set = self.set_own(topic, own, *whole, step);
+                let set = self.set_own(topic, own, *whole, applying);
                 return Outcome::Created(set.map(Box::new));
             }
             Command::Delete { topic, epoch } => {
-                return Outcome::Deleted(self.delete(topic, *epoch, step));
+                return Outcome::Deleted(self.delete(topic, *epoch, applying));
             }
             Command::DeleteTopics { topics } => {
-                return Outcome::TopicsDeleted(self.delete_topics(topics, step));
+                return Outcome::TopicsDeleted(self.delete_topics(topics, applying));
             }
-            Command::DeleteForgotten { pattern } => self.delete_forgotten(pattern, step),
-            Command::SetRules(table) => self.set_rules(table, step),
+            Command::DeleteForgotten { pattern } => self.delete_forgotten(pattern, applying),
+            Command::SetRules(table) => self.set_rules(table, applying),
             Command::SetLevel(level) => {
-                if self.row.level < FORGETS && *level >= FORGETS {
-                    self.row.sweep = self.topics.keys().next().cloned();
+                if self.header.level < FORGETS && *level >= FORGETS {
+                    self.header.sweep = self.topics.keys().next().cloned();
                 }
-                self.row.level = self.row.level.max(*level);
+                self.header.level = self.header.level.max(*level);
             }
             Command::Trim { .. } | Command::TrimTo(_) if self.is_paged() => {
                 return Outcome::Trimmed(0);
@@ -183,24 +183,29 @@ impl Shard {
                 topic,
                 epoch,
                 through,
-            } => return Outcome::Trimmed(self.trim(topic, *epoch, *through, step)),
-            Command::TrimTo(max_bytes) => return Outcome::Trimmed(self.trim_to(*max_bytes, step)),
+            } => return Outcome::Trimmed(self.trim(topic, *epoch, *through, applying)),
+            Command::TrimTo(max_bytes) => {
+                return Outcome::Trimmed(self.trim_to(*max_bytes, applying));
+            }
             Command::ReserveEpochs(count) => {
                 let block = self.reserve(*count);
-                step.effects.reserved = Some(block);
+                applying.effects.reserved = Some(block);
                 return Outcome::Reserved(block);
             }
-            Command::Tick => self.tick(step),
-            Command::Repair { seconds } => self.repair(*seconds, step),
-            Command::Sweep { topics, settled } => self.sweep_rows(topics, *settled, step),
-            Command::Shrink { topics, bytes } => self.shrink(topics, *bytes, step),
+            Command::Tick => {
+                self.expire_devices(applying);
+                self.expire_in_memory(applying);
+            }
+            Command::Repair { seconds } => self.repair(*seconds, applying),
+            Command::Sweep { topics, settled } => self.sweep_rows(topics, *settled, applying),
+            Command::Shrink { topics, bytes } => self.shrink(topics, *bytes, applying),
             Command::ShrinkThrough {
                 topic,
                 stream,
                 through,
-            } => self.shrink_through(topic, *stream, *through, step),
-            Command::Cut { topics, entry } => self.cut(topics, *entry, step),
-            Command::Floor(entry) => self.raise_floor(*entry, step),
+            } => self.shrink_through(topic, *stream, *through, applying),
+            Command::Cut { topics, entry } => self.cut(topics, *entry, applying),
+            Command::Floor(entry) => self.raise_floor(*entry, applying),
             Command::DeleteMessages {
                 topic,
                 epoch,
@@ -218,19 +223,19 @@ impl Shard {
                     announce: *announce,
                     wall_ms: *wall_ms,
                 };
-                return Outcome::MessagesDeleted(self.delete_messages(topic, &deletion, step));
+                return Outcome::MessagesDeleted(self.delete_messages(topic, &deletion, applying));
             }
             Command::TrimThrough { topic, through } => {
-                return Outcome::Deleted(self.trim_through(topic, *through, step));
+                return Outcome::Deleted(self.trim_through(topic, *through, applying));
             }
-            Command::EndIdle { topics, wall_ms } => self.end_idle(topics, *wall_ms, step),
-            Command::PauseDeadlines { is_paused } => self.pause_deadlines(*is_paused, step),
-            Command::SetHooks(table) => self.set_hooks(table, step),
-            Command::Advance(all) => self.advance_cursors(all, step),
-            Command::SetDevices(changes) => self.set_devices(changes, step),
+            Command::EndIdle { topics, wall_ms } => self.end_idle(topics, *wall_ms, applying),
+            Command::PauseDeadlines { is_paused } => self.pause_deadlines(*is_paused, applying),
+            Command::SetHooks(table) => self.set_hooks(table, applying),
+            Command::Advance(all) => self.advance_cursors(all, applying),
+            Command::SetDevices(changes) => self.set_devices(changes, applying),
             Command::Announce { wall_ms, rooms } => {
                 for room in rooms {
-                    self.announce(room, *wall_ms, step);
+                    self.announce(room, *wall_ms, applying);
                 }
             }
         }
@@ -238,30 +243,35 @@ impl Shard {
     }
 
     pub(super) fn next_epoch(&mut self) -> Epoch {
-        self.row.counter = Epoch(self.row.counter.0.saturating_add(1));
-        self.row.counter
+        self.header.counter = Epoch(self.header.counter.0.saturating_add(1));
+        self.header.counter
     }
 
-    pub(super) fn begin_topic(&mut self, name: &TopicName, mut topic: Topic, step: &mut Step) {
-        note_topic(&mut step.digest, name, &topic);
-        self.row.use_topic(&mut topic);
-        self.row.settle_idle(name, &mut topic);
-        self.insert_paged(name, &mut topic, step.index);
+    pub(super) fn begin_topic(
+        &mut self,
+        name: &TopicName,
+        mut topic: Topic,
+        applying: &mut Applying,
+    ) {
+        note_topic(&mut applying.digest, name, &topic);
+        self.header.use_topic(&mut topic);
+        self.header.settle_idle(name, &mut topic);
+        self.insert_paged(name, &mut topic, applying.index);
         self.order.change(name, None, topic.rank());
         self.topics.insert(name.clone(), Arc::new(topic));
-        step.effects.created.push(name.clone());
+        applying.effects.created.push(name.clone());
     }
 
     fn create(
         &mut self,
         name: &TopicName,
         own: &RuleLayer,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> Result<TopicInfo, Refused> {
-        if !self.row.begun {
+        if !self.header.begun {
             return Err(Code::NotReady.into());
         }
-        self.restore_for_create(name, own, step);
+        self.restore_for_create(name, own, applying);
         match self.topics.get(name) {
             Some(topic) if topic.own() != *own => return Err(Code::TopicExists.into()),
             Some(_) => {}
@@ -269,16 +279,16 @@ impl Shard {
                 return Err(Code::LimitExceeded.into());
             }
             None => {
-                let class = self.row.rules.resolve(name, own).class;
+                let class = self.header.rules.resolve(name, own).class;
                 if class == Class::Durable && self.class_of(name) == Class::Ephemeral {
                     self.add_tombstone(name, 0);
                 }
                 // The topic becomes ephemeral, so its forgotten durable stream ends here.
-                self.remnants.take(&self.row.secret, name);
+                self.remnants.take(&self.header.secret, name);
                 let epoch = self.next_epoch();
-                step.digest.layer(own);
-                step.effects.block_ended = class == Class::Ephemeral;
-                self.begin_topic(name, Topic::new(class, own.clone(), epoch), step);
+                applying.digest.layer(own);
+                applying.effects.block_ended = class == Class::Ephemeral;
+                self.begin_topic(name, Topic::new(class, own.clone(), epoch), applying);
             }
         }
         self.get(name).ok_or(Refused::from(Code::Internal))
@@ -290,17 +300,17 @@ impl Shard {
         &mut self,
         name: &TopicName,
         epoch: Option<Epoch>,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> Result<Epoch, Refused> {
-        if !self.row.begun {
+        if !self.header.begun {
             return Err(Code::NotReady.into());
         }
-        self.restore_forgotten(name, step);
+        self.restore_forgotten(name, applying);
         match self.topics.get(name) {
             None if self.class_of(name) == Class::Durable => {
                 // Devices can follow a topic that has no row. An epoch names a stream that is over.
                 if epoch.is_none() {
-                    self.end_registrations(name, step);
+                    self.end_registrations(name, applying);
                 }
                 return Err(Code::TopicNotFound.into());
             }
@@ -317,23 +327,23 @@ impl Shard {
             self.bytes = self.bytes.saturating_sub(topic.history().bytes());
             self.order.change(name, topic.rank(), None);
             newest_index = topic.newest_index();
-            self.remove_paged(name, &topic, step.index);
+            self.remove_paged(name, &topic, applying.index);
             self.drop_values(name, &topic);
         }
-        self.end_registrations(name, step);
+        self.end_registrations(name, applying);
         let counter = self.add_tombstone(name, newest_index);
-        step.digest.text(name.as_str());
-        step.effects.deleted.push((name.clone(), counter));
-        step.effects.block_ended = true;
+        applying.digest.text(name.as_str());
+        applying.effects.deleted.push((name.clone(), counter));
+        applying.effects.block_ended = true;
         Ok(counter)
     }
 
     /// Applies [`Command::DeleteTopics`].
-    fn delete_topics(&mut self, names: &[TopicName], step: &mut Step) -> u64 {
+    fn delete_topics(&mut self, names: &[TopicName], applying: &mut Applying) -> u64 {
         let mut deleted = 0;
         for name in names {
             let is_counted = self.class_of(name) == Class::Durable && !name.is_events();
-            let existed = self.delete(name, None, step).is_ok();
+            let existed = self.delete(name, None, applying).is_ok();
             deleted += u64::from(is_counted && existed);
         }
         deleted
@@ -346,40 +356,40 @@ impl Shard {
         self.tombstones.push(Tombstone {
             topic: name.clone(),
             counter,
-            time_ms: self.row.running_ms,
+            time_ms: self.header.running_ms,
             newest_index,
         });
         self.drop_tombstones();
         counter
     }
 
-    fn set_rules(&mut self, table: &RuleTable, step: &mut Step) {
-        if table.version <= self.row.rules.version {
+    fn set_rules(&mut self, table: &RuleTable, applying: &mut Applying) {
+        if table.version <= self.header.rules.version {
             return;
         }
-        if may_end_streams(&self.row.rules, table) {
-            self.row.forgotten = self.row.counter;
+        if may_end_streams(&self.header.rules, table) {
+            self.header.forgotten = self.header.counter;
         }
-        self.retire_rules(table, step.index);
-        let previous = std::mem::replace(&mut self.row.rules, table.clone());
+        self.retire_rules(table, applying.index);
+        let previous = std::mem::replace(&mut self.header.rules, table.clone());
         self.apply_push_rules();
         self.apply_end_rules(&previous);
         if !self.is_paged() {
-            self.row.sweep = self.topics.keys().next().cloned();
+            self.header.sweep = self.topics.keys().next().cloned();
         }
-        step.digest.table(table);
-        step.effects.rules_changed = true;
-        step.effects.block_ended = true;
+        applying.digest.table(table);
+        applying.effects.rules_changed = true;
+        applying.effects.block_ended = true;
     }
 
     /// Reserves a block of epochs. The counter moves one past the block, so that no stream in it
     /// shares an epoch with the head reported for a nonexistent topic (C27).
     fn reserve(&mut self, count: u32) -> EpochBlock {
-        let first = self.row.counter.0.saturating_add(1);
+        let first = self.header.counter.0.saturating_add(1);
         let last = first.saturating_add(u64::from(count.max(1)) - 1);
         // Injected bug: the next leader is given the same epochs.
         if !bug("B7") {
-            self.row.counter = Epoch(last.saturating_add(1));
+            self.header.counter = Epoch(last.saturating_add(1));
         }
         EpochBlock {
             first: Epoch(first),

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::Shard;
-use super::apply::Step;
+use super::apply::Applying;
 use super::block::Header;
 use crate::dedup::Window;
 use crate::history::Limits;
@@ -89,48 +89,36 @@ impl Shard {
         if let Some(topic) = self.topics.get(name) {
             return Some(Cow::Borrowed(topic));
         }
-        let remnant = self.remnants.get(&self.row.secret, name)?;
-        Some(Cow::Owned(self.row.topic_of(remnant)))
-    }
-
-    /// Forgets a topic if it is due. Its next check must just have been scheduled.
-    pub(super) fn forget_if_due(&mut self, name: &TopicName, step: &mut Step) {
-        let now = self.row.running_ms;
-        let due = |topic: &&Arc<Topic>| {
-            let at = topic.due_ms;
-            topic.history().is_empty() && at != 0 && at <= now
-        };
-        if self.topics.get(name).filter(due).is_some() {
-            self.forget(name, step);
-        }
+        let remnant = self.remnants.get(&self.header.secret, name)?;
+        Some(Cow::Owned(self.header.topic_of(remnant)))
     }
 
     /// Replaces the row of a topic that retains nothing by a remnant.
-    pub(super) fn forget(&mut self, name: &TopicName, step: &mut Step) {
+    pub(super) fn forget(&mut self, name: &TopicName, applying: &mut Applying) {
         let Some(topic) = self.topics.remove(name) else {
             return;
         };
         let (rank, remnant) = (topic.rank(), topic.remnant());
         // A remnant has no name, so a query by pattern could not find it.
         let index = topic.newest_index();
-        self.row.forgotten_index = self.row.forgotten_index.max(index);
-        self.removals.note(step.index, name, index);
+        self.header.forgotten_index = self.header.forgotten_index.max(index);
+        self.removals.note(applying.index, name, index);
         self.order.change(name, rank, None);
-        self.remove_paged(name, &topic, step.index);
-        step.digest.text("forgotten");
-        step.digest.text(name.as_str());
-        let lost = self.remnants.keep(&self.row.secret, name, remnant);
+        self.remove_paged(name, &topic, applying.index);
+        applying.digest.text("forgotten");
+        applying.digest.text(name.as_str());
+        let lost = self.remnants.keep(&self.header.secret, name, remnant);
         self.note_lost_remnants(lost);
     }
 
     /// Applies [`Command::DeleteForgotten`](super::Command::DeleteForgotten).
-    pub(super) fn delete_forgotten(&mut self, pattern: &TopicPattern, step: &mut Step) {
+    pub(super) fn delete_forgotten(&mut self, pattern: &TopicPattern, applying: &mut Applying) {
         // The head of a topic that does not exist must be above its deleted streams.
         self.next_epoch();
-        step.digest.text(pattern.as_str());
+        applying.digest.text(pattern.as_str());
         let lost = self
             .remnants
-            .delete(&self.row.secret, pattern, self.row.running_ms);
+            .delete(&self.header.secret, pattern, self.header.running_ms);
         self.note_lost_remnants(lost);
     }
 
@@ -138,24 +126,24 @@ impl Shard {
         if let Some(Epoch(lost)) = highest {
             // Readers that have waited since before the evicted streams may have missed one (C27).
             let after = Epoch(lost.saturating_add(1));
-            self.row.counter = self.row.counter.max(after);
-            self.row.forgotten = self.row.forgotten.max(after);
+            self.header.counter = self.header.counter.max(after);
+            self.header.forgotten = self.header.forgotten.max(after);
         }
     }
 
     /// Restores the row of a forgotten topic. The topic limit does not apply, since the topic
     /// existed before.
-    pub(super) fn restore_forgotten(&mut self, name: &TopicName, step: &Step) {
+    pub(super) fn restore_forgotten(&mut self, name: &TopicName, applying: &Applying) {
         self.assert_loaded(name);
-        let Some(remnant) = self.remnants.take(&self.row.secret, name) else {
+        let Some(remnant) = self.remnants.take(&self.header.secret, name) else {
             return;
         };
-        let mut topic = self.row.topic_of(&remnant);
-        let rules = topic.rules(name, &self.row.rules);
-        let window = Window::resumed(&rules, remnant.used_ms, self.row.running_ms);
+        let mut topic = self.header.topic_of(&remnant);
+        let rules = topic.rules(name, &self.header.rules);
+        let window = Window::resumed(&rules, remnant.used_ms, self.header.running_ms);
         topic.set_window(window);
-        self.row.settle(name, &mut topic, Limits::from(&rules));
-        self.insert_paged(name, &mut topic, step.index);
+        self.header.settle(name, &mut topic, Limits::from(&rules));
+        self.insert_paged(name, &mut topic, applying.index);
         self.order.change(name, None, topic.rank());
         self.topics.insert(name.clone(), Arc::new(topic));
     }
@@ -166,34 +154,34 @@ impl Shard {
         &mut self,
         name: &TopicName,
         own: &RuleLayer,
-        step: &mut Step,
+        applying: &mut Applying,
     ) {
-        let class = self.row.rules.resolve(name, own).class;
+        let class = self.header.rules.resolve(name, own).class;
         if class == Class::Ephemeral || self.topics.contains_key(name) {
             return;
         }
-        self.restore_forgotten(name, step);
+        self.restore_forgotten(name, applying);
         let Some(topic) = self.topics.get_mut(name) else {
             return;
         };
         let topic = Arc::make_mut(topic);
         let rank = topic.rank();
         topic.set_own(own.clone());
-        self.row.use_topic(topic);
+        self.header.use_topic(topic);
         if topic.paged.is_none() {
-            self.row.settle_idle(name, topic);
+            self.header.settle_idle(name, topic);
         }
         self.order.change(name, rank, topic.rank());
-        step.digest.layer(own);
+        applying.digest.layer(own);
         // The topic's listeners may need a different policy now.
-        step.effects.rules_changed = true;
+        applying.effects.rules_changed = true;
     }
 
     /// Returns true if an ephemeral stream that was dropped as unused may be resumed, because the
     /// shard knows of no later stream or deletion of that name.
     pub fn can_resume_stream(&self, name: &TopicName, epoch: Epoch) -> bool {
         let row = self.topics.get(name).map(|topic| topic.history().epoch());
-        let over = self.ended(name).max(self.row.forgotten);
-        epoch > over.max(row.unwrap_or_default()) && epoch >= self.row.repaired
+        let over = self.ended(name).max(self.header.forgotten);
+        epoch > over.max(row.unwrap_or_default()) && epoch >= self.header.repaired
     }
 }

@@ -38,7 +38,7 @@ impl Shard {
     /// Returns this shard's topic limit: its share of `max_topics` plus an eighth, because names do
     /// not hash evenly.
     pub(super) fn max_topics(&self) -> usize {
-        let all = match self.row.rules.max_topics {
+        let all = match self.header.rules.max_topics {
             0 if self.is_paged() => 50_000_000,
             0 => 1_000_000,
             set => set,
@@ -62,7 +62,7 @@ impl Shard {
     }
 
     fn key_limit(&self) -> usize {
-        if self.row.level >= FEW_SHARDS {
+        if self.header.level >= FEW_SHARDS {
             self.dedup.limit()
         } else {
             self.dedup.limit().min(Dedup::MAX_ROWS)
@@ -72,14 +72,14 @@ impl Shard {
     /// Returns true if applying may add one more to a pool.
     pub(super) fn may_hold(&self, fill: Fill) -> bool {
         !fill.is_at_limit()
-            || (self.row.level >= FAIR_POOLS && fill.used < Reserve::ceiling(fill.limit))
+            || (self.header.level >= FAIR_POOLS && fill.used < Reserve::ceiling(fill.limit))
     }
 
     /// Returns true if applying may create a topic for presence events. Clients choose the names of
     /// rooms, perhaps under no common prefix, so the last part of the pool is kept for publishers.
     pub(super) fn may_hold_events(&self) -> bool {
         let Fill { used, limit } = self.topic_fill();
-        if self.row.level >= FAIR_POOLS {
+        if self.header.level >= FAIR_POOLS {
             used < Reserve::bound(limit, 1)
         } else {
             used < limit - limit / 4
@@ -98,7 +98,8 @@ impl Shard {
 
     /// Returns true if keys arrive fast enough to reach their limit before they expire.
     pub(crate) fn keys_are_filling(&self) -> bool {
-        self.dedup.is_filling(self.key_limit(), self.row.running_ms)
+        self.dedup
+            .is_filling(self.key_limit(), self.header.running_ms)
     }
 
     /// Returns true if the draft's key is stored, so that the draft would add nothing.
@@ -108,7 +109,7 @@ impl Shard {
         }
         let known = draft.key.as_ref().zip(self.topics.get(&draft.topic));
         known.is_some_and(|(key, topic)| {
-            let hash = self.row.key_hash(&self.dedup, &draft.topic, topic, key);
+            let hash = self.header.key_hash(&self.dedup, &draft.topic, topic, key);
             self.dedup.contains(hash)
         })
     }
@@ -143,13 +144,13 @@ impl Shard {
 
     /// Returns true if a publish would create a topic that has not existed before.
     pub(crate) fn would_create(&self, name: &TopicName) -> bool {
-        self.row.rules.create != CreatePolicy::Explicit && self.find(name).is_none()
+        self.header.rules.create != CreatePolicy::Explicit && self.find(name).is_none()
     }
 
     /// Returns true if creating this durable topic would add one to those that a quota counts.
     pub fn create_adds_topic(&self, name: &TopicName) -> bool {
         self.topics.get(name).is_none_or(|topic| {
-            let is_due = |at: u64| at <= self.row.running_ms;
+            let is_due = |at: u64| at <= self.header.running_ms;
             topic.class() == Class::Durable
                 && self.review(name, topic).forget_at.is_some_and(is_due)
         })
@@ -166,7 +167,7 @@ impl Shard {
         let (name, topic) = (&draft.topic, self.topics.get(&draft.topic));
         let adds_row = topic.is_none() && pending == 0 && self.would_create(name);
         let row = adds_row.then(|| row_bytes(name));
-        let retain_last = self.row.rules.retain_last(name);
+        let retain_last = self.header.rules.retain_last(name);
         if retain_last == 0 {
             return row;
         }

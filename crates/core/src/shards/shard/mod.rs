@@ -2,7 +2,7 @@
 //! reads, snapshots and restore. The same entries produce the same state on every replica.
 //!
 //! From feature level 9 a shard is *paged*: files have its rows and messages, and memory has only
-//! recent changes and the rows in use. Below that level everything is in memory, and `retain`
+//! recent changes and the rows in use. Below that level everything is in memory, and `legacy`
 //! trims it. That code must keep its results for good, because older logs are replayed with it.
 
 mod apply;
@@ -12,6 +12,7 @@ mod classes;
 mod command;
 mod digest;
 mod forget;
+mod legacy;
 mod limits;
 mod outbound;
 mod paged_apply;
@@ -24,10 +25,10 @@ mod removals;
 mod repair;
 mod residence;
 mod restore;
-mod retain;
 mod rule_changes;
 mod snapshot;
 mod tally;
+mod ticks;
 mod tombstones;
 mod value_store;
 mod values;
@@ -60,9 +61,9 @@ pub use reading::{Footprint, Reading};
 pub use repair::{EPOCH_ORIGIN_MS, repair_seconds};
 pub use residence::{Flush, ROW_BYTES};
 pub use restore::Restore;
-pub use retain::Ticks;
 pub use snapshot::{Frozen, TopicDump};
 pub use tally::Tally;
+pub use ticks::Ticks;
 pub use value_store::{NewValue, ValueKey, ValueSummary};
 pub use values::ValueReading;
 pub use verify::Sample;
@@ -77,7 +78,7 @@ use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::remnant::Remnants;
 use crate::topic::Topic;
-use apply::Step;
+use apply::Applying;
 use outbound::Outbound;
 use removals::Removals;
 use residence::Residence;
@@ -88,7 +89,7 @@ use tombstones::Tombstones;
 pub struct Shard {
     /// The number of shards in the cluster, which determines this shard's share of the topic limit.
     shards: u32,
-    row: Header,
+    header: Header,
     topics: BTreeMap<TopicName, Arc<Topic>>,
     /// The order of expiry checks and of evictions for the budget. It is derived from the topics.
     order: Order<TopicName>,
@@ -124,12 +125,12 @@ impl Shard {
 
     /// Returns the last applied entry.
     pub fn applied(&self) -> At {
-        self.row.applied
+        self.header.applied
     }
 
     /// Returns true once `Begin` is applied. Until then, the shard refuses writes and reads.
     pub fn begun(&self) -> bool {
-        self.row.begun
+        self.header.begun
     }
 
     /// Returns true once the shard has begun and has received the cluster's rules, if there are
@@ -141,29 +142,29 @@ impl Shard {
     /// Returns the epoch below which streams ended in an accepted data loss, or 0 if there was
     /// none.
     pub fn repaired(&self) -> Epoch {
-        self.row.repaired
+        self.header.repaired
     }
 
     /// Returns the running time in milliseconds, from which a new leader's clock continues.
     pub fn running_ms(&self) -> u64 {
-        self.row.running_ms
+        self.header.running_ms
     }
 
     /// Returns the feature level that governs how entries are applied. A binary that does not
     /// support it must not start.
     pub fn level(&self) -> u32 {
-        self.row.level
+        self.header.level
     }
 
     /// Returns the version of the shard's rules.
     pub fn rules_version(&self) -> u64 {
-        self.row.rules.version
+        self.header.rules.version
     }
 
     /// Returns the hash chain over all entries. Replicas whose chains differ at one index have
     /// diverged.
     pub fn chain(&self) -> u128 {
-        self.row.chain
+        self.header.chain
     }
 
     /// Returns the bytes of the messages in memory, measured by

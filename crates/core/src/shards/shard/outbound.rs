@@ -18,7 +18,7 @@ mod rows;
 pub use hooks::HookBacklog;
 pub use rows::{HookCursor, Losses, OutboundRow, PushCursor};
 
-use super::{Advance, Shard, Step};
+use super::{Advance, Applying, Shard};
 use crate::fence::Fence;
 use crate::hook::HookTable;
 use crate::injected::bug;
@@ -121,19 +121,25 @@ impl Shard {
     }
 
     /// Creates or extends the backlog of each reader of a new message.
-    pub(super) fn note_message(&mut self, topic: &TopicName, message: &Message, step: &mut Step) {
+    pub(super) fn note_message(
+        &mut self,
+        topic: &TopicName,
+        message: &Message,
+        applying: &mut Applying,
+    ) {
         self.outbound
             .hooks
-            .note_message(topic, message, self.shards, step);
-        if self.outbound.devices.is_followed(topic) && self.row.rules.push_after(topic).is_some() {
+            .note_message(topic, message, self.shards, applying);
+        if self.outbound.devices.is_followed(topic) && self.header.rules.push_after(topic).is_some()
+        {
             self.outbound
                 .push
-                .note_message(topic, message.position, step);
+                .note_message(topic, message.position, applying);
         }
     }
 
     /// Applies [`Command::SetHooks`](super::Command::SetHooks).
-    pub(super) fn set_hooks(&mut self, table: &HookTable, step: &mut Step) {
+    pub(super) fn set_hooks(&mut self, table: &HookTable, applying: &mut Applying) {
         if table.version <= self.hooks().version {
             return;
         }
@@ -144,15 +150,15 @@ impl Shard {
             self.outbound.rooms.retain(|room| kept.watches(room));
         }
         self.outbound.hooks.set_table(table);
-        step.digest.hooks(table);
-        step.effects.hooks_changed = true;
+        applying.digest.hooks(table);
+        applying.effects.hooks_changed = true;
     }
 
     /// Applies [`Command::Advance`](super::Command::Advance).
-    pub(super) fn advance_cursors(&mut self, all: &[Advance], step: &mut Step) {
+    pub(super) fn advance_cursors(&mut self, all: &[Advance], applying: &mut Applying) {
         for advance in all {
             let has_moved = self.advance_cursor(advance);
-            step.digest.number(has_moved.into());
+            applying.digest.number(has_moved.into());
         }
     }
 
@@ -187,7 +193,7 @@ impl Shard {
 
     /// Drops the push cursors of topics that no longer have the rule. Their devices stay.
     pub(super) fn apply_push_rules(&mut self) {
-        let has_rule = |topic: &TopicName| self.row.rules.push_after(topic).is_some();
+        let has_rule = |topic: &TopicName| self.header.rules.push_after(topic).is_some();
         self.outbound.push.retain(has_rule);
     }
 }

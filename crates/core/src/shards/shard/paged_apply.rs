@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::Shard;
-use super::apply::{Step, note_topic};
+use super::apply::{Applying, note_topic};
 use super::block::{EarlierRules, Paging};
 use super::command::{Deletion, Refused, expectation_failed};
 use super::paging::newly_protected;
@@ -25,37 +25,40 @@ const USUAL_REMNANTS: u32 = 100_000;
 impl Shard {
     /// Turns all topics into paged ones, if the feature level has just begun to ask for that.
     pub(super) fn start_paging(&mut self, entry: u64) {
-        if self.row.level < ON_DISK || self.row.paging.is_some() {
+        if self.header.level < ON_DISK || self.header.paging.is_some() {
             return;
         }
         let mut paging = Paging::default();
-        let now = self.row.running_ms;
+        let now = self.header.running_ms;
         for (name, topic) in &mut self.topics {
             let topic = Arc::make_mut(topic);
-            paging.note_age(millis(topic.rules(name, &self.row.rules).retain_age), now);
+            paging.note_age(
+                millis(topic.rules(name, &self.header.rules).retain_age),
+                now,
+            );
             if topic.used_ms == 0 {
                 topic.used_ms = now.max(1);
             }
             topic.page(entry);
             if let Some(paged) = &mut topic.paged {
                 let count = newly_protected(
-                    self.row.rules.retain_last(name),
-                    self.row.protects_existing(),
+                    self.header.rules.retain_last(name),
+                    self.header.protects_existing(),
                 );
                 paged.extent.keep_newest(topic.history.head().offset, count);
             }
             self.residence.mark_changed(topic, entry);
         }
         paging.topics = self.topics.len() as u64;
-        self.row.paging = Some(paging);
-        self.row.sweep = None;
+        self.header.paging = Some(paging);
+        self.header.sweep = None;
         self.order = Default::default();
         self.residence.converted_bytes = self.buffer_bytes();
     }
 
     /// Adds the row of a topic that has no messages.
     pub(super) fn insert_paged(&mut self, name: &TopicName, topic: &mut Topic, entry: u64) {
-        if let Some(paging) = &mut self.row.paging {
+        if let Some(paging) = &mut self.header.paging {
             paging.topics += 1;
             topic.page(entry);
             self.residence.mark_present(name);
@@ -65,7 +68,7 @@ impl Shard {
 
     /// Records that a topic's row has been taken out of the map.
     pub(super) fn remove_paged(&mut self, name: &TopicName, topic: &Topic, entry: u64) {
-        if let Some(paging) = &mut self.row.paging {
+        if let Some(paging) = &mut self.header.paging {
             paging.topics = paging.topics.saturating_sub(1);
             self.residence.mark_removed(name, topic, entry);
             self.outbound.end_topic(name);
@@ -76,17 +79,17 @@ impl Shard {
     pub(super) fn edit<T>(
         &mut self,
         name: &TopicName,
-        step: &mut Step,
+        applying: &mut Applying,
         edit: impl FnOnce(&mut Topic, &Retention) -> T,
     ) -> Option<T> {
         let topic = Arc::make_mut(self.topics.get_mut(name)?);
         let before = topic.history.bytes();
-        let limits = Limits::from(topic.cached_rules(name, &self.row.rules));
-        let retention = self.row.retention(name, limits);
+        let limits = Limits::from(topic.cached_rules(name, &self.header.rules));
+        let retention = self.header.retention(name, limits);
         let mut paged = topic.paged.take()?;
-        self.row.catch_up(name, topic, &mut paged.extent);
+        self.header.catch_up(name, topic, &mut paged.extent);
         paged.extent.raise(topic.history.head().offset, &retention);
-        paged.extent.settled = step.index;
+        paged.extent.settled = applying.index;
         topic.paged = Some(paged);
         let result = edit(topic, &retention);
         let untrimmed = topic.history.bytes();
@@ -94,11 +97,11 @@ impl Shard {
         let trimmed = untrimmed - topic.history.bytes();
         self.residence.values.note_trimmed(trimmed);
         self.bytes = (self.bytes + topic.history.bytes()).saturating_sub(before);
-        self.residence.mark_changed(topic, step.index);
-        if let Some(paging) = &mut self.row.paging {
+        self.residence.mark_changed(topic, applying.index);
+        if let Some(paging) = &mut self.header.paging {
             paging.note_age(limits.age_ms, retention.now_ms);
         }
-        note_topic(&mut step.digest, name, topic);
+        note_topic(&mut applying.digest, name, topic);
         Some(result)
     }
 
@@ -107,36 +110,36 @@ impl Shard {
         name: &TopicName,
         content: &Content,
         wall_ms: u64,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> Option<Arc<Message>> {
-        let entry = step.index;
-        let message = self.edit(name, step, |topic, retention| {
+        let entry = applying.index;
+        let message = self.edit(name, applying, |topic, retention| {
             topic.used_ms = retention.now_ms.max(1);
             topic.append(entry, content, wall_ms, retention)
         })?;
         match content.meta.action() {
-            Some(Action::End(end)) => self.record_end(name, *end, step),
+            Some(Action::End(end)) => self.record_end(name, *end, applying),
             Some(Action::Set(value)) => {
-                self.change_value(name, value, Some(Arc::clone(&message)), step);
+                self.change_value(name, value, Some(Arc::clone(&message)), applying);
             }
-            Some(Action::Unset(value)) => self.change_value(name, value, None, step),
+            Some(Action::Unset(value)) => self.change_value(name, value, None, applying),
             None => {}
         }
         if content.meta.end().is_none() {
-            self.extend_deadline(name, step);
+            self.extend_deadline(name, applying);
         }
-        self.note_message(name, &message, step);
+        self.note_message(name, &message, applying);
         Some(message)
     }
 
     /// Remembers the current rules, which `next` is about to replace.
     pub(super) fn retire_rules(&mut self, next: &RuleTable, entry: u64) {
-        let (now, protects_existing) = (self.row.running_ms, self.row.protects_existing());
-        let Some(paging) = self.row.paging.as_mut().filter(|all| all.topics > 0) else {
+        let (now, protects_existing) = (self.header.running_ms, self.header.protects_existing());
+        let Some(paging) = self.header.paging.as_mut().filter(|all| all.topics > 0) else {
             return;
         };
         paging.earlier_rules.push(EarlierRules {
-            table: self.row.rules.clone(),
+            table: self.header.rules.clone(),
             entry,
             running_ms: now,
             floor: paging.floor,
@@ -150,13 +153,18 @@ impl Shard {
     }
 
     /// Applies [`Command::Sweep`](super::Command::Sweep).
-    pub(super) fn sweep_rows(&mut self, names: &[TopicName], settled: u64, step: &mut Step) {
+    pub(super) fn sweep_rows(
+        &mut self,
+        names: &[TopicName],
+        settled: u64,
+        applying: &mut Applying,
+    ) {
         for name in names {
-            self.settle_row(name, step);
+            self.settle_row(name, applying);
         }
         // The walk has skipped the rows for which all earlier rules together change nothing, so
         // they can only be dropped together.
-        if let Some(paging) = &mut self.row.paging
+        if let Some(paging) = &mut self.header.paging
             && paging
                 .earlier_rules
                 .iter()
@@ -167,17 +175,17 @@ impl Shard {
     }
 
     /// Stores a row's current cuts, and forgets the topic if it is due.
-    pub(super) fn settle_row(&mut self, name: &TopicName, step: &mut Step) {
-        let is_empty = self.edit(name, step, |topic, _| {
+    pub(super) fn settle_row(&mut self, name: &TopicName, applying: &mut Applying) {
+        let is_empty = self.edit(name, applying, |topic, _| {
             let head = topic.history.head().offset;
             (topic.extent()).is_some_and(|extent| !extent.retains(head, &extent.newest))
         });
         let empty = self.topics.get(name).filter(|_| is_empty == Some(true));
         let forget_at = empty.and_then(|topic| self.review(name, topic).forget_at);
-        if forget_at.is_some_and(|at| at <= self.row.running_ms) {
-            self.expire_values(name, step);
+        if forget_at.is_some_and(|at| at <= self.header.running_ms) {
+            self.expire_values(name, applying);
             if self.may_forget() {
-                self.forget(name, step);
+                self.forget(name, applying);
             }
         }
     }
@@ -193,9 +201,9 @@ impl Shard {
     }
 
     /// Applies [`Command::Shrink`](super::Command::Shrink).
-    pub(super) fn shrink(&mut self, names: &[TopicName], bytes: u64, step: &mut Step) {
+    pub(super) fn shrink(&mut self, names: &[TopicName], bytes: u64, applying: &mut Applying) {
         for name in names {
-            self.edit(name, step, |topic, _| {
+            self.edit(name, applying, |topic, _| {
                 if let Some(paged) = &mut topic.paged {
                     paged.extent.shrink(bytes);
                 }
@@ -209,9 +217,9 @@ impl Shard {
         name: &TopicName,
         stream: Epoch,
         through: Offset,
-        step: &mut Step,
+        applying: &mut Applying,
     ) {
-        self.edit(name, step, |topic, _| {
+        self.edit(name, applying, |topic, _| {
             if let Some(paged) = &mut topic.paged
                 && paged.extent.stream == stream
             {
@@ -221,13 +229,13 @@ impl Shard {
     }
 
     /// Applies [`Command::Cut`](super::Command::Cut).
-    pub(super) fn cut(&mut self, names: &[TopicName], entry: u64, step: &mut Step) {
-        let entry = entry.min(step.index);
-        if let Some(paging) = &mut self.row.paging {
+    pub(super) fn cut(&mut self, names: &[TopicName], entry: u64, applying: &mut Applying) {
+        let entry = entry.min(applying.index);
+        if let Some(paging) = &mut self.header.paging {
             paging.has_cut = true;
         }
         for name in names {
-            self.edit(name, step, |topic, _| {
+            self.edit(name, applying, |topic, _| {
                 if let Some(paged) = &mut topic.paged {
                     let cuts = &mut paged.extent.cuts;
                     cuts.budget_entry = cuts.budget_entry.max(entry);
@@ -238,15 +246,15 @@ impl Shard {
 
     /// Returns false if a `Cut` below `entry` would take nothing from a topic that a scan has visited.
     pub fn may_lose_below(&self, name: &TopicName, topic: &Topic, entry: u64) -> bool {
-        let extent = self.row.current_extent(name, topic);
+        let extent = self.header.current_extent(name, topic);
         extent.is_some_and(|extent| extent.may_lose_below(topic.history().head().offset, entry))
     }
 
     /// Applies [`Command::Floor`](super::Command::Floor).
-    pub(super) fn raise_floor(&mut self, entry: u64, step: &mut Step) {
-        if let Some(paging) = &mut self.row.paging {
-            paging.floor = paging.floor.max(entry.min(step.index));
-            step.digest.number(paging.floor);
+    pub(super) fn raise_floor(&mut self, entry: u64, applying: &mut Applying) {
+        if let Some(paging) = &mut self.header.paging {
+            paging.floor = paging.floor.max(entry.min(applying.index));
+            applying.digest.number(paging.floor);
         }
     }
 
@@ -256,15 +264,15 @@ impl Shard {
         &mut self,
         name: &TopicName,
         through: Position,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> Result<Epoch, Refused> {
-        if self.row.level < TRIMS_ON_REQUEST || !self.is_paged() {
+        if self.header.level < TRIMS_ON_REQUEST || !self.is_paged() {
             return Err(Code::NotReady.into());
         }
         if self.class_of(name) == Class::Ephemeral {
             return Err(Code::InvalidArgument.into());
         }
-        self.restore_forgotten(name, step);
+        self.restore_forgotten(name, applying);
         let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
         let head = topic.history().head();
         // The head of a topic that did not exist yet has another epoch, and precedes all messages.
@@ -274,8 +282,8 @@ impl Shard {
         if topic.current_position(through).is_none() {
             return Err(expectation_failed(head));
         }
-        let entry = step.index;
-        self.edit(name, step, |topic, _| {
+        let entry = applying.index;
+        self.edit(name, applying, |topic, _| {
             if let Some(paged) = &mut topic.paged {
                 let cuts = &mut paged.extent.cuts;
                 if through.offset > cuts.offset {
@@ -284,7 +292,7 @@ impl Shard {
                 paged.extent.last_deletion = entry;
             }
         });
-        step.effects.erased.push(name.clone());
+        applying.effects.erased.push(name.clone());
         Ok(head.epoch)
     }
 
@@ -316,15 +324,15 @@ impl Shard {
         &mut self,
         name: &TopicName,
         deletion: &Deletion<'_>,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> Result<u64, Refused> {
         if self.is_paged() {
-            self.restore_forgotten(name, step);
+            self.restore_forgotten(name, applying);
         }
         let head = self.check_deletion(name, deletion.epoch, deletion.offsets)?;
         let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
         let has_ended = topic.end().is_some();
-        let has_level = self.row.level >= FREEING_DELETIONS;
+        let has_level = self.header.level >= FREEING_DELETIONS;
         let costs = if has_level { deletion.costs } else { &[] };
         let costs = costs.iter().copied().chain(std::iter::repeat(0));
         let mut new = Vec::from_iter(deletion.offsets.iter().copied().zip(costs));
@@ -334,25 +342,25 @@ impl Shard {
         if new.is_empty() {
             return Ok(0);
         }
-        let entry = step.index;
-        let is_marked = self.edit(name, step, |topic, _| {
+        let entry = applying.index;
+        let is_marked = self.edit(name, applying, |topic, _| {
             let extent = &mut topic.paged.as_mut()?.extent;
             // An edge may still cache a message that is trimmed, so that counts as a deletion too.
             extent.delete(&new).then(|| extent.last_deletion = entry)
         });
         is_marked.flatten().ok_or(Code::LimitExceeded)?;
-        step.effects.erased.push(name.clone());
-        let values = self.delete_values(name, deletion.values, step);
+        applying.effects.erased.push(name.clone());
+        let values = self.delete_values(name, deletion.values, applying);
         let mut announced = Vec::new();
         for &(offset, _) in &new {
-            step.digest.number(offset.0);
+            applying.digest.number(offset.0);
             // Only the announcement tells a reader of the state that its value is gone.
             if has_ended || !(deletion.announce || values.contains(&offset)) {
                 continue;
             }
             let content = announcement(Position { offset, ..head });
-            if self.row.level >= EXEMPT_ANNOUNCEMENTS && values.contains(&offset) {
-                self.edit(name, step, |topic, _| {
+            if self.header.level >= EXEMPT_ANNOUNCEMENTS && values.contains(&offset) {
+                self.edit(name, applying, |topic, _| {
                     if let Some(paged) = &mut topic.paged {
                         paged
                             .extent
@@ -360,13 +368,13 @@ impl Shard {
                     }
                 });
             }
-            if let Some(message) = self.append_paged(name, &content, deletion.wall_ms, step) {
-                step.record_placed(name, message);
+            if let Some(message) = self.append_paged(name, &content, deletion.wall_ms, applying) {
+                applying.record_placed(name, message);
                 announced.push(offset);
             }
         }
         if has_level && !announced.is_empty() {
-            self.edit(name, step, |topic, _| {
+            self.edit(name, applying, |topic, _| {
                 if let Some(paged) = &mut topic.paged {
                     paged
                         .extent

@@ -81,8 +81,8 @@ impl Shard {
     /// Returns the place of a reader that has everything that this replica has applied.
     pub fn head_place(&self) -> ShardPlace {
         ShardPlace {
-            repaired: self.row.log_number(),
-            index: self.row.applied.index,
+            repaired: self.header.log_number(),
+            index: self.header.applied.index,
             note: 0,
         }
     }
@@ -97,7 +97,7 @@ impl Shard {
         } else if !self.is_paged() {
             return MatchPlan::NeedsUpgrade;
         } else if after.repaired < head.repaired {
-            let index = self.row.shared_index(after);
+            let index = self.header.shared_index(after);
             return MatchPlan::Done(gap(GapReason::DataLoss, index));
         } else if after.order() > head.order() || after.owed_since() > Some(head.index) {
             return MatchPlan::ReaderAhead(gap(GapReason::PositionAhead, head.index));
@@ -121,7 +121,8 @@ impl Shard {
     /// Returns the deleted topics that had messages after an entry, or `None` if the shard no longer
     /// has the names of all topics that it has removed.
     pub fn deleted_after(&self, entry: u64) -> Option<Vec<TopicName>> {
-        let stones = (self.row.forgotten_index <= entry).then(|| self.tombstones.after(entry))?;
+        let stones =
+            (self.header.forgotten_index <= entry).then(|| self.tombstones.after(entry))?;
         Some(stones.map(|stone| stone.topic.clone()).collect())
     }
 

@@ -6,16 +6,15 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::Shard;
-use super::apply::{Step, note_topic};
+use super::apply::Applying;
 use super::command::{Batch, Cause, DraftOutcome, Refused, expectation_failed};
 use super::digest::Digest;
 use crate::code::Code;
 use crate::dedup::{Dedup, KeyHash, KeyRow, Window, window_ms};
 use crate::end::EndReason;
-use crate::history::Limits;
 use crate::injected::bug;
 use crate::level::{AUTHORS, ENDS};
-use crate::message::{Action, Draft, DraftOptions, Message};
+use crate::message::{Action, Draft, DraftOptions};
 use crate::position::{Epoch, Position};
 use crate::rule::{Class, CreatePolicy, RuleLayer, StateRule};
 use crate::topic::Topic;
@@ -28,15 +27,15 @@ struct Keyed {
 }
 
 impl Shard {
-    pub(super) fn place(&mut self, batch: &Batch, step: &mut Step) -> Vec<DraftOutcome> {
+    pub(super) fn place(&mut self, batch: &Batch, applying: &mut Applying) -> Vec<DraftOutcome> {
         let mut outcomes = Vec::with_capacity(batch.drafts.len());
         for draft in &batch.drafts {
             let draft = &*self.at_feature_level(draft);
             let outcome = match draft.outbox_row() {
-                Some(row) => self.place_outbox_row(draft, row, batch.wall_ms, step),
-                None => self.place_draft(draft, batch.wall_ms, step),
+                Some(row) => self.place_outbox_row(draft, row, batch.wall_ms, applying),
+                None => self.place_draft(draft, batch.wall_ms, applying),
             };
-            note_outcome(&mut step.digest, &outcome);
+            note_outcome(&mut applying.digest, &outcome);
             outcomes.push(outcome);
         }
         outcomes
@@ -46,10 +45,10 @@ impl Shard {
         &mut self,
         draft: &Draft,
         wall_ms: u64,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> DraftOutcome {
-        match self.admit(draft, step) {
-            Ok(keyed) => self.place_one(draft, keyed, wall_ms, step),
+        match self.admit(draft, applying) {
+            Ok(keyed) => self.place_one(draft, keyed, wall_ms, applying),
             Err(outcome) => outcome,
         }
     }
@@ -58,10 +57,10 @@ impl Shard {
     /// ignore them.
     fn at_feature_level<'a>(&self, draft: &'a Draft) -> Cow<'a, Draft> {
         let mut draft = Cow::Borrowed(draft);
-        if self.row.level < AUTHORS && draft.content.meta.by().is_some() {
+        if self.header.level < AUTHORS && draft.content.meta.by().is_some() {
             draft.to_mut().content.sign(None);
         }
-        if self.row.level < ENDS && draft.options().first_member().is_some() {
+        if self.header.level < ENDS && draft.options().first_member().is_some() {
             draft.to_mut().set_options(DraftOptions::default());
         }
         draft
@@ -71,31 +70,38 @@ impl Shard {
     ///
     /// The key is checked first, so that the retry of a stored conditional publish, or of a topic's
     /// last message, is reported as a duplicate.
-    fn admit(&mut self, draft: &Draft, step: &mut Step) -> Result<Option<Keyed>, DraftOutcome> {
-        if !self.row.begun {
+    fn admit(
+        &mut self,
+        draft: &Draft,
+        applying: &mut Applying,
+    ) -> Result<Option<Keyed>, DraftOutcome> {
+        if !self.header.begun {
             return Err(DraftOutcome::Refused(Code::NotReady.into()));
         }
         if self.topics.contains_key(&draft.topic) {
-            return self.admit_known(draft, step);
+            return self.admit_known(draft, applying);
         }
-        self.restore_forgotten(&draft.topic, step);
+        self.restore_forgotten(&draft.topic, applying);
         if !self.topics.contains_key(&draft.topic) {
             self.admit_new(draft)?;
             let epoch = self.next_epoch();
             let topic = Topic::new(Class::Durable, RuleLayer::default(), epoch);
-            self.begin_topic(&draft.topic, topic, step);
+            self.begin_topic(&draft.topic, topic, applying);
         }
-        self.admit_known(draft, step)
+        self.admit_known(draft, applying)
     }
 
     /// Checks a draft whose topic has no row.
     fn admit_new(&self, draft: &Draft) -> Result<(), DraftOutcome> {
         let refused = |code: Code| Err(DraftOutcome::Refused(code.into()));
-        let rules = self.row.rules.resolve(&draft.topic, &RuleLayer::default());
+        let rules = self
+            .header
+            .rules
+            .resolve(&draft.topic, &RuleLayer::default());
         if rules.class == Class::Ephemeral {
             return Err(DraftOutcome::Ephemeral);
         }
-        if self.row.rules.create == CreatePolicy::Explicit {
+        if self.header.rules.create == CreatePolicy::Explicit {
             return refused(Code::TopicNotFound);
         }
         if draft.key.is_some() && draft.key_age_ms >= window_ms(&rules) {
@@ -113,9 +119,13 @@ impl Shard {
     }
 
     /// Checks a draft whose topic has a row.
-    fn admit_known(&mut self, draft: &Draft, step: &Step) -> Result<Option<Keyed>, DraftOutcome> {
+    fn admit_known(
+        &mut self,
+        draft: &Draft,
+        applying: &Applying,
+    ) -> Result<Option<Keyed>, DraftOutcome> {
         let refused = |code: Code| Err(DraftOutcome::Refused(code.into()));
-        let (now, level) = (self.row.running_ms, self.row.level);
+        let (now, level) = (self.header.running_ms, self.header.level);
         let Some(topic) = self.topics.get_mut(&draft.topic) else {
             return refused(Code::Internal);
         };
@@ -127,14 +137,14 @@ impl Shard {
         let mut keyed = None;
         if let Some(key) = &draft.key {
             let topic = Arc::make_mut(topic);
-            let rules = topic.cached_rules(&draft.topic, &self.row.rules).clone();
+            let rules = topic.cached_rules(&draft.topic, &self.header.rules).clone();
             let mut window = topic.window();
             window.observe(&rules, now);
             if window != topic.window() {
                 topic.set_window(window);
-                self.residence.mark_changed(topic, step.index);
+                self.residence.mark_changed(topic, applying.index);
             }
-            let hash = self.row.key_hash(&self.dedup, &draft.topic, topic, key);
+            let hash = self.header.key_hash(&self.dedup, &draft.topic, topic, key);
             check_key(&self.dedup, &window, draft, (head.epoch, hash), now, level)?;
             keyed = Some(Keyed {
                 hash,
@@ -180,7 +190,7 @@ impl Shard {
 
     /// Returns the cause for refusing a durable draft whose action needs a rule that its topic lacks.
     pub(super) fn missing_rule(&self, draft: &Draft) -> Option<Cause> {
-        let (rules, name) = (&self.row.rules, &draft.topic);
+        let (rules, name) = (&self.header.rules, &draft.topic);
         match draft.content.meta.action()? {
             Action::End(_) => rules.end_after(name).is_none().then_some(Cause::NoEndRule),
             Action::Set(_) => (rules.state(name) == StateRule::Off).then_some(Cause::NoStateRule),
@@ -194,26 +204,26 @@ impl Shard {
         draft: &Draft,
         keyed: Option<Keyed>,
         wall_ms: u64,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> DraftOutcome {
-        let now = self.row.running_ms;
+        let now = self.header.running_ms;
         let message = if !self.is_paged() {
-            self.append_in_memory(draft, wall_ms, step)
+            self.append_in_memory(draft, wall_ms, applying)
         } else if draft.options().first_member().is_none() {
-            self.append_paged(&draft.topic, &draft.content, wall_ms, step)
+            self.append_paged(&draft.topic, &draft.content, wall_ms, applying)
         } else {
-            self.append_paged(&draft.topic, &draft.message_content(), wall_ms, step)
+            self.append_paged(&draft.topic, &draft.message_content(), wall_ms, applying)
         };
         let Some(message) = message else {
             return DraftOutcome::Refused(Code::Internal.into());
         };
         let position = message.position;
-        step.record_placed(&draft.topic, message);
+        applying.record_placed(&draft.topic, message);
         if let Some(Keyed { hash, window_ms }) = keyed {
             let row = KeyRow {
                 hash,
                 offset: position.offset,
-                content: draft.content.key_hash(self.row.level),
+                content: draft.content.key_hash(self.header.level),
                 time_ms: now,
             };
             self.dedup.insert(window_ms, row);
@@ -223,27 +233,6 @@ impl Shard {
             position,
             dedup_remaining_ms: keyed.map(|keyed| keyed.window_ms),
         }
-    }
-
-    fn append_in_memory(
-        &mut self,
-        draft: &Draft,
-        wall_ms: u64,
-        step: &mut Step,
-    ) -> Option<Arc<Message>> {
-        let now = self.row.running_ms;
-        let topic = Arc::make_mut(self.topics.get_mut(&draft.topic)?);
-        let rank = topic.rank();
-        self.row.use_topic(topic);
-        let limits = Limits::from(topic.cached_rules(&draft.topic, &self.row.rules));
-        let (message, freed) = topic.place(step.index, &draft.content, wall_ms, limits, now);
-        self.bytes = (self.bytes + message.content.cost()).saturating_sub(freed);
-        if topic.due_ms == 0 {
-            topic.due_ms = topic.ages_out_at(limits).unwrap_or(0);
-        }
-        self.order.change(&draft.topic, rank, topic.rank());
-        note_topic(&mut step.digest, &draft.topic, topic);
-        Some(message)
     }
 }
 

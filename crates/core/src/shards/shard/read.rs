@@ -64,7 +64,7 @@ impl Shard {
         if let Some(reading) = self.reading_of(name, &topic) {
             return Ok(reading.resume_from(&NoFiles, since, term)?);
         }
-        let policy = Policy::from(&topic.rules(name, &self.row.rules));
+        let policy = Policy::from(&topic.rules(name, &self.header.rules));
         let gap = |from| self.gap_after(name, &topic, from);
         Ok(with_injected_bug(Resumed {
             end: topic.end(),
@@ -83,7 +83,7 @@ impl Shard {
             Some((from, None)) => Answer::Recovered(from),
             Some((_, Some(gap))) => Answer::Gap(gap),
         };
-        let rules = self.row.rules.resolve(name, &RuleLayer::default());
+        let rules = self.header.rules.resolve(name, &RuleLayer::default());
         Resumed {
             answer,
             start: head.next(),
@@ -162,7 +162,7 @@ impl Shard {
     /// have no row. If the start is in a file, this is a [`Reading::estimate`](super::Reading::estimate).
     pub fn get(&self, name: &TopicName) -> Option<TopicInfo> {
         let topic = self.find(name)?;
-        let unused_ms = self.row.running_ms.saturating_sub(topic.used_ms);
+        let unused_ms = self.header.running_ms.saturating_sub(topic.used_ms);
         let forgotten = matches!(topic, Cow::Owned(_));
         Some(TopicInfo {
             forgotten: forgotten.then(|| Duration::from_millis(unused_ms)),
@@ -178,7 +178,7 @@ impl Shard {
     /// Returns the epoch up to which streams of this name have ended, as far as the shard
     /// remembers.
     pub fn ended(&self, name: &TopicName) -> Epoch {
-        let by_pattern = self.remnants.ended(&self.row.secret, name);
+        let by_pattern = self.remnants.ended(&self.header.secret, name);
         self.tombstones.of(name).max(by_pattern).unwrap_or_default()
     }
 
@@ -205,7 +205,7 @@ impl Shard {
     pub fn class_of(&self, name: &TopicName) -> Class {
         match self.find(name) {
             Some(topic) => topic.class(),
-            None => self.row.rules.resolve(name, &RuleLayer::default()).class,
+            None => self.header.rules.resolve(name, &RuleLayer::default()).class,
         }
     }
 
@@ -213,7 +213,7 @@ impl Shard {
     pub fn usable_as(&self, name: &TopicName) -> Option<Class> {
         match self.find(name) {
             Some(topic) => Some(topic.class()),
-            None if self.row.rules.create == CreatePolicy::Explicit => None,
+            None if self.header.rules.create == CreatePolicy::Explicit => None,
             None => Some(self.class_of(name)),
         }
     }
@@ -221,7 +221,7 @@ impl Shard {
     /// Returns true if `wanted` is newer than the shard's rules, and would create the topic or store
     /// its messages differently. A topic that stays ephemeral stores nothing.
     pub fn lacks_rules_for(&self, name: &TopicName, wanted: &RuleTable) -> bool {
-        let current = &self.row.rules;
+        let current = &self.header.rules;
         if current.version >= wanted.version {
             return false;
         }
@@ -250,8 +250,8 @@ impl Shard {
     /// Returns the effective rules of a topic, whether or not it exists.
     pub fn rules_of(&self, name: &TopicName) -> Rules {
         match self.find(name) {
-            Some(topic) => topic.rules(name, &self.row.rules),
-            None => self.row.rules.resolve(name, &RuleLayer::default()),
+            Some(topic) => topic.rules(name, &self.header.rules),
+            None => self.header.rules.resolve(name, &RuleLayer::default()),
         }
     }
 
@@ -267,7 +267,7 @@ impl Shard {
     pub fn needs_tick(&self, running_ms: u64) -> bool {
         let aging = self
             .paging()
-            .and_then(|all| all.next_tick(self.row.running_ms));
+            .and_then(|all| all.next_tick(self.header.running_ms));
         let due = self.order.first_turn().or(aging);
         let device = self.next_device_expiry().map(|(at, _)| at);
         let next = [
@@ -277,7 +277,7 @@ impl Shard {
             self.tombstones.next_expiry(),
             self.next_open_tick(),
         ];
-        self.row.sweep.is_some() || next.iter().flatten().any(|end| *end <= running_ms)
+        self.header.sweep.is_some() || next.iter().flatten().any(|end| *end <= running_ms)
     }
 
     /// Returns the command that trims the shard towards `max_bytes` bytes when its `share` is used up,
@@ -287,7 +287,7 @@ impl Shard {
             .bytes
             .checked_sub(max_bytes)
             .filter(|excess| *excess > 0)?;
-        if self.row.level >= TRIMS_TO {
+        if self.header.level >= TRIMS_TO {
             return Some(Command::TrimTo(max_bytes));
         }
         // Older binaries can only trim one topic at a time. Up to half of it is dropped at once.
@@ -310,7 +310,7 @@ impl Shard {
     /// Returns a durable topic, even if it was forgotten, or `None` if its first use would create
     /// it.
     fn row_of(&self, name: &TopicName) -> Result<Option<Cow<'_, Topic>>, Unreadable> {
-        if !self.row.begun {
+        if !self.header.begun {
             return Err(Unreadable::NotBegun);
         }
         match self.find(name) {
@@ -318,7 +318,7 @@ impl Shard {
             Some(topic) if topic.class() == Class::Ephemeral => Err(Unreadable::Ephemeral),
             Some(topic) => Ok(Some(topic)),
             None if self.rules_of(name).class == Class::Ephemeral => Err(Unreadable::Ephemeral),
-            None if self.row.rules.create == CreatePolicy::Explicit => {
+            None if self.header.rules.create == CreatePolicy::Explicit => {
                 Err(Unreadable::TopicNotFound)
             }
             None => Ok(None),
@@ -343,12 +343,12 @@ impl Shard {
             head: history.head(),
             bytes: history.bytes(),
             own: topic.own(),
-            rules: topic.rules(name, &self.row.rules),
+            rules: topic.rules(name, &self.header.rules),
             forget_after: self
-                .row
+                .header
                 .forgets(topic)
-                .then(|| self.row.rules.forget_after(name))
-                .filter(|_| !self.row.keeps_for_ever(name, topic)),
+                .then(|| self.header.rules.forget_after(name))
+                .filter(|_| !self.header.keeps_for_ever(name, topic)),
             forgotten: None,
             end: topic.end(),
             values: topic.values().count,
@@ -358,7 +358,7 @@ impl Shard {
 
     fn counter_head(&self) -> Position {
         Position {
-            epoch: self.row.counter,
+            epoch: self.header.counter,
             offset: Offset(0),
         }
     }
@@ -370,7 +370,7 @@ impl Shard {
         if from.epoch >= head.epoch {
             return history.gap_after(from);
         }
-        if from.epoch < self.row.repaired {
+        if from.epoch < self.header.repaired {
             let to = Position {
                 offset: topic.shared_offset(from).max(begin.offset),
                 ..head
@@ -388,7 +388,7 @@ impl Shard {
     fn gap_absent(&self, name: &TopicName, from: Position, head: Position) -> Option<Gap> {
         let (reason, to) = if self.is_beyond_counter(from) {
             (GapReason::PositionAhead, self.counter_head())
-        } else if from.epoch < self.row.repaired {
+        } else if from.epoch < self.header.repaired {
             (GapReason::DataLoss, head)
         } else if self.waits_since(name, from) {
             return None;
@@ -407,7 +407,7 @@ impl Shard {
     /// Returns true if `from` is a head (c, 0) that was reported while the topic did not exist, and
     /// the shard knows that no topic of this name has ended since (C27).
     fn waits_since(&self, name: &TopicName, from: Position) -> bool {
-        let least = self.row.forgotten.max(self.ended(name));
+        let least = self.header.forgotten.max(self.ended(name));
         from.offset == Offset(0) && from.epoch >= least
     }
 
@@ -423,7 +423,7 @@ impl Shard {
             Offset(_) => Epoch(from.epoch.0.saturating_add(1)),
         });
         let ended = self.ended(name);
-        let row = &self.row;
+        let row = &self.header;
         let lowest = [row.hour_counter, beyond, ended, row.forgotten, row.repaired];
         Position {
             epoch: lowest.into_iter().fold(Epoch(0), Epoch::max),

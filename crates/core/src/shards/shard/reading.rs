@@ -64,7 +64,7 @@ impl Shard {
 
     /// Starts to read a topic that a scan has visited.
     pub fn reading_of(&self, name: &TopicName, topic: &Topic) -> Option<Reading> {
-        let extent = self.row.current_extent(name, topic)?;
+        let extent = self.header.current_extent(name, topic)?;
         let mut info = self.info(name, topic);
         let mut topic = topic.clone();
         let filed = topic.apply_cuts(&extent)?;
@@ -76,10 +76,10 @@ impl Shard {
         };
         Some(Reading {
             filed,
-            retention: self.row.retention(name, Limits::from(&info.rules)),
-            protects_existing: self.row.protects_existing(),
-            repaired: self.row.repaired,
-            waiting_from: self.row.forgotten.max(self.ended(name)),
+            retention: self.header.retention(name, Limits::from(&info.rules)),
+            protects_existing: self.header.protects_existing(),
+            repaired: self.header.repaired,
+            waiting_from: self.header.forgotten.max(self.ended(name)),
             info,
             topic,
             extent,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::Shard;
-use super::apply::{Step, note_topic};
+use super::apply::Applying;
 use super::block::{Header, LogSeam, Repairs};
 use super::command::{Command, Refused, expectation_failed};
 use crate::dedup::{Dedup, KeyHash};
@@ -39,13 +39,13 @@ fn epoch_after(repaired: Epoch) -> Epoch {
 impl Shard {
     /// Returns the highest `seconds` of the repairs that were applied, or 0.
     pub fn repaired_at(&self) -> u64 {
-        (self.row.repairs.as_ref()).map_or(0, |repairs| repairs.seconds)
+        (self.header.repairs.as_ref()).map_or(0, |repairs| repairs.seconds)
     }
 
     /// Returns a repair that takes effect if it is applied next, whatever the clock says.
     pub fn next_repair(&self, wall_ms: u64) -> Command {
         let seconds = repair_seconds(wall_ms);
-        let is_timed = self.row.level >= SEAMS && seconds > self.repaired_at();
+        let is_timed = self.header.level >= SEAMS && seconds > self.repaired_at();
         Command::Repair {
             seconds: if is_timed { seconds } else { 0 },
         }
@@ -65,47 +65,37 @@ impl Shard {
     }
 
     /// Applies [`Command::Repair`].
-    pub(super) fn repair(&mut self, seconds: u64, step: &mut Step) {
+    pub(super) fn repair(&mut self, seconds: u64, applying: &mut Applying) {
         if seconds != 0 && seconds <= self.repaired_at() {
             return;
         }
-        let repaired_before = self.row.repaired;
-        self.row.record_repair(seconds, step.index);
+        let repaired_before = self.header.repaired;
+        self.header.record_repair(seconds, applying.index);
         if self.is_paged() {
             self.repair_paged(repaired_before);
         } else {
-            self.repair_in_memory(step);
+            self.repair_in_memory(applying);
         }
         // A forgotten topic gets its seam when it is used again. Without one, its position would
         // pass for a current one.
-        if self.row.repairs.is_none() || !self.is_paged() {
+        if self.header.repairs.is_none() || !self.is_paged() {
             self.remnants.clear();
         }
-        self.row.hour_counter = self.row.counter;
-        step.effects.repaired = true;
-        step.effects.block_ended = true;
+        self.header.hour_counter = self.header.counter;
+        applying.effects.repaired = true;
+        applying.effects.block_ended = true;
     }
 
     /// Gives all streams the next epoch. Rows that are not in memory get it when they are loaded.
     fn repair_paged(&mut self, repaired_before: Epoch) {
-        if let Some(paging) = &mut self.row.paging {
+        if let Some(paging) = &mut self.header.paging {
             paging.repaired_before = repaired_before;
         }
         // The head of a nonexistent topic must differ from the epoch of every stream (C27).
-        self.row.counter = Epoch(self.row.repaired.0.saturating_add(2));
-        self.outbound.repair(epoch_after(self.row.repaired));
+        self.header.counter = Epoch(self.header.repaired.0.saturating_add(2));
+        self.outbound.repair(epoch_after(self.header.repaired));
         for topic in self.topics.values_mut() {
-            self.row.adopt_repair(Arc::make_mut(topic));
-        }
-    }
-
-    fn repair_in_memory(&mut self, step: &mut Step) {
-        for (name, topic) in &mut self.topics {
-            self.row.counter = Epoch(self.row.counter.0.saturating_add(1));
-            let topic = Arc::make_mut(topic);
-            topic.set_continues(Some(topic.history.epoch()));
-            topic.history.change_epoch(self.row.counter);
-            note_topic(&mut step.digest, name, topic);
+            self.header.adopt_repair(Arc::make_mut(topic));
         }
     }
 }

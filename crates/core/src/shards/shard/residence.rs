@@ -68,17 +68,17 @@ pub struct Flush {
 impl Shard {
     /// Returns true if the shard keeps its topics in files.
     pub fn is_paged(&self) -> bool {
-        self.row.paging.is_some()
+        self.header.paging.is_some()
     }
 
     /// Returns the replicated state of a paged shard.
     pub fn paging(&self) -> Option<&Paging> {
-        self.row.paging.as_ref()
+        self.header.paging.as_ref()
     }
 
     /// Returns a copy of the shard's own state, apart from its topics.
     pub fn header(&self) -> Header {
-        self.row.clone()
+        self.header.clone()
     }
 
     /// Returns the last entry whose results are in files. Rows that were read from the files of
@@ -119,7 +119,7 @@ impl Shard {
 
     fn topic_of(&self, row: Row) -> Topic {
         let mut topic = row.into_topic();
-        self.row.adopt_repair(&mut topic);
+        self.header.adopt_repair(&mut topic);
         topic
     }
 
@@ -165,7 +165,7 @@ impl Shard {
         let mut rows: Vec<_> = changed.chain(removed).collect();
         rows.sort_by(|(one, _), (other, _)| one.cmp(other));
         Some(Flush {
-            header: self.row.clone(),
+            header: self.header.clone(),
             rows,
             values: self.residence.values.unwritten(),
         })
@@ -231,7 +231,7 @@ impl Shard {
 
     /// Returns what a sweep has to do for a topic that a scan has visited.
     pub fn review(&self, name: &TopicName, topic: &Topic) -> Review {
-        let mut review = self.row.review(name, topic);
+        let mut review = self.header.review(name, topic);
         // A remnant may be evicted before the deadline, and nobody would then learn of the end.
         review.forget_at.take_if(|_| self.is_open(name));
         review
@@ -239,6 +239,6 @@ impl Shard {
 
     /// Returns the shortest time for which any topic must be unused before it is forgotten.
     pub fn shortest_unused_ms(&self) -> u64 {
-        self.row.shortest_unused_ms()
+        self.header.shortest_unused_ms()
     }
 }

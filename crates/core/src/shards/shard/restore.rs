@@ -44,7 +44,7 @@ impl Restore {
         self.check.take(block)?;
         match block {
             Block::Header(header) => {
-                self.shard.row = Header::clone(header);
+                self.shard.header = Header::clone(header);
                 self.shard.removals = super::Removals::after(header.applied.index);
             }
             Block::Topics(rows) => {
@@ -89,7 +89,7 @@ impl Restore {
         self.close()?;
         self.check.finish()?;
         let shard = &mut self.shard;
-        shard.residence.written = shard.is_paged().then_some(shard.row.applied.index);
+        shard.residence.written = shard.is_paged().then_some(shard.header.applied.index);
         Ok(self.shard)
     }
 

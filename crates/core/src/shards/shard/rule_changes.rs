@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Shard;
-use super::apply::Step;
+use super::apply::Applying;
 use super::command::{Refused, TopicInfo};
 use super::walk::NoFiles;
 use crate::code::Code;
@@ -45,7 +45,7 @@ fn life_of_values(table: &RuleTable, name: &TopicName, own: &RuleLayer) -> Durat
 impl Shard {
     /// Returns true if the feature level allows changing a topic's own rules.
     pub fn sets_own(&self) -> bool {
-        self.row.level >= OWN_RULES
+        self.header.level >= OWN_RULES
     }
 
     pub(super) fn set_own(
@@ -53,34 +53,34 @@ impl Shard {
         name: &TopicName,
         own: &RuleLayer,
         whole: bool,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> Result<TopicInfo, Refused> {
-        if !self.row.begun {
+        if !self.header.begun {
             return Err(Code::NotReady.into());
         }
-        self.restore_forgotten(name, step);
+        self.restore_forgotten(name, applying);
         // What the old rules have trimmed must stay trimmed.
-        self.edit(name, step, |_, _| ());
+        self.edit(name, applying, |_, _| ());
         let Some(topic) = self.topics.get_mut(name) else {
             return Err(Code::TopicNotFound.into());
         };
         let topic = Arc::make_mut(topic);
         let own = changed(&topic.own(), own, whole);
-        step.digest.layer(&own);
+        applying.digest.layer(&own);
         topic.set_own(own);
         match self.is_paged() {
-            true => self.settle_row(name, step),
-            false => drop(self.enforce_retention(name, usize::MAX, step)),
+            true => self.settle_row(name, applying),
+            false => drop(self.enforce_retention(name, usize::MAX, applying)),
         }
         // The topic's listeners may need a different policy, and an ephemeral stream must adopt the
         // new rules.
-        step.effects.rules_changed = true;
+        applying.effects.rules_changed = true;
         self.get(name).ok_or(Refused::from(Code::Internal))
     }
 
     /// Returns the rule table as it would be after a change.
     pub fn table_after(&self, change: &RuleChange) -> RuleTable {
-        let mut table = self.row.rules.clone();
+        let mut table = self.header.rules.clone();
         match change {
             // A full table would refuse the change, so it stays as it is.
             RuleChange::Pattern(pattern, Some(rules)) => {
@@ -114,7 +114,7 @@ impl Shard {
             }
             // An ephemeral stream has no row that fixes its class, and ends when that changes.
             None if after.class == Class::Ephemeral
-                && class_in(table) != class_in(&self.row.rules) =>
+                && class_in(table) != class_in(&self.header.rules) =>
             {
                 info.retained()
             }
@@ -133,7 +133,7 @@ impl Shard {
         if info.rules.class == Class::Ephemeral {
             return RuleEffects::default();
         }
-        let (name, old) = (&info.name, &self.row.rules);
+        let (name, old) = (&info.name, &self.header.rules);
         let own = match change {
             RuleChange::Own { own, whole, .. } => changed(&info.own, own, *whole),
             RuleChange::Pattern(..) => info.own.clone(),
@@ -182,7 +182,7 @@ impl Shard {
             }
             RuleChange::Pattern(pattern, None) => {
                 let holds = self
-                    .row
+                    .header
                     .rules
                     .patterns_of(name)
                     .any(|other| other == pattern);
@@ -201,7 +201,7 @@ impl Shard {
         match row.filter(|topic| topic.class() == Class::Durable) {
             Some(topic) => topic
                 .history()
-                .excess(Limits::from(rules), self.row.running_ms),
+                .excess(Limits::from(rules), self.header.running_ms),
             None => {
                 let average = (info.bytes / info.retained().max(1)).max(1);
                 let by_size = info

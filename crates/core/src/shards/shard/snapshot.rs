@@ -58,7 +58,7 @@ impl Shard {
         let row = |(name, topic): (&TopicName, &Arc<Topic>)| (name.clone(), Arc::clone(topic));
         let in_snapshot = self.topics.iter().take_while(|_| !self.is_paged());
         Frozen {
-            header: Some(Box::new(self.row.clone())),
+            header: Some(Box::new(self.header.clone())),
             topics: in_snapshot.map(row).collect(),
             written: 0,
             // Injected bug: the snapshot omits the idempotency keys.

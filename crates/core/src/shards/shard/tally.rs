@@ -42,7 +42,7 @@ impl Tally {
             return;
         };
         let head = topic.history().head().offset;
-        let (mut bytes, is_exact) = match shard.row.current_extent(name, topic) {
+        let (mut bytes, is_exact) = match shard.header.current_extent(name, topic) {
             Some(extent) => (
                 extent.max_bytes(head),
                 extent.retains(extent.oldest_offset, &extent.oldest) && extent.deletions.is_none(),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Shard;
-use super::apply::Step;
+use super::apply::Applying;
 use super::block::Header;
 use super::command::{Cause, ValueAt};
 use super::residence::Residence;
@@ -154,7 +154,7 @@ impl Shard {
         topic: &TopicName,
         name: &ValueName,
         value: NewValue,
-        step: &mut Step,
+        applying: &mut Applying,
     ) {
         let row = self.topics.get_mut(topic);
         let extent = row.as_ref().and_then(|row| row.extent());
@@ -162,11 +162,14 @@ impl Shard {
         let old = filled.and_then(|extent| self.residence.values.get((topic, extent.stream), name));
         let new = (value.as_deref()).map(|message| ValueSummary::of(name, message));
         // A replica whose files differ in this value then has another chain.
-        step.digest.text(name.as_str());
+        applying.digest.text(name.as_str());
         for summary in [old, new] {
-            step.digest
+            applying
+                .digest
                 .number(summary.map_or(0, |value| value.offset.0));
-            step.digest.number(summary.map_or(0, |value| value.cost));
+            applying
+                .digest
+                .number(summary.map_or(0, |value| value.cost));
         }
         let Some(extent) = extent.filter(|_| old.or(new).is_some()) else {
             return;
@@ -177,11 +180,17 @@ impl Shard {
             count: (count + u64::from(new.is_some())).saturating_sub(old.is_some().into()),
             bytes: (bytes + cost(new)).saturating_sub(cost(old)),
         };
-        step.digest.number(totals.count);
-        step.digest.number(totals.bytes);
-        set_totals(&mut self.row, &mut self.residence, row, totals, step.index);
+        applying.digest.number(totals.count);
+        applying.digest.number(totals.bytes);
+        set_totals(
+            &mut self.header,
+            &mut self.residence,
+            row,
+            totals,
+            applying.index,
+        );
         let key = ValueKey::new((topic, stream), name);
-        self.residence.values.change(key, value, step.index);
+        self.residence.values.change(key, value, applying.index);
     }
 
     /// Removes those of the values that are still at their offsets, and returns these offsets.
@@ -189,12 +198,12 @@ impl Shard {
         &mut self,
         topic: &TopicName,
         values: &[ValueAt],
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> Vec<Offset> {
         let mut removed = Vec::new();
         for ValueAt { name, offset } in values {
             if (self.value(topic, name)).is_some_and(|value| value.offset == *offset) {
-                self.change_value(topic, name, None, step);
+                self.change_value(topic, name, None, applying);
                 removed.push(*offset);
             }
         }
@@ -203,7 +212,7 @@ impl Shard {
 
     /// Gives up the values of a deleted topic. A merge drops them from the files.
     pub(super) fn drop_values(&mut self, name: &TopicName, topic: &Topic) {
-        if let Some((extent, paging)) = topic.extent().zip(self.row.paging.as_mut()) {
+        if let Some((extent, paging)) = topic.extent().zip(self.header.paging.as_mut()) {
             paging.value_bytes = paging.value_bytes.saturating_sub(extent.values.bytes);
             self.residence.values.remove_stream(name, extent.stream);
         }
@@ -211,15 +220,21 @@ impl Shard {
 
     /// Gives up the final values of a topic that is due to be forgotten, even if its row has to stay.
     /// The files need no removals, because a topic that has ended never gets another value.
-    pub(super) fn expire_values(&mut self, name: &TopicName, step: &mut Step) {
+    pub(super) fn expire_values(&mut self, name: &TopicName, applying: &mut Applying) {
         let Some((_, stream)) = self.value_stream(name) else {
             return;
         };
         let (row, none) = (self.topics.get_mut(name), ValueTotals::default());
-        set_totals(&mut self.row, &mut self.residence, row, none, step.index);
+        set_totals(
+            &mut self.header,
+            &mut self.residence,
+            row,
+            none,
+            applying.index,
+        );
         self.residence.values.remove_stream(name, stream);
-        step.digest.text("values expired");
-        step.effects.erased.push(name.clone());
+        applying.digest.text("values expired");
+        applying.effects.erased.push(name.clone());
     }
 
     /// Makes a topic's totals agree with the values that are left after an accepted loss of rows, and
@@ -233,7 +248,7 @@ impl Shard {
         let (topic, stream) = (&reading.request.topic, reading.stream);
         let head = self.head(topic).unwrap_or_default().offset;
         // A flush of the last applied entry may already be under way, and must not count for this.
-        let entry = self.row.applied.index + 1;
+        let entry = self.header.applied.index + 1;
         let mut totals = ValueTotals::default();
         for message in reading.finish(filed.to_vec()) {
             let Some(name) = message.content.meta.set() else {
@@ -250,7 +265,7 @@ impl Shard {
         }
         if totals != reading.totals {
             let row = self.topics.get_mut(topic);
-            set_totals(&mut self.row, &mut self.residence, row, totals, entry);
+            set_totals(&mut self.header, &mut self.residence, row, totals, entry);
             self.residence.values.reload(topic, stream, filed);
         }
         totals
@@ -258,7 +273,7 @@ impl Shard {
 
     /// Ends a recount with the sum of all topics, because the bytes of lost rows are unknown.
     pub fn set_value_bytes(&mut self, bytes: u64) {
-        if let Some(paging) = &mut self.row.paging {
+        if let Some(paging) = &mut self.header.paging {
             paging.value_bytes = bytes;
         }
     }

@@ -52,7 +52,7 @@ impl Files for NoFiles {
 
 /// Consecutive retained messages in the file that covers `entry`.
 #[derive(Clone, Copy, Debug)]
-struct Run {
+struct FileSpan {
     entry: u64,
     first: Offset,
     last: Offset,
@@ -67,7 +67,7 @@ pub(super) struct Walk<'a, F> {
     min_entry: u64,
     min_wall_ms: u64,
     /// The runs in files, newest first.
-    runs: Vec<Run>,
+    runs: Vec<FileSpan>,
     /// The message before the first retained one that is wanted.
     pub(super) before: (Offset, Stamp),
     /// The first of them, if it is in a file.
@@ -132,7 +132,7 @@ impl<'a, F: Files> Walk<'a, F> {
                 None if bug("B24") => break,
                 None => return Err(files.missing(name, stamp.entry)),
             };
-            walk.runs.push(Run {
+            walk.runs.push(FileSpan {
                 entry: stamp.entry,
                 first: first.offset,
                 last,

@@ -99,14 +99,14 @@ impl Common {
 }
 
 /// One topic during one step.
-struct Step<'a, 'b> {
+struct TopicStep<'a, 'b> {
     name: &'a TopicName,
     topic: &'a mut Topic,
     common: &'a mut Common,
     scope: &'a mut Scope<'b>,
 }
 
-impl Step<'_, '_> {
+impl TopicStep<'_, '_> {
     fn cursor(&self) -> Option<PushCursor> {
         self.scope
             .lead
@@ -148,11 +148,11 @@ impl Pushes {
         &mut self,
         scope: &mut Scope<'_>,
         name: &TopicName,
-        act: impl FnOnce(&mut Step<'_, '_>),
+        act: impl FnOnce(&mut TopicStep<'_, '_>),
     ) {
         let key = (scope.id(), name.clone());
         let topic = self.topics.entry(key.clone()).or_default();
-        let mut step = Step {
+        let mut step = TopicStep {
             name,
             topic,
             common: &mut self.common,
@@ -181,7 +181,7 @@ impl Pushes {
             );
         });
         for (name, head) in topics {
-            let inherit = |step: &mut Step<'_, '_>| {
+            let inherit = |step: &mut TopicStep<'_, '_>| {
                 step.topic.commits.inherit(head, step.scope.now);
                 step.schedule(Duration::ZERO);
             };
@@ -231,7 +231,7 @@ impl Pushes {
         if !follows(&subject) {
             return;
         }
-        self.step(scope, name, |Step { topic, .. }| {
+        self.step(scope, name, |TopicStep { topic, .. }| {
             let seen = topic.seen.entry(subject).or_default();
             *seen = position.max(*seen);
             if topic.seen.len() > topic.prune_at.max(1_024) {

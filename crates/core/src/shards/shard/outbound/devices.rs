@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::level::DEVICE_REMOVAL;
 use crate::name::{TopicName, TopicPattern};
 use crate::push::device::{Device, DeviceChange, DeviceFilter, DeviceId};
-use crate::shard::{Shard, Step};
+use crate::shard::{Applying, Shard};
 
 /// Maximum number of devices of one subject in one shard.
 const MAX_PER_SUBJECT: usize = 20;
@@ -160,27 +160,29 @@ impl Shard {
     pub(in crate::shards::shard) fn set_devices(
         &mut self,
         changes: &[DeviceChange],
-        step: &mut Step,
+        applying: &mut Applying,
     ) {
         for change in changes {
             match change {
-                DeviceChange::Set(device) => self.register(&normalized(device), step),
-                DeviceChange::Remove(id) => self.remove_device(*id, step),
+                DeviceChange::Set(device) => self.register(&normalized(device), applying),
+                DeviceChange::Remove(id) => self.remove_device(*id, applying),
                 DeviceChange::Revoke { subject, patterns } => {
-                    self.prune(&revoked(subject, patterns), None, None, step);
+                    self.prune(&revoked(subject, patterns), None, None, applying);
                 }
                 DeviceChange::Gone(id) => {
                     let address = self.device(*id).map(|device| device.address);
                     if address.is_some_and(|address| address.single_use_field().is_some()) {
-                        step.digest.number(self.outbound.gone.insert(*id).into());
+                        applying
+                            .digest
+                            .number(self.outbound.gone.insert(*id).into());
                     }
-                    self.remove_device(*id, step);
+                    self.remove_device(*id, applying);
                 }
                 DeviceChange::Prune {
                     filter,
                     after,
                     through,
-                } => self.prune(filter, *after, *through, step),
+                } => self.prune(filter, *after, *through, applying),
             }
         }
     }
@@ -203,11 +205,11 @@ impl Shard {
         filter: &DeviceFilter,
         after: Option<DeviceId>,
         through: Option<DeviceId>,
-        step: &mut Step,
+        applying: &mut Applying,
     ) {
         for id in self.selected(filter, after, through) {
             if let Some((_, rest)) = self.split(filter, id) {
-                self.put_device(id, &rest, self.outbound.devices.renewed_ms(id), step);
+                self.put_device(id, &rest, self.outbound.devices.renewed_ms(id), applying);
             }
         }
     }
@@ -216,40 +218,40 @@ impl Shard {
     pub(in crate::shards::shard) fn end_registrations(
         &mut self,
         topic: &TopicName,
-        step: &mut Step,
+        applying: &mut Applying,
     ) {
-        if self.row.level < DEVICE_REMOVAL {
+        if self.header.level < DEVICE_REMOVAL {
             return;
         }
         let followers = Vec::from_iter(self.outbound.devices.followers(topic, DeviceId::MIN));
         for id in followers {
             if let Some(mut device) = self.device(id) {
                 device.topics.retain(|other| other != topic);
-                self.put_device(id, &device, self.outbound.devices.renewed_ms(id), step);
+                self.put_device(id, &device, self.outbound.devices.renewed_ms(id), applying);
             }
         }
     }
 
-    fn register(&mut self, device: &Device, step: &mut Step) {
+    fn register(&mut self, device: &Device, applying: &mut Applying) {
         let id = device.address.id();
         // A new owner must not receive the backlog of the previous one.
         if self.device_subject(id) != Some(&*device.subject) {
-            self.remove_device(id, step);
+            self.remove_device(id, applying);
         }
-        self.put_device(id, device, self.row.running_ms, step);
+        self.put_device(id, device, self.header.running_ms, applying);
         let all = self.devices_of(&device.subject);
         let others = all.iter().filter(|other| **other != id);
         if all.len() > MAX_PER_SUBJECT
             && let Some(oldest) = others.min_by_key(|id| self.outbound.devices.renewed_ms(**id))
         {
-            self.remove_device(*oldest, step);
+            self.remove_device(*oldest, applying);
         }
     }
 
     /// Replaces a device. It keeps its progress in the topics that it still follows.
-    fn put_device(&mut self, id: DeviceId, new: &Device, renewed_ms: u64, step: &mut Step) {
+    fn put_device(&mut self, id: DeviceId, new: &Device, renewed_ms: u64, applying: &mut Applying) {
         if new.topics.is_empty() {
-            return self.remove_device(id, step);
+            return self.remove_device(id, applying);
         }
         let old = self.outbound.devices.insert(id, new, renewed_ms);
         let old = old.map(|old| old.topics).unwrap_or_default();
@@ -258,23 +260,23 @@ impl Shard {
                 .push
                 .unfollow(topic, id, &self.outbound.devices);
         }
-        step.digest.bytes(&id.0);
+        applying.digest.bytes(&id.0);
         for topic in &new.topics {
             if !old.contains(topic) {
                 self.outbound.push.follow(topic, id);
             }
-            step.digest.text(topic.as_str());
+            applying.digest.text(topic.as_str());
         }
     }
 
-    fn remove_device(&mut self, id: DeviceId, step: &mut Step) {
+    fn remove_device(&mut self, id: DeviceId, applying: &mut Applying) {
         if let Some(old) = self.outbound.devices.remove(id) {
             for topic in &old.topics {
                 self.outbound
                     .push
                     .unfollow(topic, id, &self.outbound.devices);
             }
-            step.digest.bytes(&id.0);
+            applying.digest.bytes(&id.0);
         }
     }
 
@@ -284,10 +286,10 @@ impl Shard {
         Some((renewed_ms.saturating_add(EXPIRY_MS), id))
     }
 
-    pub(in crate::shards::shard) fn expire_devices(&mut self, step: &mut Step) {
+    pub(in crate::shards::shard) fn expire_devices(&mut self, applying: &mut Applying) {
         for _ in 0..MAX_EXPIRED_PER_ENTRY {
             match self.next_device_expiry() {
-                Some((at, id)) if at <= self.row.running_ms => self.remove_device(id, step),
+                Some((at, id)) if at <= self.header.running_ms => self.remove_device(id, applying),
                 Some(_) | None => break,
             }
         }

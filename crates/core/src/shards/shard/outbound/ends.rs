@@ -16,7 +16,7 @@ use crate::message::{Action, Content, Draft};
 use crate::millis;
 use crate::name::TopicName;
 use crate::rule::RuleTable;
-use crate::shard::{Shard, Step};
+use crate::shard::{Applying, Shard};
 
 /// The shortest and the longest time between entries while a topic is open.
 const MIN_TICK_MS: u64 = 1_000;
@@ -113,7 +113,7 @@ impl Shard {
     /// Returns true if storing a draft would add an open topic.
     pub(crate) fn would_open(&self, draft: &Draft) -> bool {
         let name = &draft.topic;
-        self.row.rules.end_after(name).is_some()
+        self.header.rules.end_after(name).is_some()
             && draft.content.meta.end().is_none()
             && !self.is_open(name)
             && self.end_of(name).is_none()
@@ -123,21 +123,25 @@ impl Shard {
     /// entry, so without ticks a failover would give a silent topic its whole time again.
     pub(in crate::shards::shard) fn next_open_tick(&self) -> Option<u64> {
         let (deadline_ms, _) = self.outbound.open.order.first()?;
-        let now = self.row.running_ms;
+        let now = self.header.running_ms;
         let interval = deadline_ms.saturating_sub(now) / TICK_DIVISOR;
         Some(now.saturating_add(interval.clamp(MIN_TICK_MS, MAX_TICK_MS)))
     }
 
     /// Moves the deadline of a topic that has got a message, if it has the rule.
-    pub(in crate::shards::shard) fn extend_deadline(&mut self, name: &TopicName, step: &mut Step) {
-        let Some(after) = self.row.rules.end_after(name) else {
+    pub(in crate::shards::shard) fn extend_deadline(
+        &mut self,
+        name: &TopicName,
+        applying: &mut Applying,
+    ) {
+        let Some(after) = self.header.rules.end_after(name) else {
             return;
         };
         // A draft is refused at the limit, but the announcement of a deletion is not.
         if self.may_hold(self.open_fill()) || self.is_open(name) {
-            let deadline_ms = self.row.running_ms.saturating_add(millis(after));
+            let deadline_ms = self.header.running_ms.saturating_add(millis(after));
             self.outbound.open.set(name, deadline_ms);
-            step.digest.number(deadline_ms);
+            applying.digest.number(deadline_ms);
         }
     }
 
@@ -146,13 +150,13 @@ impl Shard {
         &mut self,
         name: &TopicName,
         end: EndReason,
-        step: &mut Step,
+        applying: &mut Applying,
     ) {
         if let Some(topic) = self.topics.get_mut(name) {
             Arc::make_mut(topic).set_end(Some(end));
         }
         self.outbound.open.remove(name);
-        step.digest.text(end.as_str());
+        applying.digest.text(end.as_str());
     }
 
     /// Applies [`Command::EndIdle`](crate::shard::Command::EndIdle).
@@ -160,9 +164,9 @@ impl Shard {
         &mut self,
         names: &[TopicName],
         wall_ms: u64,
-        step: &mut Step,
+        applying: &mut Applying,
     ) {
-        let (now, last) = (self.row.running_ms, Action::End(EndReason::Abandoned));
+        let (now, last) = (self.header.running_ms, Action::End(EndReason::Abandoned));
         let last = Content::empty(last);
         for name in names {
             let deadline = self.outbound.open.deadlines.get(name);
@@ -172,11 +176,11 @@ impl Shard {
             }
             self.outbound.open.remove(name);
             // After an accepted loss of rows, the deadline may be all that is left of a topic.
-            if self.row.rules.end_after(name).is_some()
+            if self.header.rules.end_after(name).is_some()
                 && self.end_of(name).is_none()
-                && let Some(message) = self.append_paged(name, &last, wall_ms, step)
+                && let Some(message) = self.append_paged(name, &last, wall_ms, applying)
             {
-                step.record_placed(name, message);
+                applying.record_placed(name, message);
             }
         }
     }
@@ -187,16 +191,20 @@ impl Shard {
     }
 
     /// Applies [`Command::PauseDeadlines`](crate::shard::Command::PauseDeadlines).
-    pub(in crate::shards::shard) fn pause_deadlines(&mut self, is_paused: bool, step: &mut Step) {
+    pub(in crate::shards::shard) fn pause_deadlines(
+        &mut self,
+        is_paused: bool,
+        applying: &mut Applying,
+    ) {
         let names: Vec<TopicName> = self.outbound.open.with_pause(!is_paused).cloned().collect();
-        step.digest.number(names.len() as u64);
+        applying.digest.number(names.len() as u64);
         for name in &names {
             if is_paused {
                 self.outbound.open.set(name, PAUSED);
-            } else if self.row.rules.end_after(name).is_none() {
+            } else if self.header.rules.end_after(name).is_none() {
                 self.restart_deadline(name);
             } else {
-                self.extend_deadline(name, step);
+                self.extend_deadline(name, applying);
             }
         }
     }
@@ -204,23 +212,23 @@ impl Shard {
     /// Gives an open topic its whole time, or the time for which it waits for its rule to return.
     fn restart_deadline(&mut self, name: &TopicName) {
         let after_ms = self
-            .row
+            .header
             .rules
             .end_after(name)
             .map_or(WITHOUT_RULE_MS, millis);
         self.outbound
             .open
-            .set(name, self.row.running_ms.saturating_add(after_ms));
+            .set(name, self.header.running_ms.saturating_add(after_ms));
     }
 
     /// Restarts the deadlines of the topics that have lost or regained the rule. A writer sends no
     /// keepalives without it, so the time before does not count.
     pub(in crate::shards::shard) fn apply_end_rules(&mut self, previous: &RuleTable) {
-        if self.row.level < LASTING_DEADLINES {
+        if self.header.level < LASTING_DEADLINES {
             return self.cancel_deadlines();
         }
         let has_changed = |topic: &&TopicName| {
-            previous.end_after(topic).is_some() != self.row.rules.end_after(topic).is_some()
+            previous.end_after(topic).is_some() != self.header.rules.end_after(topic).is_some()
         };
         let running = self.outbound.open.with_pause(false);
         let changed: Vec<TopicName> = running.filter(has_changed).cloned().collect();
@@ -229,7 +237,7 @@ impl Shard {
 
     /// Cancels the deadlines of the topics that no longer have the rule.
     fn cancel_deadlines(&mut self) {
-        let (rules, open) = (&self.row.rules, &mut self.outbound.open);
+        let (rules, open) = (&self.header.rules, &mut self.outbound.open);
         (open.deadlines).retain(|topic| rules.end_after(topic).is_some());
         if open.deadlines.len() < open.order.len() {
             let deadlines = &open.deadlines;

@@ -8,7 +8,7 @@ use crate::hook::{HookId, HookTable};
 use crate::message::Message;
 use crate::name::TopicName;
 use crate::position::{Epoch, Position};
-use crate::shard::{Reader, Shard, Step};
+use crate::shard::{Applying, Reader, Shard};
 
 /// Maximum number of cursors of one hook, which is divided among the shards.
 const MAX_CURSORS: u32 = 1_000_000;
@@ -136,7 +136,7 @@ impl HookCursors {
         topic: &TopicName,
         message: &Message,
         shards: u32,
-        step: &mut Step,
+        applying: &mut Applying,
     ) {
         let is_last = message.content.meta.end().is_some();
         for (&id, filter) in &self.table.rows {
@@ -145,9 +145,9 @@ impl HookCursors {
             }
             let backlog = self.hooks.entry(id).or_default();
             if backlog.extend(topic, message, (MAX_CURSORS / shards.max(1)) as usize) {
-                step.record_backlog(Reader::Hook(id), topic);
+                applying.record_backlog(Reader::Hook(id), topic);
             }
-            step.digest.number(backlog.lag);
+            applying.digest.number(backlog.lag);
         }
     }
 

@@ -10,7 +10,7 @@ use crate::code::Code;
 use crate::fence::Fence;
 use crate::message::Draft;
 use crate::position::Position;
-use crate::shard::{DraftOutcome, Shard, Step};
+use crate::shard::{Applying, DraftOutcome, Shard};
 
 /// The number of keys that a shard remembers, which is more than the rows of a round.
 const MAX_KEYS: usize = 4_096;
@@ -52,7 +52,7 @@ impl Shard {
         draft: &Draft,
         (key, fence): ([u8; 16], Fence),
         wall_ms: u64,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> DraftOutcome {
         let outbox = &mut self.outbound.outbox;
         if fence < outbox.fence {
@@ -69,7 +69,7 @@ impl Shard {
             key: None,
             ..draft.clone()
         };
-        let outcome = self.place_draft(&plain, wall_ms, step);
+        let outcome = self.place_draft(&plain, wall_ms, applying);
         match outcome {
             DraftOutcome::Placed { position, .. } => self.outbound.outbox.insert(key, position),
             DraftOutcome::Ephemeral => return DraftOutcome::Refused(Code::InvalidArgument.into()),

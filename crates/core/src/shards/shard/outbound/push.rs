@@ -8,7 +8,7 @@ use crate::chunk_map::ChunkMap;
 use crate::name::TopicName;
 use crate::position::{Epoch, Position};
 use crate::push::device::DeviceId;
-use crate::shard::{Reader, Shard, Step};
+use crate::shard::{Applying, Reader, Shard};
 
 type ByDevice<T> = ChunkMap<(TopicName, DeviceId), T>;
 
@@ -56,7 +56,12 @@ impl PushCursors {
         }
     }
 
-    pub(super) fn note_message(&mut self, topic: &TopicName, head: Position, step: &mut Step) {
+    pub(super) fn note_message(
+        &mut self,
+        topic: &TopicName,
+        head: Position,
+        applying: &mut Applying,
+    ) {
         let old = self.shared.get(topic);
         let (after, served) = old.map_or((head.before(), None), |old| (old.after, old.served));
         self.shared.insert(
@@ -67,8 +72,8 @@ impl PushCursors {
                 served,
             },
         );
-        step.digest.position(after);
-        step.record_backlog(Reader::Push, topic);
+        applying.digest.position(after);
+        applying.record_backlog(Reader::Push, topic);
     }
 
     pub(super) fn advance(
@@ -172,7 +177,7 @@ impl PushCursors {
 impl Shard {
     /// Returns the delay of a topic's notifications, or `None` if they are not pushed.
     pub fn push_after(&self, topic: &TopicName) -> Option<Duration> {
-        self.row.rules.push_after(topic)
+        self.header.rules.push_after(topic)
     }
 
     /// Returns the cursor that a topic's devices share, or `None` if it has no backlog.

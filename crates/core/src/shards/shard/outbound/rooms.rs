@@ -7,7 +7,7 @@ use crate::message::{Content, EventName};
 use crate::name::TopicName;
 use crate::presence::{Member, MemberId, event_json};
 use crate::rule::{Class, RuleLayer};
-use crate::shard::{Announcement, RoomChange, Shard, Step};
+use crate::shard::{Announcement, Applying, RoomChange, Shard};
 use crate::topic::Topic;
 
 /// Each occupied room has a row without a member, followed by those of its announced members.
@@ -105,7 +105,7 @@ impl Shard {
         &mut self,
         announcement: &Announcement,
         wall_ms: u64,
-        step: &mut Step,
+        applying: &mut Applying,
     ) {
         let topic = &announcement.events;
         let Some(room) = topic
@@ -121,14 +121,14 @@ impl Shard {
         if events.is_empty() {
             return;
         }
-        self.restore_forgotten(topic, step);
+        self.restore_forgotten(topic, applying);
         if !self.topics.contains_key(topic) && !announcement.is_refused && self.may_hold_events() {
             let row = Topic::new(Class::Durable, RuleLayer::default(), self.next_epoch());
-            self.begin_topic(topic, row, step);
+            self.begin_topic(topic, row, applying);
         }
         for event in &events {
-            match self.append_paged(topic, event, wall_ms, step) {
-                Some(message) => step.record_placed(topic, message),
+            match self.append_paged(topic, event, wall_ms, applying) {
+                Some(message) => applying.record_placed(topic, message),
                 None => self.outbound.hooks.note_dropped(topic),
             }
         }

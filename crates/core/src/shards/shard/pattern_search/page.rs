@@ -223,7 +223,7 @@ impl PatternPage {
 
     /// Returns the reason and the last entry of a gap of the whole pattern, if one is needed.
     fn pattern_gap(&self, shard: &Shard) -> Option<(GapReason, u64)> {
-        let forgotten = shard.row.forgotten_index;
+        let forgotten = shard.header.forgotten_index;
         if self.search.after.excused_through().is_some() {
             return None;
         } else if self.search.lacks_forgotten(shard) {

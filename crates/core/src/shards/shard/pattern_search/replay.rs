@@ -67,12 +67,12 @@ impl Shard {
     /// Returns the baseline of a replay that begins now.
     pub fn baseline(&self) -> Baseline {
         Baseline {
-            repaired: self.row.log_number(),
-            index: self.row.applied.index,
-            running_ms: self.row.running_ms,
-            rules_version: self.row.rules.version,
+            repaired: self.header.log_number(),
+            index: self.header.applied.index,
+            running_ms: self.header.running_ms,
+            rules_version: self.header.rules.version,
             floor: self.paging().map_or(0, |paging| paging.floor),
-            forgotten_index: self.row.forgotten_index,
+            forgotten_index: self.header.forgotten_index,
         }
     }
 }
@@ -99,13 +99,14 @@ impl PatternSearch {
         deleted.for_each(|stone| seek.include(stone.newest_index));
         matches.through = self.after.advanced(seek.after, None);
         // The times of a forgotten topic's messages are not known, apart from their minimum age.
-        let forgotten = shard.row.forgotten_index;
+        let forgotten = shard.header.forgotten_index;
         let began_ms = self.replay.map_or(0, |replay| replay.baseline.running_ms);
         let age_ms = seek
             .time
             .age_ms
-            .saturating_add(shard.row.running_ms.saturating_sub(began_ms));
-        if forgotten > 0 && age_ms >= millis(shortest_forget_after(&shard.row.rules, &self.pattern))
+            .saturating_add(shard.header.running_ms.saturating_sub(began_ms));
+        if forgotten > 0
+            && age_ms >= millis(shortest_forget_after(&shard.header.rules, &self.pattern))
         {
             matches.gap = Some(GapReason::Trimmed(Some(TrimmedBy::Age)));
             if forgotten > seek.after {
@@ -128,11 +129,11 @@ impl PatternSearch {
 
     /// Returns true if the reader may lack messages of a topic whose name the shard no longer has.
     pub(super) fn lacks_forgotten(&self, shard: &Shard) -> bool {
-        let (forgotten, after) = (shard.row.forgotten_index, self.after.index);
+        let (forgotten, after) = (shard.header.forgotten_index, self.after.index);
         let is_since = |ShardReplay { baseline, .. }| {
             let has_deleted = shard
                 .tombstones
-                .has_all_after(baseline.running_ms, shard.row.running_ms);
+                .has_all_after(baseline.running_ms, shard.header.running_ms);
             let known = shard
                 .removals
                 .has_forgotten(baseline.index, &self.pattern, after);

@@ -217,7 +217,7 @@ fn nothing_is_placed_before_the_shard_has_begun() {
 fn few_shards_hold_as_many_keys_as_sixteen_from_level_11() {
     let limit = |shards, level| {
         let mut shard = Shard::new(shards);
-        shard.row.level = level;
+        shard.header.level = level;
         shard.key_fill().limit / 1_000_000
     };
     let limits = |level| [1, 3, 15, 16, 64].map(|shards| limit(shards, level));

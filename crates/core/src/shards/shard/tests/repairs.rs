@@ -101,7 +101,7 @@ fn a_topic_keeps_four_seams_whether_or_not_its_row_was_in_memory() {
         heads.push(world.head("news"));
         world.repair(TIME + later);
         let mut loaded = stored.clone().into_topic();
-        world.shard.row.adopt_repair(&mut loaded);
+        world.shard.header.adopt_repair(&mut loaded);
         assert_eq!(loaded.row(), world.shard.topics[&name("news")].row());
     }
     world.publish("news");
@@ -117,7 +117,7 @@ fn a_row_with_messages_that_are_newer_than_a_repair_gets_no_seam_for_it() {
     let mut rebuilt = world.shard.topics[&name("news")].row().unwrap();
     (rebuilt.head.epoch, rebuilt.seams) = (old(0).epoch, Vec::new());
     let mut topic = rebuilt.into_topic();
-    world.shard.row.adopt_repair(&mut topic);
+    world.shard.header.adopt_repair(&mut topic);
     assert_eq!(topic.history().head(), world.head("news"));
     assert!(topic.seams().is_empty());
 }

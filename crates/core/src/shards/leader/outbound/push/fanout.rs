@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::note::{Note, notes};
-use super::{LaneKey, PAGE, Step};
+use super::{LaneKey, PAGE, TopicStep};
 use crate::gap::Page;
 use crate::leader::outbound::{Job, POSTPONE, page_end};
 use crate::position::Position;
@@ -30,7 +30,7 @@ pub(super) struct Round {
     attached: BTreeMap<DeviceId, Option<DeviceId>>,
 }
 
-impl Step<'_, '_> {
+impl TopicStep<'_, '_> {
     /// Records that the head is committed. Returns the cursor and the delay, if there is a backlog.
     pub(super) fn observe(&mut self) -> Option<(PushCursor, Duration)> {
         let (cursor, delay) = (self.cursor()?, self.scope.shard.push_after(self.name)?);

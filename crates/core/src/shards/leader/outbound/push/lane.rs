@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::hosts::HostName;
 use super::note::{Note, notes};
-use super::{Attempt, LaneKey, PAGE, Sent, Step};
+use super::{Attempt, LaneKey, PAGE, Sent, TopicStep};
 use crate::gap::Page;
 use crate::leader::outbound::gate::backoff;
 use crate::leader::outbound::{Effect, Job, POSTPONE, page_end};
@@ -76,7 +76,7 @@ impl Lane {
     }
 }
 
-impl Step<'_, '_> {
+impl TopicStep<'_, '_> {
     fn new_key(&mut self, id: DeviceId) -> Option<Arc<LaneKey>> {
         let device = self.scope.shard.device(id)?;
         self.common.last_serial += 1;

@@ -1,16 +1,16 @@
 //! Retention outside of publishing: expiry over time, after a rule change, and for the budget.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::Shard;
-use super::apply::{Step, note_topic};
 use crate::budget::stage;
 use crate::gap::TrimmedBy;
 use crate::history::Limits;
 use crate::level::BOUNDED_TICKS;
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset};
+use crate::shard::Shard;
+use crate::shard::apply::{Applying, note_topic};
+use crate::topic::Topic;
 
 /// The number of topics that one tick or one sweep step checks, which bounds the time of an entry.
 const MAX_TOPICS_PER_ENTRY: usize = 1_024;
@@ -19,13 +19,13 @@ const MAX_TOPICS_PER_ENTRY: usize = 1_024;
 const MAX_DROPS_PER_ENTRY: usize = 4_096;
 
 impl Shard {
-    /// Applies [`Command::Trim`](super::Command::Trim). Returns the number of messages dropped.
-    pub(super) fn trim(
+    /// Applies [`Command::Trim`](crate::shard::Command::Trim). Returns the number of messages dropped.
+    pub(in crate::shards::shard) fn trim(
         &mut self,
         name: &TopicName,
         epoch: Epoch,
         through: Offset,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> u64 {
         let Some(topic) = self.topics.get_mut(name) else {
             return 0;
@@ -38,18 +38,18 @@ impl Shard {
         let freed = topic.history.cut(through);
         self.bytes = self.bytes.saturating_sub(freed);
         self.order.change(name, rank, topic.rank());
-        note_topic(&mut step.digest, name, topic);
+        note_topic(&mut applying.digest, name, topic);
         (before - topic.history.len()) as u64
     }
 
-    /// Applies [`Command::TrimTo`](super::Command::TrimTo). Returns the number of messages dropped.
-    pub(super) fn trim_to(&mut self, limit: u64, step: &mut Step) -> u64 {
+    /// Applies [`Command::TrimTo`](crate::shard::Command::TrimTo). Returns the number of messages dropped.
+    pub(in crate::shards::shard) fn trim_to(&mut self, limit: u64, applying: &mut Applying) -> u64 {
         let (mut dropped, mut steps) = (0, 0_usize);
         while steps < MAX_DROPS_PER_ENTRY && self.bytes > limit {
             let Some(name) = self.order.first(limit).cloned() else {
                 break;
             };
-            let gone = self.evict(&name, limit, MAX_DROPS_PER_ENTRY - steps, step);
+            let gone = self.evict(&name, limit, MAX_DROPS_PER_ENTRY - steps, applying);
             dropped += gone;
             steps += gone.max(1);
         }
@@ -59,14 +59,20 @@ impl Shard {
     /// Drops up to `drops` of a topic's oldest messages, while it is among the largest and the
     /// shard retains more than `limit` bytes. If the topic's rank was stale, only the rank is
     /// updated.
-    fn evict(&mut self, name: &TopicName, limit: u64, drops: usize, step: &mut Step) -> usize {
+    fn evict(
+        &mut self,
+        name: &TopicName,
+        limit: u64,
+        drops: usize,
+        applying: &mut Applying,
+    ) -> usize {
         let Some(topic) = self.topics.get_mut(name) else {
             return 0;
         };
         let topic = Arc::make_mut(topic);
         let rank = topic.rank();
-        let limits = Limits::from(topic.cached_rules(name, &self.row.rules));
-        let mut freed = topic.history.trim(limits, self.row.running_ms);
+        let limits = Limits::from(topic.cached_rules(name, &self.header.rules));
+        let mut freed = topic.history.trim(limits, self.header.running_ms);
         let mut dropped = 0;
         if freed == 0 && topic.ages_out_at(limits) == Some(topic.due_ms) {
             let held = topic.history.bytes();
@@ -79,27 +85,26 @@ impl Shard {
             }
         }
         self.bytes = self.bytes.saturating_sub(freed);
-        self.row.settle(name, topic, limits);
+        self.header.settle(name, topic, limits);
         self.order.change(name, rank, topic.rank());
-        note_topic(&mut step.digest, name, topic);
+        note_topic(&mut applying.digest, name, topic);
         dropped
     }
 
     /// Drops expired messages from the topics that are due, up to the limit for one entry. The
     /// leader proposes another tick at once if work remains.
-    pub(super) fn tick(&mut self, step: &mut Step) {
-        self.expire_devices(step);
-        let now = self.row.running_ms;
+    pub(in crate::shards::shard) fn expire_in_memory(&mut self, applying: &mut Applying) {
+        let now = self.header.running_ms;
         let due = self.order.by_turn().take(MAX_TOPICS_PER_ENTRY);
         let due = due.take_while(|(due, _)| *due <= now);
         let names: Vec<TopicName> = due.map(|(_, name)| name.clone()).collect();
         // Older binaries drop all of a topic's expired messages at once.
-        let mut room = match self.row.level >= BOUNDED_TICKS {
+        let mut room = match self.header.level >= BOUNDED_TICKS {
             true => MAX_DROPS_PER_ENTRY,
             false => usize::MAX,
         };
         for name in &names {
-            room -= self.enforce_retention(name, room, step);
+            room -= self.enforce_retention(name, room, applying);
             if room == 0 {
                 break;
             }
@@ -107,8 +112,8 @@ impl Shard {
     }
 
     /// Applies new rules to idle topics. Each entry checks some of them, until all are done.
-    pub(super) fn sweep(&mut self, step: &mut Step) {
-        let Some(from) = self.row.sweep.take() else {
+    pub(in crate::shards::shard) fn sweep_in_memory(&mut self, applying: &mut Applying) {
+        let Some(from) = self.header.sweep.take() else {
             return;
         };
         let mut names: Vec<TopicName> = self
@@ -118,64 +123,48 @@ impl Shard {
             .map(|(name, _)| name.clone())
             .collect();
         if names.len() > MAX_TOPICS_PER_ENTRY {
-            self.row.sweep = names.pop();
+            self.header.sweep = names.pop();
         }
         for name in &names {
-            self.enforce_retention(name, usize::MAX, step);
+            self.enforce_retention(name, usize::MAX, applying);
         }
     }
 
     /// Trims up to `limit` messages from a topic under its current rules, and schedules its next
     /// check, or forgets it if it is unused. Returns the number of messages dropped.
-    pub(super) fn enforce_retention(
+    pub(in crate::shards::shard) fn enforce_retention(
         &mut self,
         name: &TopicName,
         limit: usize,
-        step: &mut Step,
+        applying: &mut Applying,
     ) -> usize {
         let Some(topic) = self.topics.get_mut(name) else {
             return 0;
         };
         let topic = Arc::make_mut(topic);
         let (rank, before) = (topic.rank(), topic.history.len());
-        let limits = Limits::from(topic.cached_rules(name, &self.row.rules));
-        let freed = topic.history.trim_some(limits, self.row.running_ms, limit);
+        let limits = Limits::from(topic.cached_rules(name, &self.header.rules));
+        let freed = topic
+            .history
+            .trim_some(limits, self.header.running_ms, limit);
         self.bytes = self.bytes.saturating_sub(freed);
-        self.row.settle(name, topic, limits);
+        self.header.settle(name, topic, limits);
         self.order.change(name, rank, topic.rank());
-        note_topic(&mut step.digest, name, topic);
+        note_topic(&mut applying.digest, name, topic);
         let dropped = before - topic.history.len();
-        self.forget_if_due(name, step);
+        self.forget_if_due(name, applying);
         dropped
     }
-}
 
-/// Schedules a leader's `Tick` entries in rounds. A round takes as many entries as needed, because
-/// the work of one entry is bounded.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Ticks {
-    /// When the next round may begin, on the leader's clock.
-    next: Duration,
-    /// The running time up to which the last round expires data.
-    round_ms: u64,
-}
-
-impl Ticks {
-    /// The interval between rounds. Everything that expires in between is dropped together.
-    pub const INTERVAL: Duration = Duration::from_secs(1);
-
-    /// Returns true if a new round begins, so that a `Tick` must be proposed.
-    pub fn begin(&mut self, now: Duration, running_ms: u64, shard: &Shard) -> bool {
-        let begins = now >= self.next && shard.needs_tick(running_ms);
-        if begins {
-            self.next = now + Self::INTERVAL;
-            self.round_ms = running_ms;
+    /// Forgets a topic if it is due. Its next check must just have been scheduled.
+    fn forget_if_due(&mut self, name: &TopicName, applying: &mut Applying) {
+        let now = self.header.running_ms;
+        let due = |topic: &&Arc<Topic>| {
+            let at = topic.due_ms;
+            topic.history().is_empty() && at != 0 && at <= now
+        };
+        if self.topics.get(name).filter(due).is_some() {
+            self.forget(name, applying);
         }
-        begins
-    }
-
-    /// Returns true if the last round is unfinished, so that another `Tick` follows at once.
-    pub fn has_more_work(&self, shard: &Shard) -> bool {
-        shard.needs_tick(self.round_ms)
     }
 }
