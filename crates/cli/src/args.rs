@@ -84,7 +84,9 @@ pub enum Command {
     Outbox(Outbox),
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
+    #[command(name = "export", visible_alias = "backup")]
     Backup(Backup),
+    #[command(name = "import", visible_alias = "restore")]
     Restore(Restore),
     Sessions(Sessions),
     Disconnect(Disconnect),

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::args::Backup;
 use crate::ask::count;
 use crate::failure::{Failure, or_usage_error};
+use crate::missing::MissingShards;
 use crate::progress::Progress;
 use crate::scan::{self, Page, Topics};
 use crate::topic::{default_layer, defaults, rules_json};
@@ -42,7 +43,8 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
         }
         export.rules(pattern.as_ref())?;
         let mut progress = Progress::start(&client.clock);
-        let mut topics = Topics::new(&client, pattern.as_ref());
+        let mut topics =
+            Topics::new(&client, pattern.as_ref()).without_missing(&MissingShards::default());
         while let Some(rows) = topics.next_page().await? {
             let write = async |page: Page<'_>| {
                 export.page(page)?;
@@ -58,7 +60,8 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
             )));
         }
         export.quotas(&quotas, pattern.as_ref())?;
-        export.end()?;
+        let missing = topics.missing();
+        export.end(&missing)?;
         output::note(&export.describe());
         if export.gaps > 0 {
             let gaps = count(export.gaps, "gap");
@@ -75,7 +78,8 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
             "{LACKS}, and a restore gives its messages new positions and times. To back up \
              a whole cluster, use `fanfare snapshot create`"
         ));
-        Ok(())
+        missing
+            .require_none("the export is incomplete, and importing it needs `--allow-incomplete`")
     })
 }
 
@@ -165,8 +169,16 @@ impl Export {
         self.last_topic.clone().unwrap_or_else(marker::empty_gap)
     }
 
-    fn end(&self) -> Result<(), Failure> {
+    fn end(&mut self, missing: &MissingShards) -> Result<(), Failure> {
         let (mut line, messages) = (self.filler(), self.messages);
+        if !missing.is_empty() {
+            // Older releases ignore this marker, and fail only if one has promised an end.
+            if !self.has_begun {
+                self.line(self.filler())?;
+            }
+            Marker::Partial.put(&mut line);
+            return self.line(missing.mark(line));
+        }
         Marker::End { messages }.put(&mut line);
         output::line(&line.to_string())
     }

@@ -5,7 +5,7 @@ mod tenant;
 
 use std::time::Duration;
 
-use fanfare_client::TopicPattern;
+use fanfare_client::{AdminError, TopicPattern};
 use fanfare_core::credential::check_subject;
 use serde_json::json;
 
@@ -45,10 +45,11 @@ pub fn run(args: &Erase) -> Result<(), Failure> {
         if !args.yes {
             confirm(client, subject, args.announce, &own, &searches).await?;
         }
-        revoke(client, subject, is_json).await?;
+        let devices = revoke(client, subject, is_json).await?;
+        client.clock.sleep(REVOCATION_DELAY).await;
 
         // A step that fails must not keep the later ones from erasing what they can.
-        let mut results = vec![presence::erase(client, subject, is_json).await];
+        let mut results = vec![devices, presence::erase(client, subject, is_json).await];
         for pattern in &own {
             results.push(delete_matching::run(client, pattern, true, is_json).await);
         }
@@ -107,16 +108,23 @@ async fn confirm(
     .await
 }
 
-async fn revoke(client: &RetryingAdmin, subject: &str, is_json: bool) -> Result<(), Failure> {
-    let revoked = client.call(async |admin| admin.revoke_subject(subject).await);
-    let json = json!({ "subject": subject, "revoked_ms": revoked.await? });
-    output::result(
-        is_json,
-        json,
-        format!("revoked the tokens and push devices of {subject}"),
-    )?;
-    client.clock.sleep(REVOCATION_DELAY).await;
-    Ok(())
+/// Fails unless the tokens are revoked. The inner result says whether all push devices are removed too.
+async fn revoke(
+    client: &RetryingAdmin,
+    subject: &str,
+    is_json: bool,
+) -> Result<Result<(), Failure>, Failure> {
+    let revoked = client.call(async |admin| match admin.revoke_subject(subject).await {
+        Err(AdminError::Refused(why)) if why.problem.field.as_deref() == Some("devices") => {
+            Ok(Err(connection::refused(&why)))
+        }
+        result => result.map(Ok),
+    });
+    Ok(revoked.await?.and_then(|revoked_ms| {
+        let json = json!({ "subject": subject, "revoked_ms": revoked_ms });
+        let text = format!("revoked the tokens and push devices of {subject}");
+        output::result(is_json, json, text)
+    }))
 }
 
 async fn erase_trace(client: &RetryingAdmin, subject: &str, is_json: bool) -> Result<(), Failure> {

@@ -14,6 +14,7 @@ use crate::args::{CommonArgs, CreateHook, HookCommand, NamedHook};
 use crate::ask::{self, count};
 use crate::connection::run_admin;
 use crate::failure::Failure;
+use crate::missing::MissingShards;
 use crate::table::{age, author, or_dash, sanitize};
 use crate::{output, token};
 
@@ -155,8 +156,10 @@ fn print_done(name: &str, done: &str, is_json: bool) -> Result<(), Failure> {
 }
 
 fn print_list(list: &HookList, is_json: bool) -> Result<(), Failure> {
+    let missing = MissingShards::from_iter(list.missing_shards.iter().copied());
     if is_json {
-        output::lines(list.hooks.iter().map(admin_json::hook))?;
+        let lines = list.hooks.iter().map(admin_json::hook);
+        output::lines(lines.map(|line| missing.mark(line)))?;
     } else if list.hooks.is_empty() {
         output::note("there are no hooks yet: `fanfare hook create --help`");
     } else {
@@ -164,13 +167,7 @@ fn print_list(list: &HookList, is_json: bool) -> Result<(), Failure> {
         output::table("NAME|STATE|LAG|OLDEST|MISSED|BATCH|PARALLEL", &rows)?;
         output::lines(list.hooks.iter().flat_map(details))?;
     }
-    match list.missing_shards.len() as u64 {
-        0 => Ok(()),
-        missing => Err(Failure::Unsuccessful(format!(
-            "{} did not respond, so lags and errors are incomplete: see `fanfare cluster status`",
-            count(missing, "shard")
-        ))),
-    }
+    missing.require_none("lags and errors are incomplete")
 }
 
 fn cells(hook: &HookRow) -> [String; 7] {

@@ -28,6 +28,7 @@ mod import;
 mod manual;
 mod members;
 mod message;
+mod missing;
 mod node;
 mod outbox;
 mod output;

@@ -10,6 +10,7 @@ use crate::args::{DeleteMessage, MessageCommand};
 use crate::ask::{count, require_confirmation};
 use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal, or_usage_error};
+use crate::missing::MissingShards;
 use crate::progress::Progress;
 use crate::scan::{self, Page, Topics};
 use crate::{connection, output, topic};
@@ -73,16 +74,17 @@ fn report(search: &Search<'_>, totals: &Totals, is_json: bool) -> Result<(), Fai
         "deleted": { "topics": totals.topics, "messages": totals.messages },
     });
     let text = format!("deleted {} by {author}", totals.describe());
-    output::result(is_json, json, text)?;
+    output::result(is_json, totals.missing.mark(json), text)?;
     if totals.ephemeral > 0 {
         output::note(&format!(
             "{} not searched: single messages cannot be deleted there, but `fanfare topic delete` \
              removes all of them",
             count(totals.ephemeral, "ephemeral topic")
         ));
-    } else if totals.searched == 0 {
+    } else if totals.searched == 0 && totals.missing.is_empty() {
         output::note(&format!("no topic matches {pattern}"));
     }
+    totals.missing.require_none("messages may be left")?;
     match totals.is_incomplete {
         true => Err(Failure::Unsuccessful(
             "a topic was recreated or repaired during the search, so messages may be left: run \
@@ -114,6 +116,7 @@ struct Totals {
     displaced: u64,
     /// True if the epoch of a topic changed while it was read.
     is_incomplete: bool,
+    missing: MissingShards,
 }
 
 impl Totals {
@@ -122,6 +125,9 @@ impl Totals {
         if self.displaced > 0 {
             let displaced = count(self.displaced, "old message");
             text += &format!(", and the announcements trim {displaced} (see --retain-count)");
+        }
+        if !self.missing.is_empty() {
+            text += &format!(" (not counting {})", self.missing);
         }
         (self.messages > 0).then_some(text)
     }
@@ -161,7 +167,8 @@ impl Search<'_> {
         let (mut is_topic_counted, mut room) = (false, 0);
         // The author's values in the current topic.
         let mut values = BTreeSet::new();
-        let mut topics = Topics::new(self.client, Some(&self.pattern));
+        let mut topics =
+            Topics::new(self.client, Some(&self.pattern)).without_missing(&totals.missing);
         while let Some(mut rows) = topics.next_page().await? {
             let listed = rows.len();
             rows.retain(|row| row.info.class == Class::Durable);
@@ -200,6 +207,7 @@ impl Search<'_> {
             };
             scan::for_each_page(self.client, &rows, visit).await?;
         }
+        totals.missing = topics.missing();
         Ok(totals)
     }
 

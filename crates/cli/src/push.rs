@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fanfare_client::{Admin, DeviceQuery, DeviceRow, TopicName, parse_start};
+use fanfare_client::{Admin, AdminError, DeviceQuery, DeviceRow, TopicName, parse_start};
 use fanfare_core::millis;
 use fanfare_core::push::device::DeviceId;
 use fanfare_core::seek::StartAt;
@@ -14,8 +14,11 @@ use crate::args::{DeviceSelection, PushCommand, duration};
 use crate::ask::{self, count};
 use crate::connection::run_admin;
 use crate::failure::{Failure, or_usage_error};
+use crate::missing::MissingShards;
 use crate::table::{age, optional, or_dash, sanitize};
 use crate::{output, token};
+
+const INCOMPLETE: &str = "the list is incomplete";
 
 pub fn run(command: &PushCommand) -> Result<(), Failure> {
     match command {
@@ -44,6 +47,7 @@ pub fn run(command: &PushCommand) -> Result<(), Failure> {
 
 fn query(selection: &DeviceSelection) -> Result<DeviceQuery, Failure> {
     let mut query = DeviceQuery::default();
+    query.allow_partial = true;
     query.subject.clone_from(&selection.subject);
     if let Some(id) = &selection.device {
         let id = or_usage_error("--device", id.trim().parse::<DeviceId>())?;
@@ -94,19 +98,25 @@ fn only_subject(query: &DeviceQuery) -> Option<&str> {
 async fn find(
     admin: &Admin,
     query: &DeviceQuery,
-    mut take: impl FnMut(Vec<DeviceRow>) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let mut query = query.clone();
-    // This call also works below feature level 11.
-    if let Some(subject) = only_subject(&query) {
-        return take(admin.devices(subject).await?);
-    }
+    mut take: impl FnMut(Vec<DeviceRow>, &MissingShards) -> Result<(), Failure>,
+) -> Result<MissingShards, Failure> {
+    let (mut query, mut missing) = (query.clone(), MissingShards::default());
     loop {
-        let page = admin.find_devices(&query).await?;
-        take(page.devices)?;
+        let page = match (admin.find_devices(&query).await, only_subject(&query)) {
+            // The other call also works below feature level 11.
+            (Err(AdminError::Refused(why)), Some(subject))
+                if why.problem.retry_after_ms.is_none() && query.page_token.is_none() =>
+            {
+                take(admin.devices(subject).await?, &missing)?;
+                return Ok(missing);
+            }
+            (page, _) => page?,
+        };
+        missing.add(page.missing_shards);
+        take(page.devices, &missing)?;
         query.page_token = page.next_page_token;
         if query.page_token.is_none() {
-            return Ok(());
+            return Ok(missing);
         }
     }
 }
@@ -120,7 +130,10 @@ async fn list(admin: &Admin, query: &DeviceQuery, is_json: bool) -> Result<(), F
                 "subject": row.subject, "registered": registered(row),
             })
         };
-        return find(admin, query, |page| output::lines(page.iter().map(line))).await;
+        let print = |page: Vec<DeviceRow>, missing: &MissingShards| {
+            output::lines(page.iter().map(|row| missing.mark(line(row))))
+        };
+        return find(admin, query, print).await?.require_none(INCOMPLETE);
     }
     let cells = |row: &DeviceRow| {
         [
@@ -136,14 +149,16 @@ async fn list(admin: &Admin, query: &DeviceQuery, is_json: bool) -> Result<(), F
         ]
     };
     let mut rows = Vec::new();
-    let collect = |page: Vec<DeviceRow>| {
+    let collect = |page: Vec<DeviceRow>, _: &MissingShards| {
         rows.extend(page.iter().map(cells));
         Ok(())
     };
-    find(admin, query, collect).await?;
+    let missing = find(admin, query, collect).await?;
     if !rows.is_empty() {
-        return output::table("ID|KIND|TOPICS|SUBJECT|REGISTERED|LAST ERROR", &rows);
+        output::table("ID|KIND|TOPICS|SUBJECT|REGISTERED|LAST ERROR", &rows)?;
+        return missing.require_none(INCOMPLETE);
     }
+    missing.require_none(INCOMPLETE)?;
     output::note(if only_subject(query).is_some() {
         "this subject has no devices. Those that were registered without a token have the subject ''"
     } else {
@@ -158,12 +173,12 @@ async fn confirm(admin: &Admin, query: &DeviceQuery, yes: bool) -> Result<(), Fa
         return Ok(());
     }
     let mut devices = 0;
-    let add = |page: Vec<DeviceRow>| {
+    let add = |page: Vec<DeviceRow>, _: &MissingShards| {
         devices += page.len() as u64;
         Ok(())
     };
-    find(admin, query, add).await?;
-    if devices == 0 {
+    let missing = find(admin, query, add).await?;
+    if devices == 0 && missing.is_empty() {
         return Ok(());
     }
     let act = format!("this removes {}", describe(query, devices));
@@ -171,7 +186,7 @@ async fn confirm(admin: &Admin, query: &DeviceQuery, yes: bool) -> Result<(), Fa
 }
 
 async fn remove(admin: &Admin, mut query: DeviceQuery, is_json: bool) -> Result<(), Failure> {
-    let mut devices = 0;
+    let (mut devices, mut missing) = (0, MissingShards::default());
     loop {
         let page = admin.remove_devices(&query).await.inspect_err(|_| {
             if devices > 0 {
@@ -180,10 +195,12 @@ async fn remove(admin: &Admin, mut query: DeviceQuery, is_json: bool) -> Result<
             }
         })?;
         devices += page.devices.len() as u64;
+        missing.add(page.missing_shards);
         query.page_token = page.next_page_token;
         if query.page_token.is_none() {
             let text = format!("removed {}", describe(&query, devices));
-            return output::result(is_json, json!({ "removed": devices }), text);
+            output::result(is_json, missing.mark(json!({ "removed": devices })), text)?;
+            return missing.require_none("registrations may be left");
         }
     }
 }

@@ -4,13 +4,15 @@
 use std::time::Duration;
 
 use fanfare_client::{
-    Admin, AdminError, Code, Machine, Position, Received, TopicPattern, TopicRow, TopicState,
+    Admin, AdminError, Code, ListedShards, Machine, Position, Received, TopicPattern, TopicRow,
+    TopicState,
 };
 use fanfare_core::state::StateRequest;
 use futures_util::future::try_join_all;
 
 use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal};
+use crate::missing::MissingShards;
 
 /// How long a request is retried during an outage.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -35,6 +37,7 @@ pub struct Topics<'a> {
     pattern: Option<&'a TopicPattern>,
     token: Option<String>,
     includes_events: bool,
+    shards: ListedShards,
 }
 
 impl<'a> Topics<'a> {
@@ -44,6 +47,7 @@ impl<'a> Topics<'a> {
             pattern,
             token: Some(String::new()),
             includes_events: false,
+            shards: ListedShards::default(),
         }
     }
 
@@ -53,14 +57,32 @@ impl<'a> Topics<'a> {
         self
     }
 
+    /// Leaves out the shards of `known`, and those that do not respond for the first page. The caller
+    /// must report [`Self::missing`]. A shard that fails later is waited for, so each is listed whole.
+    pub fn without_missing(mut self, known: &MissingShards) -> Self {
+        self.shards.allow_partial = true;
+        self.shards.skip = known.iter().collect();
+        self
+    }
+
+    pub fn missing(&self) -> MissingShards {
+        self.shards.skip.iter().copied().collect()
+    }
+
     /// Returns the next page, or `None` after the last.
     pub async fn next_page(&mut self) -> Result<Option<Vec<TopicRow>>, AdminError> {
         let Some(token) = self.token.take() else {
             return Ok(None);
         };
-        let list = async |admin: &Admin| admin.topic_rows(self.pattern, &token).await;
-        let (mut rows, next) = self.client.call(list).await?;
-        self.token = next;
+        let list = async |admin: &Admin| admin.topic_list(self.pattern, &token, &self.shards).await;
+        let mut page = self.client.call(&list).await?;
+        // One slow election must not make a long scan incomplete.
+        if page.missing_shards.len() > self.shards.skip.len() {
+            page = self.client.call(&list).await?;
+        }
+        (self.shards.allow_partial, self.shards.skip) = (false, page.missing_shards);
+        self.token = page.next_page_token;
+        let mut rows = page.topics;
         rows.retain(|row| {
             let name = &row.info.name;
             !name.is_system() || (self.includes_events && name.is_events())

@@ -10,7 +10,7 @@ mod retention;
 
 use std::time::Duration;
 
-use fanfare_client::{Admin, Code, PatternRules, Spelled as _, TopicInfo, TopicRow};
+use fanfare_client::{Admin, Code, ListedShards, PatternRules, Spelled as _, TopicInfo, TopicRow};
 use fanfare_core::millis;
 use fanfare_core::name::{BadTopicName, TopicName, TopicPattern};
 use fanfare_core::rule::{self, CreatePolicy, Definition, RuleLayer};
@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use crate::args::{RuleFlags, TopicCommand};
 use crate::ask::count;
 use crate::failure::{Failure, is_refusal, or_usage_error};
+use crate::missing::MissingShards;
 use crate::{connection, output, scan};
 pub use change::{await_rules, describe_dropped, optional};
 
@@ -154,17 +155,24 @@ pub fn pattern(raw: &str) -> Result<TopicPattern, Failure> {
     or_usage_error(&format!("PATTERN `{raw}`"), crate::pattern::parse(raw))
 }
 
-/// Calls `visit` with each topic that matches the pattern, in the order of their names.
+/// Calls `visit` with each topic that matches the pattern, in the order of their names. It leaves out
+/// the `missing` shards, and adds those that do not respond.
 async fn for_each_topic(
     admin: &Admin,
     pattern: Option<&TopicPattern>,
-    mut visit: impl FnMut(TopicRow) -> Result<(), Failure>,
+    missing: &mut MissingShards,
+    mut visit: impl FnMut(TopicRow, &MissingShards) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let mut token = Some(String::new());
-    while let Some(page) = token {
-        let (topics, next) = admin.topic_rows(pattern, &page).await?;
-        topics.into_iter().try_for_each(&mut visit)?;
-        token = next;
+    let (mut next, mut shards) = (Some(String::new()), ListedShards::default());
+    shards.allow_partial = true;
+    while let Some(token) = next {
+        shards.skip = missing.iter().collect();
+        let page = admin.topic_list(pattern, &token, &shards).await?;
+        missing.add(page.missing_shards);
+        for topic in page.topics {
+            visit(topic, missing)?;
+        }
+        next = page.next_page_token;
     }
     Ok(())
 }
@@ -174,7 +182,7 @@ async fn list(admin: &Admin, pattern: Option<&TopicPattern>, json: bool) -> Resu
         format!("{class:<10} {start:>18} {head:>18} {bytes:>10}  {topic}")
     };
     let mut headed = json;
-    let print = |topic: TopicRow| {
+    let print = |topic: TopicRow, missing: &MissingShards| {
         if !std::mem::replace(&mut headed, true) {
             output::line(&row("CLASS", "START", "HEAD", "BYTES", "TOPIC"))?;
         }
@@ -186,9 +194,11 @@ async fn list(admin: &Admin, pattern: Option<&TopicPattern>, json: bool) -> Resu
             &info.bytes.to_string(),
             &name_with_remarks(&topic),
         );
-        output::result(json, info_json(&topic), text)
+        output::result(json, missing.mark(info_json(&topic)), text)
     };
-    for_each_topic(admin, pattern, print).await
+    let mut missing = MissingShards::default();
+    for_each_topic(admin, pattern, &mut missing, print).await?;
+    missing.require_none("the list is incomplete")
 }
 
 /// The end and the values follow the name, so that the columns are the same for all topics.

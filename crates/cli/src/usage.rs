@@ -8,6 +8,7 @@ use fanfare_server::admin_json;
 use crate::args::Usage;
 use crate::ask::count;
 use crate::failure::{Failure, or_usage_error};
+use crate::missing::MissingShards;
 use crate::progress::Progress;
 use crate::table::{bytes, or_dash};
 use crate::{connection, output, quota};
@@ -40,7 +41,12 @@ pub fn run(args: &Usage) -> Result<(), Failure> {
             progress.update(|| format!("measured {}", count(rows.len() as u64, "tenant")));
         }
         rows.sort_by_key(|row| Reverse(row.bytes));
-        print(&rows, &pattern, args.common.json)?;
+        let mut missing = MissingShards::default();
+        if is_partial {
+            missing = MissingShards::leaderless(&admin).await;
+        }
+        print(&rows, &pattern, &missing, args.common.json)?;
+        missing.require_none("the figures are too low, and tenants may be missing")?;
         if is_partial {
             output::note(
                 "warning: this is incomplete, because a shard did not respond or a tenant took more \
@@ -96,9 +102,14 @@ fn suggest_others(quotas: &[Quota], shown: &TenantPattern) {
     }
 }
 
-fn print(rows: &[UsageRow], pattern: &TenantPattern, json: bool) -> Result<(), Failure> {
+fn print(
+    rows: &[UsageRow],
+    pattern: &TenantPattern,
+    missing: &MissingShards,
+    json: bool,
+) -> Result<(), Failure> {
     if json {
-        return output::lines(rows.iter().map(admin_json::usage));
+        return output::lines(rows.iter().map(|row| missing.mark(admin_json::usage(row))));
     }
     if rows.is_empty() {
         output::note(&format!("found no durable topic under {pattern}"));

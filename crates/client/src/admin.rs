@@ -34,7 +34,7 @@ pub use fanfare_rpc::client::Overviews;
 pub use fanfare_rpc::keys::{KeyRow, MadeKey, NewKey};
 pub use fanfare_rpc::outbox::{OutboxState, OutboxStatus};
 pub use fanfare_rpc::public::{Changed, ClusterChange, Repair, RepairRequest, Sample, Upgraded};
-pub use fanfare_rpc::topics::{TopicInfo, TopicRow};
+pub use fanfare_rpc::topics::{ListedShards, TopicInfo, TopicList, TopicRow};
 pub use fanfare_rpc::trace::{ClusterTrace, TraceCoverage, TraceCursor, TraceEntry, TraceQuery};
 pub use hooks::*;
 pub use quotas::*;
@@ -175,8 +175,22 @@ impl Admin {
         pattern: Option<&TopicPattern>,
         token: &str,
     ) -> Result<(Vec<TopicRow>, Option<String>), AdminError> {
+        let all = ListedShards::default();
+        let list = self.topic_list(pattern, token, &all).await?;
+        Ok((list.topics, list.next_page_token))
+    }
+
+    /// Like [`topic_rows`](Self::topic_rows), but can leave out shards. Older nodes never do that.
+    pub async fn topic_list(
+        &self,
+        pattern: Option<&TopicPattern>,
+        token: &str,
+        shards: &ListedShards,
+    ) -> Result<TopicList, AdminError> {
         self.call_with_retries(async |client| {
-            client.list(pattern, PAGE_SIZE, token.to_owned()).await
+            client
+                .list(pattern, PAGE_SIZE, token.to_owned(), shards)
+                .await
         })
         .await
     }

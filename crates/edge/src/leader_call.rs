@@ -58,7 +58,9 @@ pub(crate) async fn at_leader<'a, T>(
         clock.sleep(RETRY_DELAY).await;
         leader = directory.seek(shard).await.and_then(|found| found.leader);
     }
-    Err(no_leader())
+    let mut refusal = no_leader();
+    refusal.detail = format!("this node finds no leader for shard {shard}");
+    Err(refusal)
 }
 
 pub(crate) fn no_leader() -> Refusal {

@@ -38,6 +38,7 @@ pub struct Leaders {
     clock: Arc<dyn Clock>,
     rng: Arc<dyn Rng>,
     view: watch::Receiver<Arc<View>>,
+    allows_partial: bool,
 }
 
 /// Calls to several shards.
@@ -63,11 +64,21 @@ impl Edge {
             clock: Arc::clone(&self.deps().clock),
             rng: Arc::clone(&self.deps().rng),
             view: self.deps().view.clone(),
+            allows_partial: false,
         }
     }
 }
 
 impl Leaders {
+    /// Sets whether searches and removals of devices leave out the shards that do not respond.
+    #[must_use]
+    pub fn allow_partial(self, allows_partial: bool) -> Self {
+        Self {
+            allows_partial,
+            ..self
+        }
+    }
+
     /// Stores a device in the shards of its topics, and removes it from all others.
     /// Calls `on_displaced` once for each other subject that lost it, even if some shards fail.
     pub async fn register(
@@ -219,8 +230,18 @@ impl Leaders {
     ) -> Result<DevicePage, Refusal> {
         self.require_level(DEVICE_REMOVAL, "searches and removals of devices")?;
         let filter = filter.clone();
-        let calls = self.to_all(&Call::Find { filter, after });
-        self.complete(calls).await.map(DevicePage::merge)
+        let mut calls = self.to_all(&Call::Find { filter, after });
+        let settled = self.settle(&mut calls).await;
+        // A shard that has refused the call is closed, but has no reply.
+        let has_only_replies =
+            !calls.replies.is_empty() && calls.replies.len() == calls.closed.len();
+        if !(self.allows_partial && has_only_replies) {
+            settled?;
+        }
+        Ok(DevicePage {
+            missing_shards: calls.open.into_keys().collect(),
+            ..DevicePage::merge(calls.replies)
+        })
     }
 
     /// Removes what [`Self::find_devices`] lists, and returns that page.
@@ -231,11 +252,14 @@ impl Leaders {
     ) -> Result<DevicePage, Refusal> {
         let page = self.find_devices(filter, after).await?;
         // Even an empty page is pruned, because a former leader may have listed it.
-        let calls = self.to_all(&Call::Prune {
+        let mut calls = self.to_all(&Call::Prune {
             filter: filter.clone(),
             after,
             through: page.through,
         });
+        calls
+            .open
+            .retain(|shard, _| !page.missing_shards.contains(shard));
         self.complete(calls).await.map(|_| page)
     }
 

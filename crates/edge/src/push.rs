@@ -174,7 +174,10 @@ impl Edge {
         };
         let mut after = None;
         loop {
-            after = self.remove_devices(operator, &filter, after).await?.through;
+            after = self
+                .remove_devices(operator, &filter, after, false)
+                .await?
+                .through;
             if after.is_none() {
                 return Ok(());
             }
@@ -194,7 +197,9 @@ impl Edge {
                     "the tokens are revoked, but some push registrations may remain: {}",
                     why.detail
                 );
-                Err(Refusal::new(Code::NotReady, why).retry_after(1_000))
+                Err(Refusal::new(Code::NotReady, why)
+                    .field("devices")
+                    .retry_after(1_000))
             }
             Ok(()) | Err(_) => Ok(()),
         }
@@ -206,12 +211,14 @@ impl Edge {
         operator: &Operator,
         filter: &DeviceFilter,
         after: Option<DeviceId>,
+        allow_partial: bool,
     ) -> Result<DevicePage, Refusal> {
         if *filter == DeviceFilter::default() {
             let why = "say which devices to remove: by subject, device, topics or time";
             return Err(Refusal::new(Code::InvalidArgument, why));
         }
-        let removed = self.leaders().prune_devices(filter, after).await;
+        let leaders = self.leaders().allow_partial(allow_partial);
+        let removed = leaders.prune_devices(filter, after).await;
         let devices = removed.as_ref().map_or(&[][..], |page| &page.devices[..]);
         if !devices.is_empty() {
             let touched = format!("devices: {}", devices.len());

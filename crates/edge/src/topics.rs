@@ -24,7 +24,7 @@ use fanfare_host::within;
 use fanfare_rpc::peer::Peer;
 use fanfare_rpc::public::Reply;
 use fanfare_rpc::public::{Caller, ListTopics, TopicAdmin};
-use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
+use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicList, TopicRow};
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 
@@ -246,7 +246,7 @@ impl TopicAdmin for Topics {
         })
     }
 
-    fn list(&self, caller: Caller, request: ListTopics) -> Reply<Vec<TopicRow>> {
+    fn list(&self, caller: Caller, request: ListTopics) -> Reply<TopicList> {
         self.run(caller, move |topics, _| async move {
             listing::list(&topics, request).await
         })

@@ -12,6 +12,8 @@ pub enum Marker {
     Begin,
     /// Has the number of message lines in the export.
     End { messages: u64 },
+    /// Takes the place of the end marker in an export that has left out shards.
+    Partial,
 }
 
 impl Marker {
@@ -22,6 +24,7 @@ impl Marker {
             "end" => Some(Self::End {
                 messages: line["messages"].as_u64().unwrap_or(0),
             }),
+            "partial" => Some(Self::Partial),
             _ => None,
         }
     }
@@ -30,6 +33,7 @@ impl Marker {
     pub fn put(self, line: &mut Value) {
         match self {
             Self::Begin => line["export"] = json!("begin"),
+            Self::Partial => line["export"] = json!("partial"),
             Self::End { messages } => {
                 line["export"] = json!("end");
                 line["messages"] = json!(messages);
@@ -54,7 +58,7 @@ mod tests {
     #[test]
     fn a_marker_is_read_as_it_is_written_and_leaves_its_line_readable() {
         assert_eq!(Marker::of(&empty_gap()), None);
-        for marker in [Marker::Begin, Marker::End { messages: 7 }] {
+        for marker in [Marker::Begin, Marker::Partial, Marker::End { messages: 7 }] {
             let mut line = empty_gap();
             marker.put(&mut line);
             assert_eq!(Marker::of(&line), Some(marker));

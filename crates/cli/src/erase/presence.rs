@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::ask::count;
 use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal};
+use crate::missing::MissingShards;
 use crate::output;
 use crate::scan::{self, Page, Topics};
 
@@ -31,7 +32,7 @@ struct Visits {
 type Rooms = BTreeMap<TopicName, Visits>;
 
 pub async fn erase(client: &RetryingAdmin, member: &str, is_json: bool) -> Result<(), Failure> {
-    let mut rooms = find(client, member, "$events.>").await?;
+    let (mut rooms, missing) = find(client, member, "$events.>").await?;
     let mut remaining = Vec::new();
     if !rooms.is_empty() {
         remaining = await_departures(client, member, &mut rooms).await?;
@@ -51,20 +52,26 @@ pub async fn erase(client: &RetryingAdmin, member: &str, is_json: bool) -> Resul
     let json = json!({ "subject": member, "presence_events": deleted });
     output::result(
         is_json,
-        json,
+        missing.mark(json),
         format!("deleted {}", count(deleted, "presence event")),
     )?;
     match remaining.first().and_then(TopicName::events_room) {
-        None => Ok(()),
+        None => missing.require_none("presence events may be left"),
         Some(room) => Err(Failure::Unsuccessful(format!(
             "{member} has not left {room}: make sure that they get no new token, and run this again"
         ))),
     }
 }
 
-async fn find(client: &RetryingAdmin, member: &str, pattern: &str) -> Result<Rooms, Failure> {
+async fn find(
+    client: &RetryingAdmin,
+    member: &str,
+    pattern: &str,
+) -> Result<(Rooms, MissingShards), Failure> {
     let (pattern, mut rooms) = (crate::topic::pattern(pattern)?, Rooms::new());
-    let mut topics = Topics::new(client, Some(&pattern)).with_events();
+    let mut topics = Topics::new(client, Some(&pattern))
+        .with_events()
+        .without_missing(&MissingShards::default());
     while let Some(rows) = topics.next_page().await? {
         let visit = async |page: Page<'_>| {
             for item in &page.items {
@@ -83,7 +90,7 @@ async fn find(client: &RetryingAdmin, member: &str, pattern: &str) -> Result<Roo
         };
         scan::for_each_page(client, &rows, visit).await?;
     }
-    Ok(rooms)
+    Ok((rooms, topics.missing()))
 }
 
 fn receives(hook: &HookRow, events: &TopicName) -> bool {
@@ -106,7 +113,7 @@ async fn await_departures(
         }
         output::note(&format!("waiting for the `$left` in {topic}"));
         loop {
-            let mut found = find(client, member, topic.as_str()).await?;
+            let (mut found, _) = find(client, member, topic.as_str()).await?;
             *visits = found.remove(topic).unwrap_or_default();
             if !visits.is_present || client.clock.now() >= end {
                 break;

@@ -11,6 +11,7 @@ use crate::ask::{count, require_confirmation};
 use crate::cluster::scrub;
 use crate::connection::{self, RetryingAdmin};
 use crate::failure::Failure;
+use crate::missing::MissingShards;
 use crate::topic::delete_matching;
 use crate::{output, scan, token};
 
@@ -93,7 +94,16 @@ async fn erase(client: &RetryingAdmin, tenant: &TenantName) -> Result<Erasure, F
             progressed = now;
         }
         deleted += erasure.deleted;
-        if erasure.done || now.saturating_sub(progressed) >= STALL_TIMEOUT {
+        let mut is_over = erasure.done || now.saturating_sub(progressed) >= STALL_TIMEOUT;
+        // A request outlasts an election, so such shards need an operator.
+        if !is_over && erasure.deleted == 0 {
+            let missing = MissingShards::leaderless(&client.admin).await;
+            if !missing.is_empty() {
+                erasure.detail = Some(format!("there is no leader for {missing}"));
+                is_over = true;
+            }
+        }
+        if is_over {
             erasure.deleted = deleted;
             return Ok(erasure);
         }

@@ -11,6 +11,8 @@ pub struct Completeness {
     begin: Option<usize>,
     /// The same for the first export that was followed by another one before its end.
     unfinished: Option<usize>,
+    /// The last line of the first export that has left out shards.
+    partial: Option<usize>,
     /// The number of messages since the last marker.
     messages: u64,
     /// The number of messages that end markers have counted, but that the file lacks.
@@ -35,6 +37,7 @@ impl Completeness {
                 self.unfinished = self.unfinished.or(self.begin);
                 self.begin = Some(number);
             }
+            Marker::Partial => (self.partial, self.begin) = (self.partial.or(Some(number)), None),
             Marker::End { messages } => {
                 self.removed += messages.saturating_sub(self.messages);
                 self.begin = None;
@@ -50,7 +53,13 @@ impl Completeness {
 
     /// Returns why the file is incomplete, and what to do about it.
     pub fn error(&self) -> Option<String> {
-        let begin = self.unfinished.or(self.begin)?;
+        let Some(begin) = self.unfinished.or(self.begin) else {
+            let end = self.partial?;
+            return Some(format!(
+                "the export lacks the topics of the shards that line {end} lists in `missing_shards`. \
+                 Import a complete export to add them, or accept this one with `--allow-incomplete`"
+            ));
+        };
         Some(format!(
             "the export that begins at line {begin} has no end marker: it is truncated, or a filter \
              has removed its last line. Restore a complete copy to add the rest, or accept this one \

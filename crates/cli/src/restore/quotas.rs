@@ -30,6 +30,7 @@ pub async fn restore(client: &RetryingAdmin, saved: &QuotaTable) -> Result<(), F
         return Ok(());
     }
     let current = QuotaTable::from_iter(client.call(quota::current).await?);
+    let mut refused = Vec::new();
     // Exceptions come first, so that a wider quota never applies to their tenants.
     for Quota { pattern, limits } in saved.into_iter().rev() {
         if let Some(own) = current.get(&pattern) {
@@ -44,12 +45,15 @@ pub async fn restore(client: &RetryingAdmin, saved: &QuotaTable) -> Result<(), F
             .await
         {
             Ok(_) => {}
-            Err(AdminError::Refused(why)) => output::note(&format!(
+            Err(AdminError::Refused(why)) => refused.push(format!(
                 "{}: its quota ({}) is not restored: {why}",
                 change.pattern, limits
             )),
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(())
+    if refused.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Unsuccessful(refused.join("\n")))
 }

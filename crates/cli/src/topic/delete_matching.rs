@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::ask::{count, require_confirmation};
 use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal};
+use crate::missing::MissingShards;
 use crate::output;
 use crate::progress::Progress;
 use crate::scan::Topics;
@@ -25,6 +26,9 @@ pub struct Totals {
     values: u64,
     /// The number of rooms that have presence events.
     rooms: u64,
+    /// The number of topics that were not deleted, because their epoch changed after they were listed.
+    changed: u64,
+    missing: MissingShards,
 }
 
 impl Totals {
@@ -45,6 +49,9 @@ impl Totals {
         let mut text = format!("{topics} with {}", count(self.messages, "message"));
         if self.values > 0 {
             text += &format!(" and {}", count(self.values, "value"));
+        }
+        if !self.missing.is_empty() {
+            text += &format!(" (not counting {})", self.missing);
         }
         match self.rooms {
             0 => text,
@@ -80,21 +87,39 @@ pub async fn run(
         require_confirmation(&format!("this deletes {}", totals.describe())).await?;
     }
     if yes || !totals.is_empty() {
-        totals = Totals::default();
+        // The confirmation did not cover the topics of missing shards.
+        totals = Totals {
+            missing: totals.missing,
+            ..Totals::default()
+        };
         let deleted = delete_matching(client, pattern, &mut totals).await;
         if deleted.is_err() && !totals.is_empty() {
             let done = totals.describe();
             output::note(&format!("stopped after deleting {done}: run this again"));
         }
         deleted?;
-        end_registrations(client, pattern).await?;
-        finish(client, pattern).await?;
+        end_registrations(client, pattern, &mut totals.missing).await?;
+        if totals.missing.is_empty() {
+            finish(client, pattern).await?;
+        } else {
+            // This does its work on the other shards, and then fails for those that are reported below.
+            drop(client.admin.finish_deletion(pattern).await);
+        }
     }
     let json = json!({
         "pattern": pattern.as_str(), "topics": totals.topics, "presence_rooms": totals.rooms,
         "dropped": { "topics": totals.losing, "messages": totals.messages },
     });
-    output::result(is_json, json, format!("deleted {}", totals.describe()))
+    let text = format!("deleted {}", totals.describe());
+    output::result(is_json, totals.missing.mark(json), text)?;
+    totals.missing.require_none("matching topics may be left")?;
+    match totals.changed {
+        0 => Ok(()),
+        changed => Err(Failure::Unsuccessful(format!(
+            "left {} that had been recreated or repaired meanwhile: run this again",
+            count(changed, "topic")
+        ))),
+    }
 }
 
 pub async fn count_matching(
@@ -103,11 +128,14 @@ pub async fn count_matching(
 ) -> Result<Totals, AdminError> {
     let (mut totals, mut progress) = (Totals::default(), Progress::start(&client.clock));
     for listed in with_events(pattern) {
-        let mut topics = Topics::new(client, Some(&listed)).with_events();
+        let mut topics = Topics::new(client, Some(&listed))
+            .with_events()
+            .without_missing(&totals.missing);
         while let Some(rows) = topics.next_page().await? {
             rows.iter().for_each(|row| totals.add(row, pattern));
             progress.update(|| format!("found {}", totals.describe()));
         }
+        totals.missing.add(topics.missing().iter());
     }
     Ok(totals)
 }
@@ -119,7 +147,9 @@ async fn delete_matching(
 ) -> Result<(), AdminError> {
     let mut progress = Progress::start(&client.clock);
     for listed in with_events(pattern) {
-        let mut topics = Topics::new(client, Some(&listed)).with_events();
+        let mut topics = Topics::new(client, Some(&listed))
+            .with_events()
+            .without_missing(&totals.missing);
         while let Some(rows) = topics.next_page().await? {
             let deletions = stream::iter(&rows).map(|row| async move {
                 // With the epoch, a repeated attempt cannot delete a topic that was created again.
@@ -131,17 +161,18 @@ async fn delete_matching(
             });
             let mut deletions = deletions.buffer_unordered(CONCURRENT_DELETES);
             while let Some((row, deleted)) = deletions.next().await {
-                // An attempt whose response was lost may have deleted the topic.
-                let gone = [Code::TopicNotFound, Code::ExpectationFailed];
                 match deleted {
-                    Err(error) if !gone.iter().any(|code| is_refusal(&error, *code)) => {
-                        return Err(error);
+                    Err(error) if is_refusal(&error, Code::ExpectationFailed) => {
+                        totals.changed += 1
                     }
+                    Err(error) if !is_refusal(&error, Code::TopicNotFound) => return Err(error),
+                    // An attempt whose response was lost may have deleted the topic.
                     Ok(()) | Err(_) => totals.add(row, pattern),
                 }
                 progress.update(|| format!("deleted {}", totals.describe()));
             }
         }
+        totals.missing.add(topics.missing().iter());
     }
     Ok(())
 }
@@ -169,13 +200,18 @@ async fn finish(client: &RetryingAdmin, pattern: &TopicPattern) -> Result<(), Ad
 async fn end_registrations(
     client: &RetryingAdmin,
     pattern: &TopicPattern,
+    missing: &mut MissingShards,
 ) -> Result<(), AdminError> {
     let mut query = DeviceQuery::default();
+    query.allow_partial = !missing.is_empty();
     query.topics = vec![pattern.clone()];
     loop {
         let removed = client.admin.remove_devices(&query).await;
         query.page_token = match removed {
-            Ok(page) => page.next_page_token,
+            Ok(page) => {
+                missing.add(page.missing_shards);
+                page.next_page_token
+            }
             // The node or the feature level is too old, and deleting topics must still work.
             Err(AdminError::Refused(why))
                 if why.problem.retry_after_ms.is_none()

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::for_each_topic;
 use crate::failure::Failure;
+use crate::missing::MissingShards;
 use crate::output;
 use crate::table::{age, table};
 
@@ -34,10 +35,11 @@ pub async fn list(
     interval: Duration,
     json: bool,
 ) -> Result<(), Failure> {
-    let before = sample_heads(machine, admin, pattern).await?;
+    let mut missing = MissingShards::default();
+    let before = sample_heads(machine, admin, pattern, &mut missing).await?;
     machine.clock.sleep(interval).await;
     let mut grown = Vec::new();
-    for (name, sample) in sample_heads(machine, admin, pattern).await? {
+    for (name, sample) in sample_heads(machine, admin, pattern, &mut missing).await? {
         let per_second = rate(before.get(&name), &sample, interval);
         if per_second > 0.0 {
             let head = sample.head;
@@ -52,7 +54,8 @@ pub async fn list(
         let faster = b.per_second.total_cmp(&a.per_second);
         faster.then_with(|| a.name.cmp(&b.name))
     });
-    print(&grown, interval, json)
+    print(&grown, interval, &missing, json)?;
+    missing.require_none("the list is incomplete")
 }
 
 /// Returns the head of every matching topic.
@@ -60,14 +63,15 @@ async fn sample_heads(
     machine: &Machine,
     admin: &Admin,
     pattern: Option<&TopicPattern>,
+    missing: &mut MissingShards,
 ) -> Result<HashMap<TopicName, Sample>, Failure> {
     let mut samples = HashMap::new();
-    let record = |topic: TopicRow| {
+    let record = |topic: TopicRow, _: &MissingShards| {
         let (head, at) = (topic.info.head, machine.clock.now());
         samples.insert(topic.info.name, Sample { head, at });
         Ok(())
     };
-    for_each_topic(admin, pattern, record).await?;
+    for_each_topic(admin, pattern, missing, record).await?;
     Ok(samples)
 }
 
@@ -81,13 +85,18 @@ fn rate(before: Option<&Sample>, now: &Sample, interval: Duration) -> f64 {
     grown as f64 / over.max(Duration::from_millis(1)).as_secs_f64()
 }
 
-fn print(grown: &[TopicGrowth], interval: Duration, json: bool) -> Result<(), Failure> {
+fn print(
+    grown: &[TopicGrowth],
+    interval: Duration,
+    missing: &MissingShards,
+    json: bool,
+) -> Result<(), Failure> {
     if json {
         let line = |topic: &TopicGrowth| {
             let rate = (topic.per_second * 10.0).round() / 10.0;
             json!({ "name": topic.name.as_str(), "messages_per_second": rate, "head": topic.head.to_string() })
         };
-        return output::lines(grown.iter().map(line));
+        return output::lines(grown.iter().map(|topic| missing.mark(line(topic))));
     }
     if grown.is_empty() {
         let within = age(interval);

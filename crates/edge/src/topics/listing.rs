@@ -1,11 +1,11 @@
 //! Lists the topics of all shards in the order of their names.
 
 use fanfare_core::id::ShardId;
-use fanfare_core::name::TopicName;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::public::ListTopics;
-use fanfare_rpc::topics::{TopicCommand, TopicRow};
-use futures_util::future::try_join_all;
+use fanfare_rpc::topics::{TopicCommand, TopicList, TopicRow};
+use futures_util::future::{join_all, try_join_all};
 
 use super::Topics;
 use crate::directory::no_shards;
@@ -17,10 +17,12 @@ const SPARE_ROWS: u32 = 8;
 ///
 /// A leader may read files for each row, and names are spread evenly. So each shard is first asked
 /// for a share of the page, and again only if more of its topics may belong to the page.
-pub(super) async fn list(topics: &Topics, request: ListTopics) -> Result<Vec<TopicRow>, Refusal> {
-    let shards = listed_shards(topics);
+pub(super) async fn list(topics: &Topics, request: ListTopics) -> Result<TopicList, Refusal> {
+    let shards = listed_shards(topics, request.pattern.as_ref())?.into_iter();
+    let (mut missing, shards): (Vec<_>, Vec<_>) =
+        shards.partition(|shard| request.shards.skip.contains(shard));
     let count = u32::try_from(shards.len()).unwrap_or(u32::MAX);
-    let even = request.limit.checked_div(count).ok_or_else(no_shards)?;
+    let even = request.limit / count.max(1);
     let share = (even.saturating_mul(2).saturating_add(SPARE_ROWS)).min(request.limit);
     let ask = |shard: ShardId, after: Option<TopicName>, limit: u32| {
         let command = TopicCommand::List {
@@ -33,12 +35,21 @@ pub(super) async fn list(topics: &Topics, request: ListTopics) -> Result<Vec<Top
     let first = shards
         .iter()
         .map(|shard| ask(*shard, request.after.clone(), share));
-    let pages = try_join_all(first).await?;
+    let responses = join_all(first).await;
+    let may_leave_out = request.shards.allow_partial && responses.iter().any(Result::is_ok);
 
-    let mut unfinished = Vec::new();
-    for (shard, page) in shards.into_iter().zip(&pages) {
+    let (mut pages, mut unfinished) = (Vec::new(), Vec::new());
+    for (shard, response) in shards.into_iter().zip(responses) {
+        let page = match response {
+            Err(why) if may_leave_out && why.is_retryable() => {
+                missing.push(shard);
+                continue;
+            }
+            response => response?,
+        };
         let last = page.last().filter(|_| page.len() >= share as usize);
         unfinished.extend(last.map(|last| (shard, last.info.name.clone())));
+        pages.push(page);
     }
     let limit = request.limit as usize;
     let rows = merge(pages, limit);
@@ -50,15 +61,23 @@ pub(super) async fn list(topics: &Topics, request: ListTopics) -> Result<Vec<Top
         .map(|(shard, last)| ask(shard, Some(last), request.limit - share));
     let mut pages = try_join_all(rest).await?;
     pages.push(rows);
-    Ok(merge(pages, limit))
+    missing.sort_unstable();
+    Ok(request.page(merge(pages, limit), missing))
 }
 
 /// Returns the shards to ask. A cluster that was restored for an export has only some of them.
-fn listed_shards(topics: &Topics) -> Vec<ShardId> {
-    let mut shards = topics.state.directory.shards();
+fn listed_shards(topics: &Topics, pattern: Option<&TopicPattern>) -> Result<Vec<ShardId>, Refusal> {
+    let directory = &topics.state.directory;
+    let mut shards = match pattern.and_then(TopicPattern::topic) {
+        Some(topic) => Vec::from_iter(directory.shard_of(&topic)),
+        None => directory.shards(),
+    };
+    if shards.is_empty() {
+        return Err(no_shards());
+    }
     let view = topics.state.deps.view.borrow();
     shards.retain(|shard| !(view.is_scratch() && view.is_unloaded(*shard)));
-    shards
+    Ok(shards)
 }
 
 fn merge(pages: Vec<Vec<TopicRow>>, limit: usize) -> Vec<TopicRow> {

@@ -74,8 +74,9 @@ async fn a_topic_is_created_described_listed_and_deleted_on_its_leader() {
         pattern: None,
         after: Some(topic("a")),
         limit: 3,
+        shards: Default::default(),
     };
-    let rows = admin.list(caller(), list).await.unwrap();
+    let rows = admin.list(caller(), list).await.unwrap().topics;
     let names: Vec<&str> = rows.iter().map(|row| row.info.name.as_str()).collect();
     assert_eq!(names, ["b", "c", "d"], "over all shards, in order");
     admin.delete(caller(), topic("news"), None).await.unwrap();

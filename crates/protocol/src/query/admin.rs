@@ -65,6 +65,11 @@ impl<'a> AdminQuery<'a> {
         options
     }
 
+    /// Returns true if the parameter `allow_partial` is set.
+    pub fn allows_partial(&self) -> Result<bool, Refusal> {
+        self.0.flag("allow_partial")
+    }
+
     /// Returns the parameter `limit`.
     pub fn limit(&self, default: u32, max: u32) -> Result<u32, Refusal> {
         let limit = self.0.number("limit", 1, max.into())?;

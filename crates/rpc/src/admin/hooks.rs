@@ -244,6 +244,8 @@ pub struct DeviceQuery {
     pub before_ms: Option<u64>,
     /// The [`DevicePage::next_page_token`] of the previous page.
     pub page_token: Option<String>,
+    /// Leaves out the shards whose leaders do not respond within 5 s, unless none responds.
+    pub allow_partial: bool,
 }
 
 /// A part of the devices that a [`DeviceQuery`] selects.
@@ -254,6 +256,8 @@ pub struct DevicePage {
     pub devices: Vec<DeviceRow>,
     /// `None` on the last page.
     pub next_page_token: Option<String>,
+    /// The shards that [`DeviceQuery::allow_partial`] has left out.
+    pub missing_shards: Vec<ShardId>,
 }
 
 impl From<call::DevicePage> for DevicePage {
@@ -261,6 +265,7 @@ impl From<call::DevicePage> for DevicePage {
         Self {
             devices: page.devices.into_iter().map(DeviceRow::from).collect(),
             next_page_token: page.through.map(|id| id.to_string()),
+            missing_shards: page.missing_shards,
         }
     }
 }
@@ -277,8 +282,8 @@ wire! {
     Stamp = pb::HookStamp { wall_ms, by }
     BlockedTopic = pb::BlockedTopic { topic, position, failing_ms, error }
     DeviceRow = pb::PushDevice { id, kind, topics, last_error, subject, registered_ms }
-    DeviceQuery = pb::DeviceQuery { subject, device, topics in Unindexed, before_ms, page_token }
-    DevicePage = pb::DevicePage { devices, next_page_token }
+    DeviceQuery = pb::DeviceQuery { subject, device, topics in Unindexed, before_ms, page_token, allow_partial }
+    DevicePage = pb::DevicePage { devices, next_page_token, missing_shards }
     Vec<DeviceRow> as devices = pb::ListDevicesResponse { devices }
     String as name = pb::RotateHookRequest { name }
     String as name = pb::DeleteHookRequest { name }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fanfare_types::code::Code;
 use fanfare_types::end::EndReason;
+use fanfare_types::id::ShardId;
 use fanfare_types::level::OUTBOUND;
 use fanfare_types::name::{TopicName, TopicPattern};
 use fanfare_types::position::{Epoch, Offset, Position};
@@ -31,7 +32,7 @@ pub trait TopicAdmin: Send + Sync + 'static {
     fn get(&self, caller: Caller, name: TopicName) -> Reply<TopicRow>;
 
     /// Lists topics, sorted by name.
-    fn list(&self, caller: Caller, request: ListTopics) -> Reply<Vec<TopicRow>>;
+    fn list(&self, caller: Caller, request: ListTopics) -> Reply<TopicList>;
 
     /// Deletes a topic. If `epoch` is given, the topic must be in that epoch.
     fn delete(&self, caller: Caller, name: TopicName, epoch: Option<Epoch>) -> Reply<()>;
@@ -99,6 +100,42 @@ pub struct ListTopics {
     pub after: Option<TopicName>,
     /// The maximum number of topics, 1–1000. Fewer are returned only if there are no more.
     pub limit: u32,
+    pub shards: ListedShards,
+}
+
+/// Which shards a list of topics may lack. By default, it fails unless all of them respond.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ListedShards {
+    /// Leaves out the shards whose leaders do not respond within 5 s, unless none responds.
+    pub allow_partial: bool,
+    /// The shards that are left out without waiting.
+    pub skip: Vec<ShardId>,
+}
+
+/// A page of topics, sorted by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicList {
+    pub topics: Vec<TopicRow>,
+    /// `None` on the last page.
+    pub next_page_token: Option<String>,
+    /// The shards whose topics this page lacks.
+    pub missing_shards: Vec<ShardId>,
+}
+
+impl ListTopics {
+    /// Returns the response, with a token for the next page if this one is full.
+    pub fn page(&self, topics: Vec<TopicRow>, missing_shards: Vec<ShardId>) -> TopicList {
+        let last = topics
+            .last()
+            .filter(|_| topics.len() >= self.limit as usize);
+        TopicList {
+            next_page_token: last.map(|topic| topic.info.name.to_string()),
+            topics,
+            missing_shards,
+        }
+    }
 }
 
 /// A change whose impact on existing topics is to be estimated.

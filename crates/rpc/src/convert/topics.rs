@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fanfare_types::end::EndReason;
 use fanfare_types::gap::TrimmedBy;
+use fanfare_types::id::ShardId;
 use fanfare_types::message::Ack;
 use fanfare_types::node::{NodeState, StoreState};
 use fanfare_types::position::Epoch;
@@ -15,7 +16,7 @@ use super::message::received_end;
 use super::wire::Wire;
 use super::{Malformed, required, topic};
 use crate::pb::v1 as pb;
-use crate::topics::{ListTopics, TopicInfo, TopicRow};
+use crate::topics::{ListTopics, ListedShards, TopicInfo, TopicList, TopicRow};
 
 /// Implements [`Wire`] for public enums, with `UNSPECIFIED` for `None`.
 macro_rules! public_enums {
@@ -161,6 +162,8 @@ impl TryFrom<pb::ListTopicsRequest> for ListTopics {
             pattern: which,
             page_size,
             page_token,
+            allow_partial,
+            skip_shards,
         } = request;
         let pattern = Wire::from_field(which, "pattern")?;
         // A page token is the last name of the previous page.
@@ -170,19 +173,33 @@ impl TryFrom<pb::ListTopicsRequest> for ListTopics {
             pattern,
             after,
             limit: page_limit(page_size, "page_size")?,
+            shards: ListedShards {
+                allow_partial,
+                skip: skip_shards.into_iter().map(ShardId).collect(),
+            },
         })
     }
 }
 
-/// Converts a page of topics, with a token for the next page if this one is full.
-pub(crate) fn list_to_pb(limit: u32, topics: Vec<TopicRow>) -> pb::ListTopicsResponse {
-    let full = topics.len() as u64 >= u64::from(limit);
-    let last = topics
-        .last()
-        .filter(|_| full)
-        .map(|topic| topic.info.name.to_string());
-    pb::ListTopicsResponse {
-        topics: topics.into_iter().map(Into::into).collect(),
-        next_page_token: last.unwrap_or_default(),
+impl From<TopicList> for pb::ListTopicsResponse {
+    fn from(list: TopicList) -> Self {
+        Self {
+            topics: list.topics.into_iter().map(Into::into).collect(),
+            next_page_token: list.next_page_token.unwrap_or_default(),
+            missing_shards: list.missing_shards.iter().map(|shard| shard.0).collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::ListTopicsResponse> for TopicList {
+    type Error = Malformed;
+
+    fn try_from(raw: pb::ListTopicsResponse) -> Result<Self, Malformed> {
+        let topics = raw.topics.into_iter().map(TopicRow::try_from);
+        Ok(Self {
+            topics: topics.collect::<Result<_, _>>()?,
+            next_page_token: Some(raw.next_page_token).filter(|token| !token.is_empty()),
+            missing_shards: raw.missing_shards.into_iter().map(ShardId).collect(),
+        })
     }
 }

@@ -265,13 +265,13 @@ impl TopicAdmin for Arc<Script> {
         .boxed()
     }
 
-    fn list(&self, _caller: Caller, request: ListTopics) -> Reply<Vec<TopicRow>> {
+    fn list(&self, _caller: Caller, request: ListTopics) -> Reply<crate::topics::TopicList> {
         let all = ["a", "b", "c"].map(topic);
         let rest = all
             .iter()
             .filter(|name| request.after.as_ref().is_none_or(|a| *name > a));
         let page = rest.take(request.limit as usize).map(info).collect();
-        std::future::ready(Ok(page)).boxed()
+        std::future::ready(Ok(request.page(page, request.shards.skip.clone()))).boxed()
     }
 
     fn delete(&self, _caller: Caller, _name: TopicName, epoch: Option<Epoch>) -> Reply<()> {

@@ -115,15 +115,19 @@ impl HookAdmin for Admin {
 
     fn find_devices(&self, caller: Caller, query: DeviceQuery) -> Reply<DevicePage> {
         self.as_operator(&caller, |admin, _| async move {
-            let ((filter, after), leaders) = (parse_query(query)?, admin.edge.leaders());
+            let leaders = admin.edge.leaders().allow_partial(query.allow_partial);
+            let (filter, after) = parse_query(query)?;
             Ok(leaders.find_devices(&filter, after).await?.into())
         })
     }
 
     fn remove_devices(&self, caller: Caller, query: DeviceQuery) -> Reply<DevicePage> {
         self.as_operator_to_completion(&caller, |admin, operator| async move {
-            let (filter, after) = parse_query(query)?;
-            let removed = admin.edge.remove_devices(&operator, &filter, after).await;
+            let (allow_partial, (filter, after)) = (query.allow_partial, parse_query(query)?);
+            let removed = admin
+                .edge
+                .remove_devices(&operator, &filter, after, allow_partial)
+                .await;
             removed.map(DevicePage::from)
         })
     }

@@ -54,10 +54,11 @@ impl Admin {
     /// Removes what deleting the listed topics of a pattern leaves: its forgotten topics, and the copies
     /// of their messages. Returns the names of the nodes that may still have such copies.
     async fn delete_remains(&self, pattern: &TopicPattern) -> Result<Vec<String>, Refusal> {
-        self.edge.delete_forgotten(pattern).await?;
+        // A shard without a leader must not keep the messages of the others in the caches.
+        let deleted = self.edge.delete_forgotten(pattern).await;
         let request = |_| NodeRequest::EraseTrace(String::new());
         let mut missed = self.inspector.ask_all(TIMEOUT, request).await;
         missed.retain(|_, (_, response)| !matches!(response, NodeResponse::Done));
-        Ok(missed.into_values().map(|(node, _)| node).collect())
+        deleted.map(|()| missed.into_values().map(|(node, _)| node).collect())
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::hook::HookId;
+use crate::id::ShardId;
 use crate::name::{TopicName, TopicPattern};
 use crate::position::Position;
 use crate::push::device::{Device, DeviceFilter, DeviceId, Provider};
@@ -73,6 +74,8 @@ pub struct DevicePage {
     pub devices: Vec<DeviceStatus>,
     /// The last ID that the page covers, if there may be more.
     pub through: Option<DeviceId>,
+    /// The shards that have not responded.
+    pub missing_shards: Vec<ShardId>,
 }
 
 impl DevicePage {
@@ -84,6 +87,7 @@ impl DevicePage {
         Self {
             devices: DeviceStatus::merge(covered),
             through,
+            missing_shards: Vec::new(),
         }
     }
 }

@@ -5,7 +5,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::PatternRules;
 use fanfare_protocol::spelling::Spelled as _;
 use fanfare_rpc::public::ListTopics;
-use fanfare_rpc::topics::TopicRow;
+use fanfare_rpc::topics::{ListedShards, TopicRow};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ pub(super) fn add_routes(routes: &mut Routes) {
 }
 
 async fn list(call: AdminCall) -> Result<Value, Refusal> {
-    let query = call.query(&["prefix", "after", "limit"])?;
+    let query = call.query(&["prefix", "after", "limit", "allow_partial"])?;
     let (prefix, limit) = (
         query.get("prefix").unwrap_or(""),
         query.limit(DEFAULT_PAGE, MAX_PAGE)?,
@@ -44,26 +44,37 @@ async fn list(call: AdminCall) -> Result<Value, Refusal> {
     }
     // Shards are sorted by name, so they seek to the prefix instead of filtering all their topics.
     let after = query.topic("after")?.max(last_name_before(prefix));
-    let mut rows = page(&call, prefix, after, MAX_PAGE.min(limit + 1)).await?;
+    let mut shards = ListedShards::default();
+    shards.allow_partial = query.allows_partial()?;
+    let mut rows = page(&call, prefix, after, MAX_PAGE.min(limit + 1), &mut shards).await?;
     if let Some(last) = rows.get(MAX_PAGE as usize - 1).map(|row| row.name.clone()) {
-        rows.extend(page(&call, prefix, Some(last), 1).await?);
+        rows.extend(page(&call, prefix, Some(last), 1, &mut shards).await?);
     }
     let topics: Value = rows.iter().take(limit as usize).map(describe).collect();
-    Ok(json!({ "topics": topics, "more": rows.len() > limit as usize }))
+    let mut body = json!({ "topics": topics, "more": rows.len() > limit as usize });
+    if shards.allow_partial {
+        body["missing_shards"] = shards.skip.iter().map(|shard| shard.0).collect();
+    }
+    Ok(body)
 }
 
+/// Returns topics with the prefix, and adds the shards that it left out to those to skip.
 async fn page(
     call: &AdminCall,
     prefix: &str,
     after: Option<TopicName>,
     limit: u32,
+    shards: &mut ListedShards,
 ) -> Result<Vec<TopicRow>, Refusal> {
     let request = ListTopics {
         pattern: None,
         after,
         limit,
+        shards: shards.clone(),
     };
-    let mut rows = call.services.topics.list(call.caller(), request).await?;
+    let list = call.services.topics.list(call.caller(), request).await?;
+    shards.skip = list.missing_shards;
+    let mut rows = list.topics;
     rows.retain(|row| row.name.as_str().starts_with(prefix));
     Ok(rows)
 }

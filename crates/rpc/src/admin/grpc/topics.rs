@@ -10,7 +10,6 @@ use tonic::{Request, Response};
 
 use crate::client::MAX_MESSAGE;
 use crate::client::public::PublicClient;
-use crate::convert::topics::list_to_pb;
 use crate::convert::{Malformed, pattern, required, topic};
 use crate::pb::v1 as pb;
 use crate::pb::v1::change_rule_request::Change as PatternChange;
@@ -19,7 +18,7 @@ use crate::pb::v1::topic_admin_server::TopicAdmin as Service;
 use crate::received::CallError;
 #[cfg(feature = "node")]
 use crate::server::call::{Handler, Rpc};
-use crate::topics::{ListTopics, Preview, TopicAdmin, TopicRow};
+use crate::topics::{ListTopics, ListedShards, Preview, TopicAdmin, TopicList, TopicRow};
 
 /// Decodes a topic's own rules, or the defaults.
 fn layer(rules: Option<pb::Rules>) -> Result<RuleLayer, Malformed> {
@@ -126,10 +125,7 @@ impl Service for Handler<dyn TopicAdmin> {
     }
 
     async fn list(&self, request: Request<pb::ListTopicsRequest>) -> Rpc<pb::ListTopicsResponse> {
-        let list = |caller, request: ListTopics| async move {
-            let limit = request.limit;
-            Ok(list_to_pb(limit, self.service.list(caller, request).await?))
-        };
+        let list = |caller, request| self.service.list(caller, request);
         self.calls
             .respond(request, ListTopics::try_from, list)
             .await
@@ -312,19 +308,16 @@ impl PublicClient {
         pattern: Option<&TopicPattern>,
         page_size: u32,
         page_token: String,
-    ) -> Result<(Vec<TopicRow>, Option<String>), CallError> {
+        shards: &ListedShards,
+    ) -> Result<TopicList, CallError> {
         let call = self.admin_request(pb::ListTopicsRequest {
             pattern: pattern.map_or("", TopicPattern::as_str).to_owned(),
             page_size,
             page_token,
+            allow_partial: shards.allow_partial,
+            skip_shards: shards.skip.iter().map(|shard| shard.0).collect(),
         });
-        let pb::ListTopicsResponse {
-            topics,
-            next_page_token,
-        } = self.response(self.topics().list(call)).await?;
-        let topics: Result<Vec<_>, _> = topics.into_iter().map(TopicRow::try_from).collect();
-        let next = Some(next_page_token).filter(|token| !token.is_empty());
-        Ok((topics?, next))
+        self.decoded(self.topics().list(call)).await
     }
 
     /// Deletes a topic. If `epoch` is given, the topic must be in that epoch.

@@ -134,9 +134,13 @@ async fn the_admin_client_decodes_the_responses() {
     let rules = retain(5);
     let created = client.create(&news, rules.clone()).await.unwrap();
     assert_eq!(created.info.rules.retain_count, 5);
-    let (page, token) = client.list(None, 2, String::new()).await.unwrap();
-    let (rest, end) = client.list(None, 2, token.unwrap()).await.unwrap();
-    assert_eq!((page.len(), rest.len(), end), (2, 1, None));
+    let mut shards = crate::topics::ListedShards::default();
+    shards.skip.push(fanfare_types::id::ShardId(3));
+    let list = async |token| client.list(None, 2, token, &shards).await.unwrap();
+    let page = list(String::new()).await;
+    let rest = list(page.next_page_token.unwrap()).await;
+    assert_eq!((page.topics.len(), &page.missing_shards), (2, &shards.skip));
+    assert_eq!((rest.topics.len(), rest.next_page_token), (1, None));
     let pattern: TopicPattern = "chat.>".parse().unwrap();
     let rules = PatternRules::new(rules, Some(Duration::from_secs(604_800)));
     client.put_rule(&pattern, rules.clone()).await.unwrap();

@@ -1,7 +1,7 @@
 // The list of topics, with a search by prefix.
 
 import { request } from "./api.js";
-import { empty, field, form, h, heading, input, row, submit, table } from "./dom.js";
+import { empty, field, form, h, heading, input, notice, row, submit, table } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { PAGE_SIZE, pagedList } from "./list.js";
 import { endBadge } from "./messages.js";
@@ -31,8 +31,11 @@ export function topicsPage(query, signal) {
   // No name contains a wildcard, so a pattern such as `orders.>` searches for the text before it.
   const prefix = () => search.value.trim().split(/[*>]/)[0];
   const list = pagedList(signal, async (after, signal) => {
-    const { topics, more } = await request("v1/topics", { prefix: prefix(), after, limit: PAGE_SIZE }, { signal });
-    return { content: [topics.length > 0 ? topicTable(topics) : noTopics(prefix())], next: more && topics.at(-1)?.topic };
+    const wanted = { prefix: prefix(), after, limit: PAGE_SIZE, allow_partial: "true" };
+    const { topics, more, missing_shards: missing } = await request("v1/topics", wanted, { signal });
+    const warning = missing.length > 0 &&
+      notice("warn", "The list is incomplete", h("p", {}, `It lacks the topics of the shards that did not respond: ${missing.join(", ")}.`));
+    return { content: [warning, topics.length > 0 ? topicTable(topics) : !warning && noTopics(prefix())], next: more && topics.at(-1)?.topic };
   });
   let timer = 0;
   function find() {

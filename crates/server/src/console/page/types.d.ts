@@ -74,7 +74,7 @@ interface Hook {
 type AdminResponses = { [Name in keyof Admin as `v1/${Name}`]: Awaited<ReturnType<Admin[Name]>> };
 
 /** The response of each route. */
-interface Responses extends Omit<AdminResponses, "v1/rules" | "v1/hooks"> {
+interface Responses extends Omit<AdminResponses, "v1/rules" | "v1/hooks" | "v1/topics"> {
   overview: Overview;
   "v1/history": { items: Message[]; more: boolean; before?: string };
   "v1/members": { count: number; guests: number; members: { id: string; data?: unknown }[]; more: boolean };
@@ -83,6 +83,7 @@ interface Responses extends Omit<AdminResponses, "v1/rules" | "v1/hooks"> {
   "v1/publish": { position: string };
   "v1/state": { head: string; items: (Message & { set: string })[] };
   "v1/rules": { rules: (Rules & { pattern: string })[]; defaults: Rules; create: string };
+  "v1/topics": AdminResponses["v1/topics"] & { missing_shards: number[] };
   "v1/hooks": { hooks: Hook[]; missing_shards: number[] };
 }
 

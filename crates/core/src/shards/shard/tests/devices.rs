@@ -346,7 +346,9 @@ fn the_pages_of_several_shards_cover_each_device_once() {
                 ..Reply::default()
             }
         };
-        let DevicePage { devices, through } = DevicePage::merge(worlds.iter().map(reply).collect());
+        let DevicePage {
+            devices, through, ..
+        } = DevicePage::merge(worlds.iter().map(reply).collect());
         let before = worlds[0].shard.device_count();
         for world in &mut worlds {
             world.apply(Command::SetDevices(vec![DeviceChange::Prune {
