@@ -429,7 +429,7 @@ impl Broker {
         grown.sort_by_key(|(_, local)| std::cmp::Reverse(local.group.logged()));
         for (shard, local) in grown {
             if let Err(error) = local.group.snapshot_for_shutdown().await {
-                tracing::warn!(%shard, replica = %local.id, %error, "failed to write a shard snapshot");
+                tracing::warn!(%shard, replica = %local.id, %error, "failed to write a shard checkpoint");
             }
         }
     }

@@ -1,5 +1,5 @@
-//! `fanfare backup`: exports topics with their rules, values, retained messages, ends and quotas as
-//! JSON lines for `fanfare restore`.
+//! `fanfare export`: exports topics with their rules, values, retained messages, ends and quotas as
+//! JSON lines for `fanfare import`.
 
 pub mod contents;
 pub mod marker;
@@ -56,7 +56,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
         let named = pattern.as_ref().and_then(TopicPattern::topic);
         if let (0, Some(name)) = (export.topics, named) {
             return Err(Failure::Unsuccessful(format!(
-                "there is no topic {name}. To export everything to a file of that name: `fanfare backup >{name}`"
+                "there is no topic {name}. To export everything to a file of that name: `fanfare export >{name}`"
             )));
         }
         export.quotas(&quotas, pattern.as_ref())?;
@@ -69,13 +69,13 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
         }
         if export.without_rule > 0 {
             output::note(&format!(
-                "warning: the rule `state` or `end_after` is off for {} with values or an end. A \
-                 restore of those needs the rule",
+                "warning: the rule `state` or `end_after` is off for {} with values or an end. An \
+                 import of those needs the rule",
                 count(export.without_rule, "topic")
             ));
         }
         output::note(&format!(
-            "{LACKS}, and a restore gives its messages new positions and times. To back up \
+            "{LACKS}, and an import gives its messages new positions and times. To back up \
              a whole cluster, use `fanfare snapshot create`"
         ));
         missing
@@ -100,7 +100,7 @@ async fn check_loaded(admin: &Admin, pattern: Option<&TopicPattern>) -> Result<(
     );
     if pattern.is_none() {
         return Err(Failure::Unsuccessful(format!(
-            "{why}. Name the topic, or export what is loaded with `fanfare backup '>'`"
+            "{why}. Name the topic, or export what is loaded with `fanfare export '>'`"
         )));
     }
     output::note(&format!("warning: {why}"));

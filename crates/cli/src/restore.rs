@@ -1,4 +1,4 @@
-//! `fanfare restore`: publishes the output of `fanfare backup` or `fanfare sub --json`, skipping
+//! `fanfare import`: publishes the output of `fanfare export` or `fanfare sub --json`, skipping
 //! messages that already exist.
 
 mod batch;
@@ -257,7 +257,7 @@ impl Importer<'_> {
                     None => "messages".to_owned(),
                 };
                 output::note(&format!(
-                    "{}: {missed} after {} had already expired when the backup was made",
+                    "{}: {missed} after {} had already expired when the export was made",
                     gap.topic, gap.from
                 ));
             }
@@ -429,7 +429,7 @@ impl Importer<'_> {
         let result = self.report.finish();
         match self.unmatched.first() {
             Some(wanted) => Err(Failure::Unsuccessful(format!(
-                "the backup has no topic that matches `--topic {wanted}`"
+                "the export has no topic that matches `--topic {wanted}`"
             ))),
             None => result,
         }

@@ -204,7 +204,8 @@ impl Frame {
             _ => format!("{storage} storage and {edges} edge nodes"),
         };
         let (led, shards) = (self.led, self.shards);
-        let head = format!("view {version}, {nodes}, {led} of {shards} shards have a leader");
+        let head =
+            format!("metadata version {version}, {nodes}, {led} of {shards} shards have a leader");
         let head = match led == shards {
             true => head,
             false => paint.style(Style::Bad, &head),

@@ -111,7 +111,7 @@ fn write_snapshot(shared: &Shared, group: &Group<MetaMachine>) -> Option<JoinHan
     let group = group.clone();
     Some(shared.deps.groups.tasks.spawn(async move {
         if let Err(error) = group.snapshot(why).await {
-            tracing::warn!(%error, ?why, "failed to write a metadata snapshot");
+            tracing::warn!(%error, ?why, "failed to write a metadata checkpoint");
         }
     }))
 }

@@ -69,7 +69,7 @@ impl StoreContext {
         };
         match self.disk.space(dir) {
             Ok(space) if !self.reserve.lends(before(space), written) => {
-                let text = "a snapshot would use the space that the log reserves";
+                let text = "a checkpoint would use the space that the log reserves";
                 Err(io::Error::new(io::ErrorKind::StorageFull, text))
             }
             // If the free space is unknown, continue until a write fails.

@@ -193,8 +193,7 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
         let reached = facts.snapshot.and_then(|(last, _)| last).map(|at| at.index);
         let known_bad = is_lost || faults.iter().any(|fault| fault.path.starts_with(home));
         if extent.purged.is_some_and(|at| reached < Some(at.index)) && !known_bad {
-            let what =
-                "the log was shortened, and the snapshot that should replace that part is missing";
+            let what = "the log was shortened, and the checkpoint that should replace that part is missing";
             faults.push(Fault::new(home, what, advice));
         }
         replicas.push(facts);

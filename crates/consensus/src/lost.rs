@@ -138,7 +138,7 @@ impl LostReplicas {
             self.disk.sync_dir(&self.quarantine)?;
             self.disk.sync_dir(&dir)?;
             self.metrics.set_aside.inc();
-            tracing::error!(path = %aside.display(), "a damaged snapshot is set aside");
+            tracing::error!(path = %aside.display(), "a damaged checkpoint is set aside");
         }
         Ok(())
     }

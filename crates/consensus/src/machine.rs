@@ -267,7 +267,7 @@ impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {
         snapshot: SnapshotFile,
     ) -> io::Result<()> {
         if snapshot.meta != *meta {
-            let text = "a snapshot does not match its header";
+            let text = "a checkpoint does not match its header";
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         self.restore(snapshot).await?;
@@ -305,7 +305,7 @@ impl<M: StateMachine> RaftSnapshotBuilder<Types<M>> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let work = self.work.get_mut();
         let file = match work.take() {
-            None => return Err(io::Error::other("this snapshot was already built")),
+            None => return Err(io::Error::other("this checkpoint was already built")),
             Some(Work::Done(file)) => file,
             Some(Work::Write(mut state)) => {
                 self.log.settled(self.replica).await?;

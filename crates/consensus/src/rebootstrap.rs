@@ -88,7 +88,7 @@ pub async fn rebootstrap<M: StateMachine>(
         let extent = store.log().extent(from.0);
         // Opening the files would delete all of them, because no checkpoint lists them.
         if snapshots.current().is_none() && extent.purged.is_some() {
-            let text = "the log was shortened, and the snapshot of that part is missing";
+            let text = "the log was shortened, and the checkpoint of that part is missing";
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         if let Some(files) = machine.files() {

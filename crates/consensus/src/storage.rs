@@ -133,7 +133,7 @@ impl<M: StateMachine> LogStore<M> {
                 if self.log.last_bad(self.replica).is_none() {
                     tracing::error!(
                         replica = self.replica, index = from, %error,
-                        "a record of the log is damaged: a snapshot replaces it"
+                        "a record of the log is damaged: a checkpoint replaces it"
                     );
                 }
                 self.log.note_bad(self.replica, from);
@@ -183,7 +183,7 @@ impl<M: StateMachine> LogStore<M> {
         tracing::warn!(
             replica = self.replica,
             from = last.index,
-            "removing entries that contradict a snapshot"
+            "removing entries that contradict a checkpoint"
         );
         let cut = Record::new(RecordKind::Truncation, 0, last.index);
         let job = Job::new(self.replica, vec![cut]);

@@ -94,7 +94,7 @@ pub trait Transport: Send + Sync + 'static {
     ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
         drop((route, bodies));
         let (responses, refused) = mpsc::channel(1);
-        let text = "snapshots cannot be sent over this connection";
+        let text = "checkpoints cannot be sent over this connection";
         // The channel is new and empty, so this cannot fail.
         drop(responses.try_send(Err(TransportError::Unreachable(text.to_owned()))));
         refused

@@ -64,10 +64,10 @@ impl Writer {
     pub fn add(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         self.begin()?;
         if key <= self.data.last_key() {
-            return Err(invalid("the keys of a table must be ascending"));
+            return Err(invalid("the keys of a history file must be ascending"));
         }
         if key.len() > Self::MAX_KEY_LEN || value.len() > Self::MAX_VALUE_LEN {
-            return Err(invalid("a record is too large for a table"));
+            return Err(invalid("a record is too large for a history file"));
         }
         let target_len = data_target_len(self.output.listing.kind);
         if self.data.is_full_for(key.len() + value.len(), target_len) {
@@ -104,7 +104,9 @@ impl Writer {
 
     fn begin(&mut self) -> io::Result<()> {
         match std::mem::replace(&mut self.is_broken, true) {
-            true => Err(io::Error::other("an earlier write to this table failed")),
+            true => Err(io::Error::other(
+                "an earlier write to this history file failed",
+            )),
             false => Ok(()),
         }
     }
@@ -150,7 +152,7 @@ impl Output {
     fn append(&mut self, block: &[u8]) -> io::Result<Pointer> {
         let len = u32::try_from(block.len()).ok();
         let len = len.filter(|len| *len <= MAX_BLOCK_LEN);
-        let len = len.ok_or_else(|| invalid("the index of a table is too large"))?;
+        let len = len.ok_or_else(|| invalid("the index of a history file is too large"))?;
         let offset = self.listing.length;
         let checksum = format::checksum(self.listing.id, offset, block);
         self.buffer.extend_from_slice(block);

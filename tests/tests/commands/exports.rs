@@ -147,7 +147,7 @@ fn rules_that_are_too_small_keep_the_newest_messages_and_fail_the_restore() -> R
 
         let restored = restore(node, &export, &["--json"]).await?.exits(1)?;
         assert_eq!(restored.stdout.parse::<Value>()?["trimmed"], 3);
-        contains(&restored.stderr, &["too small for the backup"])?;
+        contains(&restored.stderr, &["too small for the export"])?;
         assert_eq!(payloads(node, "news").await?, json!(["4", "5"]));
         Ok(())
     })

@@ -299,7 +299,7 @@ fn a_truncated_backup_reports_what_was_restored() -> Result<()> {
         )?;
         // A file name given in place of a topic would otherwise look like a successful backup.
         let output = piped(node, &["backup", "all.jsonl"]).await?;
-        contains(&output.exits(1)?.stderr, &["fanfare backup >all.jsonl"])
+        contains(&output.exits(1)?.stderr, &["fanfare export >all.jsonl"])
     })
 }
 

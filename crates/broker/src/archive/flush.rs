@@ -139,14 +139,16 @@ impl Archive {
         let (_writing, _turn) = (self.writing.read(), self.checkpointing.lock());
         let listed = Listed::decode(first_block)?;
         let listed = listed.filter(|listed| listed.through == header.applied.index);
-        let listed = listed.ok_or_else(|| io::Error::other("a checkpoint lists no tables"))?;
+        let listed =
+            listed.ok_or_else(|| io::Error::other("a checkpoint lists no history files"))?;
         let known = self.staged_tables();
         let find = |listing: &Listing| {
             let mut known = known.all();
             known.find(|table| table.listing() == listing).cloned()
         };
         let all: Option<Vec<_>> = listed.tables.iter().map(find).collect();
-        let all = all.ok_or_else(|| io::Error::other("a checkpoint lists unknown tables"))?;
+        let all =
+            all.ok_or_else(|| io::Error::other("a checkpoint lists unknown history files"))?;
         self.directory()?.checkpoint(&all, |_| Ok(()))?;
         let tables = Arc::new(Tables {
             header: Arc::new(header),

@@ -29,7 +29,7 @@ pub(crate) fn adopt_tables(
     first_block: &Bytes,
 ) -> io::Result<Vec<Damage>> {
     let listed = Listed::decode(first_block)?;
-    let listed = listed.ok_or_else(|| io::Error::other("the checkpoint lists no tables"))?;
+    let listed = listed.ok_or_else(|| io::Error::other("the checkpoint lists no history files"))?;
     let listings = listed.tables.iter().cloned();
     let tables = listings.map(|listing| Table::inspect(Arc::clone(disk), dir, listing));
     let (tables, mut found) = (listed.with(tables.collect()), Vec::new());

@@ -69,7 +69,7 @@ impl PinnedFiles {
         if max_bytes == 0 {
             return Ok(Bytes::new());
         }
-        let unknown = || Fault::Unavailable("the checkpoint lists no such table".to_owned());
+        let unknown = || Fault::Unavailable("the checkpoint lists no such history file".to_owned());
         let table = table.map(|id| find(&self.tables, id).ok_or_else(unknown));
         let (table, checkpoint) = (table.transpose()?, self.checkpoint.clone());
         let storage = &self.archive.storage;

@@ -68,7 +68,7 @@ impl State {
                 let failed = |why| Err(SnapshotError::Disk(io::Error::other(why)));
                 let written = written.unwrap_or_else(failed);
                 if let Err(error) = &written {
-                    tracing::warn!(%shard, %replica, ?why, %error, "failed to write a shard snapshot");
+                    tracing::warn!(%shard, %replica, ?why, %error, "failed to write a shard checkpoint");
                 }
                 if matches!(written, Err(SnapshotError::CorruptState)) {
                     // Send this first, because another snapshot would be corrupt too.

@@ -154,7 +154,7 @@ in between: WebSocket, SSE, NDJSON, long and short polling, and gRPC if --grpc i
 problem, it suggests a fix for nginx, HAProxy or Caddy. If the proxy uses a path prefix, include \
 it in the URL.
 
-With a directory, it verifies the log, the snapshots and all history files, and changes nothing.
+With a directory, it verifies the log, the checkpoints and all history files, and changes nothing.
 
 Exit codes: 0 no problems, 1 problems found, 2 invalid usage, or the directory is unreadable or \
 in use by a running node, 3 no node is reachable at the URL.")]

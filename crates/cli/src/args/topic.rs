@@ -1,4 +1,4 @@
-//! Arguments of `fanfare topic`, `fanfare backup` and `fanfare restore`.
+//! Arguments of `fanfare topic`, `fanfare export` and `fanfare import`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -229,13 +229,15 @@ pub struct ApplyOptions {
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  fanfare backup >all.jsonl
-  set -o pipefail; fanfare backup 'orders.>' | gzip >orders.jsonl.gz
+  fanfare export >all.jsonl
+  set -o pipefail; fanfare export 'orders.>' | gzip >orders.jsonl.gz
 
-Messages published during the export may be missing. Use `fanfare restore` to import the file. Its \
-last line has an end marker, by which a restore notices that a file is truncated.
+Messages published during the export may be missing. Use `fanfare import` to import the file. Its \
+last line has an end marker, by which an import notices that a file is truncated.
 
-An export lacks API keys, revocations, hooks, push devices and idempotency keys, and a restore \
+Shards without a leader are left out. The last line then names them, and the exit code is 1.
+
+An export lacks API keys, revocations, hooks, push devices and idempotency keys, and an import \
 gives its messages new positions and times. To back up a whole cluster, use \
 `fanfare snapshot create`.")]
 pub struct Backup {
@@ -248,24 +250,24 @@ pub struct Backup {
     pub json: bool,
 }
 
-/// Import messages from `fanfare backup` or `fanfare sub --json`.
+/// Import messages from `fanfare export` or `fanfare sub --json`.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  fanfare restore all.jsonl
-  zcat orders.jsonl.gz | fanfare restore
-  fanfare restore all.jsonl --topic orders.eu --append
-  fanfare restore all.jsonl --except-by anna --except-by ben  # erased users
-  fanfare restore all.jsonl --except-tenant t.acme            # an erased tenant
+  fanfare import all.jsonl
+  zcat orders.jsonl.gz | fanfare import
+  fanfare import all.jsonl --topic orders.eu --append
+  fanfare import all.jsonl --except-by anna --except-by ben  # erased users
+  fanfare import all.jsonl --except-tenant t.acme            # an erased tenant
 
 Messages get new positions and times. From feature level 11, they keep their authors. Messages \
-that already exist are skipped, so you can rerun an interrupted restore. A topic needs its rule \
+that already exist are skipped, so you can rerun an interrupted import. A topic needs its rule \
 `state` or `end_after` for its values or its end.
 
 A topic that contains other messages is skipped \
 unless you pass --append, which adds only what fits, and the values that the topic lacks. Otherwise, a topic that cannot hold the whole \
-backup keeps its newest messages. The exit code is 1 if anything was skipped, or if a topic's \
-rules are too small for the backup.
+export keeps its newest messages. The exit code is 1 if anything was skipped, or if a topic's \
+rules are too small for the export.
 
 A truncated export is restored as far as it goes, and then the command fails.
 
@@ -273,14 +275,14 @@ An export lacks API keys, revocations, hooks, push devices and idempotency keys.
 with the old secret accepts revoked tokens until you revoke them again. To bring back a whole \
 cluster, use `fanfare snapshot restore`.")]
 pub struct Restore {
-    /// Backup file, or `-` for standard input.
+    /// The export, or `-` for standard input.
     #[arg(default_value = "-")]
     pub file: String,
-    /// If a topic already contains other messages, append the backup after them, up to the topic's
+    /// If a topic already contains other messages, append the export after them, up to the topic's
     /// retention limits.
     #[arg(long)]
     pub append: bool,
-    /// Restore only topics that match these patterns, separated by commas. Pattern rules are then
+    /// Import only topics that match these patterns, separated by commas. Pattern rules are then
     /// not restored.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub topic: Vec<String>,
@@ -292,7 +294,7 @@ pub struct Restore {
     /// seems mistyped is refused before anything is restored.
     #[arg(long, value_delimiter = ',', value_name = "PREFIX")]
     pub except_tenant: Vec<TenantName>,
-    /// Succeed although the file is truncated, or a filter has removed its end marker.
+    /// Succeed although the file is truncated or lacks shards, or a filter has removed its end marker.
     #[arg(long)]
     pub allow_incomplete: bool,
     /// Print JSON, one line per topic.

@@ -87,7 +87,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     text.extend(few_shards_remark(overview).map(|remark| remark + "\n"));
     text.push_str(&zones_text(survey));
     text.push_str(&format!(
-        "view {}, {led} of {} shards have a leader\n",
+        "metadata version {}, {led} of {} shards have a leader\n",
         overview.version,
         shards.len()
     ));
@@ -315,7 +315,7 @@ NODE  NAME   GEN  STATE   EDGE     GRPC     PEER     VERSION
 1     alpha  3    active  h1:8080  h1:9090  h1:7070  0.1.0
 2            3    active  h2:8080  h2:9090  h2:7070  0.1.0
 
-view 12, 1 of 2 shards have a leader
+metadata version 12, 1 of 2 shards have a leader
 SHARD  LEADER  TERM  REPLICAS (entries behind)
 0      alpha   4     alpha 2 (7) -3
 1      -       0";

@@ -66,8 +66,8 @@ fn replica(facts: &ReplicaReport) -> String {
     );
     let first = or_dash(facts.first);
     let snapshot = facts.snapshot.map_or_else(
-        || "no snapshot".to_owned(),
-        |(last, bytes)| format!("snapshot to {} of {bytes} B, intact", at(last)),
+        || "no checkpoint".to_owned(),
+        |(last, bytes)| format!("checkpoint to {} of {bytes} B, intact", at(last)),
     );
     let lost = if facts.lost {
         ", LOST: the cluster will create another"

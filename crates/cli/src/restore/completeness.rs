@@ -62,7 +62,7 @@ impl Completeness {
         };
         Some(format!(
             "the export that begins at line {begin} has no end marker: it is truncated, or a filter \
-             has removed its last line. Restore a complete copy to add the rest, or accept this one \
+             has removed its last line. Import a complete copy to add the rest, or accept this one \
              with `--allow-incomplete`"
         ))
     }

@@ -7,7 +7,7 @@ use crate::backup::marker::Marker;
 use crate::failure::Failure;
 use crate::text;
 
-const CUT: &str = "it ends in the middle, so the file is truncated. Restore a complete copy, or accept \
+const CUT: &str = "it ends in the middle, so the file is truncated. Import a complete copy, or accept \
                    this one with `--allow-incomplete`";
 
 /// The first bytes of compressed files, and the commands that unpack them.
@@ -33,7 +33,7 @@ pub fn read(number: usize, bytes: &[u8]) -> Result<Option<Line>, Failure> {
         .iter()
         .find(|(start, _)| bytes.starts_with(start))
     {
-        let why = format!("the file is compressed: use `{unpack} FILE | fanfare restore`");
+        let why = format!("the file is compressed: use `{unpack} FILE | fanfare import`");
         return Err(unreadable(&why));
     }
     // This removes a byte order mark, which each of several joined files may have.
@@ -80,7 +80,7 @@ fn explain(text: &str) -> Option<String> {
     } else if !text.starts_with('{') && text.contains(":{\"") {
         "there is text before the object: use `grep -h`, without `-n`"
     } else if !text.starts_with('{') {
-        "not a JSON object. If `2>&1` has put notes into the export, use `grep '^{' FILE | fanfare restore`"
+        "not a JSON object. If `2>&1` has put notes into the export, use `grep '^{' FILE | fanfare import`"
     } else if let Err(why) = values.next()? {
         return Some(format!(
             "not valid JSON at column {}. If a file was added to a truncated one, restore each by itself",

@@ -20,7 +20,7 @@ use crate::{output, quota};
 pub fn refuse_repository(file: &str) -> Result<(), Failure> {
     if file.starts_with("s3://") || (file != "-" && Path::new(file).is_dir()) {
         return Err(Failure::Usage(format!(
-            "{file}: this is not a file of `fanfare backup`. To restore a snapshot from a directory \
+            "{file}: this is not a file of `fanfare export`. To restore a snapshot from a directory \
              or from S3, use `fanfare snapshot restore`"
         )));
     }
@@ -122,7 +122,7 @@ async fn require_in_file(file: &str, mut tenants: BTreeSet<&TenantName>) -> Resu
     }
     match tenants.first() {
         Some(tenant) if has_messages => Err(Failure::Usage(format!(
-            "--except-tenant: the backup has no message under `{tenant}.`, so nothing was restored. \
+            "--except-tenant: the export has no message under `{tenant}.`, so nothing was restored. \
              Give the whole prefix, such as `t.acme` for the topic `t.acme.chat`, or omit this tenant"
         ))),
         Some(_) | None => Ok(()),

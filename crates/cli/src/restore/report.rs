@@ -157,7 +157,7 @@ impl Report {
         if self.deleted > 0 {
             let deleted = count(self.deleted, "message");
             output::note(&format!(
-                "{deleted} had been deleted when the backup was made"
+                "{deleted} had been deleted when the export was made"
             ));
         }
         if self.repeated > 0 {
@@ -179,8 +179,8 @@ impl Report {
         }
         for tenant in &self.unrevoked {
             output::note(&format!(
-                "warning: the old tokens of {tenant} are not revoked in this cluster, because a \
-                 backup has no revocations. To revoke them, run `fanfare token revoke --tenant {tenant}`"
+                "warning: the old tokens of {tenant} are not revoked in this cluster, because an \
+                 export has no revocations. To revoke them, run `fanfare token revoke --tenant {tenant}`"
             ));
         }
         if self.displaced > 0 {
@@ -192,7 +192,7 @@ impl Report {
         }
         if self.excess > 0 {
             output::note(
-                "the rules of some topics are too small for the backup. To keep all messages, raise \
+                "the rules of some topics are too small for the export. To keep all messages, raise \
                  `--retain-count` and `--retain-bytes` with `fanfare topic set`, delete those topics, \
                  and run this again",
             );
@@ -203,7 +203,7 @@ impl Report {
         if self.lost_authors > 0 {
             output::note(&format!(
                 "warning: the authors of {} are lost, so `fanfare erase` does not find them. To keep \
-                 authors, run `fanfare cluster upgrade` before a restore",
+                 authors, run `fanfare cluster upgrade` before an import",
                 count(self.lost_authors, "message")
             ));
         }
@@ -228,7 +228,7 @@ fn excepted_note(subject: &str, messages: u64) -> String {
     if messages > 0 {
         return format!("left out {} by {subject}", count(messages, "message"));
     }
-    format!("warning: --except-by {subject} matched no message. Compare it with `by` in the backup")
+    format!("warning: --except-by {subject} matched no message. Compare it with `by` in the export")
 }
 
 /// Explains why messages were skipped, and what to do about it.
@@ -248,7 +248,7 @@ fn skipped_note(name: &TopicName, row: &Row, missing: u64) -> String {
         )
     } else {
         format!(
-            "{messages} skipped: the topic has other messages. `--append --topic {name}` adds the backup after them"
+            "{messages} skipped: the topic has other messages. `--append --topic {name}` adds the export after them"
         )
     }
 }

@@ -91,7 +91,7 @@ impl Importer<'_> {
                 self.batch.add_creation(name, own);
             }
             other => {
-                let why = format!("`fanfare backup` does not write lines of type `{other}`");
+                let why = format!("`fanfare export` does not write lines of type `{other}`");
                 return Err(Failure::Usage(why));
             }
         }

@@ -54,7 +54,7 @@ pub(crate) fn snapshot_head(last: Option<&LogId>, members: &StoredMembership) ->
 
 /// Decodes the output of [`snapshot_head`].
 pub(crate) fn read_snapshot_head(bytes: Bytes) -> Result<SnapshotMeta, Malformed> {
-    let mut input = Reader::versioned(bytes, "snapshot head")?;
+    let mut input = Reader::versioned(bytes, "checkpoint head")?;
     let head = input.snapshot_head()?;
     input.end()?;
     Ok(head)

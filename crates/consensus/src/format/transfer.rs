@@ -68,7 +68,7 @@ pub(crate) fn chunk(group: GroupId, at: u64, bytes: &[u8]) -> Bytes {
 }
 
 pub(crate) fn read_part(body: Bytes) -> Result<Part, Malformed> {
-    let mut input = Reader::versioned(body, "part of a snapshot")?;
+    let mut input = Reader::versioned(body, "part of a checkpoint")?;
     let part = match input.byte()? {
         0 => Part::Offer {
             vote: input.vote()?,
@@ -79,11 +79,11 @@ pub(crate) fn read_part(body: Bytes) -> Result<Part, Malformed> {
             let (group, at, sum) = (input.long()?, input.long()?, input.long()?);
             let bytes = input.bytes()?;
             if u64::from(crc32c::crc32c(&bytes)) != sum {
-                return Err(malformed("part of a snapshot: its checksum is wrong"));
+                return Err(malformed("part of a checkpoint: its checksum is wrong"));
             }
             Part::Chunk { group, at, bytes }
         }
-        other => return Err(malformed(format!("part of a snapshot: kind {other}"))),
+        other => return Err(malformed(format!("part of a checkpoint: kind {other}"))),
     };
     input.end()?;
     Ok(part)
@@ -111,14 +111,14 @@ pub(crate) fn reply(reply: &Reply) -> Bytes {
 }
 
 pub(crate) fn read_reply(body: Bytes) -> Result<Reply, Malformed> {
-    let mut input = Reader::versioned(body, "reply to a snapshot")?;
+    let mut input = Reader::versioned(body, "reply to a checkpoint")?;
     let reply = match input.byte()? {
         0 => Reply::Taken(input.long()?),
         1 => Reply::Working,
         2 => Reply::Done(input.vote()?),
         3 => Reply::Corrupt(String::from_utf8_lossy(&input.bytes()?).into_owned()),
         4 => Reply::Busy,
-        other => return Err(malformed(format!("reply to a snapshot: kind {other}"))),
+        other => return Err(malformed(format!("reply to a checkpoint: kind {other}"))),
     };
     input.end()?;
     Ok(reply)

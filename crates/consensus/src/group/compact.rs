@@ -50,7 +50,7 @@ pub enum SnapshotError {
     #[error("the group is not running here")]
     Stopped,
     /// Retry when there is free space.
-    #[error("the disk has no room for a snapshot")]
+    #[error("the disk has no room for a checkpoint")]
     NoRoom,
     /// The state was corrupted in memory. The replica should be restarted from disk.
     #[error("the state in memory is damaged")]
@@ -273,7 +273,7 @@ impl<M: StateMachine> Group<M> {
         // A busy node flushes several times a second.
         match force {
             true => tracing::debug!(?group, %replica, index, bytes, "wrote a checkpoint"),
-            false => tracing::info!(?group, %replica, index, bytes, "wrote a snapshot"),
+            false => tracing::info!(?group, %replica, index, bytes, "wrote a checkpoint"),
         }
         // Openraft reads the file anew for each transfer, so a rewritten one needs no registration.
         let known = self.0.raft.metrics().borrow_watched().snapshot;

@@ -209,7 +209,7 @@ impl<M: StateMachine> Group<M> {
         let log = deps.store.log().clone();
         let open = move |store: &Store| match store.snapshots(group, replica) {
             Err(error) if is_bad_data(&error) && store.log_covers_snapshot(group, replica)? => {
-                tracing::error!(%replica, %error, "a snapshot is damaged: the replica starts from its log");
+                tracing::error!(%replica, %error, "a checkpoint is damaged: the replica starts from its log");
                 store.losses().set_snapshots_aside(group, replica)?;
                 store.snapshots(group, replica)
             }
@@ -225,8 +225,7 @@ impl<M: StateMachine> Group<M> {
         let reached = known.and_then(|file| file.meta.last_log_id);
         if purged.is_some_and(|purged| reached.is_none_or(|last| last.index < purged.index)) {
             // Starting from an empty state would lose acknowledged entries.
-            let text =
-                "the log was shortened, and the snapshot that should replace that part is missing";
+            let text = "the log was shortened, and the checkpoint that should replace that part is missing";
             return Err(lost(text.to_owned()).await);
         }
         let files = machine.files();

@@ -43,7 +43,7 @@ pub(crate) enum WriteSpeed {
 }
 
 pub(super) fn corrupt(path: &Path, what: &str) -> io::Error {
-    let text = format!("snapshot {} is corrupt: {what}", path.display());
+    let text = format!("checkpoint {} is corrupt: {what}", path.display());
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
@@ -258,7 +258,7 @@ impl Input {
         }
         let format = u32::from_le_bytes(input.take()?);
         if format != FORMAT {
-            let text = format!("snapshot {} has format {format}", input.path.display());
+            let text = format!("checkpoint {} has format {format}", input.path.display());
             return Err(io::Error::new(io::ErrorKind::Unsupported, text));
         }
         let (head, sum) = input

@@ -260,7 +260,7 @@ impl Snapshots {
     fn discard(&self, path: &Path) {
         match self.0.share.disk.remove(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(%error, path = %path.display(), "an old or unfinished snapshot could not be \
+                tracing::warn!(%error, path = %path.display(), "an old or unfinished checkpoint could not be \
                                                                 deleted");
             }
             Ok(()) | Err(_) => {}

@@ -176,7 +176,7 @@ impl<M: StateMachine> Receiver<M> {
 
     fn not_taken(&self, why: &str) {
         self.snapshots.share().metrics.snapshots_failed.inc();
-        tracing::warn!(group = ?self.group, why, "a snapshot could not be received");
+        tracing::warn!(group = ?self.group, why, "a checkpoint could not be received");
     }
 
     /// Reads the offer and creates the file. The creation is never cancelled, so the file cannot
@@ -270,7 +270,7 @@ impl<M: StateMachine> Receiver<M> {
         let corrupt = |why: String| Err(Ok(Reply::Corrupt(why)));
         match blocking(&*disk, open).await {
             Ok(file) if file.meta == *meta => Ok(file),
-            Ok(_) => corrupt("it is not the snapshot that was offered".to_owned()),
+            Ok(_) => corrupt("it is not the checkpoint that was offered".to_owned()),
             Err(error) => corrupt(error.to_string()),
         }
     }

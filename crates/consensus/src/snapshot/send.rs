@@ -83,7 +83,7 @@ impl Sender {
         let _under_way = self.transfers.begin(route.to.0, index);
         let _pinned = self.files.as_ref().map(|files| files.pin());
         let bytes = file.length;
-        tracing::debug!(group = ?route.group, to = %route.to, index, bytes, "sending a snapshot");
+        tracing::debug!(group = ?route.group, to = %route.to, index, bytes, "sending a checkpoint");
         let (bodies, from_here) = mpsc::channel(usize::try_from(WINDOW).unwrap_or(1) + 1);
         let responded = AtomicBool::new(false);
         let sending = Sending {
@@ -103,17 +103,17 @@ impl Sender {
         match &sent {
             Ok(_) => {
                 metrics.snapshots_sent.inc();
-                tracing::info!(group = ?route.group, to = %route.to, index, "a snapshot has arrived");
+                tracing::info!(group = ?route.group, to = %route.to, index, "a checkpoint has arrived");
             }
             Err(error) if *error == busy() => {}
             // An unreachable node is retried continually, so it does not count as a failed
             // snapshot.
             Err(error) if !responded.load(Ordering::Relaxed) => {
-                tracing::debug!(group = ?route.group, to = %route.to, %error, "no node accepts a snapshot");
+                tracing::debug!(group = ?route.group, to = %route.to, %error, "no node accepts a checkpoint");
             }
             Err(error) => {
                 metrics.snapshots_failed.inc();
-                tracing::warn!(group = ?route.group, to = %route.to, index, %error, "a snapshot did not arrive");
+                tracing::warn!(group = ?route.group, to = %route.to, index, %error, "a checkpoint did not arrive");
             }
         }
         Some(sent)
@@ -143,10 +143,10 @@ impl Responder {
         stop: CancellationToken,
     ) -> Result<(), TransportError> {
         let refused = |why: &str| TransportError::Unreachable(why.to_owned());
-        let to =
-            <[u8; 8]>::try_from(request).map_err(|_| refused("a snapshot must come in pieces"))?;
+        let to = <[u8; 8]>::try_from(request)
+            .map_err(|_| refused("a checkpoint must come in pieces"))?;
         let file = self.sender.snapshots.current();
-        let file = file.ok_or_else(|| refused("the replica has no snapshot"))?;
+        let file = file.ok_or_else(|| refused("the replica has no checkpoint"))?;
         let (this, (group, from)) = (self.clone(), self.own);
         self.tasks.spawn(async move {
             let to = ReplicaId(u64::from_le_bytes(to));
@@ -165,7 +165,7 @@ impl Responder {
 /// failure.
 fn busy() -> TransportError {
     TransportError::Unreachable(
-        "the other node is already receiving as many snapshots as it can".to_owned(),
+        "the other node is already receiving as many checkpoints as it can".to_owned(),
     )
 }
 
@@ -239,7 +239,7 @@ impl Sending<'_> {
         let (file, path) = (self.file.clone(), &self.file.path);
         let disk = &*self.sender.snapshots.share().disk;
         if let Err(error) = reading(disk, path, move || file.verify()).await {
-            tracing::error!(group = ?self.route.group, %error, "a snapshot on this disk is damaged");
+            tracing::error!(group = ?self.route.group, %error, "a checkpoint on this disk is damaged");
             self.sender.snapshots.growth().damage();
         }
     }

@@ -352,7 +352,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle, public: &Public) -
                 }
                 (_, Ok(_)) => {}
                 // The broker retries.
-                (_, Err(why)) => tracing::debug!(?command, %why, "not in the cluster view yet"),
+                (_, Err(why)) => tracing::debug!(?command, %why, "not in the metadata yet"),
             }
         });
     });

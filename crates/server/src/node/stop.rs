@@ -82,7 +82,7 @@ pub(crate) async fn stop(
     if let Some(broker) = broker.get() {
         let snapshots = broker.snapshot_for_shutdown();
         stage(
-            "writing snapshots",
+            "writing checkpoints",
             SNAPSHOT_TIMEOUT.min(grace),
             snapshots.boxed(),
         )

@@ -203,15 +203,15 @@ impl End {
 /// An invalid snapshot, no part of which may be installed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSnapshot {
-    #[error("a snapshot has {found} where {expected} should be")]
+    #[error("a checkpoint has {found} where {expected} should be")]
     Order {
         expected: &'static str,
         found: &'static str,
     },
-    #[error("the snapshot's rows of topic {0} contradict each other")]
+    #[error("the checkpoint's rows of topic {0} contradict each other")]
     Topic(TopicName),
-    #[error("the snapshot's {0} are out of order")]
+    #[error("the checkpoint's {0} are out of order")]
     Unsorted(&'static str),
-    #[error("the snapshot's counts or checksum do not match its rows")]
+    #[error("the checkpoint's counts or checksum do not match its rows")]
     Checksum,
 }
