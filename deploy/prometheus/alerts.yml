@@ -140,35 +140,16 @@ groups:
           do: "Look in `fanfare cluster status` for a shard without a leader, or a node that is not `active`."
           section: "Health checks"
 
-      - alert: FanfarePublishRefused
-        expr: sum by (cluster, instance) (rate(fanfare_edge_refused_total[5m])) > 0.05 * sum by (cluster, instance) (rate(fanfare_edge_acked_total[5m]) + rate(fanfare_edge_refused_total[5m])) and sum by (cluster, instance) (rate(fanfare_edge_refused_total[5m])) > 1
-        for: 5m
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $labels.instance }} refuses {{ $value | humanize }} messages per second, more than 5 %"
-          description: "A publisher sends invalid requests, or the node is out of capacity: check the other publish_* metrics."
-          do: "Compare `fanfare_publish_refused_total`, `_overloaded_total` and `_storage_full_total`, and find out which clients publish to this node."
-          section: "Metrics to watch"
-
+      # Other codes than these five can concern a small part of the requests of a busy node, so they do not page.
+      # The last term, which has no `code`, also counts invalid messages. Its offset keeps a single burst from firing.
       - alert: FanfareRefusalsLast
-        expr: fanfare_lasting_refusal_seconds{code=~"storage_full|limit_exceeded|no_quorum|not_ready|internal"} >= 60
+        expr: fanfare_lasting_refusal_seconds{code=~"storage_full|limit_exceeded|no_quorum|not_ready|internal"} >= 60 or fanfare_lasting_refusal_seconds{code!~"storage_full|limit_exceeded|no_quorum|not_ready|internal"} or (sum by (cluster, instance) (rate(fanfare_edge_refused_total[5m])) > 0.05 * sum by (cluster, instance) (rate(fanfare_edge_acked_total[5m]) + rate(fanfare_edge_refused_total[5m])) and sum by (cluster, instance) (rate(fanfare_edge_refused_total[5m])) > 1 and sum by (cluster, instance) (rate(fanfare_edge_refused_total[5m] offset 3m)) > 1)
         for: 2m
-        labels: {severity: page}
+        labels: {severity: "{{ if match `storage_full|limit_exceeded|no_quorum|not_ready|internal` $labels.code }}page{{ else }}ticket{{ end }}"}
         annotations:
-          summary: "{{ $labels.instance }} keeps refusing publishes with {{ $labels.code }}"
-          description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
-          do: "`fanfare cluster status` names the cause and the remedy."
-          section: "Requests are refused"
-
-      # These codes can concern a small part of the requests of a busy node, so they do not page.
-      - alert: FanfareClientsRefused
-        expr: fanfare_lasting_refusal_seconds{code!~"storage_full|limit_exceeded|no_quorum|not_ready|internal"}
-        for: 2m
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $labels.instance }} keeps refusing {{ $labels.request }} requests with {{ $labels.code }}"
-          description: "Some clients keep reaching a limit of this node."
-          do: "`fanfare cluster status` names the cause and the remedy."
+          summary: "{{ $labels.instance }} keeps refusing {{ if $labels.code }}{{ printf `%s requests with %s` $labels.request $labels.code }}{{ else }}{{ `more than 5 % of publishes` }}{{ end }}"
+          description: "This has lasted for minutes, and clients give up after their timeout."
+          do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
           section: "Requests are refused"
 
       - alert: FanfareShardFull
@@ -252,34 +233,16 @@ groups:
           do: "Search the logs for `no longer leads the shard`, and check the pauses, disk syncs and network of those nodes."
           section: "Metrics to watch"
 
-      - alert: FanfareNodeStandsStill
-        expr: increase(fanfare_pause_seconds_sum[5m]) > 15
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $labels.instance }} was paused for {{ $value | humanizeDuration }} of the last 5 minutes"
-          description: "Its process was stopped, its machine was paused, or it gets too little CPU time. Its shards move to other nodes, and its clients wait."
-          do: "Check what else runs on the machine, the CPU limit of its container, and the host of a virtual machine. If this continues, drain the node: `fanfare cluster drain`."
-          section: "A node is slow"
-
-      # Compares each node with the median node, or with the other node if there are two.
+      # Compares each node with the median node, or with the other node if there are two. The subquery lets a single long
+      # pause outlast the delay.
       - alert: FanfareNodeSlow
-        expr: fanfare:p99_seconds > 0.1 and fanfare:p99_seconds > on (cluster, what) group_left () 10 * ((min by (cluster, what) (fanfare:p99_seconds) and count by (cluster, what) (fanfare:p99_seconds) == 2) or quantile by (cluster, what) (0.5, fanfare:p99_seconds))
+        expr: (fanfare:p99_seconds > 0.1 and fanfare:p99_seconds > on (cluster, what) group_left () 10 * ((min by (cluster, what) (fanfare:p99_seconds) and count by (cluster, what) (fanfare:p99_seconds) == 2) or quantile by (cluster, what) (0.5, fanfare:p99_seconds))) or label_replace(fanfare_log_slow == 1, "what", "disk", "", "") or label_replace(max_over_time(increase(fanfare_pause_seconds_sum[5m])[6m:1m]) > 15, "what", "process", "", "")
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} is ten times slower than the others: {{ $labels.what }} take up to {{ $value | humanizeDuration }}"
-          description: "This is the 99th percentile. The usual causes are a slow disk or network, or too little CPU time."
-          do: "Compare the nodes with `fanfare top`. If it does not get better, drain the node: `fanfare cluster drain`."
-          section: "A node is slow"
-
-      - alert: FanfareDiskSlow
-        expr: fanfare_log_slow == 1
-        for: 5m
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $labels.instance }} syncs much more slowly than the other nodes"
-          description: "Other nodes lead its shards where possible, until it has been as fast as they are for a while."
-          do: "If FanfareNodeStandsStill is also firing, start there. Otherwise check what else uses the volume, and the disk itself. If it stays slow, replace the node."
+          summary: "{{ $labels.instance }} is slow: {{ $labels.what }}"
+          description: "Its acks, deliveries or syncs take ten times as long as on the other nodes, its disk is too slow to lead shards, or its process was paused for more than 15 s in five minutes."
+          do: "Compare the nodes with `fanfare top`. Check its CPU limit, its disk, and what else runs on the machine. If it does not get better, drain the node: `fanfare cluster drain`."
           section: "A node is slow"
 
       - alert: FanfareSessionsMultiply
@@ -390,23 +353,14 @@ groups:
           do: "Check the disk. If it happens again, replace the node."
           section: "Checking a data directory"
 
+      # The offset gives a node that has just started its ten minutes too.
       - alert: FanfareHistoryDamaged
-        expr: fanfare_history_damaged_replicas > 0
-        for: 10m
-        labels: {severity: page}
+        expr: label_replace(min_over_time(fanfare_history_damaged_replicas[10m]) > 0 and fanfare_history_damaged_replicas and fanfare_history_damaged_replicas offset 10m > 0, "state", "not healed", "", "") or ignoring (state) label_replace(increase(fanfare_history_bad_blocks_total[1h]) > 0, "state", "found", "", "")
+        labels: {severity: "{{ if eq $labels.state `not healed` }}page{{ else }}ticket{{ end }}"}
         annotations:
-          summary: "{{ $labels.instance }} has damaged history files that are not healed"
-          description: "No other replica has provided a sound copy for ten minutes. Reads of those messages may fail."
-          do: "Start any nodes that are down. `fanfare cluster status` names the shards and the files."
-          section: "A history file is damaged"
-
-      - alert: FanfareHistoryBadBlocks
-        expr: increase(fanfare_history_bad_blocks_total[1h]) > 0
-        labels: {severity: ticket}
-        annotations:
-          summary: "{{ $labels.instance }} has found corrupt blocks in its history files"
-          description: "They are healed from the other replicas. If this happens twice, the disk is failing."
-          do: "Check the disk. If it happens again, replace the node."
+          summary: "damage in the history files of {{ $labels.instance }} was {{ $labels.state }}"
+          description: "Damage is healed from the other replicas. If none has provided a sound copy for ten minutes, reads of those messages may fail."
+          do: "Start any nodes that are down. `fanfare cluster status` names the files that are still damaged. Check the disk, and replace the node if this happens again."
           section: "A history file is damaged"
 
       - alert: FanfareScrubOverdue
@@ -419,34 +373,14 @@ groups:
           do: "Run `fanfare cluster scrub`, which names any problems. If scrubs take too long, raise `history.copy_rate`."
           section: "Erasing deleted messages"
 
-      - alert: FanfareHistoryNearlyFull
-        expr: fanfare_history_shard_bytes > 0.9 * fanfare_history_share_bytes unless increase(fanfare_budget_trims_total[15m]) > 0
-        for: 5m
-        labels: {severity: ticket}
-        annotations:
-          summary: "a shard of {{ $labels.instance }} retains {{ $value | humanize1024 }}B, 90 % of its limit"
-          description: "Beyond its share of history.disk (for ephemeral topics, of history.budget), its messages are dropped earlier than their rules say."
-          do: "Raise that setting on all nodes, add a node, or reduce retention: `fanfare topic rules`."
-          section: "Metrics to watch"
-
       # Older releases count only the trims, and not their messages.
-      - alert: FanfareHistoryTrimmed
-        expr: increase(fanfare_budget_trimmed_total[15m]) > 0 or increase(fanfare_budget_trims_total[15m]) > 0
-        labels: {severity: page}
+      - alert: FanfareHistoryBudget
+        expr: label_replace(increase(fanfare_budget_trimmed_total[15m]) > 0 or increase(fanfare_budget_trims_total[15m]) > 0, "state", "used up", "", "") or ignoring (state) label_replace(min_over_time(fanfare_history_shard_bytes[5m]) > 0.9 * fanfare_history_share_bytes, "state", "nearly used up", "", "")
+        labels: {severity: "{{ if eq $labels.state `used up` }}page{{ else }}ticket{{ end }}"}
         annotations:
-          summary: "shards of {{ $labels.instance }} have dropped messages before their retention ended"
-          description: "history.disk (for ephemeral topics, history.budget) is used up. The messages are gone from all replicas, and more will follow."
-          do: "Raise that setting on all nodes, add a node, or reduce retention. `fanfare cluster status` has the number of messages."
-          section: "Metrics to watch"
-
-      - alert: FanfareHistoryOverBudget
-        expr: increase(fanfare_budget_trims_total[15m]) > 0
-        for: 15m
-        labels: {severity: ticket}
-        annotations:
-          summary: "history is trimmed early on {{ $labels.instance }}"
-          description: "history.disk (for ephemeral topics, history.budget) is used up, so topics retain less than their rules say."
-          do: "Raise that setting on all nodes, add a node, or reduce retention: `fanfare topic rules`."
+          summary: "the history budget of a shard on {{ $labels.instance }} is {{ $labels.state }}"
+          description: "Once its share of history.disk (for ephemeral topics, of history.budget) is used up, all replicas drop messages before their retention ends."
+          do: "Raise that setting on all nodes, add a node, or reduce retention. `fanfare cluster status` has the number of dropped messages."
           section: "Metrics to watch"
 
       - alert: FanfareTopicDeleted
@@ -488,12 +422,12 @@ groups:
           do: "Check the network between the nodes, and look for a slow node in `fanfare top`."
           section: "Metrics to watch"
 
-      - alert: FanfareSnapshotsFail
+      - alert: FanfareCheckpointsFail
         expr: increase(fanfare_snapshots_failed_total[30m]) > 3
         labels: {severity: ticket}
         annotations:
-          summary: "snapshots fail on {{ $labels.instance }}"
-          description: "The log grows until a snapshot succeeds. A snapshot needs free space on the volume."
+          summary: "checkpoints fail on {{ $labels.instance }}"
+          description: "The log grows until a replica can write its checkpoint, which needs free space on the volume."
           do: "The node's log gives the reason. Free space on the volume."
           section: "A disk is full"
 

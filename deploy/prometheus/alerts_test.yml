@@ -251,79 +251,79 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: limit_exceeded}
             exp_annotations:
-              summary: "n1 keeps refusing publishes with limit_exceeded"
-              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              summary: "n1 keeps refusing publish requests with limit_exceeded"
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
           - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: storage_full}
             exp_annotations:
-              summary: "n1 keeps refusing publishes with storage_full"
-              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              summary: "n1 keeps refusing publish requests with storage_full"
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
           - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: no_quorum}
             exp_annotations:
-              summary: "n1 keeps refusing publishes with no_quorum"
-              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              summary: "n1 keeps refusing publish requests with no_quorum"
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
           - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: not_ready}
             exp_annotations:
-              summary: "n1 keeps refusing publishes with not_ready"
-              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              summary: "n1 keeps refusing publish requests with not_ready"
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
           - exp_labels: {severity: page, job: fanfare, instance: n1, request: publish, code: internal}
             exp_annotations:
-              summary: "n1 keeps refusing publishes with internal"
-              description: "Valid messages have been refused for minutes, and publishers give up after their timeout."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              summary: "n1 keeps refusing publish requests with internal"
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
-      - {eval_time: 4m, alertname: FanfareClientsRefused, exp_alerts: []}
+      - {eval_time: 4m, alertname: FanfareRefusalsLast, exp_alerts: []}
       - eval_time: 10m
-        alertname: FanfareClientsRefused
+        alertname: FanfareRefusalsLast
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: rate_limited}
             exp_annotations:
               summary: "n1 keeps refusing publish requests with rate_limited"
-              description: "Some clients keep reaching a limit of this node."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
           - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: overloaded}
             exp_annotations:
               summary: "n1 keeps refusing publish requests with overloaded"
-              description: "Some clients keep reaching a limit of this node."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
           - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: deadline_exceeded}
             exp_annotations:
               summary: "n1 keeps refusing publish requests with deadline_exceeded"
-              description: "Some clients keep reaching a limit of this node."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
           - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: outcome_unknown}
             exp_annotations:
               summary: "n1 keeps refusing publish requests with outcome_unknown"
-              description: "Some clients keep reaching a limit of this node."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
           - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: draining}
             exp_annotations:
               summary: "n1 keeps refusing publish requests with draining"
-              description: "Some clients keep reaching a limit of this node."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
           - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: payload_too_large}
             exp_annotations:
               summary: "n1 keeps refusing publish requests with payload_too_large"
-              description: "Some clients keep reaching a limit of this node."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
           - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: subscribe, code: overloaded}
             exp_annotations:
               summary: "n1 keeps refusing subscribe requests with overloaded"
-              description: "Some clients keep reaching a limit of this node."
-              do: "`fanfare cluster status` names the cause and the remedy."
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
       - {eval_time: 4m, alertname: FanfareShardFull, exp_alerts: []}
       - eval_time: 10m
@@ -358,16 +358,16 @@ tests:
       - {series: 'fanfare_edge_acked_total{job="fanfare",instance="n1"}', values: '0+150x99'}
       - {series: 'fanfare_edge_refused_total{job="fanfare",instance="n1"}', values: '0x19 0+30x79'}
     alert_rule_test: &publish_refused
-      - {eval_time: 6m, alertname: FanfarePublishRefused, exp_alerts: []}
+      - {eval_time: 6m, alertname: FanfareRefusalsLast, exp_alerts: []}
       - eval_time: 19m
-        alertname: FanfarePublishRefused
+        alertname: FanfareRefusalsLast
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
             exp_annotations:
-              summary: "n1 refuses 2 messages per second, more than 5 %"
-              description: "A publisher sends invalid requests, or the node is out of capacity: check the other publish_* metrics."
-              do: "Compare `fanfare_publish_refused_total`, `_overloaded_total` and `_storage_full_total`, and find out which clients publish to this node."
-              section: "Metrics to watch"
+              summary: "n1 keeps refusing more than 5 % of publishes"
+              description: "This has lasted for minutes, and clients give up after their timeout."
+              do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
+              section: "Requests are refused"
   - name: drafts are refused, scraped every 1m
     interval: 1m
     input_series:
@@ -665,17 +665,17 @@ tests:
       - {series: 'fanfare_budget_trims_total{job="fanfare",instance="n1"}', values: '0x19 1x99'}
       - {series: 'fanfare_budget_trimmed_total{job="fanfare",instance="n1"}', values: '0x19 1740x99'}
     alert_rule_test: &history_trimmed
-      - {eval_time: 4m, alertname: FanfareHistoryTrimmed, exp_alerts: []}
+      - {eval_time: 4m, alertname: FanfareHistoryBudget, exp_alerts: []}
       - eval_time: 7m
-        alertname: FanfareHistoryTrimmed
+        alertname: FanfareHistoryBudget
         exp_alerts:
-          - exp_labels: {severity: page, job: fanfare, instance: n1}
+          - exp_labels: {severity: page, job: fanfare, instance: n1, state: used up}
             exp_annotations:
-              summary: "shards of n1 have dropped messages before their retention ended"
-              description: "history.disk (for ephemeral topics, history.budget) is used up. The messages are gone from all replicas, and more will follow."
-              do: "Raise that setting on all nodes, add a node, or reduce retention. `fanfare cluster status` has the number of messages."
+              summary: "the history budget of a shard on n1 is used up"
+              description: "Once its share of history.disk (for ephemeral topics, of history.budget) is used up, all replicas drop messages before their retention ends."
+              do: "Raise that setting on all nodes, add a node, or reduce retention. `fanfare cluster status` has the number of dropped messages."
               section: "Metrics to watch"
-      - {eval_time: 25m, alertname: FanfareHistoryTrimmed, exp_alerts: []}
+      - {eval_time: 25m, alertname: FanfareHistoryBudget, exp_alerts: []}
   - name: a single trim of an older release drops many messages, scraped every 1m
     interval: 1m
     input_series:
@@ -687,15 +687,15 @@ tests:
     input_series:
       - {series: 'fanfare_budget_trims_total{job="fanfare",instance="n1"}', values: '0x19 1x79 1+0.25x159'}
     alert_rule_test: &history_over_budget
-      - {eval_time: 15m, alertname: FanfareHistoryOverBudget, exp_alerts: []}
+      - {eval_time: 23m, alertname: FanfareHistoryBudget, exp_alerts: []}
       - eval_time: 55m
-        alertname: FanfareHistoryOverBudget
+        alertname: FanfareHistoryBudget
         exp_alerts:
-          - exp_labels: {severity: ticket, job: fanfare, instance: n1}
+          - exp_labels: {severity: page, job: fanfare, instance: n1, state: used up}
             exp_annotations:
-              summary: "history is trimmed early on n1"
-              description: "history.disk (for ephemeral topics, history.budget) is used up, so topics retain less than their rules say."
-              do: "Raise that setting on all nodes, add a node, or reduce retention: `fanfare topic rules`."
+              summary: "the history budget of a shard on n1 is used up"
+              description: "Once its share of history.disk (for ephemeral topics, of history.budget) is used up, all replicas drop messages before their retention ends."
+              do: "Raise that setting on all nodes, add a node, or reduce retention. `fanfare cluster status` has the number of dropped messages."
               section: "Metrics to watch"
   - name: history is trimmed early, once and then for long, scraped every 1m
     interval: 1m
@@ -744,22 +744,22 @@ tests:
     input_series:
       - {series: 'fanfare_digest_mismatches_total{job="fanfare",instance="n1"}', values: '0x4 0+12x34'}
     alert_rule_test: *subscribers_reattached
-  - name: snapshots fail, scraped every 15s
+  - name: checkpoints fail, scraped every 15s
     interval: 15s
     input_series:
       - {series: 'fanfare_snapshots_failed_total{job="fanfare",instance="n1"}', values: '0x19 1x19 1+0.25x79'}
     alert_rule_test: &snapshots_fail
-      - {eval_time: 9m, alertname: FanfareSnapshotsFail, exp_alerts: []}
+      - {eval_time: 9m, alertname: FanfareCheckpointsFail, exp_alerts: []}
       - eval_time: 25m
-        alertname: FanfareSnapshotsFail
+        alertname: FanfareCheckpointsFail
         exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1}
             exp_annotations:
-              summary: "snapshots fail on n1"
-              description: "The log grows until a snapshot succeeds. A snapshot needs free space on the volume."
+              summary: "checkpoints fail on n1"
+              description: "The log grows until a replica can write its checkpoint, which needs free space on the volume."
               do: "The node's log gives the reason. Free space on the volume."
               section: "A disk is full"
-  - name: snapshots fail, scraped every 1m
+  - name: checkpoints fail, scraped every 1m
     interval: 1m
     input_series:
       - {series: 'fanfare_snapshots_failed_total{job="fanfare",instance="n1"}', values: '0x4 1x4 1+1x19'}
@@ -940,15 +940,15 @@ tests:
       - {series: 'fanfare_pause_seconds_sum{job="fanfare",instance="n1"}', values: '0+0.25x39 10+7.5x59'}
       - {series: 'fanfare_pause_seconds_sum{job="fanfare",instance="n2"}', values: '0x99'}
     alert_rule_test: &stands_still
-      - {eval_time: 9m, alertname: FanfareNodeStandsStill, exp_alerts: []}
+      - {eval_time: 9m, alertname: FanfareNodeSlow, exp_alerts: []}
       - eval_time: 20m
-        alertname: FanfareNodeStandsStill
+        alertname: FanfareNodeSlow
         exp_alerts:
-          - exp_labels: {severity: ticket, job: fanfare, instance: n1}
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, what: process}
             exp_annotations:
-              summary: "n1 was paused for 2m 30s of the last 5 minutes"
-              description: "Its process was stopped, its machine was paused, or it gets too little CPU time. Its shards move to other nodes, and its clients wait."
-              do: "Check what else runs on the machine, the CPU limit of its container, and the host of a virtual machine. If this continues, drain the node: `fanfare cluster drain`."
+              summary: "n1 is slow: process"
+              description: "Its acks, deliveries or syncs take ten times as long as on the other nodes, its disk is too slow to lead shards, or its process was paused for more than 15 s in five minutes."
+              do: "Compare the nodes with `fanfare top`. Check its CPU limit, its disk, and what else runs on the machine. If it does not get better, drain the node: `fanfare cluster drain`."
               section: "A node is slow"
   - name: "a node stands still for moments, then for half of its time, scraped every 1m"
     interval: 1m
@@ -993,9 +993,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n3, what: acks}
             exp_annotations:
-              summary: "n3 is ten times slower than the others: acks take up to 460ms"
-              description: "This is the 99th percentile. The usual causes are a slow disk or network, or too little CPU time."
-              do: "Compare the nodes with `fanfare top`. If it does not get better, drain the node: `fanfare cluster drain`."
+              summary: "n3 is slow: acks"
+              description: "Its acks, deliveries or syncs take ten times as long as on the other nodes, its disk is too slow to lead shards, or its process was paused for more than 15 s in five minutes."
+              do: "Compare the nodes with `fanfare top`. Check its CPU limit, its disk, and what else runs on the machine. If it does not get better, drain the node: `fanfare cluster drain`."
               section: "A node is slow"
   - name: "one of ten acks of a node takes long, scraped every 1m"
     interval: 1m
@@ -1107,15 +1107,15 @@ tests:
     input_series:
       - {series: 'fanfare_log_slow{job="fanfare",instance="n1"}', values: '0x19 1x59'}
     alert_rule_test: &disk_slow
-      - {eval_time: 8m, alertname: FanfareDiskSlow, exp_alerts: []}
+      - {eval_time: 8m, alertname: FanfareNodeSlow, exp_alerts: []}
       - eval_time: 15m
-        alertname: FanfareDiskSlow
+        alertname: FanfareNodeSlow
         exp_alerts:
-          - exp_labels: {severity: ticket, job: fanfare, instance: n1}
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, what: disk}
             exp_annotations:
-              summary: "n1 syncs much more slowly than the other nodes"
-              description: "Other nodes lead its shards where possible, until it has been as fast as they are for a while."
-              do: "If FanfareNodeStandsStill is also firing, start there. Otherwise check what else uses the volume, and the disk itself. If it stays slow, replace the node."
+              summary: "n1 is slow: disk"
+              description: "Its acks, deliveries or syncs take ten times as long as on the other nodes, its disk is too slow to lead shards, or its process was paused for more than 15 s in five minutes."
+              do: "Compare the nodes with `fanfare top`. Check its CPU limit, its disk, and what else runs on the machine. If it does not get better, drain the node: `fanfare cluster drain`."
               section: "A node is slow"
   - name: "a disk is slow, scraped every 1m"
     interval: 1m
@@ -1152,17 +1152,25 @@ tests:
       - {series: 'fanfare_history_shard_bytes{job="fanfare",instance="n1"}', values: '10485760x19 15728640x139'}
       - {series: 'fanfare_budget_trims_total{job="fanfare",instance="n1"}', values: '0x79 1+0.5x79'}
     alert_rule_test: &history_nearly_full
-      - {eval_time: 4m, alertname: FanfareHistoryNearlyFull, exp_alerts: []}
+      - {eval_time: 4m, alertname: FanfareHistoryBudget, exp_alerts: []}
       - eval_time: 15m
-        alertname: FanfareHistoryNearlyFull
+        alertname: FanfareHistoryBudget
         exp_alerts:
-          - exp_labels: {severity: ticket, job: fanfare, instance: n1}
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, state: nearly used up}
             exp_annotations:
-              summary: "a shard of n1 retains 15MiB, 90 % of its limit"
-              description: "Beyond its share of history.disk (for ephemeral topics, of history.budget), its messages are dropped earlier than their rules say."
-              do: "Raise that setting on all nodes, add a node, or reduce retention: `fanfare topic rules`."
+              summary: "the history budget of a shard on n1 is nearly used up"
+              description: "Once its share of history.disk (for ephemeral topics, of history.budget) is used up, all replicas drop messages before their retention ends."
+              do: "Raise that setting on all nodes, add a node, or reduce retention. `fanfare cluster status` has the number of dropped messages."
               section: "Metrics to watch"
-      - {eval_time: 30m, alertname: FanfareHistoryNearlyFull, exp_alerts: []}
+      - eval_time: 30m
+        alertname: FanfareHistoryBudget
+        exp_alerts:
+          - exp_labels: {severity: page, job: fanfare, instance: n1, state: used up}
+            exp_annotations:
+              summary: "the history budget of a shard on n1 is used up"
+              description: "Once its share of history.disk (for ephemeral topics, of history.budget) is used up, all replicas drop messages before their retention ends."
+              do: "Raise that setting on all nodes, add a node, or reduce retention. `fanfare cluster status` has the number of dropped messages."
+              section: "Metrics to watch"
   - name: "a shard fills its share of history, then drops messages, scraped every 1m"
     interval: 1m
     input_series:
@@ -1179,11 +1187,11 @@ tests:
       - eval_time: 25m
         alertname: FanfareHistoryDamaged
         exp_alerts:
-          - exp_labels: {severity: page, job: fanfare, instance: n1}
+          - exp_labels: {severity: page, job: fanfare, instance: n1, state: not healed}
             exp_annotations:
-              summary: "n1 has damaged history files that are not healed"
-              description: "No other replica has provided a sound copy for ten minutes. Reads of those messages may fail."
-              do: "Start any nodes that are down. `fanfare cluster status` names the shards and the files."
+              summary: "damage in the history files of n1 was not healed"
+              description: "Damage is healed from the other replicas. If none has provided a sound copy for ten minutes, reads of those messages may fail."
+              do: "Start any nodes that are down. `fanfare cluster status` names the files that are still damaged. Check the disk, and replace the node if this happens again."
               section: "A history file is damaged"
   - name: "a damaged file is healed, and another is not, scraped every 1m"
     interval: 1m
@@ -1195,15 +1203,15 @@ tests:
     input_series:
       - {series: 'fanfare_history_bad_blocks_total{job="fanfare",instance="n1"}', values: '0x39 1x39'}
     alert_rule_test: &history_bad_blocks
-      - {eval_time: 5m, alertname: FanfareHistoryBadBlocks, exp_alerts: []}
+      - {eval_time: 5m, alertname: FanfareHistoryDamaged, exp_alerts: []}
       - eval_time: 15m
-        alertname: FanfareHistoryBadBlocks
+        alertname: FanfareHistoryDamaged
         exp_alerts:
-          - exp_labels: {severity: ticket, job: fanfare, instance: n1}
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1, state: found}
             exp_annotations:
-              summary: "n1 has found corrupt blocks in its history files"
-              description: "They are healed from the other replicas. If this happens twice, the disk is failing."
-              do: "Check the disk. If it happens again, replace the node."
+              summary: "damage in the history files of n1 was found"
+              description: "Damage is healed from the other replicas. If none has provided a sound copy for ten minutes, reads of those messages may fail."
+              do: "Start any nodes that are down. `fanfare cluster status` names the files that are still damaged. Check the disk, and replace the node if this happens again."
               section: "A history file is damaged"
   - name: "a bad block is found, scraped every 1m"
     interval: 1m
@@ -1386,42 +1394,42 @@ tests:
       - {eval_time: 11m, alertname: FanfareNodeNotReady, exp_alerts: []}
       - {eval_time: 11m, alertname: FanfareShardWithoutLeader, exp_alerts: []}
       - {eval_time: 11m, alertname: FanfareMetadataWithoutLeader, exp_alerts: []}
-      - {eval_time: 11m, alertname: FanfareNodeStandsStill, exp_alerts: []}
+      - {eval_time: 11m, alertname: FanfareNodeSlow, exp_alerts: []}
       - {eval_time: 11m, alertname: FanfareScrapedInVain, exp_alerts: []}
       - {eval_time: 14m, alertname: FanfareElections, exp_alerts: []}
       - {eval_time: 14m, alertname: FanfareNodeDown, exp_alerts: []}
       - {eval_time: 14m, alertname: FanfareNodeNotReady, exp_alerts: []}
       - {eval_time: 14m, alertname: FanfareShardWithoutLeader, exp_alerts: []}
       - {eval_time: 14m, alertname: FanfareMetadataWithoutLeader, exp_alerts: []}
-      - {eval_time: 14m, alertname: FanfareNodeStandsStill, exp_alerts: []}
+      - {eval_time: 14m, alertname: FanfareNodeSlow, exp_alerts: []}
       - {eval_time: 14m, alertname: FanfareScrapedInVain, exp_alerts: []}
       - {eval_time: 20m, alertname: FanfareElections, exp_alerts: []}
       - {eval_time: 20m, alertname: FanfareNodeDown, exp_alerts: []}
       - {eval_time: 20m, alertname: FanfareNodeNotReady, exp_alerts: []}
       - {eval_time: 20m, alertname: FanfareShardWithoutLeader, exp_alerts: []}
       - {eval_time: 20m, alertname: FanfareMetadataWithoutLeader, exp_alerts: []}
-      - {eval_time: 20m, alertname: FanfareNodeStandsStill, exp_alerts: []}
+      - {eval_time: 20m, alertname: FanfareNodeSlow, exp_alerts: []}
       - {eval_time: 20m, alertname: FanfareScrapedInVain, exp_alerts: []}
       - {eval_time: 24m, alertname: FanfareElections, exp_alerts: []}
       - {eval_time: 24m, alertname: FanfareNodeDown, exp_alerts: []}
       - {eval_time: 24m, alertname: FanfareNodeNotReady, exp_alerts: []}
       - {eval_time: 24m, alertname: FanfareShardWithoutLeader, exp_alerts: []}
       - {eval_time: 24m, alertname: FanfareMetadataWithoutLeader, exp_alerts: []}
-      - {eval_time: 24m, alertname: FanfareNodeStandsStill, exp_alerts: []}
+      - {eval_time: 24m, alertname: FanfareNodeSlow, exp_alerts: []}
       - {eval_time: 24m, alertname: FanfareScrapedInVain, exp_alerts: []}
       - {eval_time: 28m, alertname: FanfareElections, exp_alerts: []}
       - {eval_time: 28m, alertname: FanfareNodeDown, exp_alerts: []}
       - {eval_time: 28m, alertname: FanfareNodeNotReady, exp_alerts: []}
       - {eval_time: 28m, alertname: FanfareShardWithoutLeader, exp_alerts: []}
       - {eval_time: 28m, alertname: FanfareMetadataWithoutLeader, exp_alerts: []}
-      - {eval_time: 28m, alertname: FanfareNodeStandsStill, exp_alerts: []}
+      - {eval_time: 28m, alertname: FanfareNodeSlow, exp_alerts: []}
       - {eval_time: 28m, alertname: FanfareScrapedInVain, exp_alerts: []}
       - {eval_time: 32m, alertname: FanfareElections, exp_alerts: []}
       - {eval_time: 32m, alertname: FanfareNodeDown, exp_alerts: []}
       - {eval_time: 32m, alertname: FanfareNodeNotReady, exp_alerts: []}
       - {eval_time: 32m, alertname: FanfareShardWithoutLeader, exp_alerts: []}
       - {eval_time: 32m, alertname: FanfareMetadataWithoutLeader, exp_alerts: []}
-      - {eval_time: 32m, alertname: FanfareNodeStandsStill, exp_alerts: []}
+      - {eval_time: 32m, alertname: FanfareNodeSlow, exp_alerts: []}
       - {eval_time: 32m, alertname: FanfareScrapedInVain, exp_alerts: []}
   - name: "three nodes with 16 shards are upgraded one after the other, and put back, scraped every 1m"
     interval: 1m

@@ -12,11 +12,11 @@ use crate::metrics::{Exposition, Metrics};
 
 const ALERT_TESTS: &str = include_str!("../../../../../deploy/prometheus/alerts_test.yml");
 
-const PAGE: &str = "FanfareRefusalsLast";
-const TICKET: &str = "FanfareClientsRefused";
+const PAGE: &str = "page";
+const TICKET: &str = "ticket";
 
 /// Every code with which a valid publish can be refused for more than a minute, a part of its
-/// remark, and its alert.
+/// remark, and its alert's severity.
 const LASTING: &[(Code, &str, &str)] = &[
     (Code::PayloadTooLarge, "`log.segment`", TICKET),
     (Code::LimitExceeded, "--forget-after", PAGE),
@@ -43,12 +43,12 @@ fn after_refusing(refusal: &Refusal) -> (String, String) {
     (remarks, Exposition::new(metrics).text())
 }
 
-/// Returns the alerts that `promtool` expects to fire for a code's series.
+/// Returns the severities of the alerts that `promtool` expects to fire for a code's series.
 fn alerts_for(code: Code) -> Vec<&'static str> {
     let labels = format!("request: publish, code: {code}}}");
-    let cases = ALERT_TESTS.split("alertname: ");
+    let cases = ALERT_TESTS.split("severity: ");
     let cases = cases.filter(|case| case.contains(&labels));
-    cases.filter_map(|case| case.lines().next()).collect()
+    cases.filter_map(|case| case.split(',').next()).collect()
 }
 
 #[test]
