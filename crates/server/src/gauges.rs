@@ -74,6 +74,7 @@ pub(crate) struct NodeGauges {
     pub(crate) shards_halted: Gauge,
     /// The Unix time at which the newest finished snapshot started, in seconds, or 0.
     pub(crate) last_snapshot: Gauge,
+    pub(crate) verified_snapshot: Gauge,
     /// Topics of the shards led here.
     pub(crate) topics_led: Gauge,
     /// Topics of those shards that have been forgotten.
@@ -98,6 +99,8 @@ impl NodeGauges {
         self.shards_led.set(count(led().count()));
         self.replica_lag.set(lag.max().unwrap_or(0));
         self.last_snapshot.set(view.last_snapshot_ms / 1_000);
+        self.verified_snapshot
+            .set(view.verified_snapshot_ms / 1_000);
     }
 
     /// Updates the gauge that follows from the zones and the placement in the view.

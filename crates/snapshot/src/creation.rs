@@ -197,6 +197,8 @@ impl Creation<'_> {
     async fn record(&self) {
         let snapshot = FinishedSnapshot {
             id: self.id.to_string(),
+            repository: String::new(),
+            is_verification: false,
             started_ms: self.start.started_ms,
         };
         let record = || self.admin.finish_snapshot(&snapshot);

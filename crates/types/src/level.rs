@@ -172,3 +172,6 @@ pub const EXEMPT_ANNOUNCEMENTS: u32 = 12;
 /// From this level, a Centrifugo member can be listed but not announced, or the reverse. Older
 /// binaries would do both.
 pub const PARTIAL_MEMBERS: u32 = 12;
+
+/// From this level, a cluster records where its snapshots are kept, and which of them was verified.
+pub const KNOWN_REPOSITORIES: u32 = 12;

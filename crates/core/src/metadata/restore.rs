@@ -36,7 +36,8 @@ pub enum Refusal {
     BadSource,
     #[error(
         "the clock of this node is {seconds} s before the start of the snapshot, and new epochs \
-         follow from the time: correct the clock"
+         follow from the time: correct the clock. If it is right, the snapshot is dated in the \
+         future: wait, or name another one with --id"
     )]
     ClockBehind { seconds: u64 },
     #[error(
@@ -107,7 +108,9 @@ impl View {
             quotas,
             payload_limit,
             held_at,
+            mut repositories,
             last_snapshot_ms: _,
+            verified_snapshot_ms: _,
             hold: _,
             nodes: _,
             departing: _,
@@ -126,6 +129,14 @@ impl View {
             let seconds = (source.snapshot_ms - wall_ms).div_ceil(1_000);
             return Err(Refusal::ClockBehind { seconds });
         }
+        // An older binary would drop them from its copy of the view.
+        if new
+            .nodes
+            .values()
+            .any(|node| node.level < crate::level::KNOWN_REPOSITORIES)
+        {
+            repositories.clear();
+        }
         let mut view = Self {
             version,
             lineage: Some(lineage.unwrap_or(cluster)),
@@ -138,6 +149,8 @@ impl View {
             held_at,
             // The snapshot's view knows only the one before it, and 0 would silence the alert.
             last_snapshot_ms: source.snapshot_ms,
+            verified_snapshot_ms: 0,
+            repositories,
             hold: None,
             cluster: new.cluster,
             nodes: new.nodes,

@@ -104,6 +104,8 @@ pub struct ReleaseRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredView {
     pub data: Bytes,
+    /// It is empty if the node has an older release.
+    pub cluster_name: String,
 }
 
 /// A snapshot whose manifest is written.
@@ -111,6 +113,9 @@ pub struct StoredView {
 pub struct FinishedSnapshot {
     pub id: String,
     pub started_ms: u64,
+    pub repository: String,
+    /// Whether its files have been read back, rather than written.
+    pub is_verification: bool,
 }
 
 /// One step in giving a shard of a restored cluster its files.
@@ -171,8 +176,8 @@ wire! {
     Chunk = pb::ReadPinResponse { data }
     ReleaseRequest = pb::ReleasePinRequest { pin in Required, suspect_table }
     () as () = pb::ReleasePinResponse {}
-    StoredView = pb::ReadViewResponse { data }
-    FinishedSnapshot = pb::FinishSnapshotRequest { id, started_ms }
+    StoredView = pb::ReadViewResponse { data, cluster_name }
+    FinishedSnapshot = pb::FinishSnapshotRequest { id, started_ms, repository, is_verification }
     () as () = pb::FinishSnapshotResponse {}
     LoadRequest = pb::LoadShardRequest { cluster, shard, number, step in Required }
     LoadStatus as status = pb::LoadShardResponse { status in Required }

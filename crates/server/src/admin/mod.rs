@@ -153,6 +153,7 @@ pub(crate) struct Admin {
     /// Generates API keys and the secrets of hooks.
     pub(crate) rng: Arc<dyn Rng>,
     pub(crate) edge: fanfare_edge::Edge,
+    pub(crate) cluster_name: Arc<str>,
 }
 
 impl Admin {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::level::KNOWN_REPOSITORIES;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{Command, Replica, ShardRow, View};
 use fanfare_rpc::convert::stored::encode_view;
@@ -24,6 +25,8 @@ use super::{Admin, checked_wall_ms, loads};
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum length of a snapshot's ID, in bytes.
 const MAX_ID: usize = 64;
+/// The maximum length of a repository's location that the view keeps, in bytes.
+const MAX_LOCATION: usize = 1 << 10;
 
 impl Admin {
     /// Returns this node's view, unless the cluster cannot be copied.
@@ -168,7 +171,10 @@ impl SnapshotAdmin for Admin {
                 return Err(Refusal::new(Code::NotReady, why));
             }
             let data = encode_view(&view);
-            let read = Ok(StoredView { data });
+            let read = Ok(StoredView {
+                data,
+                cluster_name: admin.cluster_name.to_string(),
+            });
             let touched = "rules, quotas, API keys, revocations, and hooks with their secrets";
             operator.log_action("read for a snapshot", &"the metadata", &touched, &read);
             read
@@ -177,13 +183,23 @@ impl SnapshotAdmin for Admin {
 
     fn finish_snapshot(&self, caller: Caller, snapshot: FinishedSnapshot) -> Reply<()> {
         self.as_operator_to_completion(&caller, |admin, operator| async move {
-            let shards = admin.view_to_copy()?.shards.len();
+            let view = admin.view_to_copy()?;
+            let shards = view.shards.len();
             if snapshot.id.len() > MAX_ID {
                 let why = format!("must have at most {MAX_ID} bytes");
                 return Err(Refusal::new(Code::InvalidArgument, why).field("id"));
             }
             let now_ms = checked_wall_ms(&*admin.handle, &*admin.clock)?;
             let started_ms = snapshot.started_ms.min(now_ms);
+            if snapshot.is_verification {
+                let command = Command::RecordVerified { started_ms };
+                require_level(&view, &command)?;
+                return record(&*admin.handle, command).await.map(drop);
+            }
+            let location = snapshot.repository;
+            if view.level >= KNOWN_REPOSITORIES && (1..=MAX_LOCATION).contains(&location.len()) {
+                record(&*admin.handle, Command::RecordRepository { location }).await?;
+            }
             let command = Command::RecordSnapshot { started_ms, now_ms };
             let recorded = record(&*admin.handle, command).await;
             let touched = format!("{shards} shards and the metadata");

@@ -176,6 +176,8 @@ fn node(gauges: &NodeGauges) -> Vec<Row> {
         replica_lag: Gauge "replica_lag_entries", "Largest number of entries that a replica of a shard led here is missing";
         last_snapshot: Gauge "snapshot_last_timestamp_seconds",
             "Unix time at which the newest finished snapshot of the cluster started; 0 if there is none";
+        verified_snapshot: Gauge "snapshot_verified_timestamp_seconds",
+            "Unix time at which the snapshot started that the scheduled job has verified last; 0 if there is none";
         clock_off: Gauge "clock_off_milliseconds", "How far this node's clock is from those of most nodes";
         shards_halted: Gauge "shards_halted",
             "Shards led here that have halted, because no majority of replicas has the state of their leader";

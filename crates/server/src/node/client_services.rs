@@ -161,6 +161,7 @@ fn admin(node: &NodeContext, edge: &Edge, peers: &PeerClients, role: RoleAdmin) 
         role,
         topics: edge.topic_admin(api.admin_gate(), api.delete_gate(), rules),
         gate: api.admin_gate(),
+        cluster_name: node.config.cluster.as_str().into(),
         tracker: node.tracker.without_panic_handler(),
         stop: node.stop.clone(),
         roster: edge.roster(),

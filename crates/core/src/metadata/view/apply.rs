@@ -98,6 +98,8 @@ impl View {
                 Ok(self.record_snapshot(*started_ms, *now_ms))
             }
             Command::Barrier => Ok(self.version),
+            Command::RecordRepository { location } => Ok(self.record_repository(location)),
+            Command::RecordVerified { started_ms } => Ok(self.record_verified(*started_ms)),
             Command::CreateHook { hook } => self.create_hook(hook),
             Command::ChangeHook { id, change } => self.change_hook(*id, change),
             Command::DeleteHook { id } => self.delete_hook(*id),

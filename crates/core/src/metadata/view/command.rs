@@ -191,6 +191,14 @@ pub enum Command {
     },
     /// Changes nothing. Its outcome is a version that has every change from before its proposal.
     Barrier,
+    /// Records where a snapshot is kept. This and the next command require feature level 12.
+    RecordRepository {
+        location: String,
+    },
+    /// Records the start of a snapshot whose files have all been read back.
+    RecordVerified {
+        started_ms: u64,
+    },
     /// Adds or replaces a quota. With `merge`, the limits that it does not set stay as they are.
     /// This and the next command require feature level 11.
     PutQuota {
@@ -408,6 +416,9 @@ impl Command {
             Self::PutPattern { rules, .. } => rules.level().max(5),
             Self::SetDefaults { .. } => crate::level::ON_DISK,
             Self::RecordSnapshot { .. } | Self::Barrier => crate::level::CLUSTER_SNAPSHOTS,
+            Self::RecordRepository { .. } | Self::RecordVerified { .. } => {
+                crate::level::KNOWN_REPOSITORIES
+            }
             Self::LiftRevocation { .. } => ACCESS_RECORDS,
             Self::Revoke { row, .. } if row.ends_ms.or(row.other_ms).is_some() => ACCESS_RECORDS,
             Self::PutKey { key, .. } if !key.grants.author.is_empty() => {

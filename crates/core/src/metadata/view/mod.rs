@@ -71,6 +71,10 @@ pub struct View {
     pub quotas: Arc<QuotaTable>,
     /// When the newest finished snapshot of the cluster started, in Unix milliseconds, or 0.
     pub last_snapshot_ms: u64,
+    /// When the snapshot that was verified last started, in Unix milliseconds, or 0.
+    pub verified_snapshot_ms: u64,
+    /// The repositories that the cluster was restored from or has snapshots in, the latest first.
+    pub repositories: Vec<String>,
     /// The maximum payload size, in bytes.
     pub payload_limit: u64,
     /// The next IDs to assign. IDs are never reused.
@@ -159,6 +163,8 @@ impl View {
             hooks: Arc::default(),
             quotas: Arc::default(),
             last_snapshot_ms: 0,
+            verified_snapshot_ms: 0,
+            repositories: Vec::new(),
             payload_limit: 0,
             next_node: 1,
             next_replica: 1,

@@ -1,8 +1,11 @@
-//! Records when the cluster's last snapshot was taken.
+//! Records when the cluster's last snapshot was taken and verified, and where its snapshots are kept.
 
 use std::time::Duration;
 
 use super::View;
+
+/// A schedule that uses a new directory each day must not make the view grow.
+const MAX_REPOSITORIES: usize = 8;
 
 impl View {
     /// Returns the time since the newest finished snapshot started, or `None` if there is none.
@@ -19,6 +22,28 @@ impl View {
             return self.version;
         }
         self.last_snapshot_ms = started_ms;
+        self.changed()
+    }
+
+    pub(super) fn record_verified(&mut self, started_ms: u64) -> u64 {
+        if self.verified_snapshot_ms == started_ms {
+            return self.version;
+        }
+        self.verified_snapshot_ms = started_ms;
+        self.changed()
+    }
+
+    pub(super) fn record_repository(&mut self, location: &str) -> u64 {
+        if self
+            .repositories
+            .first()
+            .is_some_and(|latest| latest == location)
+        {
+            return self.version;
+        }
+        self.repositories.retain(|other| other != location);
+        self.repositories.insert(0, location.to_owned());
+        self.repositories.truncate(MAX_REPOSITORIES);
         self.changed()
     }
 }

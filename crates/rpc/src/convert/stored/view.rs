@@ -18,7 +18,8 @@ use crate::pb::stored as pb;
 wire! {
     View = pb::View {
         version, nodes, cluster, level, departing, missed, given_up, meta, shards, rules in Required, credentials, payload_limit,
-        next_node, next_replica, hooks, quotas, lineage, last_snapshot_ms, hold, held_at
+        next_node, next_replica, hooks, quotas, lineage, last_snapshot_ms, verified_snapshot_ms, repositories,
+        hold, held_at
     }
     (NodeId, Option<NodeId>) as (node, successor) = pb::Departing { node, successor }
     (ShardId, Vec<Replica>) as (shard, replicas) = pb::GivenUp { shard, replicas }

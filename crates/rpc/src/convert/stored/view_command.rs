@@ -90,6 +90,8 @@ commands! {
         LiftRevocation { subject }
         RecordSnapshot { started_ms, now_ms }
         Barrier {}
+        RecordRepository { location }
+        RecordVerified { started_ms }
         CreateHook { hook }
         ChangeHook { id, change }
         DeleteHook { id }

@@ -299,6 +299,8 @@ pub(crate) fn view() -> impl Strategy<Value = View> {
         hooks: Just(Arc::default()),
         quotas: vec(quota(), 0..4).prop_map(|rows| Arc::new(QuotaTable::from_iter(rows))),
         last_snapshot_ms: number(),
+        verified_snapshot_ms: number(),
+        repositories: proptest::collection::vec("[a-z/]{1,8}", 0..3),
         payload_limit: number(),
         next_node: number(),
         next_replica: number(),

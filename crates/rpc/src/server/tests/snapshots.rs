@@ -59,7 +59,10 @@ impl SnapshotAdmin for Echo {
     fn read_view(&self, _caller: Caller) -> Reply<StoredView> {
         // gRPC's default limit is 4 MiB, and a view with many revocations is larger.
         let data = vec![0; 5 << 20].into();
-        reply(StoredView { data })
+        reply(StoredView {
+            data,
+            cluster_name: String::new(),
+        })
     }
 
     fn finish_snapshot(&self, _caller: Caller, _snapshot: FinishedSnapshot) -> Reply<()> {

@@ -41,3 +41,13 @@ fn both_commands_need_their_level() {
         assert!(matches!(early, Refusal::LevelBelow { .. }), "{command:?}");
     }
 }
+
+#[test]
+fn only_the_repositories_that_were_used_last_are_remembered() {
+    let mut view = cluster(1, 4);
+    for number in (0..10).chain([5]) {
+        let location = number.to_string();
+        done(&mut view, &Command::RecordRepository { location });
+    }
+    assert_eq!(view.repositories, ["5", "9", "8", "7", "6", "4", "3", "2"]);
+}
