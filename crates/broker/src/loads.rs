@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fanfare_core::id::{ReplicaId, ShardId};
+use fanfare_core::id::ReplicaId;
 use fanfare_core::load::Load;
 use fanfare_host::File;
 use parking_lot::Mutex;
@@ -37,13 +37,13 @@ pub(crate) struct Receiving {
 #[derive(Default)]
 pub(crate) struct NodeLoads {
     /// A slot's lock is held until a step has ended, even if its caller has gone.
-    slots: Mutex<BTreeMap<ShardId, Arc<tokio::sync::Mutex<Slot>>>>,
+    slots: Mutex<BTreeMap<ReplicaId, Arc<tokio::sync::Mutex<Slot>>>>,
     /// The damage that loads have accepted, until their replicas start and report it.
     pub(crate) damage: Mutex<BTreeMap<ReplicaId, Vec<Damage>>>,
 }
 
 impl NodeLoads {
-    pub(crate) fn slot(&self, shard: ShardId) -> Arc<tokio::sync::Mutex<Slot>> {
-        Arc::clone(self.slots.lock().entry(shard).or_default())
+    pub(crate) fn slot(&self, replica: ReplicaId) -> Arc<tokio::sync::Mutex<Slot>> {
+        Arc::clone(self.slots.lock().entry(replica).or_default())
     }
 }

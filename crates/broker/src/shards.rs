@@ -246,7 +246,7 @@ impl State {
         let config = GroupConfig::new(GroupId::Shard(shard), id);
         let config = config.with_election_timeout(shared.deps.options.election);
         let repair = view.shard(shard).and_then(|row| row.repaired);
-        let repair = repair.filter(|repaired| repaired.to == id);
+        let repair = repair.filter(|repaired| repaired.to == id && repaired.recreated.is_none());
         let machine = ShardMachine::new(&shared.deps.barriers, (shard, id), Arc::clone(&replica));
         let start = async move {
             if let Some(repaired) = repair {

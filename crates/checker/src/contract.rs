@@ -53,6 +53,7 @@ struct Topic {
     acked: Option<Position>,
     /// True if the topic was deleted, or a data loss was accepted for it.
     loss_allowed: bool,
+    was_deleted: bool,
     /// The send time of the last attempt that was acked.
     served: Option<u64>,
     /// The send time and the error of the last valid attempt that failed.
@@ -171,7 +172,10 @@ impl ContractChecker {
                 self.fault = self.fault.max(Some(line.t));
                 self.note_loss(line.t, fault, target);
             }
-            Event::Restore { snapshot_started } => self.restore(line.t, *snapshot_started),
+            Event::Restore {
+                snapshot_started,
+                topic,
+            } => self.restore(line.t, *snapshot_started, topic.as_deref()),
             Event::Final { .. } => self.dump(line),
             Event::Follows { topic, may_skip } => self.follows(&line.by, topic, *may_skip),
             Event::Posted { .. } => self.posted(line),
@@ -300,7 +304,9 @@ impl ContractChecker {
         if is_repair && topic.is_none() {
             self.accepted = true;
         } else if is_repair || fault == "delete_topic" {
-            self.topic(target).0.loss_allowed = true;
+            let topic = self.topic(target).0;
+            topic.loss_allowed = true;
+            topic.was_deleted |= !is_repair;
         }
     }
 

@@ -125,6 +125,9 @@ pub enum Event {
     Restore {
         /// The `t` just before the snapshot was requested.
         snapshot_started: u64,
+        /// Set if only some shards are restored. Each of their topics then has an event.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        topic: Option<String>,
     },
     /// A node's dump of a topic at the end of the run.
     Final {

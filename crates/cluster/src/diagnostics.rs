@@ -50,6 +50,7 @@ impl Cluster {
             access,
             views,
             moves,
+            fanfare_core::lost_shard::warning(&shared.newest_view()),
         ];
         let digests = &shared.deps.key_digests;
         let keys = digests

@@ -51,7 +51,7 @@ impl ClusterHandle {
         self.shared().newest_view()
     }
 
-    /// Asks every node in the newest view which replicas it stores. The result has the nodes that
+    /// Asks every node that is not given up which replicas it stores. The result has the nodes that
     /// responded, including this one.
     pub async fn survey(&self) -> BTreeMap<NodeId, Copies> {
         let shared = self.shared();
@@ -60,7 +60,7 @@ impl ClusterHandle {
         let others = view
             .member_nodes()
             .map(|node| node.id)
-            .filter(|id| *id != me);
+            .filter(|id| *id != me && view.may_have_data(*id));
         let calls = others.map(|id| async move { (id, shared.ask_copies(id).await) });
         let responses = join_all(calls).await.into_iter();
         let reported = responses.filter_map(|(id, response)| Some((id, response.ok()?)));
@@ -117,10 +117,11 @@ impl Shared {
         let listed = listed.map_err(|error| failed(&error))?;
         let Copies {
             copies: running,
-            damaged,
+            mut damaged,
         } = self.deps.copies.borrow().clone();
         let meta = self.group();
         let store = &self.deps.groups.store;
+        damaged.extend(store.lost().into_iter().map(|(_, replica)| replica));
         let copy = |(group, replica): (GroupId, ReplicaId)| {
             let last = store.last_entry(replica);
             let last = last.map(|LogPosition { term, index }| At { term, index });

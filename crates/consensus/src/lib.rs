@@ -55,7 +55,7 @@ pub use inspect::{Fault, ReplicaReport, Report, inspect};
 pub use markers::StoreMismatch;
 pub use metrics::Metrics;
 pub use options::StoreOptions;
-pub use rebootstrap::{RebootstrapError, Rebootstrapped, bootstrap_from, rebootstrap};
+pub use rebootstrap::{Origin, RebootstrapError, Rebootstrapped, bootstrap_from, rebootstrap};
 pub use replicated::{FrozenState, StateMachine};
 pub use role::{ConfirmError, ProposeError, Role, Status};
 pub use server::RaftServer;

@@ -113,8 +113,17 @@ pub async fn rebootstrap<M: StateMachine>(
     Ok(rebootstrapped)
 }
 
-/// Creates `replica` as the only member of a new group, with the state of a checkpoint of another
-/// group. The files that this lists must be in the replica's directory. `adapt` may change the state.
+/// What a group begins with if no replica of the previous group is here.
+pub struct Origin {
+    /// Without one, the state is empty.
+    pub checkpoint: Option<Checkpoint>,
+    /// The first term is at least this many times the step of a repair. Nodes that knew the previous
+    /// group ignore a leader with a lower term, and that group may have been repaired since the checkpoint.
+    pub term_steps: u64,
+}
+
+/// Creates `replica` as the only member of a new group. The files that the checkpoint lists must be in
+/// the replica's directory. `adapt` may change the state, and returns the first commands of the group.
 ///
 /// The replica is durable when this returns. Until then it has no data, and an interrupted call can
 /// be repeated with any checkpoint.
@@ -122,9 +131,9 @@ pub async fn bootstrap_from<M: StateMachine>(
     deps: &GroupDeps,
     group: GroupId,
     replica: ReplicaId,
-    checkpoint: Checkpoint,
+    origin: Origin,
     machine: M,
-    adapt: impl FnOnce() + Send + 'static,
+    adapt: impl FnOnce() -> Vec<M::Command> + Send + 'static,
 ) -> io::Result<()> {
     let store = deps.store.clone();
     let restored = blocking(deps.store.disk(), move || {
@@ -132,17 +141,24 @@ pub async fn bootstrap_from<M: StateMachine>(
         if store.holds(group, replica)? {
             return Err(io::Error::from(io::ErrorKind::AlreadyExists));
         }
+        let checkpoint = origin.checkpoint.as_ref();
         if let Some(files) = machine.files() {
             let dir = store.replica_dir(group, replica);
-            files.open(&dir, Some(checkpoint.first_block()))?;
+            files.open(&dir, checkpoint.map(Checkpoint::first_block))?;
         }
-        checkpoint.file.restore(&mut machine)?;
-        let at = next(
-            checkpoint.file.meta.last_log_id,
-            last_vote(&store, replica)?,
-        );
+        if let Some(checkpoint) = checkpoint {
+            checkpoint.file.restore(&mut machine)?;
+        }
+        let last = checkpoint.and_then(|checkpoint| checkpoint.file.meta.last_log_id);
+        let mut at = next(last, last_vote(&store, replica)?);
+        at.term = at
+            .term
+            .max(Term(origin.term_steps.saturating_mul(TERM_STEP)));
         machine.apply(at, None);
-        adapt();
+        for command in adapt() {
+            at.index += 1;
+            machine.apply(at, Some(&command));
+        }
         Ok((at, machine.freeze()))
     });
     let (at, state) = restored.await?;

@@ -5,6 +5,7 @@ pub mod credential;
 pub mod edge_nodes;
 pub mod failures;
 pub mod grant;
+pub mod lost_shard;
 pub mod pause;
 pub mod placement;
 pub mod readiness;

@@ -16,7 +16,7 @@
 //! | 9 | history on disk, deletion of messages, `retain_last`, `max_payload`, default rules |
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
 //! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster, the hold, topics that end, state, the grant `author`, key hashes without trace tags, more keys in each of few shards, member data above 1 KiB |
-//! | 12 | state in topics that end, replays of patterns, quota that deletions free, marks of trimmed messages that were deleted, deadlines that outlast their rule, reports of refused writers, deleting forgotten topics by prefix, announcements that trim nothing |
+//! | 12 | state in topics that end, replays of patterns, quota that deletions free, marks of trimmed messages that were deleted, deadlines that outlast their rule, reports of refused writers, deleting forgotten topics by prefix, announcements that trim nothing, the owner of the outbox |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
@@ -175,3 +175,10 @@ pub const PARTIAL_MEMBERS: u32 = 12;
 
 /// From this level, a cluster records where its snapshots are kept, and which of them was verified.
 pub const KNOWN_REPOSITORIES: u32 = 12;
+
+/// From this level, a relay tells the outbox tables which cluster it belongs to, and a restored
+/// cluster knows whether it is a copy under another name (O3).
+pub const OUTBOX_OWNER: u32 = 12;
+
+/// From this level, a shard without any copy can be loaded from a snapshot or started empty (R5).
+pub const LOST_SHARDS: u32 = 12;

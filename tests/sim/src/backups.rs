@@ -58,7 +58,14 @@ impl Backups {
     /// Starts to restore a snapshot through the first node, after [`World::destroy`].
     pub fn restore(&self, world: &mut World, snapshot: &Snapshot) -> Running<Result<()>> {
         let snapshot_started = nanos(snapshot.started);
-        (world.events).record_at(world.now(), "run", Event::Restore { snapshot_started });
+        (world.events).record_at(
+            world.now(),
+            "run",
+            Event::Restore {
+                snapshot_started,
+                topic: None,
+            },
+        );
         let (backups, seed) = (self.clone(), command_seed(world));
         let node = world.places[0].name.clone();
         let options = RestoreOptions {

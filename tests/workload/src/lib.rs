@@ -7,6 +7,7 @@
 
 pub mod actions;
 mod balancer;
+mod disk_loss;
 mod event_log;
 pub mod grpc;
 pub mod members;
@@ -26,6 +27,7 @@ use fanfare_client::Machine;
 use tokio_util::sync::CancellationToken;
 
 pub use balancer::{Balancer, Lease, Node, endpoints};
+pub use disk_loss::{DiskLoss, Fate};
 pub use event_log::{EventLog, checker_position, nanos, save, verify};
 pub use pattern_reader::PatternReader;
 pub use publisher::{Publisher, PublisherOptions};

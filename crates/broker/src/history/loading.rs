@@ -1,5 +1,5 @@
 //! Serves a restore: writes a shard's files into the directory of its first replica, verifies them,
-//! and creates a group from them.
+//! and creates a group from them. The group of a lost shard can also be created without files.
 //!
 //! The replica exists once its own snapshot does, which is written last. Whatever else the directory
 //! has after a crash is deleted. The replica starts when the view has recorded that it is loaded.
@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_consensus::{Checkpoint, GroupId, Store, bootstrap_from};
+use fanfare_consensus::{Checkpoint, GroupId, Origin, Store, bootstrap_from};
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::load::{Load, Placed};
-use fanfare_core::view::{Command, View};
+use fanfare_core::shard::{Entry, Recreation};
+use fanfare_core::view::{Command, Recreated, View};
 use fanfare_host::{File, Open, within};
 use fanfare_rpc::snapshots::{LoadRequest, LoadStatus, LoadStep};
 use fanfare_store::Kind;
@@ -23,6 +24,7 @@ use crate::archive::{adopt_tables, upload_path};
 use crate::loads::{Receiving, Slot};
 use crate::machine::ShardMachine;
 use crate::replica::Replica;
+use crate::shard::maintenance::secret;
 use crate::shared::Shared;
 
 /// How long a request waits for its step before the caller has to ask again.
@@ -37,6 +39,8 @@ struct Target {
     shared: Arc<Shared>,
     shard: ShardId,
     replica: ReplicaId,
+    /// Set if the shard was lost. Otherwise the whole cluster is being restored.
+    recreated: Option<Recreated>,
 }
 
 /// Takes one step of a load, and waits briefly for it.
@@ -49,7 +53,7 @@ pub(crate) async fn step(shared: &Arc<Shared>, request: LoadRequest) -> LoadStat
         return LoadStatus::Failed("the shard does not belong on this node".to_owned());
     };
     let taken = async {
-        let mut slot = shared.loads.slot(request.shard).lock_owned().await;
+        let mut slot = shared.loads.slot(target.replica).lock_owned().await;
         let (done, status) = oneshot::channel();
         shared.spawn(async move {
             let status = Box::pin(target.take(&mut slot, request)).await;
@@ -74,7 +78,7 @@ pub(crate) async fn follow(shared: Arc<Shared>) {
             let Some(target) = Target::find(&shared, &view, shard) else {
                 continue;
             };
-            let Ok(mut slot) = shared.loads.slot(shard).try_lock_owned() else {
+            let Ok(mut slot) = shared.loads.slot(target.replica).try_lock_owned() else {
                 continue;
             };
             if let Err(error) = target.check(&mut slot).await {
@@ -89,6 +93,7 @@ impl Target {
     fn find(shared: &Arc<Shared>, view: &View, shard: ShardId) -> Option<Self> {
         Some(Self {
             replica: view.shard(shard)?.replica_on(shared.deps.node)?,
+            recreated: view.shard(shard)?.recreated(),
             shared: Arc::clone(shared),
             shard,
         })
@@ -103,7 +108,11 @@ impl Target {
     }
 
     fn report(&self) {
-        (self.shared.deps.propose)(Command::ShardLoaded { shard: self.shard });
+        let Self { shard, replica, .. } = *self;
+        (self.shared.deps.propose)(match self.recreated {
+            Some(_) => Command::ReplicaLoaded { shard, replica },
+            None => Command::ShardLoaded { shard },
+        });
     }
 
     async fn check(&self, slot: &mut Slot) -> io::Result<()> {
@@ -182,6 +191,12 @@ impl Target {
             Slot::Unknown | Slot::Empty | Slot::Failed { .. } => (None, true),
         };
         let Some(open) = open else {
+            if step == LoadStep::Empty {
+                if !yields {
+                    return Ok(LoadStatus::Occupied);
+                }
+                return self.start_empty(slot).await;
+            }
             let LoadStep::Begin {
                 total_bytes,
                 accepts_damage,
@@ -204,6 +219,7 @@ impl Target {
         };
         match step {
             LoadStep::Begin { .. } => {}
+            LoadStep::Empty => return Ok(LoadStatus::Occupied),
             LoadStep::Write {
                 table,
                 position,
@@ -221,6 +237,20 @@ impl Target {
             }
         }
         Ok(LoadStatus::Accepted)
+    }
+
+    async fn start_empty(&self, slot: &mut Slot) -> io::Result<LoadStatus> {
+        if self.recreated.is_none() {
+            return Err(io::Error::other("only a lost shard can start empty"));
+        }
+        *slot = Slot::Unknown;
+        self.settle(slot).await?;
+        self.create_dir(0).await?;
+        self.create_group(None).await?;
+        tracing::warn!(shard = %self.shard, replica = %self.replica, "a lost shard starts empty");
+        *slot = Slot::Loaded;
+        self.report();
+        Ok(LoadStatus::Loaded)
     }
 
     /// Creates the directory, if the disk has room for `bytes`.
@@ -286,16 +316,44 @@ impl Target {
             let why = refused.why.clone();
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
-        let (shared, shard, id) = (&self.shared, self.shard, self.replica);
-        let shards = u32::try_from(shared.deps.view().shards.len()).unwrap_or(u32::MAX);
-        let keys = shared.deps.options.max_keys(shards);
-        let replica = Arc::new(Replica::new(shards, keys, &shared.storage));
-        let machine = ShardMachine::new(&shared.deps.barriers, (shard, id), Arc::clone(&replica));
-        let adapt = move || replica.shard.write().leave_old_cluster();
-        let (groups, group) = (&shared.deps.groups, GroupId::Shard(shard));
-        bootstrap_from(groups, group, id, checkpoint, machine, adapt).await?;
-        tracing::info!(%shard, replica = %id, damaged_tables = damage.len(), "a shard was loaded from a snapshot");
-        shared.loads.damage.lock().insert(id, damage);
+        self.create_group(Some(checkpoint)).await?;
+        let Self { shard, replica, .. } = *self;
+        tracing::info!(%shard, %replica, damaged_tables = damage.len(), "a shard was loaded from a snapshot");
+        self.shared.loads.damage.lock().insert(replica, damage);
         Ok(())
+    }
+
+    /// Writes the first snapshot of the new group. A lost shard begins its new epochs here, because no
+    /// hold keeps clients away from it.
+    async fn create_group(&self, checkpoint: Option<Checkpoint>) -> io::Result<()> {
+        let deps = &self.shared.deps;
+        let view = deps.view();
+        let shards = u32::try_from(view.shards.len()).unwrap_or(u32::MAX);
+        let keys = deps.options.max_keys(shards);
+        let replica = Arc::new(Replica::new(shards, keys, &self.shared.storage));
+        let ids = (self.shard, self.replica);
+        let machine = ShardMachine::new(&deps.barriers, ids, Arc::clone(&replica));
+        let origin = Origin {
+            checkpoint,
+            term_steps: self.recreated.map_or(0, |start| start.seconds),
+        };
+        let recreation = self.recreated.map(|start| Recreation {
+            seconds: start.seconds,
+            level: view.level,
+            hooks: view.hooks.table(),
+            secret: secret(&*deps.rng),
+        });
+        let adapt = move || {
+            let mut shard = replica.shard.write();
+            shard.leave_old_cluster();
+            let commands = recreation.map(|recreation| recreation.commands(&shard));
+            let entry = |command| Entry {
+                running_ms: 0,
+                command,
+            };
+            commands.into_iter().flatten().map(entry).collect()
+        };
+        let group = GroupId::Shard(self.shard);
+        bootstrap_from(&deps.groups, group, self.replica, origin, machine, adapt).await
     }
 }

@@ -152,7 +152,7 @@ async fn propose(lead: &Leadership, mut entry: Entry) -> Result<Outcome, Propose
 }
 
 /// Generates a random secret key.
-pub(super) fn secret(rng: &dyn Rng) -> Secret {
+pub(crate) fn secret(rng: &dyn Rng) -> Secret {
     let mut secret = [0; 32];
     let (low, high) = secret.split_at_mut(16);
     low.copy_from_slice(&rng.next_u128().to_be_bytes());

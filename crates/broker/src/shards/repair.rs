@@ -34,7 +34,7 @@ pub(super) async fn create_repaired_replica(
     shards: u32,
 ) -> Result<(), StartError> {
     let group = GroupId::Shard(shard);
-    let Repaired { from, to } = repaired;
+    let Repaired { from, to, .. } = repaired;
     let stored = |why: String| StartError::Stored(why);
     let store = &shared.deps.groups.store;
     let found = store

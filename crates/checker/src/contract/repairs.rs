@@ -57,11 +57,15 @@ impl Repairs {
         });
     }
 
-    pub(super) fn restore(&mut self, t: u64, snapshot_started: u64) {
-        let is_older = (self.losses.last()).is_some_and(|last| last.t > snapshot_started);
+    pub(super) fn restore(&mut self, t: u64, snapshot_started: u64, topic: Option<&str>) {
+        let last = match topic {
+            Some(topic) => self.losses_of(topic).last(),
+            None => self.losses.last(),
+        };
+        let is_older = last.is_some_and(|last| last.t > snapshot_started);
         self.losses.push(Loss {
             t,
-            topic: None,
+            topic: topic.map(str::to_owned),
             is_older,
             complete_until: snapshot_started,
         });

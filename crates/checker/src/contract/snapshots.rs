@@ -7,17 +7,20 @@ use crate::slots::{Slot, Slots};
 use crate::verdict::Verdict;
 
 impl ContractChecker {
-    pub(super) fn restore(&mut self, t: u64, snapshot_started: u64) {
+    pub(super) fn restore(&mut self, t: u64, snapshot_started: u64, topic: Option<&str>) {
         self.report.faults += 1;
         self.fault = self.fault.max(Some(t));
-        self.accepted = true;
-        self.repairs.restore(t, snapshot_started);
+        match topic {
+            Some(topic) => self.topic(topic).0.loss_allowed = true,
+            None => self.accepted = true,
+        }
+        self.repairs.restore(t, snapshot_started, topic);
     }
 
     /// Looks for each such message at its old offset, in the epoch of the final dumps.
     pub(super) fn check_snapshots(&mut self) {
-        // A topic that was deleted, or repaired by itself, may lack any message.
-        for topic in self.topics.iter().filter(|topic| !topic.loss_allowed) {
+        // A topic that was deleted may lack any message.
+        for topic in self.topics.iter().filter(|topic| !topic.was_deleted) {
             let majority = topic.finals.majority(self.run.replicas);
             if self.dumped.len() < majority {
                 continue;

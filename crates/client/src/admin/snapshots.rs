@@ -2,8 +2,8 @@
 //! compatibility promise.
 
 use fanfare_rpc::snapshots::{
-    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, PinRequest, PinStatus, ReadRequest,
-    ReleaseRequest, ShardSources, SnapshotStart, StoredView,
+    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, LostShards, PinRequest, PinStatus,
+    ReadRequest, RecreateRequest, ReleaseRequest, ShardSources, SnapshotStart, StoredView,
 };
 use fanfare_types::id::ShardId;
 
@@ -45,6 +45,15 @@ impl Admin {
     pub async fn finish_snapshot(&self, snapshot: &FinishedSnapshot) -> Result<(), AdminError> {
         self.call_with_retries(async |client| client.finish_snapshot(snapshot.clone()).await)
             .await
+    }
+
+    pub async fn recreate_shards(
+        &self,
+        request: &RecreateRequest,
+    ) -> Result<LostShards, AdminError> {
+        let call =
+            self.call_with_retries(async |client| client.recreate_shards(request.clone()).await);
+        call.await.map_err(explain_older_node)
     }
 
     pub async fn load_shard(&self, request: &LoadRequest) -> Result<LoadStatus, AdminError> {

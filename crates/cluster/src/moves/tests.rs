@@ -323,6 +323,10 @@ fn a_damaged_only_replica_gets_others_unless_they_need_its_files() {
     assert_eq!(moved(&restored), [ShardId(1)]);
 
     let (from, to) = (ReplicaId(1), view.shards[0].replicas[0].id);
-    view.shards[0].repaired = Some(Repaired { from, to });
+    view.shards[0].repaired = Some(Repaired {
+        from,
+        to,
+        recreated: None,
+    });
     assert_eq!(moved(&view), [ShardId(1)]);
 }

@@ -97,8 +97,11 @@ async fn a_new_group_starts_from_a_checkpoint_in_a_later_term_and_only_once() {
     group.stop().await;
     let deps = cluster.deps(id);
     let bootstrap = || {
-        let (checkpoint, machine) = (checkpoint.clone(), Counter::default());
-        bootstrap_from(&deps, GROUP, FRESH, checkpoint, machine, || ())
+        let origin = Origin {
+            checkpoint: Some(checkpoint.clone()),
+            term_steps: 0,
+        };
+        bootstrap_from(&deps, GROUP, FRESH, origin, Counter::default(), Vec::new)
     };
     bootstrap().await.unwrap();
     let again = bootstrap().await.unwrap_err();

@@ -14,7 +14,7 @@ use crate::view::View;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Copies {
     pub copies: Vec<Copy>,
-    /// Those whose rows are damaged. If they run, they still vote.
+    /// Those whose rows are damaged, or whose log is lost. If they run, they still vote.
     pub damaged: Vec<ReplicaId>,
 }
 

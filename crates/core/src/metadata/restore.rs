@@ -72,6 +72,13 @@ pub enum Refusal {
 }
 
 impl Source {
+    /// Returns the share of `history.disk` with which each shard keeps its messages, indexed by ID.
+    pub fn needed_shares(&self) -> Vec<u64> {
+        let old_shares = assured_disk_shares(&self.view).into_iter();
+        let needed = |(old, bytes): (u64, &u64)| (old - old / SAME_SHARE_DIVISOR).min(*bytes);
+        old_shares.zip(&self.shard_bytes).map(needed).collect()
+    }
+
     fn check(&self) -> Result<(), Refusal> {
         let view = &self.view;
         let is_valid = view.level >= CLUSTER_SNAPSHOTS
@@ -108,6 +115,7 @@ impl View {
             quotas,
             payload_limit,
             held_at,
+            copy_of,
             mut repositories,
             last_snapshot_ms: _,
             verified_snapshot_ms: _,
@@ -147,6 +155,7 @@ impl View {
             quotas,
             payload_limit,
             held_at,
+            copy_of,
             // The snapshot's view knows only the one before it, and 0 would silence the alert.
             last_snapshot_ms: source.snapshot_ms,
             verified_snapshot_ms: 0,

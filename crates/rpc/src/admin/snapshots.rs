@@ -26,6 +26,8 @@ pub trait SnapshotAdmin: Send + Sync + 'static {
     fn finish_snapshot(&self, caller: Caller, snapshot: FinishedSnapshot) -> Reply<()>;
 
     fn load_shard(&self, caller: Caller, request: LoadRequest) -> Reply<LoadStatus>;
+
+    fn recreate_shards(&self, caller: Caller, request: RecreateRequest) -> Reply<LostShards>;
 }
 
 /// The cluster at the start of a snapshot.
@@ -118,6 +120,24 @@ pub struct FinishedSnapshot {
     pub is_verification: bool,
 }
 
+/// Asks for a new replica for each of some lost shards. The default request changes nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecreateRequest {
+    pub shards: Vec<ShardId>,
+    /// The encoded description of the snapshot, or nothing if the shards will start empty.
+    pub snapshot: Bytes,
+}
+
+/// The shards that a running cluster cannot serve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostShards {
+    pub cluster: ClusterId,
+    pub lost: Vec<ShardId>,
+    /// The other shards without a leader.
+    pub unavailable: Vec<ShardId>,
+    pub last_snapshot_ms: u64,
+}
+
 /// One step in giving a shard of a restored cluster its files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoadRequest {
@@ -144,6 +164,8 @@ pub enum LoadStep {
     },
     Finish,
     Cancel,
+    /// In place of a whole load: starts a recreated shard without any data.
+    Empty,
 }
 
 /// The result of a [`LoadStep`].
@@ -179,6 +201,8 @@ wire! {
     StoredView = pb::ReadViewResponse { data, cluster_name }
     FinishedSnapshot = pb::FinishSnapshotRequest { id, started_ms, repository, is_verification }
     () as () = pb::FinishSnapshotResponse {}
+    RecreateRequest = pb::RecreateShardsRequest { shards, snapshot }
+    LostShards = pb::RecreateShardsResponse { cluster, lost, unavailable, last_snapshot_ms }
     LoadRequest = pb::LoadShardRequest { cluster, shard, number, step in Required }
     LoadStatus as status = pb::LoadShardResponse { status in Required }
 }
@@ -189,7 +213,7 @@ wire_oneof! {
             begin: Begin { total_bytes, accepts_damage }
             write: Write { table, position, data }
         }
-        flags { Finish, Cancel }
+        flags { Finish, Cancel, Empty }
     }
     LoadStatus = load_shard_response::Status {
         values { Failed = Failed }

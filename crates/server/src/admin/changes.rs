@@ -272,6 +272,9 @@ fn check_change(
         }
         ClusterChange::Remove { node } => {
             let node = find_node(view, node, "node")?;
+            if !view.may_have_data(node.id) && !state.can_rebuild(node) {
+                return Ok((node.id, Command::RemoveNode { node: node.id }));
+            }
             state.can_move(node, None).map_err(Obstacle::Unreachable)?;
             (node.id, depart_command(node.id, None))
         }

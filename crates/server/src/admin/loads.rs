@@ -45,8 +45,25 @@ pub(super) async fn pass_on(
             ..
         } => Some("restore started, data loss accepted"),
         LoadStep::Begin { .. } => Some("restore started"),
-        LoadStep::Write { .. } | LoadStep::Finish | LoadStep::Cancel => None,
+        LoadStep::Write { .. } | LoadStep::Finish | LoadStep::Cancel | LoadStep::Empty => None,
     };
+    // A node that does not know yet that the shard was recreated would report it as loaded.
+    let is_lost = view.shard(shard).is_some_and(|row| row.awaits_load());
+    if is_lost && matches!(request.step, LoadStep::Begin { .. } | LoadStep::Empty) {
+        let caught_up = NodeRequest::AwaitView(view.version);
+        if admin
+            .inspector
+            .ask_one(node.id, NODE_TIMEOUT, caught_up)
+            .await
+            != NodeResponse::Done
+        {
+            let why = format!(
+                "{}: it does not respond, or is behind the cluster",
+                node.name
+            );
+            return Err(Refusal::new(Code::NotReady, why));
+        }
+    }
     let request = NodeRequest::Load(request);
     let response = admin
         .inspector

@@ -10,6 +10,7 @@ mod hooks;
 mod inspector;
 mod keys;
 mod loads;
+mod lost_shards;
 mod metadata;
 mod outbox;
 mod pins;

@@ -37,16 +37,23 @@ impl StorageAdmin {
             let why = format!("there is no shard {shard}");
             return Err(Refusal::new(Code::InvalidArgument, why).field("shard"));
         }
-        let lost = request
-            .lost
-            .iter()
-            .map(|name| Ok(find_node(&view, name, "lost")?.id));
+        // The same command must still work after some of its nodes have been removed.
+        let is_removed = |name: &str| {
+            view.node_named(name).is_none() && view.nodes.values().any(|node| node.name == name)
+        };
+        let lost = request.lost.iter().filter(|name| !is_removed(name));
+        let lost = lost.map(|name| Ok(find_node(&view, name, "lost")?.id));
         let lost: BTreeSet<NodeId> = lost.collect::<Result<_, Refusal>>()?;
         let findings = self.findings(request.shard, &lost).await?;
         let own = self.handle.identity().node;
         match (&findings.verdict, request.shard) {
             (Verdict::Ready { .. }, Some(shard)) if request.accept_data_loss => {
                 self.repair_shard(shard, &lost).await
+            }
+            // Once its nodes are given up, the shard can be loaded from a snapshot or started empty.
+            (Verdict::NoCopy, Some(_)) if request.accept_data_loss => {
+                self.give_up(&lost).await?;
+                Ok(repair_report(findings, false))
             }
             // The metadata can only be repaired on the node that has the best copy, which the
             // findings name.
@@ -102,16 +109,21 @@ impl StorageAdmin {
         Ok(assess(&view, shard, &responses, lost))
     }
 
+    async fn give_up(&self, lost: &BTreeSet<NodeId>) -> Result<(), Refusal> {
+        let view = self.handle.view().borrow().clone();
+        for &node in lost.iter().filter(|id| view.may_have_data(**id)) {
+            record(&self.handle, Command::RecordDataLoss { node }).await?;
+        }
+        Ok(())
+    }
+
     async fn repair_shard(
         &self,
         shard: ShardId,
         lost: &BTreeSet<NodeId>,
     ) -> Result<Repair, Refusal> {
         // Record the lost nodes first, so that none of them can rejoin the old group.
-        let view = self.handle.view().borrow().clone();
-        for &node in lost.iter().filter(|id| view.may_have_data(**id)) {
-            record(&self.handle, Command::RecordDataLoss { node }).await?;
-        }
+        self.give_up(lost).await?;
         for _ in 0..MAX_ATTEMPTS {
             let base = self.handle.view().borrow().version;
             let findings = self.findings(Some(shard), lost).await?;

@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::level::KNOWN_REPOSITORIES;
+use fanfare_core::level::{KNOWN_REPOSITORIES, OUTBOX_OWNER};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{Command, Replica, ShardRow, View};
 use fanfare_rpc::convert::stored::encode_view;
 use fanfare_rpc::inspect::{NodeRequest, NodeResponse, ShardCommit};
 use fanfare_rpc::public::{Caller, Reply};
 use fanfare_rpc::snapshots::{
-    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, PinRequest, PinStatus, ReadRequest,
-    ReleaseRequest, ShardSources, SnapshotAdmin, SnapshotStart, Source, StoredView,
+    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, LostShards, PinRequest, PinStatus,
+    ReadRequest, RecreateRequest, ReleaseRequest, ShardSources, SnapshotAdmin, SnapshotStart,
+    Source, StoredView,
 };
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
@@ -170,7 +171,11 @@ impl SnapshotAdmin for Admin {
                 let why = "this node is behind the cluster's metadata";
                 return Err(Refusal::new(Code::NotReady, why));
             }
-            let data = encode_view(&view);
+            let copy_of = (view.level >= OUTBOX_OWNER).then(|| admin.cluster_name.to_string());
+            let data = encode_view(&View {
+                copy_of,
+                ..Arc::unwrap_or_clone(view)
+            });
             let read = Ok(StoredView {
                 data,
                 cluster_name: admin.cluster_name.to_string(),
@@ -205,6 +210,12 @@ impl SnapshotAdmin for Admin {
             let touched = format!("{shards} shards and the metadata");
             operator.log_action("snapshot created", &snapshot.id, &touched, &recorded);
             recorded.map(drop)
+        })
+    }
+
+    fn recreate_shards(&self, caller: Caller, request: RecreateRequest) -> Reply<LostShards> {
+        self.as_operator_to_completion(&caller, |admin, operator| {
+            super::lost_shards::recreate(admin, operator, request)
         })
     }
 

@@ -153,7 +153,13 @@ fn restored(starts_ms: &[u64]) -> History {
     let mut history = repaired(&[]);
     for start_ms in starts_ms {
         let snapshot_started = start_ms * 1_000_000;
-        history.add_ms(6_000, Event::Restore { snapshot_started });
+        history.add_ms(
+            6_000,
+            Event::Restore {
+                snapshot_started,
+                topic: None,
+            },
+        );
     }
     history
 }
@@ -167,6 +173,25 @@ fn a_snapshot_must_have_what_was_acked_before_its_start() {
         let report = history.check();
         assert_eq!(report.count(Verdict::Lost), lost, "{report}");
         assert_eq!(report.is_clean(), lost == 0, "{report}");
+    }
+}
+
+#[test]
+fn the_restore_of_one_shard_excuses_only_the_later_messages_of_its_topics() {
+    for (topic, start_ms, is_clean) in [
+        ("news", 4_050, true),
+        ("news", 4_200, false),
+        ("other", 4_050, false),
+    ] {
+        let mut history = repaired(&[]);
+        let restore = Event::Restore {
+            snapshot_started: start_ms * 1_000_000,
+            topic: Some(topic.to_owned()),
+        };
+        history.add_ms(6_000, restore);
+        resume(&mut history, 3);
+        let report = history.check();
+        assert_eq!(report.is_clean(), is_clean, "{topic} {start_ms}: {report}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! The commands that the metadata group replicates, and their results.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::credential::{ApiKey, KeyDigest, Revoked};
@@ -99,6 +100,18 @@ pub enum Command {
         shard: ShardId,
         node: NodeId,
         from: ReplicaId,
+    },
+    /// Gives each of some lost shards one unloaded replica, on its node in `homes`. `seconds` is the
+    /// time since 2026. This and the next command require feature level 12.
+    RecreateShards {
+        base: u64,
+        seconds: u64,
+        homes: BTreeMap<ShardId, NodeId>,
+    },
+    /// Records that the replica of a recreated shard has its state, so that it may start.
+    ReplicaLoaded {
+        shard: ShardId,
+        replica: ReplicaId,
     },
     /// Records that a shard's group has committed the removal of leaving replicas, which may now be
     /// deleted.
@@ -438,6 +451,7 @@ impl Command {
             Self::CreateHook { .. } | Self::ChangeHook { .. } | Self::DeleteHook { .. } => {
                 crate::level::OUTBOUND
             }
+            Self::RecreateShards { .. } | Self::ReplicaLoaded { .. } => crate::level::LOST_SHARDS,
             Self::PutQuota { .. } | Self::DeleteQuota { .. } => crate::level::QUOTAS,
             Self::AdoptCopy { .. }
             | Self::ShardLoaded { .. }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::ShardId;
-use crate::view::{Refusal, View};
+use crate::view::{Refusal, ShardRow, View};
 
 /// The time of a hold is capped at 68 years, which keeps the version below 2^53 under any clock.
 const MAX_SECONDS: u64 = 1 << 31;
@@ -30,7 +30,12 @@ impl Hold {
     /// lacks the same shards as its original.
     pub fn new(view: &View, snapshot_ms: Option<u64>) -> Self {
         Self {
-            unloaded: view.unloaded_shards().collect(),
+            unloaded: view
+                .hold
+                .iter()
+                .flat_map(|hold| &hold.unloaded)
+                .copied()
+                .collect(),
             is_scratch: view.is_scratch(),
             snapshot_ms,
             missing: view
@@ -48,19 +53,26 @@ impl View {
         self.hold.is_some()
     }
 
+    /// Returns true if the cluster is held, and nothing keeps an operator from resuming it.
+    pub fn can_resume(&self) -> bool {
+        (self.hold.as_ref()).is_some_and(|hold| !hold.is_scratch && hold.missing.is_empty())
+    }
+
     /// Returns true if the cluster was restored only to export a topic.
     pub fn is_scratch(&self) -> bool {
         self.hold.as_ref().is_some_and(|hold| hold.is_scratch)
     }
 
-    /// Returns true if a restore has not loaded the files of this shard.
+    /// Returns true if the only replica of a restored or recreated shard has no files yet.
     pub fn is_unloaded(&self, shard: ShardId) -> bool {
         (self.hold.as_ref()).is_some_and(|hold| hold.unloaded.contains(&shard))
+            || self.shard(shard).is_some_and(ShardRow::awaits_load)
     }
 
-    /// Iterates over the shards whose files a restore has not loaded.
+    /// Iterates over the shards for which [`Self::is_unloaded`] holds.
     pub fn unloaded_shards(&self) -> impl Iterator<Item = ShardId> {
-        self.hold.iter().flat_map(|hold| &hold.unloaded).copied()
+        let shards = self.shards.iter().map(|row| row.id);
+        shards.filter(|shard| self.is_unloaded(*shard))
     }
 
     /// If a shard is missing, returns the `seconds` of the `Repair` that it must apply.

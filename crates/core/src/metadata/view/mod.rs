@@ -15,7 +15,9 @@ mod hooks;
 #[cfg(test)]
 mod level_tests;
 mod losses;
+mod place;
 mod quotas;
+mod recreate;
 mod repair;
 mod snapshots;
 #[cfg(test)]
@@ -25,7 +27,7 @@ mod zones;
 pub use command::{Bootstrap, Command, NewNode, Outcome, Placement, Refusal};
 pub use fanfare_types::node::{Addresses, NodeState, StoreState};
 pub use hold::Hold;
-pub use repair::Repaired;
+pub use repair::{Recreated, Repaired};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -85,6 +87,9 @@ pub struct View {
     /// When the latest hold began, in seconds since 2026, or 0 if there has been none. It rises with
     /// each hold, and so identifies it.
     pub held_at: u64,
+    /// The name of the cluster that this is a copy of. It is set in a snapshot, and stays set in a
+    /// cluster that is restored under another name.
+    pub copy_of: Option<String>,
 }
 
 /// The cluster's record of a node.
@@ -170,6 +175,7 @@ impl View {
             next_replica: 1,
             hold: None,
             held_at: 0,
+            copy_of: None,
         }
     }
 

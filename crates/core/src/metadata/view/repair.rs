@@ -16,16 +16,32 @@ const NODE_STEP: u64 = 1 << 16;
 /// Where a shard's group was re-bootstrapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Repaired {
-    /// The replica, on the same node, whose copy was used.
+    /// The replica, on the same node, whose copy was used. It is 0 if the shard was recreated.
     pub from: ReplicaId,
     /// The first replica of the new group. Lower IDs belong to the previous group.
     pub to: ReplicaId,
+    /// Set if no copy was left. It requires feature level 12.
+    pub recreated: Option<Recreated>,
+}
+
+/// The start of a group that continues a lost shard, from a snapshot or empty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Recreated {
+    /// The time since 2026, from which the group's first term and its epochs follow.
+    pub seconds: u64,
+    /// False until the first replica has its state, and so may start.
+    pub is_loaded: bool,
 }
 
 impl View {
     /// How much the version is raised when the metadata is re-bootstrapped. It exceeds what the
     /// lost copies can have reached.
     pub const REPAIR_STEP: u64 = 1 << 20;
+
+    /// Returns how often the metadata has been re-bootstrapped.
+    pub fn metadata_repairs(&self) -> u64 {
+        self.next_replica / REPLICA_STEP
+    }
 
     pub(super) fn repair_shard(
         &mut self,
@@ -55,7 +71,11 @@ impl View {
             row.replicas = vec![fresh];
             row.leaving.clear();
             row.preferred = Some(node);
-            row.repaired = Some(Repaired { from, to: fresh.id });
+            row.repaired = Some(Repaired {
+                from,
+                to: fresh.id,
+                recreated: None,
+            });
         }
         Ok(self.changed())
     }
@@ -84,12 +104,7 @@ impl View {
         self.next_replica = self.next_replica.saturating_add(REPLICA_STEP);
         self.next_node = self.next_node.saturating_add(NODE_STEP);
         self.version = self.version.saturating_add(Self::REPAIR_STEP);
-        // Shards may have versions of rules and hooks that only the lost copies knew, and these must
-        // be newer.
-        self.rules.version = self.version;
-        if self.level >= OUTBOUND {
-            Arc::make_mut(&mut self.hooks).version = self.version;
-        }
+        self.renew_rules_and_hooks();
         let others = self.member_nodes().filter(|row| row.id != node);
         let others = others.filter(|row| row.store == StoreState::ReadWrite);
         let nodes: Vec<NodeId> = others.map(|row| row.id).collect();
@@ -98,6 +113,15 @@ impl View {
         meta.extend(nodes.into_iter().map(|id| self.new_replica(id)));
         self.meta = meta;
         Ok(first.id)
+    }
+
+    /// Makes every shard take the current rules and hooks. A shard ignores older versions than its
+    /// own, and its own may be from changes that the metadata has lost.
+    pub(super) fn renew_rules_and_hooks(&mut self) {
+        self.rules.version = self.version;
+        if self.level >= OUTBOUND {
+            Arc::make_mut(&mut self.hooks).version = self.version;
+        }
     }
 }
 

@@ -11,8 +11,9 @@ use crate::received::CallError;
 #[cfg(feature = "node")]
 use crate::server::call::{Handler, Rpc};
 use crate::snapshots::{
-    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, PinRequest, PinStatus, ReadRequest,
-    ReleaseRequest, ShardSources, SnapshotAdmin, SnapshotStart, StoredView,
+    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, LostShards, PinRequest, PinStatus,
+    ReadRequest, RecreateRequest, ReleaseRequest, ShardSources, SnapshotAdmin, SnapshotStart,
+    StoredView,
 };
 
 service! {
@@ -26,6 +27,7 @@ service! {
         read_view(ReadViewRequest) -> ReadViewResponse = read_view() -> StoredView;
         finish_snapshot(FinishSnapshotRequest) -> FinishSnapshotResponse = finish_snapshot(snapshot: FinishedSnapshot) -> ();
         load_shard(LoadShardRequest) -> LoadShardResponse = load_shard(load: LoadRequest) -> LoadStatus;
+        recreate_shards(RecreateShardsRequest) -> RecreateShardsResponse = recreate_shards(wanted: RecreateRequest) -> LostShards;
     }
     by_hand {}
 }

@@ -8,7 +8,7 @@ use fanfare_core::id::{ClusterId, NodeId, ShardId};
 use fanfare_core::quota::{Quota, QuotaTable};
 use fanfare_core::restore::Source;
 use fanfare_core::view::{
-    Addresses, Hold, Node, NodeState, Repaired, Replica, ShardRow, StoreState, View,
+    Addresses, Hold, Node, NodeState, Recreated, Repaired, Replica, ShardRow, StoreState, View,
 };
 
 use crate::convert::Malformed;
@@ -19,7 +19,7 @@ wire! {
     View = pb::View {
         version, nodes, cluster, level, departing, missed, given_up, meta, shards, rules in Required, credentials, payload_limit,
         next_node, next_replica, hooks, quotas, lineage, last_snapshot_ms, verified_snapshot_ms, repositories,
-        hold, held_at
+        hold, held_at, copy_of
     }
     (NodeId, Option<NodeId>) as (node, successor) = pb::Departing { node, successor }
     (ShardId, Vec<Replica>) as (shard, replicas) = pb::GivenUp { shard, replicas }
@@ -30,7 +30,9 @@ wire! {
     Hold = pb::Hold { snapshot_ms, missing, unloaded, is_scratch }
     (ShardId, u64) as (shard, seconds) = pb::MissingShard { shard, seconds }
     Replica = pb::Replica { id, node }
-    Repaired = pb::Repaired { from, to }
+    Repaired = pb::Repaired { from, to, recreated }
+    Recreated = pb::Recreated { seconds, is_loaded }
+    (ShardId, NodeId) as (shard, node) = pb::ShardHome { shard, node }
     ShardRow = pb::ShardRow { id, replicas, leaving, preferred, begun, repaired }
     Source = pb::RestoreSource { view, snapshot_ms, shard_bytes, only }
 }

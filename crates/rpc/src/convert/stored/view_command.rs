@@ -99,6 +99,8 @@ commands! {
         DeleteQuota { pattern }
         AdoptCopy { after, seconds }
         ShardLoaded { shard }
+        RecreateShards { base, seconds, homes }
+        ReplicaLoaded { shard, replica }
         ShardRestored { shard, seconds }
         Resume {}
     }

@@ -261,7 +261,12 @@ fn node() -> impl Strategy<Value = Node> {
 }
 
 pub(crate) fn view() -> impl Strategy<Value = View> {
+    let recreated = made!(view::Recreated {
+        seconds: number(),
+        is_loaded: any::<bool>(),
+    });
     let repaired = made!(Repaired {
+        recreated: option::of(recreated),
         from: id(ReplicaId),
         to: id(ReplicaId)
     });
@@ -306,6 +311,7 @@ pub(crate) fn view() -> impl Strategy<Value = View> {
         next_replica: number(),
         hold: option::of(hold),
         held_at: number(),
+        copy_of: option::of(Just("shop".to_owned())),
     })
 }
 

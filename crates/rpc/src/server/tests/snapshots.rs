@@ -4,8 +4,9 @@ use fanfare_core::id::ClusterId;
 
 use super::*;
 use crate::snapshots::{
-    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, LoadStep, PinId, PinRequest, PinStatus,
-    ReadRequest, ReleaseRequest, ShardSources, SnapshotAdmin, SnapshotStart, Source, StoredView,
+    Chunk, FinishedSnapshot, LoadRequest, LoadStatus, LoadStep, LostShards, PinId, PinRequest,
+    PinStatus, ReadRequest, RecreateRequest, ReleaseRequest, ShardSources, SnapshotAdmin,
+    SnapshotStart, Source, StoredView,
 };
 
 const START: SnapshotStart = SnapshotStart {
@@ -69,6 +70,15 @@ impl SnapshotAdmin for Echo {
         reply(())
     }
 
+    fn recreate_shards(&self, _caller: Caller, request: RecreateRequest) -> Reply<LostShards> {
+        reply(LostShards {
+            cluster: START.cluster,
+            lost: request.shards,
+            unavailable: Vec::new(),
+            last_snapshot_ms: 0,
+        })
+    }
+
     fn load_shard(&self, _caller: Caller, request: LoadRequest) -> Reply<LoadStatus> {
         reply(LoadStatus::Failed(format!("{request:?}")))
     }
@@ -125,6 +135,7 @@ async fn the_steps_of_a_load_survive_the_wire() {
         write(Some(0)),
         LoadStep::Finish,
         LoadStep::Cancel,
+        LoadStep::Empty,
     ] {
         let request = LoadRequest {
             cluster: START.cluster,

@@ -10,7 +10,7 @@ use fanfare_core::code::Code;
 use fanfare_core::id::NodeId;
 use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::view::{Node, NodeState, Replica, ShardRow, StoreState, View};
+use fanfare_core::view::{Command, Node, NodeState, Outcome, Replica, ShardRow, StoreState, View};
 use fanfare_rpc::public::ShardStatus;
 
 use super::names;
@@ -43,13 +43,28 @@ impl ClusterState<'_> {
     }
 
     /// Checks that every shard survives the immediate loss of `node` and its replicas. If the node
-    /// is already dead, it is enough that the shard has a leader.
+    /// is already dead, it is enough that the shard has a leader. A node that is given up has nothing
+    /// left to lose.
     pub(super) fn can_lose(&self, node: &Node) -> Result<(), Refusal> {
+        if !self.view.may_have_data(node.id) {
+            return Ok(());
+        }
         let runs = !self.suspected.contains(&node.id);
         self.check_shards(node, |row, status| match runs {
             true => self.keeps_majority(row, status, node.id),
             false => status.leader.is_some(),
         })
+    }
+
+    /// Returns true if other nodes can take over the replicas of a dead node before it is removed.
+    pub(super) fn can_rebuild(&self, node: &Node) -> bool {
+        let depart = Command::Depart {
+            node: node.id,
+            successor: None,
+        };
+        let mut rows = self.view.shards.iter().zip(self.shards);
+        rows.all(|(row, status)| row.replica_on(node.id).is_none() || status.leader.is_some())
+            && !matches!(self.view.clone().apply(&depart), Outcome::Refused(_))
     }
 
     /// Checks that the replicas of `node` can move: their shards need a leader, and enough other
@@ -138,13 +153,22 @@ impl ClusterState<'_> {
     ) -> Result<(), Refusal> {
         let rows = self.view.shards.iter().zip(self.shards);
         let mut has = rows.filter(|(row, _)| row.present().any(|r| r.node == node.id));
-        let Some((row, _)) = has.find(|(row, status)| !is_safe(row, status)) else {
+        let Some((row, status)) = has.find(|(row, status)| !is_safe(row, status)) else {
             return Ok(());
         };
         let others = row.replicas.iter().map(|r| r.node);
         let others = others.filter(|id| *id != node.id && !self.is_up(*id));
         let lacking: Vec<NodeId> = others.collect();
-        let what = if !lacking.is_empty() {
+        let kept = row
+            .replicas
+            .iter()
+            .filter(|r| self.view.may_have_data(r.node));
+        let what = if status.leader.is_none() && kept.count() * 2 <= row.replicas.len() {
+            "most of its replicas are lost, so run `fanfare cluster repair all` first".to_owned()
+        } else if status.leader.is_none() && !lacking.is_empty() {
+            let remedy = self.remedy(&lacking);
+            format!("{remedy} first, or run `fanfare cluster repair all` if the disks are lost")
+        } else if !lacking.is_empty() {
             format!("{} first", self.remedy(&lacking))
         } else if self.view.member_nodes().count() < 3 {
             "add a node first: a cluster of two nodes cannot lose one".to_owned()

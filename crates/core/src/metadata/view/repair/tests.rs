@@ -37,7 +37,8 @@ fn a_repaired_shard_has_one_fresh_replica_and_is_filled_by_moves() {
         row.repaired,
         Some(Repaired {
             from: old,
-            to: fresh
+            to: fresh,
+            recreated: None
         })
     );
     assert!(view.has_left(ShardId(0), old));

@@ -1,0 +1,38 @@
+//! The first entries of a lost shard's new group. `lost_shard` decides that a shard is recreated.
+
+use super::Shard;
+use super::command::Command;
+use crate::hook::HookTable;
+use crate::secret::Secret;
+
+/// What a recreated shard takes from its cluster.
+#[derive(Clone, Debug)]
+pub struct Recreation {
+    /// The time since 2026 that the view has recorded.
+    pub seconds: u64,
+    pub level: u32,
+    pub hooks: HookTable,
+    /// Only an empty shard takes it.
+    pub secret: Secret,
+}
+
+impl Recreation {
+    /// Returns the commands that `shard` applies before it has a leader. The shard is empty or from a
+    /// snapshot. None of the commands needs the row of a topic.
+    pub fn commands(self, shard: &Shard) -> Vec<Command> {
+        vec![
+            // A shard from a snapshot ignores this. The repair raises the counter of an empty one.
+            Command::Begin {
+                epoch_counter: 0,
+                secret: self.secret,
+                level: self.level,
+            },
+            Command::SetLevel(self.level),
+            // Publishers are waiting, and a hook gets no message from before the shard knew of it.
+            Command::SetHooks(self.hooks),
+            Command::Repair {
+                seconds: self.seconds.max(shard.repaired_at().saturating_add(1)),
+            },
+        ]
+    }
+}
