@@ -1,6 +1,7 @@
 //! `fanfare snapshot`: runs the subcommand.
 
 mod adopt;
+mod claim;
 mod create;
 mod list;
 mod prune;
@@ -11,6 +12,7 @@ mod verify;
 
 use crate::args::SnapshotCommand;
 use crate::failure::Failure;
+pub use claim::claim_after_resume;
 
 pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
     match command {
@@ -19,6 +21,7 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
         SnapshotCommand::Verify(args) => verify::run(args),
         SnapshotCommand::Prune(args) => prune::run(args),
         SnapshotCommand::Restore(args) => restore::run(args),
+        SnapshotCommand::Claim(args) => claim::run(args),
         SnapshotCommand::Adopt(args) => adopt::run(args),
     }
 }

@@ -6,7 +6,7 @@ use fanfare_client::AdminError;
 use fanfare_core::id::ShardId;
 
 use crate::id::SnapshotId;
-use crate::manifest::Hex;
+use crate::manifest::{Cluster, Manifest};
 
 /// The reason why an operation has failed.
 #[derive(Debug, thiserror::Error)]
@@ -25,11 +25,37 @@ pub enum Error {
     NoSnapshot,
     #[error("it has no snapshot {0}: `fanfare snapshot list` shows those that it has")]
     UnknownSnapshot(SnapshotId),
+    #[error("it has the snapshots of another cluster: use another directory or prefix")]
+    OtherLineage,
     #[error(
-        "it has the snapshots of another cluster (lineage {theirs}, and this one has {ours}): use \
-         another directory or prefix"
+        "it belongs to the cluster {owner}, and this is {ours}, {why}. If this one is meant to own \
+         it, run `fanfare snapshot claim` with this repository"
     )]
-    OtherLineage { theirs: Hex, ours: Hex },
+    OtherOwner {
+        owner: Box<Cluster>,
+        ours: Box<Cluster>,
+        why: &'static str,
+    },
+    #[error(
+        "it is empty, although the cluster has had snapshots here. Check that its volume is mounted, \
+         and that nothing deletes its files. To start again without them, add --new-repository"
+    )]
+    Vanished,
+    #[error("it has only partial snapshots: name one with --id")]
+    OnlyPartial,
+    /// The snapshot was written without some shards. `why` has a line for each of them.
+    #[error(
+        "the snapshot {} is partial, because these shards cannot be copied:\n{why}It has the other \
+         shards, but does not count as a backup, and only --id restores it. Check `fanfare cluster \
+         status`, and take another one when they are back", .manifest.id
+    )]
+    Partial {
+        manifest: Box<Manifest>,
+        uploaded_bytes: u64,
+        why: String,
+    },
+    #[error("snapshot {0} is intact, but is not of this cluster, so that was not recorded")]
+    NotOwn(SnapshotId),
     /// The text describes the other lock.
     #[error("nothing was deleted, because {0}")]
     Locked(String),
@@ -37,11 +63,11 @@ pub enum Error {
     LockLost(String),
     #[error(
         "nothing was deleted, because a manifest cannot be read, and its snapshot may need any \
-         table. If it stays unreadable, delete it to give up that snapshot: {0}"
+         file. If it stays unreadable, delete it to give up that snapshot: {0}"
     )]
     UnreadableManifest(Box<Self>),
     #[error(
-        "nothing was deleted, because the newest snapshot is incomplete. Take another one first: {0}"
+        "nothing was deleted, because the newest snapshot cannot be read. Take another one first: {0}"
     )]
     IncompleteNewest(Box<Self>),
     /// No node responds at the start, or one has refused for good.
@@ -50,7 +76,7 @@ pub enum Error {
     /// The cluster has not provided one of its parts in time.
     #[error(
         "no snapshot was taken, because {part} cannot be copied: {why}\n`fanfare cluster status` \
-         shows the state of the cluster. The next run reuses the tables that were uploaded"
+         shows the state of the cluster. The next run reuses the files that were uploaded"
     )]
     Unavailable { part: String, why: String },
     #[error(
@@ -62,9 +88,9 @@ pub enum Error {
     #[error(transparent)]
     Ops(AdminError),
     #[error(
-        "the cluster is being restored from the snapshot whose ID begins with {0:013}. Use a copy of \
-         the repository that has it, or name an older one with --id. For a newer one, start the \
-         nodes again with empty data directories"
+        "nothing was loaded, because the cluster is being restored from the snapshot whose ID begins \
+         with {0:013}. For an older or a newer one, start the nodes again with empty data \
+         directories. To continue, use a repository that has that snapshot, without --id"
     )]
     OtherSnapshot(u64),
     /// A node has not taken a shard, or the shard has no leader in time.
@@ -95,7 +121,8 @@ impl fmt::Display for DamagedFile {
 }
 
 fn describe_damage(files: &[DamagedFile]) -> String {
-    let mut text = "these shards are not restored, because each has a bad file:\n".to_owned();
+    let mut text =
+        "these shards are not restored, because each has a bad file or none:\n".to_owned();
     text.extend(files.iter().map(|file| format!("  {file}\n")));
     text.push_str(
         "The cluster stays held. Run the command again with another copy of the repository, or with \
@@ -103,7 +130,7 @@ fn describe_damage(files: &[DamagedFile]) -> String {
     );
     if files.iter().any(|file| file.has_messages) {
         text.push_str(
-            ". --accept-data-loss loads damaged tables of messages anyway, and loses only what \
+            ". --accept-data-loss loads damaged files of messages anyway, and loses only what \
              cannot be read",
         );
     }

@@ -6,6 +6,9 @@ use std::str::FromStr;
 use fanfare_host::Rng;
 use serde::{Deserialize, Serialize};
 
+/// A snapshot that is dated further ahead than this is from a wrong clock, or is seen by one.
+const MAX_CLOCK_DIFFERENCE_MS: u64 = 3_600_000;
+
 /// The start of a snapshot and a random suffix. IDs sort by time, also as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
@@ -23,6 +26,12 @@ impl SnapshotId {
     pub(crate) fn new(started_ms: u64, rng: &dyn Rng) -> Self {
         let suffix = rng.next_u64() as u32;
         Self { started_ms, suffix }
+    }
+
+    /// Returns true if the snapshot's date cannot be right, so that it must not count as the newest.
+    #[must_use]
+    pub fn is_in_future(self, now_ms: u64) -> bool {
+        self.started_ms > now_ms.saturating_add(MAX_CLOCK_DIFFERENCE_MS)
     }
 
     /// Returns the start in Unix milliseconds.

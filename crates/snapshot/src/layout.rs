@@ -4,6 +4,7 @@ use crate::id::SnapshotId;
 
 pub(crate) const TABLES: &str = "tables";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
+pub(crate) const OWNER: &str = "owner.json";
 pub(crate) const LOCKS: &str = "locks";
 /// The end of the name that a file has in a directory until it is complete.
 pub(crate) const UNFINISHED: &str = ".part";

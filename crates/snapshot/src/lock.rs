@@ -39,6 +39,8 @@ pub(crate) struct Lock<'a> {
     holder: Holder,
     id: SnapshotId,
     lease: Cell<Lease>,
+    /// Set while the store has no room even for an empty lock.
+    is_unwritten: Cell<bool>,
 }
 
 fn now(repository: &Repository) -> Moment {
@@ -69,6 +71,7 @@ impl<'a> Lock<'a> {
             holder,
             id,
             lease: Cell::new(Lease::new(now(repository))),
+            is_unwritten: Cell::new(false),
         }
     }
 
@@ -98,6 +101,23 @@ impl<'a> Lock<'a> {
         }
         let why = "the process was paused, or the clock has jumped";
         Err(Error::LockLost(why.to_owned()))
+    }
+
+    pub(crate) fn is_unwritten(&self) -> bool {
+        self.is_unwritten.get()
+    }
+
+    /// Call this before each deletion. A store that refuses this lock also refuses that of a `create`,
+    /// so a prune needs none until it has made room.
+    pub(crate) async fn secure(&self) -> Result<(), Error> {
+        if self.is_unwritten.take() {
+            self.write().await?;
+            match self.require_alone().await {
+                Err(Error::Locked(why)) => return Err(Error::LockLost(why)),
+                alone => drop(alone?),
+            }
+        }
+        self.check()
     }
 
     /// Fails if another lock excludes this one. Otherwise it returns the paths of the expired ones.
@@ -142,7 +162,13 @@ impl<'a> Lock<'a> {
         match repository.write(&path, contents.into()).await {
             // An empty file needs no space and excludes everybody, so a full disk can be pruned.
             Err(error) if error.is_full() && self.holder == Holder::Prune => {
-                repository.write(&path, Bytes::new()).await
+                match repository.write(&path, Bytes::new()).await {
+                    Err(error) if error.is_full() => {
+                        self.is_unwritten.set(true);
+                        Ok(())
+                    }
+                    written => written,
+                }
             }
             written => written,
         }

@@ -5,6 +5,8 @@
 use std::fmt;
 use std::num::ParseIntError;
 
+use fanfare_core::id::ShardId;
+use fanfare_core::view::View;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -36,6 +38,42 @@ impl TryFrom<String> for Hex {
     }
 }
 
+/// A cluster, as a repository tells it from its relatives.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cluster {
+    pub id: Hex,
+    /// Its [`View::held_at`], because a cluster that starts from cold copies keeps its ID.
+    pub held_at: u64,
+    /// Older releases do not tell it.
+    pub name: Option<String>,
+}
+
+impl Cluster {
+    pub(crate) fn of(view: &View, name: Option<String>) -> Self {
+        Self {
+            id: Hex(view.cluster.0),
+            held_at: view.held_at,
+            name,
+        }
+    }
+
+    /// Returns true for the same cluster, whether or not its name is known.
+    #[must_use]
+    pub fn is(&self, other: &Self) -> bool {
+        (self.id, self.held_at) == (other.id, other.held_at)
+    }
+}
+
+impl fmt::Display for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id = self.id.to_string();
+        match &self.name {
+            Some(name) => write!(f, "{}/{id:.8}", name.escape_debug()),
+            None => write!(f, "{id:.8}"),
+        }
+    }
+}
+
 /// A snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
@@ -47,8 +85,14 @@ pub struct Manifest {
     pub lineage: Hex,
     /// The feature level that a release needs to read the files.
     pub level: u32,
-    /// Indexed by ID.
+    /// The cluster that it was taken of. Older releases have that only in the view.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<Cluster>,
+    /// Sorted by ID.
     pub shards: Vec<ShardCopy>,
+    /// The shards that could not be copied, sorted. A snapshot that lacks any is partial.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<u32>,
     pub view: StoredFile,
 }
 
@@ -107,8 +151,27 @@ fn ending(body: &[u8]) -> String {
 
 impl Manifest {
     pub(crate) const FORMAT: u32 = 1;
+    /// The format of a partial snapshot, which older releases would take for a complete one.
+    pub(crate) const PARTIAL_FORMAT: u32 = 2;
     /// The maximum size of a manifest, which is enough for more than 150,000 tables.
     pub(crate) const MAX_BYTES: u64 = 32 << 20;
+
+    /// Returns the copy of a shard, unless the snapshot lacks it.
+    #[must_use]
+    pub fn shard(&self, shard: ShardId) -> Option<&ShardCopy> {
+        self.shards.iter().find(|copy| copy.shard == shard.0)
+    }
+
+    /// Returns the number of shards in the cluster, including those that the snapshot lacks.
+    #[must_use]
+    pub fn shard_count(&self) -> u32 {
+        (self.shards.len() + self.missing.len()) as u32
+    }
+
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        !self.missing.is_empty()
+    }
 
     /// Iterates over all files of the snapshot, apart from the manifest.
     pub fn files(&self) -> impl Iterator<Item = &StoredFile> {
@@ -129,7 +192,7 @@ impl Manifest {
         let ending = ending(&bytes);
         bytes.extend_from_slice(ending.as_bytes());
         if bytes.len() as u64 > Self::MAX_BYTES {
-            return Err("the cluster has too many tables for one manifest".to_owned());
+            return Err("the cluster has too many files for one manifest".to_owned());
         }
         Ok(bytes)
     }
@@ -142,7 +205,7 @@ impl Manifest {
         }
         let undecodable = |error: serde_json::Error| format!("it cannot be decoded: {error}");
         let Format { format } = serde_json::from_slice(bytes).map_err(undecodable)?;
-        if format != Self::FORMAT {
+        if format != Self::FORMAT && format != Self::PARTIAL_FORMAT {
             return Err(format!("it has format {format}: use a newer release"));
         }
         let manifest: Self = serde_json::from_slice(bytes).map_err(undecodable)?;
@@ -161,7 +224,10 @@ impl Manifest {
                 && copy.checkpoint.path == layout::checkpoint(self.id, shard)
                 && copy.tables.iter().all(|one| layout::is_table(&one.path))
         };
-        self.view.path == layout::view(self.id) && (0..).zip(&self.shards).all(is_expected)
+        let present = (0..self.shard_count()).filter(|shard| !self.missing.contains(shard));
+        self.view.path == layout::view(self.id)
+            && present.clone().count() == self.shards.len()
+            && present.zip(&self.shards).all(is_expected)
     }
 }
 

@@ -10,6 +10,7 @@ use std::future::ready;
 use futures_util::TryStreamExt as _;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::choice;
 use crate::error::Error;
 use crate::id::SnapshotId;
 use crate::layout;
@@ -62,14 +63,25 @@ impl Pruning<'_> {
         let repository = self.repository;
         let expired_locks = self.lock.require_alone().await?;
         let (folders, mut snapshots) = (repository.ids().await?, Vec::new());
+        let mut complete = Vec::new();
         for id in &folders {
-            snapshots.extend(self.manifest(*id).await?.map(|manifest| manifest.id));
+            let Some(manifest) = self.manifest(*id).await? else {
+                continue;
+            };
+            snapshots.push(*id);
+            complete.extend((!manifest.is_partial()).then_some(*id));
         }
-        let kept = keep.select(&snapshots, repository.clock.wall_ms());
+        // Partial snapshots expire like the others, but never displace a complete one.
+        let now_ms = repository.clock.wall_ms();
+        let mut kept = keep.select(&snapshots, now_ms);
+        kept.extend(keep.select(&complete, now_ms));
+        if kept.len() < snapshots.len() && !complete.is_empty() {
+            kept.insert(self.readable_newest().await?);
+        }
         let deleted: Vec<_> = (snapshots.into_iter().filter(|id| !kept.contains(id))).collect();
-        let needed = self.needed_tables(&kept, !deleted.is_empty()).await?;
+        let needed = self.needed_tables(&kept).await?;
         for id in &deleted {
-            self.lock.check()?;
+            self.lock.secure().await?;
             repository.delete(&layout::manifest(*id)).await?;
         }
         for id in folders.into_iter().filter(|id| !kept.contains(id)) {
@@ -100,27 +112,23 @@ impl Pruning<'_> {
         manifest.map_err(|error| Error::UnreadableManifest(Box::new(error)))
     }
 
-    /// Returns the keys of the tables that these snapshots list. With `checks_newest`, it fails unless
-    /// the newest has all of its files, because an older one may then be the last that can be restored.
-    async fn needed_tables(
-        &self,
-        kept: &BTreeSet<SnapshotId>,
-        checks_newest: bool,
-    ) -> Result<BTreeSet<u64>, Error> {
+    /// Returns the snapshot that a restore would choose. It fails if that lacks a file, because an
+    /// older one may then be the last that can be restored.
+    async fn readable_newest(&self) -> Result<SnapshotId, Error> {
+        let newest = choice::newest(self.repository, &()).await?;
+        let probed = self.repository.probe_all(&newest).await;
+        probed.map_err(|error| Error::IncompleteNewest(Box::new(error)))?;
+        Ok(newest.id)
+    }
+
+    /// Returns the keys of the tables that these snapshots list.
+    async fn needed_tables(&self, kept: &BTreeSet<SnapshotId>) -> Result<BTreeSet<u64>, Error> {
         let mut needed = BTreeSet::new();
         for id in kept {
             let gone = || Error::bad_file(&layout::manifest(*id), "it has just been deleted");
             let manifest = self.manifest(*id).await?.ok_or_else(gone)?;
             let tables = manifest.shards.iter().flat_map(|copy| &copy.tables);
             needed.extend(tables.map(|table| key(&table.path)));
-            if checks_newest && kept.last() == Some(id) {
-                match self.repository.check_lengths(&manifest).await {
-                    Err(error @ Error::BadFile { .. }) => {
-                        return Err(Error::IncompleteNewest(Box::new(error)));
-                    }
-                    checked => checked?,
-                }
-            }
         }
         Ok(needed)
     }
@@ -129,8 +137,13 @@ impl Pruning<'_> {
         let files = self.repository.store.files(folder);
         let files = files.map_err(|error| Error::of_store("list", folder)(error));
         let due = files.try_filter(|file| ready(is_due(&file.path)));
-        let deleted = due.try_for_each_concurrent(CONCURRENT_REQUESTS, |file| async move {
-            self.lock.check()?;
+        let at_once = if self.lock.is_unwritten() {
+            1
+        } else {
+            CONCURRENT_REQUESTS
+        };
+        let deleted = due.try_for_each_concurrent(at_once, |file| async move {
+            self.lock.secure().await?;
             self.repository.delete(&file.path).await?;
             let mut done = self.done.get();
             (done.count, done.bytes) = (done.count + 1, done.bytes + file.length);

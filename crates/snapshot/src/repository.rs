@@ -15,9 +15,9 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::error::Error;
 use crate::id::SnapshotId;
 use crate::layout;
-use crate::manifest::{Hex, Manifest, StoredFile};
+use crate::manifest::{Cluster, Hex, Manifest, StoredFile};
 use crate::observer::Observer;
-use crate::store::Store;
+use crate::store::{ARCHIVED, Store};
 
 /// The bytes that one request reads.
 const CHUNK: u64 = 4 << 20;
@@ -31,6 +31,8 @@ pub struct Repository {
     pub(crate) store: Box<dyn Store>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) rng: Arc<dyn Rng>,
+    /// The name by which a cluster remembers it.
+    pub(crate) location: Option<String>,
     /// The lock that this process may have written.
     pub(crate) lock: Cell<Option<SnapshotId>>,
 }
@@ -41,7 +43,17 @@ impl Repository {
             store,
             clock,
             rng,
+            location: None,
             lock: Cell::new(None),
+        }
+    }
+
+    /// Sets the absolute path or the URL, by which a cluster remembers the repository.
+    #[must_use]
+    pub fn at(self, location: String) -> Self {
+        Self {
+            location: Some(location),
+            ..self
         }
     }
 
@@ -94,20 +106,43 @@ impl Repository {
         let bad = |why: String| Error::bad_file(&manifest.view.path, why);
         let view = decode_view(&Bytes::from(bytes));
         let view = view.map_err(|error| bad(format!("it cannot be decoded: {error}")))?;
-        if view.shards.len() != manifest.shards.len() {
+        if view.shards.len() != manifest.shard_count() as usize {
             return Err(bad("it has other shards than the manifest".to_owned()));
         }
         Ok(view)
     }
 
-    /// Fails unless every file of a snapshot exists and has its length. It reads none of them.
-    pub async fn check_lengths(&self, manifest: &Manifest) -> Result<(), Error> {
+    /// Returns the cluster that a snapshot was taken of, unless damage hides that.
+    pub async fn cluster_of(&self, manifest: &Manifest) -> Result<Option<Cluster>, Error> {
+        if manifest.cluster.is_some() {
+            return Ok(manifest.cluster.clone());
+        }
+        match self.view(manifest).await {
+            Ok(view) => Ok(Some(Cluster::of(&view, None))),
+            Err(Error::BadFile { .. }) => Ok(None),
+            Err(Error::Store { error, .. }) if error.kind() == ARCHIVED => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Fails unless every file of a snapshot has its length, and a last byte that can be read.
+    pub async fn probe_all(&self, manifest: &Manifest) -> Result<(), Error> {
         let files = stream::iter(manifest.files().map(Ok::<_, Error>));
-        let checked = files.try_for_each_concurrent(CONCURRENT_REQUESTS, |file| async move {
-            let problem = file.length_problem(self.length(&file.path).await?);
-            problem.map_or(Ok(()), |why| Err(Error::bad_file(&file.path, why)))
-        });
-        checked.await
+        files
+            .try_for_each_concurrent(CONCURRENT_REQUESTS, |file| self.probe(file))
+            .await
+    }
+
+    /// A store also reports the length of a file that is archived, or whose encryption key is gone.
+    pub(crate) async fn probe(&self, file: &StoredFile) -> Result<(), Error> {
+        if let Some(why) = file.length_problem(self.length(&file.path).await?) {
+            return Err(Error::bad_file(&file.path, why));
+        }
+        let Some(last) = file.length.checked_sub(1) else {
+            return Ok(());
+        };
+        let read = self.store.read(&file.path, last..file.length).await;
+        read.map(drop).map_err(Error::of_store("read", &file.path))
     }
 
     /// Discards the unfinished uploads and removes the lock of this process. An operation does this

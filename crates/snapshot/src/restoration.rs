@@ -22,6 +22,7 @@ use crate::id::SnapshotId;
 use crate::manifest::Manifest;
 use crate::observer::{Done, Observer};
 use crate::repository::Repository;
+use crate::verification::has_bad_file;
 use shard::Outcome;
 
 /// The number of shards that are sent at once. Each holds a chunk and one block of its checkpoint.
@@ -83,7 +84,7 @@ pub async fn restore(
     observer: &dyn Observer,
 ) -> Result<Restored, Error> {
     let begun = Box::pin(view::begin(repository, destination, options, observer)).await?;
-    let all = begun.manifest.shards.iter().map(|copy| ShardId(copy.shard));
+    let all = (0..begun.manifest.shard_count()).map(ShardId);
     let is_wanted = |shard: &ShardId| begun.only.is_none_or(|only| only == *shard);
     let shards: Vec<ShardId> = all.filter(is_wanted).collect();
     let run = Restoration {
@@ -102,6 +103,9 @@ pub async fn restore(
             ..Done::default()
         }),
     };
+    if begun.manifest.started_ms < begun.view_ms {
+        Box::pin(run.require_rescue(&shards, begun.view_ms)).await?;
+    }
     let loads = Box::pin(run.load_all(&shards)).await?;
     if !loads.refused.is_empty() {
         return Err(Error::Damaged(loads.refused));
@@ -151,6 +155,28 @@ impl Restoration<'_> {
         (done.count, done.bytes) = (done.count + shards, done.bytes + bytes);
         self.done.set(done);
         self.calls.observer.progress(done);
+    }
+
+    /// Fails unless some shards are not loaded, and the snapshot of the view can provide none of them.
+    /// Otherwise the operator wants all of the older snapshot, and would get none or a mixture.
+    async fn require_rescue(&self, shards: &[ShardId], view_ms: u64) -> Result<(), Error> {
+        let own = view::started_at(self.repository, view_ms).await?;
+        let mut is_needed = false;
+        for &shard in shards {
+            let status = self.call(&self.request(shard, 0, LoadStep::Finish)).await?;
+            if matches!(status, LoadStatus::Loaded | LoadStatus::Serving) {
+                continue;
+            }
+            is_needed = match own.as_ref().map(|own| own.shard(shard)) {
+                Some(Some(copy)) => has_bad_file(self.repository, copy).await?,
+                Some(None) => true,
+                None => self.accepts_damage,
+            };
+            if !is_needed {
+                break;
+            }
+        }
+        is_needed.then_some(()).ok_or(Error::OtherSnapshot(view_ms))
     }
 
     /// A damaged shard does not stop the others, so that only it has to come from elsewhere.

@@ -7,9 +7,6 @@ use fanfare_core::millis;
 
 use crate::id::SnapshotId;
 
-/// A snapshot that is dated further ahead than this is from a wrong clock, or is seen by one.
-const MAX_CLOCK_DIFFERENCE_MS: u64 = 3_600_000;
-
 /// The snapshots to keep: those that either field selects, and always the newest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Keep {
@@ -23,8 +20,7 @@ impl Keep {
     /// Selects from snapshots that are sorted by time. One that is dated in the future stays, but does
     /// not count as the newest, or it would displace those that really are.
     pub(crate) fn select(self, snapshots: &[SnapshotId], now_ms: u64) -> BTreeSet<SnapshotId> {
-        let latest_ms = now_ms.saturating_add(MAX_CLOCK_DIFFERENCE_MS);
-        let past = snapshots.partition_point(|id| id.started_ms() <= latest_ms);
+        let past = snapshots.partition_point(|id| !id.is_in_future(now_ms));
         let by_count = past.saturating_sub(self.last.max(1));
         let by_age = self.within.map_or(past, |within| {
             let earliest_ms = now_ms.saturating_sub(millis(within));

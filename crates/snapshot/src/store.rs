@@ -7,6 +7,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::LocalBoxStream;
 
+/// The kind of error for a file that exists, but is in a storage class that cannot be read.
+pub const ARCHIVED: io::ErrorKind = io::ErrorKind::Unsupported;
+
 /// Files that are written once, as a whole. Their paths are relative, with `/` between the names.
 ///
 /// A completed write or deletion is durable, and every later request of any process sees it.

@@ -40,6 +40,8 @@ pub(crate) fn manifest(id: SnapshotId, tables: &[u64]) -> Manifest {
         started_ms: id.started_ms(),
         lineage: Hex(1),
         level: 11,
+        cluster: None,
+        missing: Vec::new(),
         shards: vec![copy],
         view: file(layout::view(id)),
     }
@@ -73,7 +75,11 @@ impl World {
     }
 
     pub(crate) async fn add_snapshot(&self, id: SnapshotId, tables: &[u64]) {
-        let (repository, manifest) = (self.repository(), manifest(id, tables));
+        self.add(&manifest(id, tables)).await;
+    }
+
+    pub(crate) async fn add(&self, manifest: &Manifest) {
+        let (repository, id) = (self.repository(), manifest.id);
         for file in manifest.files() {
             let written = repository.write(&file.path, Bytes::from_static(CONTENTS));
             written.await.unwrap();

@@ -15,6 +15,7 @@ use crate::layout;
 use crate::manifest::{Manifest, ShardCopy, StoredFile};
 use crate::observer::{Done, Observer};
 use crate::repository::Repository;
+use crate::store::ARCHIVED;
 
 /// The number of files that are read at once.
 const CONCURRENT_FILES: usize = 2;
@@ -26,6 +27,8 @@ const MAX_STORE_ERRORS: u32 = 5;
 pub struct Verified {
     /// The snapshots that were read, including those with bad files.
     pub snapshots: Vec<SnapshotId>,
+    /// Of these, those that lack shards.
+    pub partial: Vec<SnapshotId>,
     /// The bytes that were read. A shared table is read once.
     pub bytes: u64,
     /// Sorted by path.
@@ -75,15 +78,39 @@ pub async fn verify(
     }
     Ok(Verified {
         snapshots: findings.snapshots,
+        partial: findings.partial,
         bytes: reader.done.get().bytes,
         bad: findings.bad.into_values().collect(),
     })
+}
+
+/// Returns true if a shard has a file that is damaged, missing or archived.
+pub(crate) async fn has_bad_file(repository: &Repository, copy: &ShardCopy) -> Result<bool, Error> {
+    let reader = Reader {
+        repository,
+        observer: &(),
+        done: Cell::default(),
+    };
+    let read = async {
+        reader.checkpoint(copy).await?;
+        for table in &copy.tables {
+            reader.table(table).await?;
+        }
+        Ok(())
+    };
+    match read.await {
+        Ok(()) => Ok(false),
+        Err(Error::BadFile { .. }) => Ok(true),
+        Err(Error::Store { error, .. }) if error.kind() == ARCHIVED => Ok(true),
+        Err(error) => Err(error),
+    }
 }
 
 /// What is known about the files so far.
 #[derive(Default)]
 struct Findings {
     snapshots: Vec<SnapshotId>,
+    partial: Vec<SnapshotId>,
     /// The keys of the tables that have been read.
     read: BTreeSet<u128>,
     bad: BTreeMap<String, BadFile>,
@@ -98,11 +125,12 @@ fn key(file: &StoredFile) -> u128 {
 impl Findings {
     async fn add_snapshot(&mut self, reader: &Reader<'_>, id: SnapshotId) -> Result<(), Error> {
         let (repository, manifest_path) = (reader.repository, layout::manifest(id));
-        let mut bad_paths = Vec::new();
+        let (mut bad_paths, mut is_partial) = (Vec::new(), false);
         match repository.manifest(id).await {
             Ok(None) => return Ok(()),
             Ok(Some(manifest)) => {
                 self.read_files(reader, &manifest).await?;
+                is_partial = manifest.is_partial();
                 let paths = manifest.files().map(|file| &file.path);
                 bad_paths.extend(paths.filter(|path| self.bad.contains_key(*path)).cloned());
             }
@@ -123,6 +151,7 @@ impl Findings {
                 .and_modify(|file| file.snapshots.push(id));
         }
         self.snapshots.push(id);
+        self.partial.extend(is_partial.then_some(id));
         Ok(())
     }
 

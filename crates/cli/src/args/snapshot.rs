@@ -15,6 +15,7 @@ pub enum SnapshotCommand {
     Verify(SnapshotVerify),
     Prune(SnapshotPrune),
     Restore(SnapshotRestore),
+    Claim(SnapshotClaim),
     Adopt(AdoptArgs),
 }
 
@@ -36,10 +37,12 @@ pub struct RepositoryArgs {
 Examples:
   fanfare snapshot create /backups/fanfare
   fanfare snapshot create s3://backups/fanfare --instance-role
-  fanfare snapshot create /backups/fanfare --full    # heals damaged tables
+  fanfare snapshot create /backups/fanfare --full    # heals damaged files
 
-The snapshot has everything that was acknowledged before the command started. Only the tables that \
+The snapshot has everything that was acknowledged before the command started. Only the files that \
 the repository lacks are uploaded. A directory is created if it does not exist.
+
+If some shards cannot be copied, the others are saved as a partial snapshot, and the exit code is 1.
 
 S3 is configured by AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION. Other servers than \
 Amazon's also need AWS_ENDPOINT_URL, and AWS_ALLOW_HTTP=true if they have no TLS.
@@ -48,9 +51,12 @@ A snapshot is not encrypted, and has messages, the secrets of hooks and the keys
 pub struct SnapshotCreate {
     #[command(flatten)]
     pub repository: RepositoryArgs,
-    /// Upload every table, even if the repository has it.
+    /// Upload every file, even if the repository has it.
     #[arg(long)]
     pub full: bool,
+    /// Start an empty repository where the cluster has had snapshots before.
+    #[arg(long)]
+    pub new_repository: bool,
     #[command(flatten)]
     pub common: CommonArgs,
 }
@@ -62,7 +68,7 @@ Examples:
   fanfare snapshot list /backups/fanfare
   fanfare snapshot list s3://backups/fanfare --json | jq -r .id
 
-Snapshots share their tables, so the repository is smaller than the sum of their sizes.")]
+Snapshots share their files, so the repository is smaller than the sum of their sizes.")]
 pub struct SnapshotList {
     #[command(flatten)]
     pub repository: RepositoryArgs,
@@ -78,16 +84,36 @@ Examples:
   fanfare snapshot verify /backups/fanfare
   fanfare snapshot verify /backups/fanfare --id 1794625200123-5e1f09ac
 
-The exit code is 1 if a file is bad, or if there is no snapshot.")]
+The exit code is 1 if a file is bad, or if there is no complete snapshot.")]
 pub struct SnapshotVerify {
     #[command(flatten)]
     pub repository: RepositoryArgs,
     /// Verify only this snapshot. Default: all of them.
     #[arg(long)]
     pub id: Option<fanfare_snapshot::SnapshotId>,
-    /// Print JSON.
-    #[arg(long)]
-    pub json: bool,
+    /// Verify only the snapshot that `restore` would choose.
+    #[arg(long, conflicts_with = "id")]
+    pub newest: bool,
+    /// With --newest, tell the cluster if it is intact, for the alert. Only this needs a cluster.
+    #[arg(long, requires = "newest", conflicts_with = "id")]
+    pub record: bool,
+    #[command(flatten)]
+    pub common: CommonArgs,
+}
+
+/// Make this cluster the owner of a repository, in place of a relative.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  fanfare snapshot claim /backups/fanfare
+
+Only the owner can add snapshots. `fanfare cluster resume` does this for a restored cluster that \
+has the name of the old one. No snapshot is changed, and the other cluster can claim it back.")]
+pub struct SnapshotClaim {
+    #[command(flatten)]
+    pub repository: RepositoryArgs,
+    #[command(flatten)]
+    pub common: CommonArgs,
 }
 
 /// Delete old snapshots, and the files that no other snapshot needs.
@@ -140,13 +166,13 @@ this command again, and it loads the shards that are missing.")]
 pub struct SnapshotRestore {
     #[command(flatten)]
     pub repository: RepositoryArgs,
-    /// The snapshot. Default: the newest, or that of an unfinished restore.
+    /// The snapshot. Default: the owner's newest complete one, or that of an unfinished restore.
     #[arg(long)]
     pub id: Option<fanfare_snapshot::SnapshotId>,
-    /// Load only the shard of this topic, for `fanfare backup`. The cluster can never be resumed.
+    /// Load only the shard of this topic, for `fanfare export`. The cluster can never be resumed.
     #[arg(long, value_name = "NAME")]
     pub topic: Option<String>,
-    /// Load tables of messages even if they are damaged or missing. `fanfare cluster repair` then
+    /// Load files of messages even if they are damaged or missing. `fanfare cluster repair` then
     /// gives up the messages that cannot be read.
     #[arg(long)]
     pub accept_data_loss: bool,

@@ -4,7 +4,7 @@ use fanfare_snapshot::{Done, Keep, Pruned};
 use serde_json::json;
 
 use super::list::time;
-use super::repository::{IfMissing, Opened};
+use super::repository::{Opened, Purpose};
 use crate::args::{SnapshotPrune, Trust};
 use crate::ask::count;
 use crate::failure::Failure;
@@ -19,7 +19,7 @@ pub fn run(args: &SnapshotPrune) -> Result<(), Failure> {
             bytes(done.bytes)
         )
     };
-    let opened = Opened::open(&args.repository, IfMissing::Fail, describe)?;
+    let opened = Opened::open(&args.repository, Purpose::Work, describe)?;
     let keep = Keep {
         last: args.keep_last.unwrap_or(0),
         within: args.keep_within,

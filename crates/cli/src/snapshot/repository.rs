@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use fanfare_client::Machine;
@@ -16,11 +17,15 @@ use crate::failure::{Failure, or_usage_error};
 use crate::progress::Progress;
 use crate::{connection, output};
 
-/// What a command does if the directory of its repository does not exist.
+/// What a command opens a repository for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum IfMissing {
+pub enum Purpose {
+    /// Like `Work`, but the directory need not exist.
     Create,
-    Fail,
+    /// A long or unattended job, which outlasts an outage of the store.
+    Work,
+    /// A few requests, for which somebody waits.
+    Inspect,
 }
 
 /// The repository of a command. It is also the [`Observer`] of the command's work.
@@ -48,19 +53,16 @@ fn s3_location(location: &str) -> Result<Option<&str>, Failure> {
     rest.map(Some).ok_or_else(|| Failure::Usage(why.to_owned()))
 }
 
-fn directory(
-    args: &RepositoryArgs,
-    machine: &Machine,
-    if_missing: IfMissing,
-) -> Result<Directory, String> {
+/// Checks the directory of a repository, and returns its absolute path.
+fn directory(args: &RepositoryArgs, purpose: Purpose) -> Result<PathBuf, String> {
     match fs::metadata(&args.location) {
         Ok(found) if found.is_dir() => {}
         Ok(_) => {
-            let why = "it is not a directory. To restore a file of `fanfare backup`, use \
-                       `fanfare restore FILE`";
+            let why = "it is not a directory. To restore a file of `fanfare export`, use \
+                       `fanfare import FILE`";
             return Err(why.to_owned());
         }
-        Err(_) if if_missing == IfMissing::Create => {}
+        Err(_) if purpose == Purpose::Create => {}
         Err(error) => return Err(error.to_string()),
     }
     if args.location.join("manifest.json").is_file() {
@@ -71,35 +73,38 @@ fn directory(
     // A snapshot has messages and secrets, so its files are for their owner only.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let root = std::path::absolute(&args.location).map_err(|error| error.to_string())?;
-    Ok(Directory::new(
-        Arc::new(RealDisk),
-        Arc::clone(&machine.chance),
-        root,
-    ))
+    Ok(root.components().collect())
 }
 
 impl Opened {
     /// Opens a repository, without a request. `describe` formats the progress.
     pub fn open(
         args: &RepositoryArgs,
-        if_missing: IfMissing,
+        purpose: Purpose,
         describe: fn(Done) -> String,
     ) -> Result<Self, Failure> {
         let (machine, name) = (Machine::real(), args.location.display().to_string());
         let unusable = |why: String| Failure::Unsuccessful(format!("{name}: {why}"));
-        let store: Box<dyn Store> = match s3_location(&name)? {
+        let (store, location): (Box<dyn Store>, String) = match s3_location(&name)? {
             Some(rest) => {
                 // The error does not repeat the URL, which may have a password.
                 let location = or_usage_error("REPO", s3::Location::parse(rest))?;
-                Box::new(
-                    s3::Bucket::open(location, args.instance_role, &machine).map_err(unusable)?,
+                let (url, is_patient) = (location.url(), purpose != Purpose::Inspect);
+                let bucket = s3::Bucket::open(location, args.instance_role, is_patient, &machine);
+                (Box::new(bucket.map_err(unusable)?), url)
+            }
+            None => {
+                let root = directory(args, purpose).map_err(unusable)?;
+                let (path, rng) = (root.display().to_string(), Arc::clone(&machine.chance));
+                (
+                    Box::new(Directory::new(Arc::new(RealDisk), rng, root)),
+                    path,
                 )
             }
-            None => Box::new(directory(args, &machine, if_missing).map_err(unusable)?),
         };
         Ok(Self {
             progress: RefCell::new(Progress::start(&machine.clock)),
-            repository: Repository::new(store, machine.clock, machine.chance),
+            repository: Repository::new(store, machine.clock, machine.chance).at(location),
             name,
             describe,
         })
@@ -109,6 +114,9 @@ impl Opened {
     pub fn failure(&self, error: Error) -> Failure {
         if let Error::Cluster(error) = error {
             return error.into();
+        }
+        if matches!(error, Error::Unavailable { .. } | Error::Partial { .. }) {
+            return Failure::Unsuccessful(error.to_string());
         }
         let mut text = format!("{}: {error}", self.name);
         if error.is_full() {

@@ -7,7 +7,7 @@ use fanfare_snapshot::{DamagedFile, Destination, Done, Error, RestoreOptions, Re
 use serde_json::{Value, json};
 
 use super::list::{snapshot_json, time};
-use super::repository::{IfMissing, Opened};
+use super::repository::{Opened, Purpose};
 use crate::args::SnapshotRestore;
 use crate::ask::count;
 use crate::cluster::init_failure;
@@ -27,7 +27,7 @@ pub fn run(args: &SnapshotRestore) -> Result<(), Failure> {
     };
     let nodes = &args.common.connection;
     let (ops, endpoints) = (health::address(&args.ops)?, connection::endpoints(nodes)?);
-    let opened = Opened::open(&args.repository, IfMissing::Fail, describe)?;
+    let opened = Opened::open(&args.repository, Purpose::Work, describe)?;
     connection::run(&nodes.token.trust, async |machine| {
         let (of_ops, of_grpc) = tokio::join!(
             Port::Admin.wrong_port(&machine, slice::from_ref(&ops)),
@@ -90,7 +90,7 @@ fn print(restored: &Restored, args: &SnapshotRestore) -> Result<(), Failure> {
     json["bad_files"] = restored.damaged.iter().map(file_json).collect();
     let text = format!(
         "loaded {loaded} of {} from snapshot {} of {} into cluster {}, {} sent",
-        count(manifest.shards.len() as u64, "shard"),
+        count(manifest.shard_count().into(), "shard"),
         manifest.id,
         time(manifest.id),
         restored.cluster,
@@ -107,7 +107,7 @@ fn print(restored: &Restored, args: &SnapshotRestore) -> Result<(), Failure> {
 fn notes(restored: &Restored, topic: Option<&str>) -> Vec<String> {
     let mut notes = Vec::new();
     // With `--topic`, the other shards stay missing.
-    if topic.is_none() && restored.loaded.len() < restored.manifest.shards.len() {
+    if topic.is_none() && restored.loaded.len() < restored.manifest.shard_count() as usize {
         notes.push("all shards are loaded now: an earlier run had loaded the rest".to_owned());
     }
     if restored.manifest.started_ms < restored.view_ms {
@@ -131,12 +131,13 @@ fn notes(restored: &Restored, topic: Option<&str>) -> Vec<String> {
     }
     notes.push(match topic {
         Some(topic) => format!(
-            "export the topic with `fanfare backup {topic} >FILE`, and import that into the running \
-             cluster with `fanfare restore FILE`"
+            "export the topic with `fanfare export {topic} >FILE`, and import that into the running \
+             cluster with `fanfare import FILE`"
         ),
         None => "the cluster is held, and serves only administrators. `fanfare cluster status --wait \
                  1h` returns once the shards have all their replicas, and `fanfare cluster resume` \
-                 lets clients in"
+                 lets clients in. Unless the cluster has another name than the old one, that also \
+                 takes the repository over"
             .to_owned(),
     });
     notes

@@ -1,27 +1,36 @@
 //! A repository in an S3 bucket. `object_store` signs the requests, and repeats those that fail.
 
+mod refusals;
 mod settings;
 mod transport;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use fanfare_client::Machine;
 use fanfare_snapshot::{Entry, Store, Upload};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::multipart::{MultipartStore as _, PartId};
 use object_store::path::Path;
-use object_store::{MultipartId, ObjectMeta, ObjectStore as _, ObjectStoreExt as _};
+use object_store::{
+    BackoffConfig, MultipartId, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, RetryConfig,
+};
 
+use refusals::{convert, wants_checksum};
 use transport::Transport;
 
 /// The size of each part of a larger file but the last. S3 allows 10,000 parts.
 const PART_BYTES: usize = 8 << 20;
+/// How long a job repeats a request. Its lock and the request's signature last longer than that.
+const MAX_OUTAGE: Duration = Duration::from_secs(300);
+/// The longest pause between two attempts, and so the delay after the end of an outage.
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// A bucket, and the prefix of a repository in it.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,6 +40,10 @@ pub struct Location {
 }
 
 impl Location {
+    pub fn url(&self) -> String {
+        format!("s3://{}/{}", self.bucket, self.prefix)
+    }
+
     /// Parses `BUCKET/PREFIX`, where the prefix is optional.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (bucket, prefix) = text.split_once('/').unwrap_or((text, ""));
@@ -51,16 +64,23 @@ impl Location {
 #[derive(Clone)]
 pub struct Bucket {
     client: AmazonS3,
+    /// Object Lock requires checksums, which some other servers refuse. So uploads use this client once
+    /// the server has asked for one. A command's first upload is always a small file.
+    with_checksums: AmazonS3,
+    needs_checksums: Rc<Cell<bool>>,
     prefix: Path,
     /// The server keeps the parts of these until they are completed or aborted.
     unfinished: Rc<RefCell<Vec<(Path, MultipartId)>>>,
 }
 
-fn convert(error: object_store::Error) -> io::Error {
-    if matches!(error, object_store::Error::NotFound { .. }) {
-        io::Error::new(io::ErrorKind::NotFound, error)
-    } else {
-        io::Error::other(error)
+fn patience() -> RetryConfig {
+    RetryConfig {
+        backoff: BackoffConfig {
+            max_backoff: MAX_BACKOFF,
+            ..BackoffConfig::default()
+        },
+        max_retries: u16::MAX.into(),
+        retry_timeout: MAX_OUTAGE,
     }
 }
 
@@ -69,9 +89,13 @@ impl Bucket {
     pub fn open(
         location: Location,
         may_ask_instance: bool,
+        is_patient: bool,
         machine: &Machine,
     ) -> Result<Self, String> {
-        let settings = settings::read(std::env::vars_os(), may_ask_instance)?;
+        let mut settings = settings::read(std::env::vars_os(), may_ask_instance)?;
+        if is_patient {
+            settings = settings.with_retry(patience());
+        }
         Self::with(location, settings, Transport::new(machine))
     }
 
@@ -80,17 +104,37 @@ impl Bucket {
         settings: AmazonS3Builder,
         transport: Transport,
     ) -> Result<Self, String> {
-        let client = settings
+        let settings = settings
             .with_bucket_name(location.bucket)
             .with_http_connector(transport)
             // Files are deleted one at a time, which every server supports.
-            .with_disable_bulk_delete(true)
-            .build();
+            .with_disable_bulk_delete(true);
+        let client = settings.clone().build();
+        let with_checksums = settings.with_checksum_algorithm(Checksum::SHA256).build();
         Ok(Self {
             client: client.map_err(|error| error.to_string())?,
+            with_checksums: with_checksums.map_err(|error| error.to_string())?,
+            needs_checksums: Rc::default(),
             prefix: location.prefix,
             unfinished: Rc::default(),
         })
+    }
+
+    fn uploader(&self) -> &AmazonS3 {
+        if self.needs_checksums.get() {
+            &self.with_checksums
+        } else {
+            &self.client
+        }
+    }
+
+    async fn put(&self, key: &Path, contents: Bytes) -> object_store::Result<()> {
+        let mut sent = self.uploader().put(key, contents.clone().into()).await;
+        if sent.as_ref().is_err_and(wants_checksum) {
+            self.needs_checksums.set(true);
+            sent = self.uploader().put(key, contents.into()).await;
+        }
+        sent.map(drop)
     }
 
     fn key(&self, path: &str) -> io::Result<Path> {
@@ -184,7 +228,7 @@ struct NewObject {
 
 impl NewObject {
     async fn send_part(&mut self, part: Bytes) -> object_store::Result<()> {
-        let (client, key) = (&self.bucket.client, &self.key);
+        let (client, key) = (self.bucket.uploader(), &self.key);
         let id = match self.multipart.clone() {
             Some(id) => id,
             None => {
@@ -203,18 +247,17 @@ impl NewObject {
     async fn complete(&mut self) -> object_store::Result<()> {
         let rest = self.buffer.split().freeze();
         let Some(id) = self.multipart.clone() else {
-            return self
-                .bucket
-                .client
-                .put(&self.key, rest.into())
-                .await
-                .map(drop);
+            return self.bucket.put(&self.key, rest).await;
         };
         if !rest.is_empty() {
             self.send_part(rest).await?;
         }
         let parts = std::mem::take(&mut self.parts);
-        (self.bucket.client.complete_multipart(&self.key, &id, parts)).await?;
+        (self
+            .bucket
+            .uploader()
+            .complete_multipart(&self.key, &id, parts))
+        .await?;
         (self.bucket.unfinished.borrow_mut()).retain(|(_, other)| *other != id);
         Ok(())
     }

@@ -3,7 +3,7 @@
 use fanfare_snapshot::{BadFile, Done, Verified};
 use serde_json::{Value, json};
 
-use super::repository::{IfMissing, Opened};
+use super::repository::{Opened, Purpose};
 use crate::args::{SnapshotVerify, Trust};
 use crate::ask::count;
 use crate::failure::Failure;
@@ -11,16 +11,38 @@ use crate::table::bytes;
 use crate::{connection, output};
 
 pub fn run(args: &SnapshotVerify) -> Result<(), Failure> {
-    let opened = Opened::open(&args.repository, IfMissing::Fail, describe)?;
+    let opened = Opened::open(&args.repository, Purpose::Work, describe)?;
+    let (repository, failure) = (&opened.repository, |error| opened.failure(error));
+    let mut newest = None;
     connection::run(&Trust::default(), async |_| {
-        let verified = fanfare_snapshot::verify(&opened.repository, args.id, &opened).await;
-        let verified = verified.map_err(|error| opened.failure(error))?;
-        print(&verified, args.json)?;
-        if verified.bad.is_empty() {
-            return Ok(());
+        if args.newest {
+            newest = Some(
+                fanfare_snapshot::newest(repository, &opened)
+                    .await
+                    .map_err(failure)?,
+            );
         }
-        let why = format!("{}: {}", opened.name, advice(&verified.bad));
-        Err(Failure::Unsuccessful(why))
+        let id = newest.as_ref().map(|manifest| manifest.id).or(args.id);
+        let verified = fanfare_snapshot::verify(repository, id, &opened)
+            .await
+            .map_err(failure)?;
+        print(&verified, args.common.json)?;
+        let why = if !verified.bad.is_empty() {
+            advice(&verified.bad)
+        } else if verified.partial == verified.snapshots {
+            "no complete snapshot was verified".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(Failure::Unsuccessful(format!("{}: {why}", opened.name)))
+    })?;
+    let Some(manifest) = newest.filter(|_| args.record) else {
+        return Ok(());
+    };
+    connection::run_admin(&args.common.connection, async |_, admin| {
+        fanfare_snapshot::record_verified(repository, &manifest, &admin, &opened)
+            .await
+            .map_err(failure)
     })
 }
 
@@ -34,7 +56,7 @@ fn print(verified: &Verified, is_json: bool) -> Result<(), Failure> {
     if is_json {
         let file = |file: &BadFile| json!({ "file": file.path, "problem": file.why, "snapshots": file.snapshots });
         let bad: Vec<Value> = bad.iter().map(file).collect();
-        let json = json!({ "snapshots": snapshots, "bytes": verified.bytes, "bad_files": bad });
+        let json = json!({ "snapshots": snapshots, "bytes": verified.bytes, "bad_files": bad, "partial": verified.partial });
         return output::line(&json.to_string());
     }
     for file in bad {
@@ -46,6 +68,12 @@ fn print(verified: &Verified, is_json: bool) -> Result<(), Failure> {
             ids.join(", ")
         ))?;
     }
+    output::lines(
+        verified
+            .partial
+            .iter()
+            .map(|id| format!("snapshot {id} is partial")),
+    )?;
     let damaged = snapshots
         .iter()
         .filter(|id| bad.iter().any(|file| file.snapshots.contains(id)));
@@ -61,7 +89,7 @@ fn advice(bad: &[BadFile]) -> String {
     let files = count(bad.len() as u64, "bad file");
     let mut advice = if bad.iter().any(BadFile::is_table) {
         format!(
-            "{files}. Run `fanfare snapshot create --full`, which also replaces the tables that the \
+            "{files}. Run `fanfare snapshot create --full`, which also replaces the files that the \
              cluster still has"
         )
     } else {
@@ -69,7 +97,7 @@ fn advice(bad: &[BadFile]) -> String {
     };
     if !bad.iter().all(BadFile::is_table) {
         advice.push_str(
-            ". That does not heal a checkpoint, a view or a manifest, so then prune the damaged \
+            ". That heals no file in `snapshots/`, so then prune the damaged \
              snapshot, or delete its directory `snapshots/ID`. With a bad manifest, only deleting works",
         );
     }

@@ -9,12 +9,12 @@ use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::pins::IDLE_TIMEOUT;
 use fanfare_host::within;
 use fanfare_rpc::snapshots::{PinId, PinRequest, ReadRequest, ReleaseRequest, Source};
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures_util::stream::{self, StreamExt as _};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::sources::Attempts;
 use super::{Creation, Uploads};
-use crate::calls::{CallFailure, LEADER_TIMEOUT, REPLICA_TIMEOUT};
+use crate::calls::{CallFailure, REPLICA_TIMEOUT};
 use crate::checkpoint::{CheckpointCheck, Contents, Table};
 use crate::error::Error;
 use crate::layout;
@@ -26,6 +26,10 @@ use crate::store::Upload;
 const CHUNK: u64 = 1 << 20;
 /// How long a replica may take to catch up and to write its checkpoint.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(180);
+/// Once one shard has been awaited in vain, the others have had that time too.
+const LATER_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+const NO_REPLICA_ADVICE: &str = "A node needs some free space to be copied. If its disk is full, \
+                                 enlarge it, or save the topics with `fanfare export`";
 /// The pause before a shard starts again.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// A pin that is not released in this time ends by itself.
@@ -56,20 +60,31 @@ impl Stop {
 }
 
 impl Creation<'_> {
-    /// Copies a shard, from `previous` if that replica can provide it.
+    /// Copies a shard, from `previous` if that replica can provide it. Returns `None` if none can.
     pub(super) async fn copy_shard(
         &self,
         shard: ShardId,
         previous: Option<ReplicaId>,
-    ) -> Result<ShardCopy, Error> {
+    ) -> Result<Option<ShardCopy>, Error> {
         let (part, mut attempts) = (format!("shard {shard}"), Attempts::new(shard, previous));
         loop {
             let locate = || self.admin.locate_shard(shard);
-            let located = self.calls.repeat(&part, LEADER_TIMEOUT, locate).await;
-            let located = located.map_err(|failure| failure.into_error(&part))?;
+            let located = self
+                .calls
+                .repeat(&part, self.leader_timeout.get(), locate)
+                .await;
+            let located = match located {
+                Err(CallFailure::TimedOut(why)) => {
+                    self.leader_timeout.set(LATER_LEADER_TIMEOUT);
+                    self.left_out.borrow_mut().insert(shard, why);
+                    return Ok(None);
+                }
+                located => located.map_err(|failure| failure.into_error(&part))?,
+            };
             let Some(source) = attempts.choose(&located.sources) else {
-                let why = attempts.reasons();
-                return Err(Error::Unavailable { part, why });
+                let why = format!("{}. {NO_REPLICA_ADVICE}", attempts.reasons());
+                self.left_out.borrow_mut().insert(shard, why);
+                return Ok(None);
             };
             let attempt = Attempt::new(self, shard, source, located.index);
             let is_hopeless =
@@ -82,7 +97,7 @@ impl Creation<'_> {
             match Box::pin(attempt.run(timeout)).await {
                 Ok(copy) => {
                     self.advance(1, 0);
-                    return Ok(copy);
+                    return Ok(Some(copy));
                 }
                 Err(Stop::Fatal(error)) => return Err(error),
                 Err(Stop::Replica { why, .. }) => {
@@ -199,13 +214,13 @@ impl<'a> Attempt<'a> {
 
     async fn copy_files(&self, checkpoint_bytes: u64) -> Result<ShardCopy, Stop> {
         let (checkpoint, contents) = self.copy_checkpoint(checkpoint_bytes).await?;
-        for table in self.tables_to_upload(&contents.tables).await? {
+        for table in self.tables_to_upload(&contents.tables).await {
             let (file, id) = (&table.file, Some(table.id));
             let copied = self
                 .transfer(id, &file.path, file.length, |_| Ok(()))
                 .await?;
             if copied.hash != file.hash {
-                return Err(Stop::replica("one of its tables is damaged", id));
+                return Err(Stop::replica("one of its files is damaged", id));
             }
             let finished = copied.upload.finish().await;
             finished.map_err(Error::of_store("write", &file.path))?;
@@ -240,16 +255,25 @@ impl<'a> Attempt<'a> {
         Ok((StoredFile { path, length, hash }, contents))
     }
 
-    async fn tables_to_upload<'t>(&self, tables: &'t [Table]) -> Result<Vec<&'t Table>, Error> {
+    async fn tables_to_upload<'t>(&self, tables: &'t [Table]) -> Vec<&'t Table> {
         if self.creation.uploads == Uploads::All {
-            return Ok(tables.iter().collect());
+            return tables.iter().collect();
         }
         let repository = self.creation.repository;
-        let lengths = stream::iter(tables).map(|table| repository.length(&table.file.path));
-        let lengths: Vec<Option<u64>> = lengths.buffered(CONCURRENT_REQUESTS).try_collect().await?;
-        let found = tables.iter().zip(lengths);
-        let missing = found.filter(|(table, length)| *length != Some(table.file.length));
-        Ok(missing.map(|(table, _)| table).collect())
+        let probes = stream::iter(tables).map(|table| repository.probe(&table.file));
+        let probes: Vec<Result<(), Error>> = probes.buffered(CONCURRENT_REQUESTS).collect().await;
+        let mut errors = probes.iter().filter_map(|probe| probe.as_ref().err());
+        if let Some(error) = errors.find(|error| matches!(error, Error::Store { .. })) {
+            let shard = self.request.shard;
+            self.creation.observer.note(&format!(
+                "warning: uploading the unreadable files of shard {shard} again: {error}"
+            ));
+        }
+        let failed = tables
+            .iter()
+            .zip(probes)
+            .filter(|(_, probe)| probe.is_err());
+        failed.map(|(table, _)| table).collect()
     }
 
     /// Writes the table with this ID, or else the checkpoint, to `path`. `check` sees each chunk.

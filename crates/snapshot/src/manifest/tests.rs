@@ -24,7 +24,7 @@ fn a_manifest_of_another_folder_or_format_or_with_a_foreign_path_is_refused() {
         Manifest::decode(&manifest.encode().unwrap(), id(5)).unwrap_err()
     };
     assert!(problem(|own| own.id = id(6)).contains("belongs to"));
-    assert!(problem(|own| own.format = 2).contains("newer release"));
+    assert!(problem(|own| own.format = 3).contains("newer release"));
     assert!(problem(|own| own.shards[0].shard = 1).contains("not part"));
     let outside = problem(|own| own.shards[0].tables[0].path = "tables/../../etc".to_owned());
     assert!(outside.contains("not part"), "{outside}");

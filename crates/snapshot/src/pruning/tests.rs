@@ -28,7 +28,7 @@ async fn complete_snapshots(world: &World) -> Vec<SnapshotId> {
     let (repository, mut found) = (world.repository(), Vec::new());
     for id in repository.ids().await.unwrap() {
         if let Some(manifest) = repository.manifest(id).await.unwrap() {
-            repository.check_lengths(&manifest).await.unwrap();
+            repository.probe_all(&manifest).await.unwrap();
             found.push(id);
         }
     }

@@ -48,11 +48,14 @@ impl From<Error> for Stop {
 
 /// Loads a shard, unless the cluster has it.
 pub(super) async fn load(run: &Restoration<'_>, shard: ShardId) -> Result<Outcome, Error> {
+    let Some(copy) = run.manifest.shard(shard) else {
+        return without_copy(run, shard).await;
+    };
     for _ in 0..MAX_ATTEMPTS {
         let mut attempt = Attempt {
             run,
             shard,
-            copy: &run.manifest.shards[shard.0 as usize],
+            copy,
             number: run.repository.rng.next_u64(),
             position: 0,
         };
@@ -74,6 +77,20 @@ pub(super) async fn load(run: &Restoration<'_>, shard: ShardId) -> Result<Outcom
     }
     let why = format!("its node has lost the files {MAX_ATTEMPTS} times before they were complete");
     Err(Error::NotRestored { shard, why })
+}
+
+/// Returns the outcome for a shard that a partial snapshot lacks.
+async fn without_copy(run: &Restoration<'_>, shard: ShardId) -> Result<Outcome, Error> {
+    let status = run.call(&run.request(shard, 0, LoadStep::Finish)).await?;
+    if matches!(status, LoadStatus::Loaded | LoadStatus::Serving) {
+        return Ok(Outcome::WasLoaded);
+    }
+    Ok(Outcome::Damaged(DamagedFile {
+        shard,
+        path: layout::snapshot(run.manifest.id),
+        why: "the snapshot is partial, and lacks this shard".to_owned(),
+        has_messages: false,
+    }))
 }
 
 struct Attempt<'a> {

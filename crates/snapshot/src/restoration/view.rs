@@ -9,8 +9,8 @@ use fanfare_core::restore::Source;
 use fanfare_rpc::convert::stored::encode_restore_source;
 
 use super::{DEFAULT_WAIT, Destination, POLL_INTERVAL, RestoreOptions};
+use crate::choice;
 use crate::error::Error;
-use crate::id::SnapshotId;
 use crate::manifest::{Manifest, ShardCopy};
 use crate::observer::Observer;
 use crate::repository::Repository;
@@ -33,14 +33,14 @@ pub(super) async fn begin(
 ) -> Result<Begun, Error> {
     let offer = |manifest: Manifest| offer(repository, manifest, destination, options, observer);
     let Some(id) = options.id else {
-        let manifest = newest(repository, |_| true).await?;
-        let begun = offer(manifest.ok_or(Error::NoSnapshot)?).await?;
+        let manifest = choice::newest(repository, observer).await?;
+        let begun = offer(manifest).await?;
         let view_ms = begun.view_ms;
         if begun.manifest.started_ms == view_ms {
             return Ok(begun);
         }
         // Shards come from another snapshot than the view only if the operator names it.
-        let own = newest(repository, |id| id.started_ms() == view_ms).await?;
+        let own = started_at(repository, view_ms).await?;
         let own = own.ok_or(Error::OtherSnapshot(view_ms))?;
         observer.note(&format!("continuing the restore of snapshot {}", own.id));
         return offer(own).await;
@@ -53,13 +53,13 @@ pub(super) async fn begin(
     Ok(begun)
 }
 
-/// Returns the newest of some snapshots. A damaged manifest is an error, so that an older snapshot is
-/// never restored unnoticed.
-async fn newest(
+/// Returns the snapshot that was started at this time.
+pub(super) async fn started_at(
     repository: &Repository,
-    is_wanted: impl Fn(&SnapshotId) -> bool,
+    started_ms: u64,
 ) -> Result<Option<Manifest>, Error> {
-    for id in repository.ids().await?.into_iter().rev().filter(is_wanted) {
+    let ids = repository.ids().await?.into_iter().rev();
+    for id in ids.filter(|id| id.started_ms() == started_ms) {
         if let Some(manifest) = repository.manifest(id).await? {
             return Ok(Some(manifest));
         }
@@ -83,12 +83,15 @@ async fn offer(
     if manifest.level > fanfare_core::level::KNOWN {
         return Err(Error::NewerLevel(manifest.level));
     }
-    let view = repository.view(&manifest).await?;
+    let mut view = repository.view(&manifest).await?;
+    // `fanfare cluster resume` takes this one over.
+    view.repositories = Vec::from_iter(repository.location.clone());
+    let copies = (0..manifest.shard_count()).map(|shard| manifest.shard(ShardId(shard)));
     let only = options.topic.as_ref().and_then(|name| view.shard_of(name));
     let source = encode_restore_source(&Source {
         view,
         snapshot_ms: manifest.started_ms,
-        shard_bytes: manifest.shards.iter().map(table_bytes).collect(),
+        shard_bytes: copies.map(|copy| copy.map_or(0, table_bytes)).collect(),
         only,
     });
     let restoring = send(destination, source, options.wait, observer).await;

@@ -202,10 +202,7 @@ fn two_snapshots_at_once_both_succeed_and_another_cluster_is_refused() -> Result
     Cluster::run(1, async |cluster| {
         let (admin, before) = (client(cluster, &[0])?, files::all(backups.dir.path())?);
         let refused = backups.create(&admin, Uploads::Missing).await.map(drop);
-        ensure!(
-            matches!(refused, Err(Error::OtherLineage { .. })),
-            "{refused:?}"
-        );
+        ensure!(matches!(refused, Err(Error::OtherLineage)), "{refused:?}");
         ensure!(files::all(backups.dir.path())? == before);
         Ok(())
     })

@@ -22,13 +22,17 @@ use object_store::{ClientConfigKey, ClientOptions};
 use parking_lot::Mutex;
 use url::{Position, Url};
 
+use super::refusals::{STATUS, is_full};
 use super::settings::is_on;
+use crate::output;
 
 const AGENT: HeaderValue = HeaderValue::from_static(concat!("fanfare/", env!("CARGO_PKG_VERSION")));
 /// A request gets time to send its body at this many bytes a second, in addition to its timeout.
 const MIN_UPLOAD_RATE: u64 = 128 << 10;
 /// The maximum size of a response. Files are read in smaller ranges.
 const MAX_RESPONSE: usize = 16 << 20;
+/// How often a server that keeps failing is reported, so that a wrong address does not look like work.
+const NOTE_EVERY: Duration = Duration::from_secs(10);
 
 type Sender = SendRequest<HttpRequestBody>;
 
@@ -72,6 +76,7 @@ impl HttpConnector for Transport {
             connect_timeout: time(ClientConfigKey::ConnectTimeout)?,
             timeout: time(ClientConfigKey::Timeout)?,
             idle: Mutex::default(),
+            failing_since: Mutex::default(),
         }))
     }
 }
@@ -85,6 +90,8 @@ struct Pool {
     timeout: Duration,
     /// The connections with their addresses. There are no more than requests have run at once.
     idle: Mutex<Vec<(String, Sender)>>,
+    /// When the current series of failures began, or was last reported.
+    failing_since: Mutex<Option<Duration>>,
 }
 
 /// Returns an error after which `object_store` repeats the request. All of ours are safe to repeat.
@@ -97,6 +104,28 @@ fn permanent(why: impl Into<Box<dyn Error + Send + Sync>>) -> HttpError {
 }
 
 impl Pool {
+    async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (connector, address) = self.route(request.uri())?;
+        to_origin_form(&mut request)?;
+        let sending = Duration::from_secs(request.body().content_length() as u64 / MIN_UPLOAD_RATE);
+        let mut sender = self.connected(connector, &address).await?;
+        let response = self.in_time(sending, sender.send_request(request)).await?;
+        let response = self.read(response.map_err(transient)?).await?;
+        self.idle.lock().push((address, sender));
+        Ok(response)
+    }
+
+    fn note_failure(&self, why: &dyn fmt::Display) {
+        let (now, mut since) = (
+            self.transport.machine.clock.now(),
+            self.failing_since.lock(),
+        );
+        if now.saturating_sub(*since.get_or_insert(now)) >= NOTE_EVERY {
+            *since = Some(now);
+            output::note(&format!("waiting for S3: {why}"));
+        }
+    }
+
     /// Returns the connector for a URL, and the address in the form that it takes.
     fn route(&self, url: &Uri) -> Result<(&dyn Connector, String), HttpError> {
         let (host, port) = (url.host().unwrap_or_default(), url.port_u16());
@@ -168,6 +197,13 @@ impl Pool {
                 bytes.extend_from_slice(&data);
             }
         }
+        if head.status.is_server_error() {
+            let response = format!("{}: {}", head.status, String::from_utf8_lossy(&bytes));
+            // Waiting makes no room.
+            if is_full(&response) {
+                return Err(permanent(format!("{STATUS}{response}")));
+            }
+        }
         Ok(Response::from_parts(head, bytes.into()))
     }
 }
@@ -188,14 +224,15 @@ pub fn to_origin_form(request: &mut HttpRequest) -> Result<(), HttpError> {
 
 #[async_trait]
 impl HttpService for Pool {
-    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (connector, address) = self.route(request.uri())?;
-        to_origin_form(&mut request)?;
-        let sending = Duration::from_secs(request.body().content_length() as u64 / MIN_UPLOAD_RATE);
-        let mut sender = self.connected(connector, &address).await?;
-        let response = self.in_time(sending, sender.send_request(request)).await?;
-        let response = self.read(response.map_err(transient)?).await?;
-        self.idle.lock().push((address, sender));
-        Ok(response)
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let sent = self.send(request).await;
+        match &sent {
+            Err(error) => self.note_failure(error),
+            Ok(response) if response.status().is_server_error() => {
+                self.note_failure(&response.status())
+            }
+            Ok(_) => *self.failing_since.lock() = None,
+        }
+        sent
     }
 }

@@ -1,0 +1,41 @@
+use super::*;
+use crate::manifest::{Cluster, Hex};
+use crate::testing::{World, id, manifest};
+use crate::{Keep, layout, prune};
+
+const TOMORROW_MS: u64 = 86_400_000;
+
+fn of(cluster: u128, started_ms: u64) -> Manifest {
+    Manifest {
+        cluster: Some(Cluster {
+            id: Hex(cluster),
+            held_at: 0,
+            name: None,
+        }),
+        ..manifest(id(started_ms), &[started_ms])
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partial_foreign_or_future_snapshot_does_not_displace_the_owners_newest() {
+    let world = World::new();
+    let repository = world.repository();
+    let owner = r#"{"cluster": {"id": "1", "held_at": 0}, "latest_held_at": 0}"#;
+    repository.write(layout::OWNER, owner.into()).await.unwrap();
+    world
+        .add(&Manifest {
+            missing: vec![1],
+            ..of(1, 4)
+        })
+        .await;
+    assert!(matches!(
+        newest(&repository, &()).await,
+        Err(Error::OnlyPartial)
+    ));
+    for better in [of(1, TOMORROW_MS), of(2, 3), of(1, 1), of(1, 2)] {
+        world.add(&better).await;
+        assert_eq!(newest(&repository, &()).await.unwrap(), better);
+    }
+    let pruned = prune(&repository, Keep::default(), &()).await.unwrap();
+    assert_eq!(pruned.deleted, [id(1)]);
+}
