@@ -442,6 +442,18 @@ groups:
           do: "Read the log of the job: `journalctl -u fanfare-snapshot`, or `kubectl logs` of its pod. Fix the cause, and run the job again. If the repository is full, run `fanfare snapshot prune` first."
           section: "Scheduled snapshots"
 
+      - alert: FanfareSnapshotUnverified
+        expr: >-
+          max by (cluster) (fanfare_snapshot_last_timestamp_seconds) > max by (cluster) (fanfare_snapshot_verified_timestamp_seconds)
+          and time() - max by (cluster) (fanfare_snapshot_verified_timestamp_seconds) > 24 * 3600
+        for: 4h
+        labels: {severity: ticket}
+        annotations:
+          summary: "the latest snapshots have not been verified"
+          description: "Snapshots are taken, but none from the last day has been read back, so a restore may fail. The job does not prune either."
+          do: "Read the log of the job. If it names bad files, run `fanfare snapshot create --full`. Then run `fanfare snapshot verify --newest --record`, which a schedule of your own must include."
+          section: "Scheduled snapshots"
+
       - alert: FanfareClusterHeld
         expr: max by (cluster) (fanfare_cluster_held) == 1
         for: 30m

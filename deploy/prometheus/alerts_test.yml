@@ -1836,6 +1836,25 @@ tests:
               do: "Read the log of the job: `journalctl -u fanfare-snapshot`, or `kubectl logs` of its pod. Fix the cause, and run the job again. If the repository is full, run `fanfare snapshot prune` first."
               section: "Scheduled snapshots"
       - {eval_time: 26h30m, alertname: FanfareSnapshotOld, exp_alerts: []}
+  - name: the second snapshot is verified late, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_snapshot_last_timestamp_seconds{job="fanfare",cluster="prod",instance="n1"}', values: '60x1440 86460x280'}
+      - {series: 'fanfare_snapshot_verified_timestamp_seconds{job="fanfare",cluster="prod",instance="n1"}', values: '60x1700 86460x20'}
+      - {series: 'fanfare_snapshot_last_timestamp_seconds{job="fanfare",cluster="try",instance="n1"}', values: '0x1720'}
+      - {series: 'fanfare_snapshot_verified_timestamp_seconds{job="fanfare",cluster="try",instance="n1"}', values: '0x1720'}
+    alert_rule_test:
+      - {eval_time: 27h55m, alertname: FanfareSnapshotUnverified, exp_alerts: []}
+      - eval_time: 28h10m
+        alertname: FanfareSnapshotUnverified
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: prod}
+            exp_annotations:
+              summary: "the latest snapshots have not been verified"
+              description: "Snapshots are taken, but none from the last day has been read back, so a restore may fail. The job does not prune either."
+              do: "Read the log of the job. If it names bad files, run `fanfare snapshot create --full`. Then run `fanfare snapshot verify --newest --record`, which a schedule of your own must include."
+              section: "Scheduled snapshots"
+      - {eval_time: 28h30m, alertname: FanfareSnapshotUnverified, exp_alerts: []}
   - name: a restored cluster is not resumed, scraped every 15s
     interval: 15s
     input_series:

@@ -20,6 +20,7 @@ use serde_json::json;
 
 use crate::args::{Cluster, ClusterCommand, Init, Status};
 use crate::failure::Failure;
+use crate::health::init_failure;
 use crate::port::Port;
 use crate::{cluster_health, connection, health, output};
 use show::{status_json, status_text};
@@ -114,20 +115,6 @@ fn print_existing(cluster: &str, json: bool) -> Result<(), Failure> {
     match json {
         true => output::line(&json!({ "cluster": cluster, "made": false }).to_string()),
         false => Ok(()),
-    }
-}
-
-/// Converts the error of a request that creates a cluster.
-pub fn init_failure(error: AdminError, ops: &str) -> Failure {
-    match error {
-        AdminError::Refused(error) => {
-            health::refusal(&error.problem.detail).unwrap_or_else(|| connection::refused(&error))
-        }
-        AdminError::Unreachable(why) => connection::unreachable("--ops", &[ops.to_owned()], &why),
-        AdminError::NoAnswer(why) => Failure::Unreachable(format!(
-            "{ops} did not respond: {why}\nThe cluster may or may not have been created: check \
-             with `fanfare cluster status`"
-        )),
     }
 }
 

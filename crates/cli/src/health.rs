@@ -86,6 +86,20 @@ pub fn refusal(text: &str) -> Option<Failure> {
     Some(Failure::Refused { code, detail })
 }
 
+/// Converts the error of a request that creates a cluster.
+pub fn init_failure(error: AdminError, ops: &str) -> Failure {
+    match error {
+        AdminError::Refused(error) => {
+            refusal(&error.problem.detail).unwrap_or_else(|| connection::refused(&error))
+        }
+        AdminError::Unreachable(why) => connection::unreachable("--ops", &[ops.to_owned()], &why),
+        AdminError::NoAnswer(why) => Failure::Unreachable(format!(
+            "{ops} did not respond: {why}\nThe cluster may or may not have been created: check \
+             with `fanfare cluster status`"
+        )),
+    }
+}
+
 /// Returns true if retrying cannot succeed.
 fn is_final(failure: &Failure) -> bool {
     match failure {

@@ -77,7 +77,7 @@ storage:
   # Defaults to the cluster's default storage class. Use fast, durable disks: an ack waits for two of three.
   class: ""
 
-# A CronJob that takes a snapshot of the whole cluster, and then deletes old ones (docs/deploy.md, "Scheduled
+# A CronJob that takes a snapshot of the whole cluster, verifies it, and deletes old ones (docs/deploy.md, "Scheduled
 # snapshots"). It signs its own token with `secret`, and trusts the authority of `tls.nodes`. Snapshots lack those
 # Secrets, so keep a copy of them outside Kubernetes.
 snapshots:
@@ -100,6 +100,9 @@ snapshots:
   # Asks the metadata service of the machine or the pod for credentials. A web identity does not need this, only
   # `serviceAccountName` in `pod` below.
   instanceRole: false
+  # Adds a Job with one subcommand of `fanfare snapshot` and its flags, such as `list`. Set it only for `helm template`
+  # (docs/deploy.md, "Running a snapshot command").
+  command: ""
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 512Mi}
@@ -113,9 +116,9 @@ snapshots:
 # even if that is not enabled. While this is enabled, the CronJob is suspended, and `rules` are not applied.
 restore:
   enabled: false
-  # A snapshot as `fanfare snapshot list` shows it. Defaults to the newest.
+  # A snapshot as `fanfare snapshot list` shows it. Defaults to the newest. To change it, start with empty volumes again.
   id: ""
-  # Loads tables of messages even if they are damaged (docs/snapshots.md, "Restoring").
+  # Loads files of messages even if they are damaged (docs/snapshots.md, "Restoring").
   acceptDataLoss: false
 
 # The number of seconds over which a stopping node closes its sessions.

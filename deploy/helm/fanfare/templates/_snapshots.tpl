@@ -26,8 +26,9 @@ resources:
 {{- end }}
 
 {{/*
-Prints a pod spec. `.commands` maps `containers`, and optionally `initContainers`, to a subcommand of `fanfare snapshot`
-with its flags. `.env` has more variables. With a node's environment, the command signs its own token.
+Prints a pod spec. `.commands` maps `containers`, and optionally `initContainers`, to subcommands of `fanfare snapshot`
+with their flags. `.env` has more variables. With a node's environment, the command signs its own token.
+With `.offline`, the pod needs none of the nodes' Secrets.
 */}}
 {{- define "fanfare.snapshotSpec" -}}
 {{- $root := .root }}
@@ -37,6 +38,11 @@ with its flags. `.env` has more variables. With a node's environment, the comman
 {{- end }}
 {{- $node := include "fanfare.node" $root | fromYaml }}
 {{- $container := first $node.containers }}
+{{- if .offline }}
+  {{- $_ := set $node "volumes" ($root.Values.extraVolumes | default list) }}
+  {{- $_ := set $container "volumeMounts" ($root.Values.extraVolumeMounts | default list) }}
+  {{- $_ := set $container "env" ($root.Values.extraEnv | default list) }}
+{{- end }}
 
 {{- $extraEnv := concat ($values.extraEnv | default list) (.env | default list) }}
 {{- $replaced := list }}
@@ -67,21 +73,23 @@ securityContext: {{ toJson $node.securityContext }}
 {{- with $node.imagePullSecrets }}
 imagePullSecrets: {{ toJson . }}
 {{- end }}
-{{- range $kind, $command := .commands }}
+{{- range $kind, $commands := .commands }}
+{{ $kind }}:
+{{- range $command := $commands }}
 {{- $args := concat (list "snapshot" (first $command) $repository) (rest $command) }}
 {{- if $values.instanceRole }}{{ $args = append $args "--instance-role" }}{{ end }}
-{{ $kind }}:
   - name: {{ first $command }}
     image: {{ $container.image | quote }}
     imagePullPolicy: {{ $container.imagePullPolicy }}
     args: {{ toJson $args }}
-    env: {{ toJson (concat $env $extraEnv) }}
+    env: {{ toJson (concat $env $extraEnv | default list) }}
     {{- with $values.s3Secret }}
     envFrom: [{secretRef: {name: {{ quote . }} } }]
     {{- end }}
     resources: {{ toJson ($values.resources | default dict) }}
     securityContext: {{ toJson $container.securityContext }}
     volumeMounts: {{ toJson $mounts }}
+{{- end }}
 {{- end }}
 volumes: {{ toJson $volumes }}
 {{- end }}

@@ -4,7 +4,7 @@
 {{- if .Values.restore.acceptDataLoss }}{{ $command = append $command "--accept-data-loss" }}{{ end }}
 {{- $token := dict "secretKeyRef" (dict "name" (include "fanfare.secret" .) "key" "ops-token") }}
 {{- $env := list (dict "name" "FANFARE_OPS_TOKEN" "valueFrom" $token) }}
-{{- $job := dict "root" . "commands" (dict "containers" $command) "env" $env "readOnly" true -}}
+{{- $job := dict "root" . "commands" (dict "containers" (list $command)) "env" $env "readOnly" true -}}
 metadata:
   labels: {{- include "fanfare.select" . | nindent 4 }}
     app.kubernetes.io/component: restore

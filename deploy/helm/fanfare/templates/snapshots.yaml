@@ -1,10 +1,11 @@
 {{- if (.Values.snapshots | default dict).enabled }}
 {{- $values := include "fanfare.snapshotValues" . | fromYaml }}
 {{- $create := list "create" "--grpc" (include "fanfare.grpc" .) }}
+{{- $verify := list "verify" "--newest" "--record" "--grpc" (include "fanfare.grpc" .) }}
 {{- $prune := list "prune" "--keep-last" (toString (int $values.keepLast)) }}
 {{- if $values.keepWithin }}{{ $prune = concat $prune (list "--keep-within" $values.keepWithin) }}{{ end }}
-{{- $commands := dict "initContainers" $create "containers" $prune }}
-# Takes a snapshot, and deletes old ones if that has succeeded. A CronJob's name may have 52 characters.
+{{- $commands := dict "initContainers" (list $create $verify) "containers" (list $prune) }}
+# Takes a snapshot, verifies it, and deletes old ones if both have succeeded. A CronJob's name may have 52 characters.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -1,0 +1,20 @@
+{{- with (.Values.snapshots | default dict).command }}
+{{- $command := regexSplit " +" (trim .) -1 }}
+{{- $readsOnly := has (first $command) (list "list" "verify") }}
+{{- $offline := and (has (first $command) (list "list" "verify" "prune")) (not (has "--record" $command)) }}
+{{- if not $offline }}{{ $command = concat $command (list "--grpc" (include "fanfare.grpc" $)) }}{{ end }}
+{{- $job := dict "root" $ "commands" (dict "containers" (list $command)) "readOnly" $readsOnly "offline" $offline }}
+# Runs one command on the repository. It is meant for `helm template`, so it needs no installation.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "fanfare.name" $ | trunc 52 | trimSuffix "-" }}-repository
+  labels: {{- include "fanfare.labels" $ | nindent 4 }}
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels: {{- include "fanfare.select" $ | nindent 8 }}
+        app.kubernetes.io/component: repository
+    spec: {{- include "fanfare.snapshotPod" $job | nindent 6 }}
+{{- end }}
