@@ -36,6 +36,8 @@ pub struct BrokerDeps {
     pub propose: Arc<dyn Fn(Command) + Send + Sync>,
     /// Cancelled when the node begins to shut down, and so to refuse its clients.
     pub stopping: CancellationToken,
+    /// True while another cluster is known to serve the same hooks and devices.
+    pub superseded: watch::Receiver<bool>,
     /// The nodes that are known to have a full disk.
     pub full: watch::Receiver<BTreeSet<NodeId>>,
     /// The latest reports from other nodes about the state of their replicas.
@@ -78,6 +80,11 @@ impl BrokerDeps {
 
     pub(crate) fn is_held(&self) -> bool {
         self.view.borrow().is_held()
+    }
+
+    /// Returns true if hooks and push services may be called.
+    pub(crate) fn may_call_out(&self) -> bool {
+        !self.is_held() && !*self.superseded.borrow()
     }
 }
 

@@ -41,9 +41,9 @@ impl Shards for Leads {
     }
 
     fn serves(&self, shard: ShardId) -> bool {
-        self.0
-            .get(&shard)
-            .is_some_and(|lead| lead.serves() && !lead.is_handing_over() && !lead.deps.is_held())
+        self.0.get(&shard).is_some_and(|lead| {
+            lead.serves() && !lead.is_handing_over() && lead.deps.may_call_out()
+        })
     }
 }
 

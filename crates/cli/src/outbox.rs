@@ -1,17 +1,22 @@
-//! `fanfare outbox`: prints the schema of the tables, and the status of the relay.
+//! `fanfare outbox`: prints the schema of the tables and the status of the relay, and changes the owner.
 
 use fanfare_client::{OutboxState, OutboxStatus};
-use fanfare_server::OUTBOX_SCHEMA;
+use fanfare_server::{OUTBOX_OWNER_SCHEMA, OUTBOX_SCHEMA};
 use serde_json::json;
 
 use crate::args::OutboxCommand;
 use crate::failure::Failure;
-use crate::{connection, output};
+use crate::{ask, connection, output};
+
+pub const TAKEN_OVER: &str = "this cluster owns the outbox tables, and any other is refused there";
 
 pub fn run(command: &OutboxCommand) -> Result<(), Failure> {
     match command {
-        OutboxCommand::Schema { json } => {
-            let sql = OUTBOX_SCHEMA.trim_end();
+        OutboxCommand::Schema { json, owner } => {
+            let sql = match owner {
+                true => OUTBOX_OWNER_SCHEMA.trim_end(),
+                false => OUTBOX_SCHEMA.trim_end(),
+            };
             output::result(*json, json!({ "sql": sql }), sql)
         }
         OutboxCommand::Status(args) => connection::run_admin(&args.connection, async |_, admin| {
@@ -22,10 +27,36 @@ pub fn run(command: &OutboxCommand) -> Result<(), Failure> {
                 "waiting": status.waiting,
                 "failed": status.failed,
                 "last_error": status.last_error,
+                "database": status.database,
+                "owner": status.owner,
             });
             output::result(args.json, json, text(&status))
         }),
+        OutboxCommand::TakeOver { yes, common } => {
+            connection::run_admin(&common.connection, async |_, admin| {
+                if !yes {
+                    let tables = tables(&admin.outbox_status().await?);
+                    let act = format!("this keeps every other cluster from {tables}");
+                    ask::require_confirmation(&act).await?;
+                }
+                admin.claim_outbox(true).await?;
+                output::result(common.json, json!({ "taken_over": true }), TAKEN_OVER)
+            })
+        }
     }
+}
+
+/// Names the tables and their owner, as far as they are known.
+pub fn tables(status: &OutboxStatus) -> String {
+    let mut text = "the outbox tables".to_owned();
+    text.extend(status.database.iter().map(|at| format!(" at {at}")));
+    text.extend(
+        status
+            .owner
+            .iter()
+            .map(|name| format!(", which `{name}` owns")),
+    );
+    text
 }
 
 fn state(status: &OutboxStatus) -> &'static str {

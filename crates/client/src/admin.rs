@@ -333,6 +333,14 @@ impl Admin {
         call.await.map_err(explain_older_node)
     }
 
+    /// Makes this cluster the owner of the outbox tables. Without `from_any_owner`, it displaces only
+    /// a cluster of the same name.
+    pub async fn claim_outbox(&self, from_any_owner: bool) -> Result<(), AdminError> {
+        self.call_with_retries(async |client| client.claim_outbox(from_any_owner).await)
+            .await
+            .map_err(explain_older_node)
+    }
+
     /// Returns the status of the PostgreSQL outbox.
     pub async fn outbox_status(&self) -> Result<OutboxStatus, AdminError> {
         self.call_with_retries(async |client| client.outbox_status().await)

@@ -84,6 +84,9 @@ impl Cluster {
             node.history_disk = info.history_disk;
         }
         let wall_ms = self.shared.deps.clock().wall_ms();
-        Ok(View::restored(new, source, wall_ms)?)
+        let mut view = View::restored(new, source, wall_ms)?;
+        view.copy_of
+            .take_if(|name| *name == self.shared.config.cluster);
+        Ok(view)
     }
 }

@@ -2,6 +2,7 @@
 //! contain the password.
 
 mod connection;
+mod owner;
 mod rows;
 mod sql;
 mod tls;
@@ -19,12 +20,17 @@ use fanfare_host::{Clock, Connector, TlsConnector, within};
 use tokio_postgres::SimpleQueryRow;
 use tokio_postgres::error::SqlState;
 
+pub use self::owner::OWNER_SCHEMA;
 pub use self::url::DatabaseUrl;
 use crate::client::MAX_AGE;
 use connection::{Connection, explain};
 
 /// The statements that create the tables.
-pub const SCHEMA: &str = include_str!("postgres/schema.sql");
+pub const SCHEMA: &str = concat!(
+    include_str!("postgres/schema.sql"),
+    "\n",
+    include_str!("postgres/owner.sql")
+);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,6 +49,7 @@ pub struct Database {
     clock: Arc<dyn Clock>,
     opened: Duration,
     schema: Option<String>,
+    identity: String,
 }
 
 /// The entries of a queue that is not empty.
@@ -70,6 +77,7 @@ impl Database {
             opened: clock.now(),
             clock,
             schema: url.schema.clone(),
+            identity: String::new(),
         })
     }
 
@@ -78,8 +86,12 @@ impl Database {
         if self.clock.now() < self.opened + MAX_AGE {
             return Some(self);
         }
-        within(&*self.clock, CLOSE_TIMEOUT, self.connection.close()).await;
+        self.close().await;
         None
+    }
+
+    pub async fn close(self) {
+        within(&*self.clock, CLOSE_TIMEOUT, self.connection.close()).await;
     }
 
     /// Looks at the queue without writing. It fails on a server on which [`Self::take`] would, so
@@ -175,7 +187,11 @@ impl Database {
         timeout: Duration,
         build: impl FnOnce(&str) -> String,
     ) -> Result<Result<Vec<SimpleQueryRow>, tokio_postgres::Error>, String> {
-        let sql = build(&sql::settings(timeout, self.schema.as_deref()));
+        let sql = build(&sql::settings(
+            timeout,
+            self.schema.as_deref(),
+            &self.identity,
+        ));
         let limit = timeout + RESPONSE_MARGIN;
         let response = within(&*self.clock, limit, self.connection.query(&sql)).await;
         response.ok_or_else(|| format!("no response from PostgreSQL within {limit:?}"))

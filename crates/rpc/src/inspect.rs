@@ -103,6 +103,12 @@ pub enum NodeRequest {
     EraseTrace(String),
     Report,
     Outbox,
+    /// Claims the outbox tables, if the node's view has this `held_at`. A node without `outbox.url`
+    /// responds with its report.
+    ClaimOutbox {
+        held_at: u64,
+        from_any_owner: bool,
+    },
     /// Waits until the node and its replicas use at least this version of the rules.
     AwaitRules(u64),
     /// Waits briefly until the node has at least this version of the view.

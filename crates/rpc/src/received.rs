@@ -246,6 +246,8 @@ pub struct HoldOverview {
     pub missing_shards: Vec<ShardId>,
     /// Set if the cluster was restored only to export a topic. This hold never ends.
     pub is_scratch: bool,
+    /// The name of the cluster that took the snapshot, if this one is known to have another.
+    pub copy_of: Option<String>,
 }
 
 /// One node.

@@ -49,6 +49,9 @@ const NO_CLUSTER: &str = "this node is running but does not belong to a cluster 
 const NO_OTHER_SEEDS: &str = "this node is running but does not belong to a cluster yet, and its `seeds` do not \
                          name another node. To join others, add some of them there and restart it; to create \
                          a cluster of this node alone: `fanfare cluster init`";
+/// A node that `init` has used refuses a restore.
+const RESTORE: &str =
+    "To bring back a lost cluster, run `fanfare snapshot restore` instead of `init`";
 
 /// A node's health. Clones share it.
 #[derive(Clone)]
@@ -158,7 +161,7 @@ impl Health {
             .get()
             .filter(|cluster| cluster.has_no_cluster())?;
         let unreachable = cluster.waits_for();
-        Some(match unreachable.is_empty() {
+        let advice = match unreachable.is_empty() {
             true if cluster.others().is_empty() => NO_OTHER_SEEDS.to_owned(),
             true => NO_CLUSTER.to_owned(),
             // The unreachable nodes may have a cluster, and `init` would then create a second one.
@@ -167,7 +170,8 @@ impl Health {
                  node joins once it reaches them; if not, start them and create one, once, with `fanfare \
                  cluster init`"
             ),
-        })
+        };
+        Some(format!("{advice}. {RESTORE}"))
     }
 
     /// Like [`Health::ready`], but the error is a full explanation that names any unreachable

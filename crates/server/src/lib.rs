@@ -42,6 +42,8 @@ pub use fanfare_consensus::barrier;
 /// The JSON of the admin routes, which commands print too.
 pub use fanfare_gateway::admin_json;
 
+/// The part of that SQL which adds an owner to older tables.
+pub use fanfare_outbound::postgres::OWNER_SCHEMA as OUTBOX_OWNER_SCHEMA;
 /// The SQL that creates the tables of the outbox.
 pub use fanfare_outbound::postgres::SCHEMA as OUTBOX_SCHEMA;
 

@@ -1,6 +1,7 @@
 //! Runs the outbox relay while this node leads shard 0, unless the cluster is held. `core::outbox`
 //! makes the decisions.
 
+mod access;
 mod monitor;
 mod rounds;
 
@@ -9,11 +10,12 @@ use std::time::Duration;
 
 use fanfare_broker::Broker;
 use fanfare_core::id::{Generation, Term};
+use fanfare_core::level::OUTBOUND;
+use fanfare_core::outbox::owner::Occasion;
 use fanfare_core::outbox::{Fences, Progress, SHARD};
 use fanfare_core::view::View;
 use fanfare_edge::publish::Publisher;
-use fanfare_host::{Clock, Connector, Disk, TlsConnector};
-use fanfare_outbound::postgres::DatabaseUrl;
+use fanfare_host::Clock;
 use fanfare_rpc::client::PeerClients;
 use fanfare_rpc::inspect::{NodeRequest, NodeResponse};
 use fanfare_rpc::outbox::OutboxState;
@@ -21,6 +23,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::Metrics;
+pub(crate) use access::{Access, Standing};
 pub(crate) use monitor::{Monitor, unconfigured};
 use rounds::Rounds;
 
@@ -29,24 +32,21 @@ const LEADER_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the other nodes check that the leader has `outbox.url`.
 const PEER_INTERVAL: Duration = Duration::from_secs(30);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often they read the owner of the tables, each time on a new connection.
+const OWNER_INTERVAL: Duration = Duration::from_secs(15);
 const REMARK: &str = "outbox";
 const EXPOSURE_REMARK: &str = "outbox privileges";
 
 /// The relay of a storage node that has `outbox.url`.
 pub(crate) struct Relay {
-    pub(crate) url: DatabaseUrl,
+    pub(crate) access: Arc<Access>,
     pub(crate) poll: Duration,
     pub(crate) broker: Arc<Broker>,
     pub(crate) publisher: Publisher,
     pub(crate) peers: PeerClients,
     pub(crate) view: watch::Receiver<Arc<View>>,
-    pub(crate) connector: Arc<dyn Connector>,
-    /// Has the authorities that are trusted without `sslrootcert`.
-    pub(crate) tls: TlsConnector,
-    pub(crate) disk: Arc<dyn Disk>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) monitor: Arc<Monitor>,
     /// Once this is cancelled, no round begins.
     pub(crate) leave: CancellationToken,
 }
@@ -63,6 +63,7 @@ impl Relay {
                     }
                 }
                 () = self.watch_leader() => {}
+                () = Box::pin(self.watch_owner()) => {}
             }
         }
     }
@@ -82,7 +83,7 @@ impl Relay {
     async fn lead(&self, term: Term, fences: &mut Fences) {
         let mut rounds = Rounds::new(self);
         while self.term() == Some(term) {
-            let (is_requested, began) = (self.monitor.take_request(), self.clock.now());
+            let (is_requested, began) = (self.access.monitor.take_request(), self.clock.now());
             let was_ok = rounds.progress.state().map(|state| state.is_ok());
             let result = rounds.run(fences.begin(term), is_requested).await;
             if self.term() != Some(term) {
@@ -100,11 +101,23 @@ impl Relay {
                 Some(_) | None => {}
             }
             self.show(progress);
-            self.monitor.update(term, progress, is_requested);
+            self.access.monitor.update(term, progress, is_requested);
             if !wait.is_zero() {
                 let deposed = self.leadership_other_than(Some(term));
                 fanfare_host::within(&*self.clock, wait, deposed).await;
             }
+        }
+    }
+
+    /// Finds out whether the cluster is superseded, because every node calls hooks and push services.
+    async fn watch_owner(&self) {
+        loop {
+            let view = Arc::clone(&self.view.borrow());
+            if view.level >= OUTBOUND && !view.is_held() && !self.leave.is_cancelled() {
+                // The leader reports the errors of the database.
+                self.access.claim(&view, Occasion::Routine).await.ok();
+            }
+            self.clock.sleep(OWNER_INTERVAL).await;
         }
     }
 
@@ -138,7 +151,9 @@ impl Relay {
         gauges.waiting.set(progress.counts().waiting);
         gauges.failed.set(progress.counts().failed);
         gauges.oldest_age.set(progress.oldest_age(now).as_secs());
-        remarks.set(REMARK, progress.remark(now));
+        // Another owner has a remark of its own.
+        let is_refused = gauges.refused.get() > 0;
+        remarks.set(REMARK, progress.remark(now).filter(|_| !is_refused));
         let exposure = progress.exposure();
         if remarks.set(EXPOSURE_REMARK, exposure.map(str::to_owned))
             && let Some(exposure) = exposure

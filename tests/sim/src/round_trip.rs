@@ -177,6 +177,7 @@ fn compare_view(old: &View, new: &View, manifest: &Manifest) -> Result<()> {
         next_replica: new.next_replica,
         hold: new.hold.clone(),
         held_at: new.held_at,
+        copy_of: new.copy_of.clone(),
         ..old.clone()
     };
     expected.rules.version = new.rules.version;

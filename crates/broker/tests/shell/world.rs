@@ -336,6 +336,7 @@ impl World {
             });
         };
         let deps = BrokerDeps {
+            superseded: tokio::sync::watch::channel(false).1,
             ephemeral_topics: NodePool::new(u64::MAX),
             edge_nodes: Arc::new(std::collections::BTreeSet::new),
             node,

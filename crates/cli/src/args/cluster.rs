@@ -134,7 +134,8 @@ Examples:
 
 A held cluster serves only callers with the grant `admin`, and contacts no hook, push service or \
 PostgreSQL. Use that time to repeat the erasures, deletions and revocations that it has forgotten. \
-The command is refused while a shard is not restored, and changes nothing if there is no hold.")]
+The command takes over the outbox tables and the snapshot repository from a cluster of the same name, \
+and says so if it could not. It is refused while a shard is not restored, and changes nothing if there is no hold.")]
 pub struct Resume {
     /// Do not ask for confirmation. Required without a terminal.
     #[arg(long)]

@@ -30,6 +30,9 @@ Requires PostgreSQL 13 or later. This command connects to nothing.")]
         /// Print JSON, with the statements in `sql`.
         #[arg(long)]
         json: bool,
+        /// Print only the statements that let older tables record which cluster owns them.
+        #[arg(long)]
+        owner: bool,
     },
     /// Show whether rows are being published, and how many are waiting.
     #[command(after_help = "\
@@ -40,4 +43,19 @@ Examples:
 The state is `ok`, `failing` (with the error), or `off` if no storage node has `outbox.url`. \
 The exit code is 0 for all three. Requires the `admin` permission.")]
     Status(Box<CommonArgs>),
+    /// Make this cluster the owner of the outbox tables, in place of any other.
+    #[command(after_help = "\
+Examples:
+  fanfare outbox take-over          # names the tables and their owner, and asks
+  fanfare outbox take-over --yes
+
+Every row that is committed afterwards goes to this cluster. `fanfare cluster resume` does this by \
+itself if the owner has the same cluster name. Requires the `admin` permission.")]
+    TakeOver {
+        /// Do not ask for confirmation. Required without a terminal.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        common: Box<CommonArgs>,
+    },
 }

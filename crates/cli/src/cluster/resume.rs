@@ -1,6 +1,8 @@
 //! `fanfare cluster resume`: ends the hold of a restored cluster. The hold is described here for
 //! `fanfare cluster status` too.
 
+mod outbound;
+
 use std::time::Duration;
 
 use fanfare_client::{Admin, Code, HoldOverview, Machine};
@@ -11,6 +13,7 @@ use crate::args::Resume;
 use crate::failure::Failure;
 use crate::table::time;
 use crate::{ask, connection, output};
+use outbound::Outbound;
 
 /// How long missing shards are awaited. Those that have just found a leader need a moment.
 const MISSING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,7 +36,15 @@ pub fn run(args: &Resume) -> Result<(), Failure> {
             let json = json!({ "resumed": false, "unresponsive": [] });
             return output::result(args.common.json, json, "the cluster is not held");
         };
-        output::note(&format!("The cluster is {}.\n{CHECKLIST}", origin(&hold)));
+        let outbound = Outbound::survey(&machine, &admin).await;
+        output::note(&format!(
+            "The cluster is {}.\n{}{CHECKLIST}",
+            origin(&hold),
+            outbound.text
+        ));
+        if let Some(original) = &hold.copy_of {
+            output::note(&copy_warning(original));
+        }
         if !args.yes {
             let act =
                 "this lets clients in, and starts hooks, push, the outbox and the disk budget";
@@ -46,9 +57,23 @@ pub fn run(args: &Resume) -> Result<(), Failure> {
                 unresponsive.join(", ")
             ));
         }
-        let json = json!({ "resumed": true, "unresponsive": unresponsive });
+        let outbox = outbound.claim_outbox(&admin, hold.copy_of.is_some()).await;
+        let json = json!({
+            "resumed": true,
+            "unresponsive": unresponsive,
+            "copy_of": hold.copy_of,
+            "outbox": outbox,
+        });
         output::result(args.common.json, json, "the cluster has resumed")
     })
+}
+
+fn copy_warning(original: &str) -> String {
+    format!(
+        "warning: this is a copy of the cluster `{original}` under another name. It does not take \
+         over that cluster's outbox tables or repository, but it has the same hooks and devices. \
+         Unless it replaces `{original}`, first run `fanfare hook delete` and `fanfare push remove`"
+    )
 }
 
 /// Returns the cluster's hold once no shard is missing, or `None` if the cluster is not held.

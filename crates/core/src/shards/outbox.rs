@@ -6,6 +6,7 @@
 //! confirmation follows the read, a round with a higher [`Fence`] never has older rows.
 
 mod ages;
+pub mod owner;
 mod progress;
 mod round;
 mod row;

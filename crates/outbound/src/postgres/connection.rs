@@ -86,6 +86,11 @@ pub(super) fn explain(error: &Error) -> String {
         (None, None) => error.to_string(),
     };
     let fix = match error.code() {
+        Some(&SqlState::UNDEFINED_TABLE | &SqlState::INSUFFICIENT_PRIVILEGE)
+            if text.contains("fanfare_outbox_owner") =>
+        {
+            ": restore it and its privileges with `fanfare outbox schema --owner | psql`"
+        }
         Some(&SqlState::UNDEFINED_TABLE) => {
             ": create the tables with `fanfare outbox schema | psql`, or add `schema=NAME` to `outbox.url`"
         }

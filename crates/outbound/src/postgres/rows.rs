@@ -13,7 +13,7 @@ use super::{OTHER_TABLES, Queue};
 /// The number of fields before those of [`COLUMNS`].
 const HEADER: usize = 3;
 
-fn field(raw: &SimpleQueryRow, index: usize) -> Option<&str> {
+pub(super) fn field(raw: &SimpleQueryRow, index: usize) -> Option<&str> {
     raw.try_get(index).ok()?
 }
 

@@ -29,7 +29,7 @@ const MAX_ERROR: usize = 500;
 /// The tables are usually empty when they are analyzed, so the planner would scan a whole backlog.
 const USE_INDEXES: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;";
 /// A crash of PostgreSQL must not undo the marks, or the commits and deletions before them.
-const DURABLE: &str = "SELECT set_config('synchronous_commit', 'on', true) \
+pub(super) const DURABLE: &str = "SELECT set_config('synchronous_commit', 'on', true) \
                        WHERE current_setting('synchronous_commit') = 'off';";
 /// Such a database can store invalid UTF-8, which would otherwise fail the query for all rows.
 const RAW_TEXT: &str = "SELECT set_config('client_encoding', 'SQL_ASCII', true) \
@@ -41,12 +41,14 @@ pub(super) const ROLLBACK: &str = "ROLLBACK";
 /// Returns the first statements of a transaction.
 ///
 /// A stricter isolation level would take its snapshot before the advisory lock. Without
-/// `row_security`, a policy causes an error instead of hiding rows.
-pub(super) fn settings(timeout: Duration, schema: Option<&str>) -> String {
+/// `row_security`, a policy causes an error instead of hiding rows. The trigger of `owner.sql`
+/// recognizes a relay by that setting, and compares its `identity` with the owner's.
+pub(super) fn settings(timeout: Duration, schema: Option<&str>, identity: &str) -> String {
     let path = schema.map(|name| format!("SET LOCAL search_path = {};", literal(name)));
     format!(
         "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = {}; \
-         SET LOCAL lock_timeout = '5s'; SET LOCAL jit = off; SET LOCAL row_security = off; {}",
+         SET LOCAL lock_timeout = '5s'; SET LOCAL jit = off; SET LOCAL row_security = off; \
+         SET LOCAL fanfare.cluster = '{identity}'; {}",
         timeout.as_millis(),
         path.unwrap_or_default()
     )
@@ -88,15 +90,23 @@ pub(super) fn read(settings: &str, RowId { seq, key }: RowId) -> String {
     format!("{select} WHERE q.taken AND q.seq = {seq} AND q.key = '{key:032x}'")
 }
 
+/// Returns a statement that makes other relays wait for the end of the transaction.
+pub(super) fn lock() -> String {
+    format!(
+        "SELECT pg_advisory_xact_lock({LOCK_CLASS}, 'fanfare_outbox_queue'::regclass::oid::int);"
+    )
+}
+
 /// Returns a transaction that marks the oldest entries, unless some still are. `bytes` is an
 /// expression for the size of the entry `q`.
 ///
 /// The recursion stops reading payloads at the byte limit. The lock is released before any rows
 /// are sent, because a paused node would not read them.
 fn mark(settings: &str, limit: usize, bytes: &str) -> String {
+    let lock = lock();
     format!(
         "BEGIN; {settings} {USE_INDEXES} {DURABLE}
-        SELECT pg_advisory_xact_lock({LOCK_CLASS}, 'fanfare_outbox_queue'::regclass::oid::int);
+        {lock}
         WITH RECURSIVE batch (seq, number, bytes) AS (
             SELECT 0::bigint, 0, 0::bigint
             WHERE NOT EXISTS (SELECT FROM fanfare_outbox_queue WHERE taken)
@@ -198,7 +208,7 @@ fn printable(error: &str) -> String {
 }
 
 /// Quotes a text. The form with `E` does not depend on `standard_conforming_strings`.
-fn literal(text: &str) -> String {
+pub(super) fn literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
 }
 

@@ -100,6 +100,18 @@ impl FromStr for DatabaseUrl {
 }
 
 impl DatabaseUrl {
+    /// Says where the tables are, without credentials.
+    pub fn location(&self) -> String {
+        let name = self.config.get_dbname().unwrap_or_default();
+        let schema = self.schema.as_ref().map(|name| format!("?schema={name}"));
+        format!(
+            "{}:{}/{name}{}",
+            self.host,
+            self.port,
+            schema.unwrap_or_default()
+        )
+    }
+
     /// Returns whether the certificate must name the host. Anybody can get a certificate from the
     /// machine's authorities, so `verify-ca` skips the name only with `sslrootcert`.
     pub(super) fn checks_name(&self) -> bool {

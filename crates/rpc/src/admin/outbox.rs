@@ -1,4 +1,4 @@
-//! The part of `fanfare.v1.ClusterAdmin` that reports on the PostgreSQL outbox.
+//! The part of `fanfare.v1.ClusterAdmin` that manages the PostgreSQL outbox.
 
 use fanfare_types::id::Term;
 
@@ -6,10 +6,13 @@ use crate::caller::{Caller, Reply};
 use crate::convert::wire::{wire, wire_names};
 use crate::pb::v1 as pb;
 
-/// Reports on the outbox. The implementation must check that the caller has the `admin` grant.
+/// Manages the outbox. The implementation must check that the caller has the `admin` grant.
 pub trait OutboxAdmin: Send + Sync + 'static {
     /// Returns the status of the relay, whichever node runs it.
     fn outbox_status(&self, caller: Caller) -> Reply<OutboxStatus>;
+
+    /// Makes this cluster the owner of the tables, in place of one with the same name or of any.
+    fn claim_outbox(&self, caller: Caller, from_any_owner: bool) -> Reply<()>;
 }
 
 /// The result of the relay's last round.
@@ -35,6 +38,10 @@ pub struct OutboxStatus {
     pub failed: u64,
     /// Why the last round failed.
     pub last_error: Option<String>,
+    /// Where the tables are, without credentials.
+    pub database: Option<String>,
+    /// The name of the cluster that owned the tables when they were last read.
+    pub owner: Option<String>,
 }
 
 /// What one node knows about the outbox.
@@ -46,7 +53,9 @@ pub struct OutboxReport {
 }
 
 wire! {
-    OutboxStatus = pb::OutboxStatus { state, node, waiting, failed, last_error }
+    OutboxStatus = pb::OutboxStatus { state, node, waiting, failed, last_error, database, owner }
+    bool as from_any_owner = pb::ClaimOutboxRequest { from_any_owner }
+    () as () = pb::ClaimOutboxResponse {}
 }
 
 wire_names! {

@@ -69,7 +69,10 @@ impl From<ClusterStatus> for pb::ClusterView {
                 why_not: not_ready.map_or_else(String::new, |why| why.to_string()),
             }),
             metadata: Some(metadata.into()),
-            hold: view.hold.as_ref().map(hold_to_pb),
+            hold: view
+                .hold
+                .as_ref()
+                .map(|hold| hold_to_pb(hold, view.copy_of.as_deref())),
             storage: storage.map(Into::into),
             remarks,
             zones: zones.into_iter().map(zone_to_pb).collect(),
@@ -86,11 +89,12 @@ fn zone_to_pb(zone: Zone) -> pb::Zone {
     }
 }
 
-fn hold_to_pb(hold: &Hold) -> pb::Hold {
+fn hold_to_pb(hold: &Hold, copy_of: Option<&str>) -> pb::Hold {
     pb::Hold {
         snapshot_ms: hold.snapshot_ms,
         missing_shards: hold.missing.keys().map(|id| id.0).collect(),
         is_scratch: hold.is_scratch,
+        copy_of: copy_of.unwrap_or_default().to_owned(),
     }
 }
 

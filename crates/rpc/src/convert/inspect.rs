@@ -48,6 +48,13 @@ impl Wire<Option<pb::NodeRequest>> for NodeRequest {
             Self::EraseTrace(subject) => Request::EraseTrace(subject),
             Self::Report => Request::Report(true),
             Self::Outbox => Request::Outbox(true),
+            Self::ClaimOutbox {
+                held_at,
+                from_any_owner,
+            } => Request::ClaimOutbox(node_request::ClaimOutbox {
+                held_at,
+                from_any_owner,
+            }),
             Self::ConfirmShard(shard) => Request::ConfirmShard(shard.0),
             Self::Pin(pin) => Request::Pin(pin.into()),
             Self::ReadPin(read) => Request::ReadPin(read.into()),
@@ -78,6 +85,13 @@ impl Wire<Option<pb::NodeRequest>> for NodeRequest {
                 Request::EraseTrace(subject) => Self::EraseTrace(subject),
                 Request::Report(_) => Self::Report,
                 Request::Outbox(_) => Self::Outbox,
+                Request::ClaimOutbox(node_request::ClaimOutbox {
+                    held_at,
+                    from_any_owner,
+                }) => Self::ClaimOutbox {
+                    held_at,
+                    from_any_owner,
+                },
                 Request::ConfirmShard(shard) => Self::ConfirmShard(ShardId(shard)),
                 Request::Pin(pin) => Self::Pin(pin.try_into()?),
                 Request::ReadPin(read) => Self::ReadPin(read.try_into()?),

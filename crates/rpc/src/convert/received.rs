@@ -282,7 +282,7 @@ impl TryFrom<pb::PageResponse> for GrpcPage {
 
 wire! {
     Addresses = pb::Addresses { peer, edge, grpc, ops }
-    HoldOverview = pb::Hold { snapshot_ms, missing_shards, is_scratch }
+    HoldOverview = pb::Hold { snapshot_ms, missing_shards, is_scratch, copy_of }
     Metadata = pb::Metadata { leader, voters }
     NodeOverview = pb::Node {
         id, generation, state in Lenient, addresses, name, store in Lenient, departing, heir, alive, meta_voter, full, slow_disk, data_gone,

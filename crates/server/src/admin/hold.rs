@@ -9,7 +9,7 @@ use fanfare_rpc::inspect::{NodeRequest, NodeResponse};
 
 use super::changes::record;
 use super::inspector::TIMEOUT;
-use super::{Admin, RoleAdmin};
+use super::{Admin, RoleAdmin, outbox};
 use crate::metrics::Metrics;
 
 /// Keeps the metric of the hold current, and logs its changes, until the node stops.
@@ -35,6 +35,12 @@ pub(crate) async fn report_hold(role: RoleAdmin, metrics: Arc<Metrics>) {
 
 /// Ends the hold, and returns the names of the nodes that may not know yet.
 pub(super) async fn resume(admin: Admin, operator: Operator) -> Result<Vec<String>, Refusal> {
+    // The claim comes first, so that a copy which is refused calls no hook. Its failure does not keep
+    // the clients out: another cluster could take the rows of a held one just as well.
+    let can_resume = admin.handle.view().borrow().can_resume();
+    if can_resume && let Err(refusal) = outbox::claim(&admin, false).await {
+        tracing::debug!(why = %refusal.detail, "the outbox tables were not taken over");
+    }
     let recorded = record(&*admin.handle, Command::Resume).await;
     let touched = "clients, hooks, push, the outbox and the disk budget";
     operator.log_action("cluster resumed", &"the hold", &touched, &recorded);

@@ -236,6 +236,10 @@ impl Inspected for Inspector {
                     }
                 }
                 NodeRequest::Outbox => NodeResponse::Outbox(self.role.outbox_report().await),
+                NodeRequest::ClaimOutbox {
+                    held_at,
+                    from_any_owner,
+                } => self.role.claim_outbox(held_at, from_any_owner).await,
                 NodeRequest::ConfirmShard(shard) => self.role.confirm_shard(shard).await,
                 NodeRequest::Pin(request) => self.role.pin(request).await,
                 NodeRequest::ReadPin(request) => self.role.read_pin(request).await,

@@ -23,7 +23,7 @@ use crate::config::History;
 use crate::gauges::{applied, lags, replica_reports};
 use crate::health::Health;
 use crate::metrics::{Metrics, scrub_age};
-use crate::outbox::Monitor;
+use crate::outbox::Access;
 
 /// Returns the status of each shard in the view, with the leader of the highest term that any node
 /// has reported. `own` lists the replicas on this node.
@@ -104,7 +104,7 @@ pub(crate) struct StorageAdmin {
     pub(crate) history: History,
     pub(crate) scrubs: Scrubs,
     /// `None` without `outbox.url`.
-    pub(crate) outbox: Option<Arc<Monitor>>,
+    pub(crate) outbox: Option<Arc<Access>>,
     pub(crate) metrics: Arc<Metrics>,
 }
 

@@ -323,6 +323,7 @@ impl Plan {
         config.shutdown.grace = self.grace;
         let mode = Mode {
             loopback_origins: true,
+            is_disposable: true,
             init: (at == 0).then_some(self.shards),
             ..Mode::default()
         };

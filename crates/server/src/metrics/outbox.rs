@@ -4,12 +4,13 @@ use fanfare_host::Gauge;
 
 use super::{Row, Value, metric_rows};
 
-/// These are 0 on all nodes but the one that runs the relay.
+/// Except for `refused`, these are 0 on all nodes but the one that runs the relay.
 #[derive(Debug, Default)]
 pub(crate) struct OutboxGauges {
     pub(crate) waiting: Gauge,
     pub(crate) failed: Gauge,
     pub(crate) oldest_age: Gauge,
+    pub(crate) refused: Gauge,
 }
 
 impl OutboxGauges {
@@ -18,6 +19,7 @@ impl OutboxGauges {
             waiting: Gauge "outbox_waiting", "Rows of the outbox that wait to be published";
             failed: Gauge "outbox_failed", "Rows of the outbox that cannot be published";
             oldest_age: Gauge "outbox_oldest_age_seconds", "How long the oldest row of the outbox has waited";
+            refused: Gauge "outbox_refused", "1 while the outbox tables belong to another cluster";
         })
     }
 }

@@ -58,7 +58,7 @@ impl Public {
         let refusal = Box::new(move || {
             if edge_health.no_cluster().is_some() {
                 let why = "this node is running but does not belong to a cluster yet: its operator can create \
-                           one with `fanfare cluster init`, or correct its `seeds`";
+                           one with `fanfare cluster init` or `fanfare snapshot restore`, or correct its `seeds`";
                 return without_cluster(why.to_owned());
             }
             let why = edge_health.ready().err().map(|why| why.to_string());

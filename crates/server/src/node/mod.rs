@@ -12,6 +12,7 @@ mod listeners;
 mod measurements;
 mod memory;
 mod pauses;
+mod positions_ahead;
 mod pusher_webhooks;
 mod readiness;
 mod running;
@@ -58,6 +59,8 @@ pub struct Mode {
     pub page: Option<Router>,
     /// Whether pages from any loopback origin may connect.
     pub loopback_origins: bool,
+    /// Whether the cluster may be gone after this run, and so must not own the outbox tables.
+    pub is_disposable: bool,
     /// If the disk is empty, creates a cluster of the seeds with this many shards.
     pub init: Option<u32>,
     /// Overrides the membership timeouts.
@@ -175,6 +178,7 @@ impl Node {
             }
         };
         context.run(pauses::watch(context.clone()));
+        context.run(positions_ahead::watch(context.clone()));
         context.run(memory::watch(context.clone(), settings, cluster));
         let reload = watch::Sender::new(());
         for key_reloader in key_reloader.into_iter().chain(dialect_reloaders) {

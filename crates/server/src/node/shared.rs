@@ -31,7 +31,7 @@ use crate::admin::{Scrubs, StorageAdmin};
 use crate::config::Config;
 use crate::deferred_peer::DeferredPeer;
 use crate::health::Condition;
-use crate::outbox::Monitor;
+use crate::outbox::{Access, Monitor, Standing};
 use crate::raft_transport::RaftTransport;
 
 /// The log's index may use `log.budget` divided by this number, in bytes of memory.
@@ -69,7 +69,7 @@ pub(crate) struct Shared {
     pub(crate) reports: watch::Sender<Arc<Reports>>,
     scrubs: Scrubs,
     /// `None` without `outbox.url`.
-    pub(crate) outbox: Option<Arc<Monitor>>,
+    pub(crate) outbox: Option<Arc<Access>>,
     pub(crate) started: StartedParts,
 }
 
@@ -166,7 +166,20 @@ impl Shared {
             membership.admission = Admission::Open;
         }
         let database = config.outbox.database().map_err(anyhow::Error::msg);
-        let outbox = database.context("outbox.url")?.map(|_| Arc::default());
+        let outbox = database.context("outbox.url")?.map(|url| {
+            Arc::new(Access {
+                url,
+                cluster_name: config.cluster.clone(),
+                is_disposable: mode.is_disposable,
+                connector: Arc::clone(&base.outbound.connector),
+                tls: base.outbound.tls.clone(),
+                disk: Arc::clone(&disk),
+                clock: Arc::clone(&base.clock),
+                metrics: Arc::clone(&base.metrics),
+                monitor: Monitor::default(),
+                standing: Standing::default(),
+            })
+        });
         Ok(Self {
             base,
             config,
@@ -191,6 +204,14 @@ impl Shared {
             outbox,
             started: StartedParts::default(),
         })
+    }
+
+    /// Follows whether the cluster is superseded, which a node learns only from the outbox tables.
+    pub(crate) fn superseded(&self) -> watch::Receiver<bool> {
+        match &self.outbox {
+            Some(access) => access.standing.superseded.subscribe(),
+            None => watch::channel(false).1,
+        }
     }
 
     /// Returns the storage node's part of the admin service, once the broker has started.

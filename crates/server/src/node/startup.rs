@@ -165,16 +165,12 @@ async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Opti
 /// Returns the relay of the outbox, if one is configured.
 fn outbox_relay(shared: &Shared, broker: &Arc<Broker>, edge: &Edge) -> Option<Relay> {
     Some(Relay {
-        monitor: shared.outbox.clone()?,
-        url: shared.config.outbox.database().ok()??,
+        access: shared.outbox.clone()?,
         poll: shared.config.outbox.poll,
         broker: Arc::clone(broker),
         publisher: edge.publisher().clone(),
         peers: shared.clients.clone(),
         view: shared.local.view.clone(),
-        connector: Arc::clone(&shared.outbound.connector),
-        tls: shared.outbound.tls.clone(),
-        disk: Arc::clone(&shared.disk),
         clock: Arc::clone(&shared.clock),
         metrics: Arc::clone(&shared.metrics),
         leave: shared.leave.clone(),
@@ -368,6 +364,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle, public: &Public) -
             others: shared.outbound.clone(),
         }),
         stopping: shared.leave.clone(),
+        superseded: shared.superseded(),
         full: shared.full.subscribe(),
         reports: shared.reports.subscribe(),
         edge_nodes: Arc::new(move || edges.edge_nodes_with_members()),

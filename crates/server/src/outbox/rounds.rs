@@ -1,6 +1,5 @@
 //! The I/O of the relay's rounds: PostgreSQL on one side, and a publish stream on the other.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,21 +7,20 @@ use fanfare_core::fence::Fence;
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::level::OUTBOUND;
 use fanfare_core::message::Draft;
+use fanfare_core::outbox::owner::Occasion;
 use fanfare_core::outbox::{Disposal, Progress, Round, SHARD, Settlement};
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::publish::{Published, Publisher};
 use fanfare_gateway::check_json;
-use fanfare_host::{LogThrottle, TlsConnector, read_file, run_blocking};
+use fanfare_host::LogThrottle;
 use fanfare_outbound::postgres::{Database, Queue};
 
 use super::Relay;
-use crate::text;
 
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a round repeats the drafts that wait for a measurement, and after how long.
 const MAX_REPEATS: u32 = 40;
 const REPEAT_DELAY: Duration = Duration::from_millis(25);
-const MAX_CA_BYTES: u64 = 4 << 20;
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The rounds of one leadership.
@@ -56,16 +54,26 @@ impl<'a> Rounds<'a> {
             Some(database) => database.unless_old().await,
             None => None,
         };
+        let is_new = kept.is_none();
         let mut database = match kept {
             Some(database) => database,
-            None => connect(relay).await?,
+            None => relay.access.connect().await?,
         };
         let began = relay.clock.now();
-        if must_count || self.progress.is_count_due(began) {
+        let is_due = must_count || self.progress.is_count_due(began);
+        if is_due {
             let census = database.count().await?;
             self.progress.on_count(began, relay.clock.now(), census);
         }
         let queue = database.peek().await?;
+        // In between, the tables themselves refuse a former owner.
+        if is_new || is_due {
+            let view = Arc::clone(&relay.view.borrow());
+            relay
+                .access
+                .claim_on(&mut database, &view, Occasion::Routine)
+                .await?;
+        }
         let span = queue.as_ref().map(|queue| queue.span.clone());
         self.progress.on_queue(relay.clock.now(), span);
         let count = match queue {
@@ -107,24 +115,6 @@ impl<'a> Rounds<'a> {
             );
         }
     }
-}
-
-async fn connect(relay: &Relay) -> Result<Database, String> {
-    let tls = match &relay.url.ca_file {
-        Some(path) => {
-            let tls = trusting(relay, path.clone()).await;
-            tls.map_err(|why| format!("`sslrootcert` {}: {why}", path.display()))?
-        }
-        None => relay.tls.clone(),
-    };
-    Database::connect(&relay.url, &*relay.connector, tls, Arc::clone(&relay.clock)).await
-}
-
-async fn trusting(relay: &Relay, path: PathBuf) -> anyhow::Result<TlsConnector> {
-    let disk = Arc::clone(&relay.disk);
-    let read = move || read_file(&*disk, &path, MAX_CA_BYTES);
-    let pem = text::read(&run_blocking(&*relay.disk, read).await??)?;
-    Ok(TlsConnector::trusting(Arc::clone(&relay.connector), &pem)?)
 }
 
 /// Publishes drafts in order, and briefly repeats those whose tenants are being measured.

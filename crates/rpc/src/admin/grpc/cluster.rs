@@ -57,6 +57,7 @@ service! {
         erase_trace(EraseTraceRequest) -> EraseTraceResponse = erase_trace(subject: String) -> Vec<String>;
         get_metrics(GetMetricsRequest) -> NodeMetrics = counts() -> NodeCounts;
         get_outbox(GetOutboxRequest) -> OutboxStatus = outbox_status() -> OutboxStatus;
+        claim_outbox(ClaimOutboxRequest) -> ClaimOutboxResponse = claim_outbox(from_any_owner: bool) -> ();
         create_key(CreateKeyRequest) -> CreateKeyResponse = create_key(key: NewKey) -> MadeKey;
         list_keys(ListKeysRequest) -> ListKeysResponse = keys() -> Vec<KeyRow>;
         revoke_key(RevokeKeyRequest) -> RevokeKeyResponse = revoke_key(name: String) -> ();

@@ -10,12 +10,18 @@ fn failing() -> OutboxStatus {
         waiting: 3,
         failed: 4,
         last_error: Some("permission denied".to_owned()),
+        database: Some("db:5432/shop".to_owned()),
+        owner: Some("shop".to_owned()),
     }
 }
 
 impl OutboxAdmin for Arc<Script> {
     fn outbox_status(&self, _caller: Caller) -> Reply<OutboxStatus> {
         std::future::ready(Ok(failing())).boxed()
+    }
+
+    fn claim_outbox(&self, _caller: Caller, _from_any_owner: bool) -> Reply<()> {
+        std::future::ready(Ok(())).boxed()
     }
 }
 
