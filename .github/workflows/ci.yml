@@ -53,6 +53,10 @@ jobs:
       - run: cargo test --locked -p fanfare-tests
       - run: cargo test --locked --workspace --bin fanfare-chaos --bin fanfare-conform --bin fanfare-load --bin fanfare-measure
 
+  desktops:
+    needs: [lint, unit]
+    uses: ./.github/workflows/desktops.yml
+
   scripts:
     name: ${{ matrix.script }}
     needs: [lint, unit]

@@ -19,8 +19,14 @@ jobs:
     needs: version
     uses: ./.github/workflows/full.yml
 
-  linux:
+  desktops:
     needs: version
+    uses: ./.github/workflows/desktops.yml
+    with:
+      profile: dist
+
+  linux:
+    needs: desktops
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
@@ -28,10 +34,17 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: dist
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: binary-*
+          merge-multiple: true
+          path: binaries
       - run: deploy/release dist
         env:
+          DESKTOP_BINARIES: binaries
           REGISTRY: ${{ vars.REGISTRY }}
           REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
+      - run: python3 deploy/cli/smoke.py dist
       - uses: actions/upload-artifact@v4
         with:
           name: dist-linux
@@ -47,6 +60,7 @@ jobs:
         with:
           name: dist-linux
           path: linux
+      - run: python3 deploy/cli/smoke.py linux
       - run: |
           version=${GITHUB_REF_NAME#v}
           mkdir unpacked dist
@@ -59,49 +73,10 @@ jobs:
           name: dist-image-arm64
           path: dist
 
-  # macOS is not supported, so a release does without an archive that cannot be built.
-  macos:
-    needs: version
-    continue-on-error: true
-    runs-on: macos-15
-    timeout-minutes: 120
-    strategy:
-      matrix:
-        arch: [aarch64, x86_64]
-    env:
-      ARCH: ${{ matrix.arch }}
-    steps:
-      - uses: actions/checkout@v4
-      - uses: ./.github/actions/setup
-        with:
-          cache: dist-${{ matrix.arch }}
-      - run: rustup target add "$ARCH-apple-darwin"
-      - run: cargo build --locked --profile dist --config profile.dist.strip=true --target "$ARCH-apple-darwin"
-      - name: Publish and read a message
-        if: matrix.arch == 'aarch64'
-        run: |
-          export PATH=$PWD/target/$ARCH-apple-darwin/dist:$PATH
-          fanfare dev --dir "$RUNNER_TEMP/data" &
-          curl --fail --silent --retry 60 --retry-delay 1 --retry-all-errors http://127.0.0.1:8080/v1/ready
-          fanfare pub news hello
-          fanfare sub news --from earliest --count 1 | grep hello
-          kill $!
-      - name: Pack the archive
-        run: |
-          name=fanfare-${GITHUB_REF_NAME#v}-macos-$ARCH
-          mkdir -p "$name" dist
-          cp -R "target/$ARCH-apple-darwin/dist/fanfare" README.md CHANGELOG.md LICENSE-* docs "$name"
-          deploy/licences >"$name/LICENCES.txt"
-          tar -czf "dist/$name.tar.gz" "$name"
-      - uses: actions/upload-artifact@v4
-        with:
-          name: dist-macos-${{ matrix.arch }}
-          path: dist
-
   # Each destination is a job of its own, so that one that failed can be repeated alone.
   publish:
     name: publish (${{ matrix.to }})
-    needs: [test, linux, image-arm64, macos]
+    needs: [test, linux, image-arm64]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -137,7 +112,12 @@ jobs:
         if: matrix.to == 'npm'
         run: |
           npm install --global 'npm@^11.5.1'
-          npm publish --access public ./dist/fanfare-client-*.tgz
+          version=${GITHUB_REF_NAME#v}
+          # The launcher comes last, so that nobody gets it without a binary. A repeated job skips what it has published.
+          for name in fanfare-client fanfare-cli-{linux-x64,linux-arm64,darwin-x64,darwin-arm64,win32-x64} fanfare-cli; do
+            file=./dist/$name-$version.tgz
+            [ "$(npm view "$name@$version" dist.shasum 2>/dev/null)  -" = "$(sha1sum <"$file")" ] || npm publish --access public "$file"
+          done
 
       - if: matrix.to == 'pypi'
         run: mkdir wheels && cp dist/*.whl wheels
@@ -145,6 +125,7 @@ jobs:
         uses: pypa/gh-action-pypi-publish@release/v1
         with:
           packages-dir: wheels
+          skip-existing: true
 
       - name: Push the image and the chart
         if: matrix.to == 'registry'
