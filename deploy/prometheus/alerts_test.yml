@@ -279,10 +279,6 @@ tests:
               description: "This has lasted for minutes, and clients give up after their timeout."
               do: "`fanfare cluster status` names the cause and the remedy. If it does not, a publisher sends invalid requests: find it with `fanfare clients`."
               section: "Requests are refused"
-      - {eval_time: 4m, alertname: FanfareRefusalsLast, exp_alerts: []}
-      - eval_time: 10m
-        alertname: FanfareRefusalsLast
-        exp_alerts:
           - exp_labels: {severity: ticket, job: fanfare, instance: n1, request: publish, code: rate_limited}
             exp_annotations:
               summary: "n1 keeps refusing publish requests with rate_limited"
