@@ -74,6 +74,7 @@ jobs:
           - { script: clients }
           - { script: libraries }
           - { script: libraries --conform }
+          - { script: recipes }
           - { script: browser }
           - { script: upgrade }
           - { script: sim, cache: sim }
@@ -87,7 +88,7 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.cache || 'debug' }}
-      - if: matrix.script == 's3'
+      - if: matrix.script == 's3' || matrix.script == 'recipes'
         uses: mamba-org/setup-micromamba@v2
       - if: ${{ !matrix.root }}
         run: .ci/${{ matrix.script }}

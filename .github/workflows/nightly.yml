@@ -41,6 +41,8 @@ jobs:
             run: FULL=1 .ci/upgrade --all
           - name: libraries
             run: FULL=1 SEEDS=$SEED..$((SEED + 99)) .ci/libraries --network
+          - name: phones
+            run: .ci/phones
           - name: fuzzing
             run: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz && .ci/fuzz
     steps:
@@ -50,6 +52,8 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.name }}
+      - if: matrix.name == 'phones'
+        uses: mamba-org/setup-micromamba@v2
       - run: ${{ matrix.run }}
       - if: failure() && matrix.name == 'fuzzing'
         uses: actions/upload-artifact@v4

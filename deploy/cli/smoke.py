@@ -102,13 +102,13 @@ def check_command(fanfare: Command) -> None:
 
 def check_npm(release: Path) -> None:
     platform = run("node", "-p", "process.platform + '-' + process.arch")
-    [launcher], [binary] = release.glob("fanfare-cli-[0-9]*.tgz"), release.glob(f"fanfare-cli-{platform}-*.tgz")
-    install = [shutil.which("npm") or "npm", "install", "--save-dev", "--offline", "--ignore-scripts", "--cache=cache"]
+    npm = [shutil.which("npm") or "npm", "--offline", "--ignore-scripts", "--cache=cache"]
     fanfare: Command = ["node", "node_modules/fanfare-cli/launcher.cjs"] if WINDOWS else ["node_modules/.bin/fanfare"]
     Path("package.json").write_text("{}")
-    run(*install, launcher)
+    run(*npm, "install", "--no-save", *release.glob("fanfare-cli-[0-9]*.tgz"))
     assert f"fanfare-cli-{platform} is missing" in run(*fanfare, "dev", "--help", code=1)
-    run(*install, launcher, binary)
+    run(*npm, "install", "--save-optional", *release.glob("fanfare-cli-*.tgz"))
+    run(*npm, "ci")
     path = run("node", "--input-type=module", "-e", "import { binaryPath } from 'fanfare-cli'; console.log(binaryPath)")
     assert run(path, "--version").startswith("fanfare")
     assert Path(path).with_name("LICENCES.txt").exists()
