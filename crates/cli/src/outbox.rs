@@ -9,6 +9,8 @@ use crate::failure::Failure;
 use crate::{ask, connection, output};
 
 pub const TAKEN_OVER: &str = "this cluster owns the outbox tables, and any other is refused there";
+const UNOWNED: &str = "the tables record no owner, so a second cluster could take some of the rows. If \
+                       they are from an older release, run `fanfare outbox schema --owner | psql`";
 
 pub fn run(command: &OutboxCommand) -> Result<(), Failure> {
     match command {
@@ -21,6 +23,11 @@ pub fn run(command: &OutboxCommand) -> Result<(), Failure> {
         }
         OutboxCommand::Status(args) => connection::run_admin(&args.connection, async |_, admin| {
             let status = admin.outbox_status().await?;
+            // Older releases report neither the database nor the owner.
+            let is_unowned = status.database.is_some() && status.owner.is_none();
+            if is_unowned && status.state == OutboxState::Ok && !args.json {
+                output::note(UNOWNED);
+            }
             let json = json!({
                 "state": state(&status),
                 "node": status.node,

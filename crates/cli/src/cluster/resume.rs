@@ -23,10 +23,12 @@ const MAX_NAMED_SHARDS: usize = 16;
 
 const CHECKLIST: &str = "\
 Before you resume it:
-1. Stop the old cluster.
-2. Repeat later erasures, deletions and revocations from the audit log. Without
-   that log, replace the signing secret and the API keys. Prune snapshots and
-   delete copies within your erasure deadlines.
+1. Stop the old cluster, as far as you can reach it.
+2. Repeat later erasures, deletions, revocations and logouts from the audit log:
+   `fanfare audit replay FILE...`. Without that log, replace the signing secret
+   and the API keys, and unless the push devices are listed as silent, run
+   `fanfare push remove --before now`. Prune snapshots and delete copies within
+   your erasure deadlines.
 3. Expect hooks to repeat what they delivered later, in the new epoch.
 4. Outbox rows that were published later are gone: insert them again.";
 
@@ -58,11 +60,13 @@ pub fn run(args: &Resume) -> Result<(), Failure> {
             ));
         }
         let outbox = outbound.claim_outbox(&admin, hold.copy_of.is_some()).await;
+        let repository = crate::snapshot::claim_after_resume(&machine, &admin).await;
         let json = json!({
             "resumed": true,
             "unresponsive": unresponsive,
             "copy_of": hold.copy_of,
             "outbox": outbox,
+            "repository": repository,
         });
         output::result(args.common.json, json, "the cluster has resumed")
     })
