@@ -26,6 +26,7 @@ export const ROWS = [
     "docs/edge-nodes.md",
     "docs/disks.md",
     "docs/snapshots.md",
+    "docs/audit-log.md",
     "docs/bench.md",
     "docs/contributing/chaos.md",
     "docs/contributing/testing.md",
