@@ -30,6 +30,7 @@ pub(crate) enum Slot {
 pub(crate) struct Receiving {
     pub(crate) load: Load,
     pub(crate) accepts_damage: bool,
+    pub(crate) snapshot_ms: Option<u64>,
     /// The file of the last chunk. All earlier ones are synced.
     pub(crate) file: Option<Arc<dyn File>>,
 }

@@ -1,6 +1,7 @@
 //! Command-line arguments. The doc comments on clap types and fields are the text of `--help`.
 
 mod adopt;
+mod audit;
 mod bench;
 mod cluster;
 mod diagnostics;
@@ -25,6 +26,7 @@ use clap::{Args as Group, Parser, Subcommand};
 use fanfare_server::config;
 
 pub use adopt::*;
+pub use audit::*;
 pub use bench::*;
 pub use cluster::*;
 pub use diagnostics::*;
@@ -84,6 +86,8 @@ pub enum Command {
     Outbox(Outbox),
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
+    #[command(subcommand)]
+    Audit(AuditCommand),
     #[command(name = "export", visible_alias = "backup")]
     Backup(Backup),
     #[command(name = "import", visible_alias = "restore")]

@@ -7,6 +7,7 @@
 
 mod args;
 mod ask;
+mod audit;
 mod backup;
 mod benchmark;
 mod clients;
@@ -105,6 +106,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Snapshot(command) => snapshot::run(&command),
         Command::Backup(args) => backup::run(&args),
         Command::Restore(args) => restore::run(&args),
+        Command::Audit(command) => audit::run(&command),
         Command::Sessions(args) => sessions::list(&args),
         Command::Disconnect(args) => sessions::disconnect(&args),
         Command::Trace(args) => trace::run(&args),

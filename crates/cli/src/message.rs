@@ -1,9 +1,13 @@
 //! `fanfare message delete`: deletes one message, or all messages of one author.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use fanfare_client::{Class, Code, Position, Reason, Received, TopicName, TopicPattern};
+use fanfare_client::{
+    Admin, AuthorDeletion, Class, Code, Position, Reason, Received, TopicName, TopicPattern,
+};
 use fanfare_core::credential::check_subject;
+use fanfare_core::millis;
 use serde_json::json;
 
 use crate::args::{DeleteMessage, MessageCommand};
@@ -154,7 +158,23 @@ impl Search<'_> {
 
     /// Deletes the messages, and prints the result.
     pub async fn delete(&self, announce: bool, is_json: bool) -> Result<(), Failure> {
-        report(self, &self.run(Action::Delete, announce).await?, is_json)
+        let began = self.client.clock.now();
+        let totals = self.run(Action::Delete, announce).await?;
+        self.log(began).await?;
+        report(self, &totals, is_json)
+    }
+
+    /// Writes a finished deletion to the audit log, so that a replay searches again.
+    pub async fn log(&self, began: Duration) -> Result<(), Failure> {
+        let log = async |admin: &Admin| {
+            let deletion = AuthorDeletion {
+                author: self.author.to_owned(),
+                pattern: self.pattern.clone(),
+                elapsed_ms: millis(self.client.clock.now().saturating_sub(began)),
+            };
+            admin.log_author_deletion(&deletion).await
+        };
+        Ok(self.client.call(log).await?)
     }
 
     async fn run(&self, action: Action, announce: bool) -> Result<Totals, Failure> {

@@ -1,5 +1,7 @@
 //! `fanfare push`: lists and removes the devices that receive push notifications.
 
+mod silence;
+
 use std::time::Duration;
 
 use fanfare_client::{Admin, AdminError, DeviceQuery, DeviceRow, TopicName, parse_start};
@@ -28,6 +30,12 @@ pub fn run(command: &PushCommand) -> Result<(), Failure> {
                 list(&admin, &query, common.json).await
             })
         }
+        PushCommand::Status { common } => run_admin(&common.connection, async |_, admin| {
+            silence::status(&admin, common.json).await
+        }),
+        PushCommand::Release { yes, common } => run_admin(&common.connection, async |_, admin| {
+            silence::release(&admin, *yes, common.json).await
+        }),
         PushCommand::Remove {
             selection,
             yes,

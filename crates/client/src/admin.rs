@@ -1,5 +1,6 @@
 //! The admin client, which manages topics, rules, nodes and credentials over gRPC.
 
+mod audit;
 mod hooks;
 mod level;
 mod patterns;
@@ -30,6 +31,7 @@ use crate::machine::{Machine, authorize};
 use crate::server_error::{AdminError, ServerError, UNIMPLEMENTED, admin_error};
 use crate::transport::grpc::received;
 
+pub use audit::*;
 pub use fanfare_rpc::client::Overviews;
 pub use fanfare_rpc::keys::{KeyRow, MadeKey, NewKey};
 pub use fanfare_rpc::outbox::{OutboxState, OutboxStatus};

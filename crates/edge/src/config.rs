@@ -11,6 +11,7 @@ use fanfare_core::pause::Backlog;
 use fanfare_core::push::device::{Provider, PushAddress};
 use fanfare_core::view::View;
 use fanfare_host::{Clock, Rng, Tasks};
+use fanfare_rpc::audit::PastRevocation;
 use fanfare_rpc::keys::{NewRevocation, Revocation};
 use fanfare_rpc::peer::Peers;
 use fanfare_rpc::public::Reply;
@@ -97,6 +98,9 @@ pub trait Revoker: fmt::Debug + Send + Sync + 'static {
 
     /// Does the same for the tokens of a tenant, unless no quota declares it.
     fn revoke_tenant(&self, operator: Operator, request: TenantRevocation) -> Reply<Revocation>;
+
+    /// Records a revocation with its original time, unless the subject has a later one.
+    fn repeat(&self, operator: Operator, past: PastRevocation) -> Reply<()>;
 }
 
 impl Default for AuthConfig {

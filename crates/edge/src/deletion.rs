@@ -18,7 +18,7 @@ use fanfare_rpc::peer::{Peer, Read};
 use fanfare_rpc::topics::{Deletion, TopicCommand};
 use futures_util::FutureExt as _;
 
-use crate::audit::Operator;
+use crate::audit::{AuditEntry, DeviceRemoval, Operator, Withdrawal};
 use crate::directory::no_shards;
 use crate::leader_call::{at_leader, no_leader, outcome_unknown};
 use crate::level::{require_level, require_level_for};
@@ -89,11 +89,19 @@ async fn delete_one(
     let get = |peer: Arc<dyn Peer>| peer.topics(shard, TopicCommand::Get { name: name.clone() });
     let get = at_leader(state, shard, get, no_leader);
     let held = within(&*state.deps.clock, IMPACT_TIMEOUT, get).await;
-    let touched = held.and_then(|rows| rows.ok()?.pop()).map_or_else(
+    let held = held.and_then(|rows| rows.ok()?.pop());
+    let head = held.as_ref().map(|row| row.head);
+    let head = head.filter(|head| epoch.is_none_or(|wanted| wanted == head.epoch));
+    let head = head.or(epoch.map(|wanted| Position::new(wanted.0, 0)));
+    let withdrawal = Withdrawal::Topic {
+        topic: name.to_string(),
+        head: head.map(|head| head.to_string()),
+    };
+    let touched = held.map_or_else(
         || "not known".to_owned(),
         |row| format!("{} messages, up to {}", row.retained(), row.head),
     );
-    let mut entry = AuditEntry::new(operator, "topic deleted", &name, touched);
+    let mut entry = AuditEntry::new(operator, "topic deleted", &name, touched, withdrawal);
     let command = TopicCommand::Delete {
         name: name.clone(),
         epoch,
@@ -103,6 +111,16 @@ async fn delete_one(
     let delete = |peer: Arc<dyn Peer>| peer.topics(shard, command.clone());
     let deleted = at_leader(state, shard, delete, outcome_unknown).await;
     entry.result = deleted.map(drop).map_err(|why| why.topic(name.clone()));
+    // Even a topic without messages is taken from its devices.
+    let is_absent = matches!(&entry.result, Err(why) if why.code == Code::TopicNotFound);
+    if is_absent && epoch.is_none() && state.deps.view.borrow().rules.push_after(&name).is_some() {
+        let removal = Withdrawal::Devices(DeviceRemoval {
+            topics: vec![name.to_string()],
+            ..DeviceRemoval::default()
+        });
+        let (act, what) = ("push registrations removed", format!("topic {name}"));
+        operator.log_withdrawal(act, &what, &"not known", Some(removal), &Ok(()));
+    }
     entry.result.clone()
 }
 
@@ -131,7 +149,13 @@ pub(crate) async fn clear_topic(
     }
     let Some(row) = row else { return Ok(()) };
     let touched = format!("{} messages, up to {}", row.retained(), row.head);
-    let mut entry = AuditEntry::new(operator, "topic trimmed", &name, touched);
+    let mut entry = AuditEntry::new(
+        operator,
+        "topic trimmed",
+        &name,
+        touched,
+        trimmed(&name, row.head),
+    );
     let command = TopicCommand::Trim {
         name: name.clone(),
         through: row.head,
@@ -165,7 +189,13 @@ pub(crate) async fn trim(
         .publisher
         .admit_deletion(&topic, &operator.rights, 0)?;
     let touched = format!("messages up to {through}");
-    let mut entry = AuditEntry::new(operator, "topic trimmed", &topic, touched);
+    let mut entry = AuditEntry::new(
+        operator,
+        "topic trimmed",
+        &topic,
+        touched,
+        trimmed(&topic, through),
+    );
     let command = TopicCommand::Trim {
         name: topic.clone(),
         through,
@@ -189,7 +219,19 @@ pub(crate) async fn delete_messages(
     state
         .publisher
         .admit_deletion(topic, &operator.rights, announcements)?;
-    let mut entry = AuditEntry::new(operator, "messages deleted", topic, describe(&deletion));
+    let withdrawal = Withdrawal::Messages {
+        topic: topic.to_string(),
+        epoch: deletion.epoch.0,
+        offsets: deletion.offsets.iter().map(|offset| offset.0).collect(),
+        announce: deletion.announce,
+    };
+    let mut entry = AuditEntry::new(
+        operator,
+        "messages deleted",
+        topic,
+        describe(&deletion),
+        withdrawal,
+    );
     let delete = |peer: Arc<dyn Peer>| peer.delete_messages(shard, deletion.clone());
     let deleted = until_known(state, shard, topic, delete).await;
     entry.result = deleted.clone().map(drop);
@@ -236,36 +278,9 @@ fn describe(Deletion { epoch, offsets, .. }: &Deletion) -> String {
     }
 }
 
-/// A line of the audit log that is written when this is dropped. A client that disconnects cancels
-/// its request but not the deletion, which must still be logged.
-struct AuditEntry<'a> {
-    operator: &'a Operator,
-    act: &'static str,
-    topic: &'a TopicName,
-    touched: String,
-    result: Result<(), Refusal>,
-}
-
-impl<'a> AuditEntry<'a> {
-    fn new(
-        operator: &'a Operator,
-        act: &'static str,
-        topic: &'a TopicName,
-        touched: String,
-    ) -> Self {
-        Self {
-            operator,
-            act,
-            topic,
-            touched,
-            result: Err(outcome_unknown()),
-        }
-    }
-}
-
-impl Drop for AuditEntry<'_> {
-    fn drop(&mut self) {
-        self.operator
-            .log_action(self.act, self.topic, &self.touched, &self.result);
+fn trimmed(topic: &TopicName, through: Position) -> Withdrawal {
+    Withdrawal::Trim {
+        topic: topic.to_string(),
+        through: through.to_string(),
     }
 }

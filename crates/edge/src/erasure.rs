@@ -15,6 +15,7 @@ use fanfare_rpc::tenants::{Erasure, TenantErasure, TenantRevocation};
 use fanfare_rpc::topics::TopicCommand;
 use futures_util::future::{join, join_all, try_join_all};
 
+use crate::audit::Withdrawal;
 use crate::leader_call::{at_leader, no_leader};
 use crate::state::EdgeState;
 use crate::{Edge, Operator};
@@ -85,7 +86,11 @@ impl Edge {
         } else {
             "tenant partly erased"
         };
-        operator.log_action(act, tenant, &format!("{} topics", erasure.deleted), &Ok(()));
+        let withdrawal = Withdrawal::Tenant {
+            tenant: tenant.to_string(),
+        };
+        let touched = format!("{} topics", erasure.deleted);
+        operator.log_withdrawal(act, tenant, &touched, Some(withdrawal), &Ok(()));
         let mut errors = parts.into_iter().filter_map(|part| part.error);
         errors
             .find(|why| !is_transient(why))

@@ -6,7 +6,7 @@
 //! nothing about raft.
 
 pub mod admission;
-mod audit;
+pub mod audit;
 pub mod auth;
 pub mod config;
 mod deletion;
@@ -363,7 +363,7 @@ impl Edge {
     ) -> Result<Operator, Refusal> {
         self.access().check_delete(principal, topic)?;
         let (rights, id) = (principal.rights.clone(), request_id.to_owned());
-        Ok(Operator::from_client(&principal.client, rights, id))
+        Ok(Operator::from_client(self, &principal.client, rights, id))
     }
 
     /// Returns the `fanfare.v1.TopicAdmin` service. Deletions must pass `delete_gate`, and all other

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::grant::Rights;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::level::{DEVICE_REMOVAL, OUTBOUND};
+use fanfare_core::level::{AUDIT_REPLAY, DEVICE_REMOVAL, OUTBOUND};
 use fanfare_core::link::ReadError;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::outbound::GoneDevice;
@@ -81,12 +81,13 @@ impl Leaders {
 
     /// Stores a device in the shards of its topics, and removes it from all others.
     /// Calls `on_displaced` once for each other subject that lost it, even if some shards fail.
+    /// Returns true if the device has lost a topic or an owner.
     pub async fn register(
         &self,
         mut device: Device,
         rights: &Rights,
         on_displaced: impl Fn(&str),
-    ) -> Result<(), Refusal> {
+    ) -> Result<bool, Refusal> {
         let (id, is_removal) = (device.address.id(), device.topics.is_empty());
         let mut by_shard = BTreeMap::<_, Vec<TopicName>>::new();
         for topic in std::mem::take(&mut device.topics) {
@@ -146,7 +147,7 @@ impl Leaders {
             );
             return Err(Refusal::new(Code::InvalidArgument, why).field(field));
         }
-        result
+        result.map(|()| calls.replies.iter().any(|reply| reply.is_narrowed))
     }
 
     async fn remove(&self, device: DeviceId) -> Result<(), Refusal> {
@@ -244,14 +245,13 @@ impl Leaders {
         })
     }
 
-    /// Removes what [`Self::find_devices`] lists, and returns that page.
+    /// Removes what [`Self::find_devices`] has listed as `page`.
     pub(crate) async fn prune_devices(
         &self,
         filter: &DeviceFilter,
         after: Option<DeviceId>,
-    ) -> Result<DevicePage, Refusal> {
-        let page = self.find_devices(filter, after).await?;
-        // Even an empty page is pruned, because a former leader may have listed it.
+        page: &DevicePage,
+    ) -> Result<(), Refusal> {
         let mut calls = self.to_all(&Call::Prune {
             filter: filter.clone(),
             after,
@@ -260,7 +260,13 @@ impl Leaders {
         calls
             .open
             .retain(|shard, _| !page.missing_shards.contains(shard));
-        self.complete(calls).await.map(|_| page)
+        self.complete(calls).await.map(drop)
+    }
+
+    /// Ends the silence of restored devices.
+    pub async fn release_devices(&self) -> Result<(), Refusal> {
+        self.require_level(AUDIT_REPLAY, "releases of devices")?;
+        self.complete(self.to_all(&Call::Release)).await.map(drop)
     }
 
     /// Returns the status of the shards that respond in time, and lists the others.

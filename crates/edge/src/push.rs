@@ -15,6 +15,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_rpc::keys::{NewRevocation, Revocation};
 use fanfare_rpc::tenants::TenantRevocation;
 
+use crate::audit::{AuditEntry, DeviceRemoval, Withdrawal};
 use crate::auth::{Client, Principal};
 use crate::config::{PushProviders, Revoker};
 use crate::{Edge, Operator};
@@ -50,6 +51,7 @@ impl Edge {
     pub async fn register_device(
         &self,
         principal: &Principal,
+        request_id: &str,
         address: &PushAddress,
         topics: &[TopicName],
     ) -> Result<(), Refusal> {
@@ -78,9 +80,24 @@ impl Edge {
                 // The caller's IP address and client name do not belong in another user's trace.
                 self.trace_device(owner, &Client::default(), "removed", &detail);
             };
-            self.leaders()
-                .register(device, &principal.rights, on_displaced)
-                .await
+            let (rights, leaders) = (&principal.rights, self.leaders());
+            let operator = Operator::from_client(
+                self,
+                &principal.client,
+                rights.clone(),
+                request_id.to_owned(),
+            );
+            let mut entry = audit_logout(&operator, &device);
+            let narrowed = Box::pin(leaders.register(device, rights, on_displaced)).await;
+            match &narrowed {
+                // A snapshot may have a device that no shard has now, so each logout counts.
+                Ok(false) if !topics.is_empty() => entry.discard(),
+                Ok(_) => entry.result = Ok(()),
+                Err(why) if why.code == Code::Unauthenticated => entry.discard(),
+                // Some shards may have the change.
+                Err(_) => {}
+            }
+            narrowed.map(drop)
         };
         let trace = |why: &Refusal| self.trace_subject(&subject, &principal.client, "push", why);
         registered.await.inspect_err(trace)?;
@@ -184,7 +201,8 @@ impl Edge {
         }
     }
 
-    pub(crate) fn revoker(&self) -> Result<&dyn Revoker, Refusal> {
+    /// Returns what revokes tokens, without regard to devices.
+    pub fn revoker(&self) -> Result<&dyn Revoker, Refusal> {
         let revoker = self.config().auth.revoker.as_deref();
         revoker.ok_or_else(|| Refusal::new(Code::NoRoute, "this node cannot revoke tokens"))
     }
@@ -218,19 +236,36 @@ impl Edge {
             return Err(Refusal::new(Code::InvalidArgument, why));
         }
         let leaders = self.leaders().allow_partial(allow_partial);
-        let removed = leaders.prune_devices(filter, after).await;
-        let devices = removed.as_ref().map_or(&[][..], |page| &page.devices[..]);
-        if !devices.is_empty() {
-            let touched = format!("devices: {}", devices.len());
-            operator.log_action("push registrations removed", filter, &touched, &removed);
+        let page = leaders.find_devices(filter, after).await?;
+        let removal = Withdrawal::Devices(DeviceRemoval {
+            subject: filter.subject.as_deref().map(str::to_owned),
+            device: filter.device.map(|id| id.to_string()),
+            topics: filter.topics.iter().map(ToString::to_string).collect(),
+            before_ms: filter.before_ms,
+            after: after.map(|id| id.to_string()),
+            through: page.through.map(|id| id.to_string()),
+        });
+        let touched = format!("devices: {}", page.devices.len());
+        let mut entry = AuditEntry::new(
+            operator,
+            "push registrations removed",
+            filter,
+            touched,
+            removal,
+        );
+        if page.devices.is_empty() && page.missing_shards.is_empty() {
+            entry.discard();
         }
-        for device in devices {
+        // Even an empty page is pruned, because a former leader may have listed it.
+        leaders.prune_devices(filter, after, &page).await?;
+        entry.result = Ok(());
+        for device in &page.devices {
             let names: Vec<_> = device.topics.iter().map(TopicName::as_str).collect();
             let (id, names) = (device.id, names.join(" "));
             let detail = format!("device {id} no longer follows {names}");
             self.trace_device(&device.subject, &Client::default(), "pruned", &detail);
         }
-        removed
+        Ok(page)
     }
 
     /// Returns the function with which this node's leaders add pushes to the trace.
@@ -294,4 +329,21 @@ impl Edge {
         };
         providers.check(address).map_err(invalid)
     }
+}
+
+/// Begins the audit line of a registration that may take topics from a device.
+fn audit_logout<'a>(operator: &'a Operator, device: &Device) -> AuditEntry<'a> {
+    let id = device.address.id();
+    let act = if device.topics.is_empty() {
+        "push device logged out"
+    } else {
+        "push registration replaced"
+    };
+    let withdrawal = Withdrawal::Logout {
+        device: id.to_string(),
+        subject: (*device.subject).to_owned(),
+        kept: device.topics.iter().map(ToString::to_string).collect(),
+    };
+    let touched = format!("topics left: {}", device.topics.len());
+    AuditEntry::new(operator, act, &id, touched, withdrawal)
 }

@@ -53,7 +53,7 @@ impl GrpcApi {
             let (client, credential) = (api.admit(caller)?, credential(caller)?);
             let credential = credential.as_ref().map(Secret::expose);
             let principal = api.edge.access().authenticate_admin(credential, client)?;
-            Ok(Operator::from_caller(caller, principal.rights))
+            Ok(Operator::from_caller(&api.edge, caller, principal.rights))
         })
     }
 
@@ -63,7 +63,7 @@ impl GrpcApi {
         Arc::new(move |caller, topic| {
             let principal = api.authenticate_now(caller)?;
             api.edge.access().check_delete(&principal, topic)?;
-            Ok(Operator::from_caller(caller, principal.rights))
+            Ok(Operator::from_caller(&api.edge, caller, principal.rights))
         })
     }
 

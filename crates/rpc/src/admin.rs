@@ -23,6 +23,7 @@
 //! 13. `cli/src/AREA.rs`: the subcommand.
 //! 14. `server/src/console/page/AREA.js`: the page.
 
+pub mod audit;
 pub(crate) mod cluster;
 pub(crate) mod grpc;
 pub mod hooks;

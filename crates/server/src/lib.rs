@@ -39,6 +39,9 @@ pub use fanfare_cluster::{AdoptCopyError, AdoptedCopy, adopt_copy};
 /// Points at which tests can pause a node during a membership change.
 pub use fanfare_consensus::barrier;
 
+/// The format of the audit log, which a command reads.
+pub use fanfare_edge::audit;
+
 /// The JSON of the admin routes, which commands print too.
 pub use fanfare_gateway::admin_json;
 

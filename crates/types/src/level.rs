@@ -182,3 +182,7 @@ pub const OUTBOX_OWNER: u32 = 12;
 
 /// From this level, a shard without any copy can be loaded from a snapshot or started empty (R5).
 pub const LOST_SHARDS: u32 = 12;
+
+/// From this level, restored push devices are silent until they register again or are released, and a
+/// restored cluster records whose audit log it continues.
+pub const AUDIT_REPLAY: u32 = 12;

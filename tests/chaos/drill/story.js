@@ -184,6 +184,7 @@ async function drill() {
   assert.deepEqual(await inventory(cluster), stored);
   // The snapshot predates this revocation, so the operator repeats it.
   await cluster.cli("token", "revoke", "eve");
+  await cluster.cli("push", "release", "--yes");
   await verifyHeld(cluster, oldPushes + oldWebhooks);
   say(`all ${acks.length} messages that were acked before it are back`);
 

@@ -164,6 +164,7 @@ fn compare_view(old: &View, new: &View, manifest: &Manifest) -> Result<()> {
     ensure!(is_own && is_complete, "{new:?}");
     let mut expected = View {
         lineage: Some(old.lineage()),
+        predecessor: new.predecessor,
         last_snapshot_ms: manifest.started_ms,
         version: new.version,
         cluster: new.cluster,

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_consensus::{Checkpoint, GroupId, Origin, Store, bootstrap_from};
 use fanfare_core::id::{ReplicaId, ShardId};
+use fanfare_core::level::AUDIT_REPLAY;
 use fanfare_core::load::{Load, Placed};
 use fanfare_core::shard::{Entry, Recreation};
 use fanfare_core::view::{Command, Recreated, View};
@@ -200,6 +201,7 @@ impl Target {
             let LoadStep::Begin {
                 total_bytes,
                 accepts_damage,
+                snapshot_ms,
             } = step
             else {
                 return Ok(LoadStatus::Unknown);
@@ -213,6 +215,7 @@ impl Target {
             *slot = Slot::Receiving(Receiving {
                 load: Load::new(number, total_bytes, now),
                 accepts_damage,
+                snapshot_ms,
                 file: None,
             });
             return Ok(LoadStatus::Accepted);
@@ -246,7 +249,7 @@ impl Target {
         *slot = Slot::Unknown;
         self.settle(slot).await?;
         self.create_dir(0).await?;
-        self.create_group(None).await?;
+        self.create_group(None, None).await?;
         tracing::warn!(shard = %self.shard, replica = %self.replica, "a lost shard starts empty");
         *slot = Slot::Loaded;
         self.report();
@@ -316,7 +319,8 @@ impl Target {
             let why = refused.why.clone();
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
-        self.create_group(Some(checkpoint)).await?;
+        self.create_group(Some(checkpoint), open.snapshot_ms)
+            .await?;
         let Self { shard, replica, .. } = *self;
         tracing::info!(%shard, %replica, damaged_tables = damage.len(), "a shard was loaded from a snapshot");
         self.shared.loads.damage.lock().insert(replica, damage);
@@ -325,7 +329,11 @@ impl Target {
 
     /// Writes the first snapshot of the new group. A lost shard begins its new epochs here, because no
     /// hold keeps clients away from it.
-    async fn create_group(&self, checkpoint: Option<Checkpoint>) -> io::Result<()> {
+    async fn create_group(
+        &self,
+        checkpoint: Option<Checkpoint>,
+        snapshot_ms: Option<u64>,
+    ) -> io::Result<()> {
         let deps = &self.shared.deps;
         let view = deps.view();
         let shards = u32::try_from(view.shards.len()).unwrap_or(u32::MAX);
@@ -343,9 +351,13 @@ impl Target {
             hooks: view.hooks.table(),
             secret: secret(&*deps.rng),
         });
+        let can_silence = view.level >= AUDIT_REPLAY;
         let adapt = move || {
             let mut shard = replica.shard.write();
             shard.leave_old_cluster();
+            if can_silence {
+                shard.silence_devices(snapshot_ms);
+            }
             let commands = recreation.map(|recreation| recreation.commands(&shard));
             let entry = |command| Entry {
                 running_ms: 0,

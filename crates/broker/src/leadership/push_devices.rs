@@ -58,6 +58,7 @@ impl Leadership {
             DeviceChange::Revoke { patterns, .. } => (None, 256 * (1 + patterns.len() as u64)),
             // It changes a whole page of devices, so it ends its entry.
             DeviceChange::Prune { .. } => (None, ENTRY_BYTES),
+            DeviceChange::Silence { .. } | DeviceChange::Release => (None, 32),
         };
         let running_ms = self.running_ms();
         let mut queue = self.device_writes.0.lock();

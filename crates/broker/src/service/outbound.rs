@@ -3,7 +3,7 @@
 use fanfare_core::code::Code;
 use fanfare_core::credential::Revoked;
 use fanfare_core::id::ShardId;
-use fanfare_core::level::{DEVICE_REMOVAL, OUTBOUND};
+use fanfare_core::level::{AUDIT_REPLAY, DEVICE_REMOVAL, OUTBOUND};
 use fanfare_core::link::ReadError;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::outbound::call::{Call, DeviceStatus, Reply};
@@ -57,9 +57,10 @@ pub(super) async fn execute(
             };
             write(&leader, change, |_| Ok(())).await?;
         }
+        Call::Release => write(&leader, DeviceChange::Release, |_| Ok(())).await?,
         Call::Find { filter, after } => {
             let (found, through) = lead.replica.read().find_devices(&filter, after);
-            (reply.devices, reply.through) = (describe(shared, found), through);
+            (reply.devices, reply.through) = (describe(shared, lead, found), through);
         }
         Call::Revoke {
             subject, patterns, ..
@@ -79,7 +80,9 @@ pub(super) async fn execute(
                     .with(|all, cx| all.on_seen(cx, shard, subject, (&topic, through)));
             }
         }
-        Call::Devices(subject) => reply.devices = describe(shared, devices_of(lead, &subject)),
+        Call::Devices(subject) => {
+            reply.devices = describe(shared, lead, devices_of(lead, &subject))
+        }
         Call::Status => {
             let status = shared.outbound.with(|all, cx| all.status(cx, shard));
             reply.status = Some(status.ok_or_else(|| ReadError::Reroute(lead.redirect()))?);
@@ -128,6 +131,7 @@ fn has_caught_up(lead: &Leadership, call: &Call) -> bool {
             revoked.is_some_and(|row| row.at_ms >= *revoked_ms)
         }
         Call::Find { .. } | Call::Prune { .. } => lead.replica.read().level() >= DEVICE_REMOVAL,
+        Call::Release => lead.replica.read().level() >= AUDIT_REPLAY,
         Call::Remove { .. } | Call::Seen { .. } | Call::Devices(_) | Call::Status => true,
     }
 }
@@ -148,6 +152,13 @@ async fn register(
     if lead.replica.read().level() >= DEVICE_REMOVAL {
         device.registered_ms = lead.clock.wall_ms();
     }
+    let is_narrowed = old.as_ref().is_some_and(|old| {
+        old.subject != subject
+            || old
+                .topics
+                .iter()
+                .any(|topic| !device.topics.contains(topic))
+    });
     let shrinks = device.cost() < old.as_ref().map_or(0, Device::cost);
     let (limits, options) = (&shared.push_limits, &lead.deps.options);
     let now = lead.clock.now();
@@ -175,7 +186,10 @@ async fn register(
             return Ok(removed);
         }
     }
-    let reply = written?;
+    let reply = Reply {
+        is_narrowed,
+        ..written?
+    };
     if reply.superseded_by.is_none() {
         shared.outbound.with(|all, _| all.on_registered(id));
     }
@@ -209,7 +223,9 @@ async fn remove(
     stamp: u64,
 ) -> Result<Reply, ReadError> {
     let change = DeviceChange::Remove(id);
-    write_stamped(shared, leader, id, stamp, change, |_| Ok(())).await
+    let mut reply = write_stamped(shared, leader, id, stamp, change, |_| Ok(())).await?;
+    reply.is_narrowed = reply.previous_owner.is_some();
+    Ok(reply)
 }
 
 /// Removes a device that its provider no longer knows, unless it has changed since that request.
@@ -305,7 +321,15 @@ fn devices_of(lead: &Leadership, subject: &str) -> Vec<Device> {
     ids.filter_map(|id| shard.device(id)).collect()
 }
 
-fn describe(shared: &Shared, devices: Vec<Device>) -> Vec<DeviceStatus> {
+fn describe(shared: &Shared, lead: &Leadership, devices: Vec<Device>) -> Vec<DeviceStatus> {
     let devices = devices.into_iter();
-    (shared.outbound).with(|all, _| devices.map(|device| all.describe(device)).collect())
+    let mut rows: Vec<DeviceStatus> =
+        (shared.outbound).with(|all, _| devices.map(|device| all.describe(device)).collect());
+    let shard = lead.replica.read();
+    for row in &mut rows {
+        if let Some(why) = shard.silence_of(row.id) {
+            row.last_error = Some(why.to_owned());
+        }
+    }
+    rows
 }

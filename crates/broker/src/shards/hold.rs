@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::id::{ShardId, Term};
+use fanfare_core::level::AUDIT_REPLAY;
+use fanfare_core::push::device::DeviceChange;
 use fanfare_core::shard::{Command, Entry};
 use fanfare_core::view;
 
@@ -57,8 +59,14 @@ impl State {
         // The copy may be from the moment before the shard followed its cluster to this level.
         let level = deps.view().level;
         let raise = (local.replica.read().level() < level).then_some(Command::SetLevel(level));
+        let silence = (level >= AUDIT_REPLAY && local.replica.read().device_count() > 0)
+            .then(|| Command::SetDevices(vec![DeviceChange::Silence { seconds }]));
         self.shared.spawn(async move {
-            for command in raise.into_iter().chain([Command::Repair { seconds }]) {
+            for command in raise
+                .into_iter()
+                .chain(silence)
+                .chain([Command::Repair { seconds }])
+            {
                 let entry = Entry {
                     running_ms: 0,
                     command,

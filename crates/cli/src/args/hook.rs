@@ -136,6 +136,31 @@ All conditions must hold. `fanfare trace anna` shows which notifications were se
         #[command(flatten)]
         common: CommonArgs,
     },
+    /// Count the devices, and those that are silent since a restore.
+    #[command(after_help = "\
+Examples:
+  fanfare push status
+  fanfare push status --json
+
+A device has one registration in each shard that has some of its topics.")]
+    Status {
+        #[command(flatten)]
+        common: CommonArgs,
+    },
+    /// Let restored devices receive notifications again, even if their users have logged out since.
+    #[command(after_help = "\
+Examples:
+  fanfare push release
+  fanfare push release --yes
+
+If you have the nodes' logs, run `fanfare audit replay` instead, which repeats the logouts first.")]
+    Release {
+        /// Do not ask for confirmation. Scripts need this.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
     /// Remove devices, or some of their topics. They get no more notifications until they register again.
     #[command(after_help = "\
 Examples:

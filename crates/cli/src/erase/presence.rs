@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::ask::count;
 use crate::connection::RetryingAdmin;
 use crate::failure::{Failure, is_refusal};
+use crate::message::Search;
 use crate::missing::MissingShards;
 use crate::output;
 use crate::scan::{self, Page, Topics};
@@ -32,6 +33,7 @@ struct Visits {
 type Rooms = BTreeMap<TopicName, Visits>;
 
 pub async fn erase(client: &RetryingAdmin, member: &str, is_json: bool) -> Result<(), Failure> {
+    let began = client.clock.now();
     let (mut rooms, missing) = find(client, member, "$events.>").await?;
     let mut remaining = Vec::new();
     if !rooms.is_empty() {
@@ -49,6 +51,12 @@ pub async fn erase(client: &RetryingAdmin, member: &str, is_json: bool) -> Resul
             }
         }
     }
+    let search = Search {
+        client,
+        pattern: crate::topic::pattern("$events.>")?,
+        author: member,
+    };
+    search.log(began).await?;
     let json = json!({ "subject": member, "presence_events": deleted });
     output::result(
         is_json,

@@ -2,7 +2,7 @@
 
 pub use fanfare_rpc::hooks::{
     DevicePage, DeviceQuery, DeviceRow, HookList, HookRow, HookSecret, HookState, HookUpdate,
-    NewHook,
+    NewHook, PushStatus,
 };
 
 use super::{Admin, explain_older_node, reject_older_node};
@@ -42,6 +42,18 @@ impl Admin {
     /// Deletes a webhook. Its backlog is not delivered.
     pub async fn delete_hook(&self, name: &str) -> Result<(), AdminError> {
         let call = self.call_with_retries(async |client| client.delete_hook(name.to_owned()).await);
+        call.await.map_err(explain_older_node)
+    }
+
+    /// Counts the push devices, and those that are silent since a restore.
+    pub async fn push_status(&self) -> Result<PushStatus, AdminError> {
+        let call = self.call_with_retries(async |client| client.push_status().await);
+        call.await.map_err(explain_older_node)
+    }
+
+    /// Lets restored push devices receive notifications again, even if their users have logged out since.
+    pub async fn release_devices(&self) -> Result<(), AdminError> {
+        let call = self.call_with_retries(async |client| client.release_devices().await);
         call.await.map_err(explain_older_node)
     }
 

@@ -108,6 +108,7 @@ impl View {
             version,
             cluster,
             lineage,
+            predecessor: _,
             level,
             rules,
             credentials,
@@ -148,6 +149,8 @@ impl View {
         let mut view = Self {
             version,
             lineage: Some(lineage.unwrap_or(cluster)),
+            predecessor: (lineage.is_some() && level >= crate::level::AUDIT_REPLAY)
+                .then_some(cluster),
             level,
             rules,
             credentials,

@@ -48,7 +48,7 @@ async fn register(call: Call, body: Body) -> Result<Response, Rejection> {
         ControlFlow::Break(response) => return Ok(response),
     };
     call.edge()
-        .register_device(&principal, &address, &topics)
+        .register_device(&principal, &call.context.id.text, &address, &topics)
         .await?;
     let topics: Vec<_> = topics.iter().map(TopicName::as_str).collect();
     let registered = json!({ "id": address.id().to_string(), "topics": topics });

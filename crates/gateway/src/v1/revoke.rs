@@ -39,7 +39,7 @@ async fn revoke(call: Call, body: Body) -> Result<Response, Rejection> {
     // The credential may have expired or been revoked while the body was arriving.
     edge.access().check_still_valid(&principal.rights)?;
     let request_id = call.context.id.text.clone();
-    let operator = Operator::from_client(&principal.client, principal.rights, request_id);
+    let operator = Operator::from_client(edge, &principal.client, principal.rights, request_id);
     let (mut response, revocation) = match request {
         Request::Subject(request) => {
             let response = json!({ "subject": request.subject });

@@ -13,6 +13,7 @@ use fanfare_types::replica::Findings;
 use fanfare_types::rule::Class;
 use tokio::sync::mpsc;
 
+use crate::audit::AuditAdmin;
 use crate::caller::{Caller, Reply};
 use crate::convert::wire::wire;
 use crate::keys::KeyAdmin;
@@ -31,7 +32,9 @@ pub type Statuses = mpsc::Receiver<Result<ClusterStatus, Refusal>>;
 
 /// `fanfare.v1.ClusterAdmin`. The implementation must check that the caller has the `admin` grant.
 #[cfg(feature = "node")]
-pub trait ClusterAdmin: KeyAdmin + HistoryAdmin + OutboxAdmin + TenantAdmin + TraceAdmin {
+pub trait ClusterAdmin:
+    AuditAdmin + KeyAdmin + HistoryAdmin + OutboxAdmin + TenantAdmin + TraceAdmin
+{
     /// Returns the cluster as this node sees it.
     fn view(&self, caller: Caller) -> Reply<ClusterStatus>;
 

@@ -37,6 +37,12 @@ pub trait HookAdmin: Send + Sync + 'static {
 
     /// Removes the selected topics from a page of devices, and returns what it removed.
     fn remove_devices(&self, caller: Caller, query: DeviceQuery) -> Reply<DevicePage>;
+
+    /// Counts the devices, and those that are silent since a restore.
+    fn push_status(&self, caller: Caller) -> Reply<PushStatus>;
+
+    /// Lets the silent devices receive notifications again.
+    fn release_devices(&self, caller: Caller) -> Reply<()>;
 }
 
 /// A request to create a webhook. It needs at least one pattern.
@@ -270,7 +276,22 @@ impl From<call::DevicePage> for DevicePage {
     }
 }
 
+/// The push devices of a cluster. A device counts once in each shard that has one of its topics.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PushStatus {
+    pub devices: u64,
+    /// The devices that were restored, and have neither registered again nor been released.
+    pub silent: u64,
+    /// The Unix time from which their logouts may be lost.
+    pub copied_ms: Option<u64>,
+    /// The shards whose leader did not respond. Their devices are not counted.
+    pub missing_shards: Vec<ShardId>,
+}
+
 wire! {
+    PushStatus = pb::PushStatus { devices, silent, copied_ms, missing_shards }
+    () as () = pb::ReleaseDevicesResponse {}
     NewHook = pb::CreateHookRequest { name, url, topics in Unindexed, presence in Unindexed, ends in Unindexed, batch, parallel }
     HookUpdate = pb::UpdateHookRequest { name, url, batch, parallel, paused }
     HookSecret = pb::HookSecret { name, secret, retention }

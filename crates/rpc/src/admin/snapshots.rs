@@ -154,6 +154,8 @@ pub enum LoadStep {
         total_bytes: u64,
         /// Whether tables of messages may be damaged or absent.
         accepts_damage: bool,
+        /// When the snapshot was started, in Unix milliseconds.
+        snapshot_ms: Option<u64>,
     },
     Write {
         /// The ID of a table, or `None` for the checkpoint.
@@ -210,7 +212,7 @@ wire! {
 wire_oneof! {
     LoadStep = load_shard_request::Step {
         fields {
-            begin: Begin { total_bytes, accepts_damage }
+            begin: Begin { total_bytes, accepts_damage, snapshot_ms }
             write: Write { table, position, data }
         }
         flags { Finish, Cancel, Empty }

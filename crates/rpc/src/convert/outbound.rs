@@ -13,9 +13,9 @@ use crate::pb::peer::{self as pb, delivery_call, delivery_reply, delivery_result
 wire! {
     (ShardId, Call) as (shard, call) = pb::DeliveryCall { shard, call in Required }
     Result<Reply, ReadError> as result = pb::DeliveryResult { result in Required }
-    Reply = pb::DeliveryReply { devices, status, superseded_by, previous_owner, is_gone, through }
+    Reply = pb::DeliveryReply { devices, status, superseded_by, previous_owner, is_gone, through, is_narrowed }
     DeviceStatus = delivery_reply::Device { id, provider, topics, last_error, subject, registered_ms }
-    OutboundStatus = delivery_reply::Status { hooks_version, hooks, providers }
+    OutboundStatus = delivery_reply::Status { hooks_version, hooks, providers, devices, silent, copied_ms }
     HookStatus = delivery_reply::Hook { id, lag, missed, oldest_ms, failing_ms, last_error, blocked, blocked_topics, loss }
     BlockedTopic = delivery_reply::BlockedTopic { topic, position, failing_ms, error }
     HookLoss = delivery_reply::HookLoss { missed, topic }
@@ -33,7 +33,7 @@ wire_oneof! {
             prune: Prune { filter, after, through }
         }
         values { Devices = Devices }
-        flags { Status }
+        flags { Status, Release }
     }
     Result<Reply, ReadError> = delivery_result::Result { values { Ok = Reply, Err = None } }
 }

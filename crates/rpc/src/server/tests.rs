@@ -45,6 +45,7 @@ use crate::testing::{Served, machine, serve, view};
 use crate::topics::{Preview, TopicInfo, TopicRow};
 
 mod admin;
+mod audit;
 mod client;
 mod hooks;
 mod keys;

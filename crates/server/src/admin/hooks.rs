@@ -12,10 +12,11 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::secret::Secret;
 use fanfare_core::view::{Command, View};
 use fanfare_edge::Operator;
+use fanfare_edge::audit::Withdrawal;
 use fanfare_outbound::hook::{check_url, secret_text};
 use fanfare_rpc::hooks::{
     DevicePage, DeviceQuery, DeviceRow, HookAdmin, HookList, HookRow, HookSecret, HookUpdate,
-    NewHook,
+    NewHook, PushStatus,
 };
 use fanfare_rpc::public::{Caller, Reply};
 
@@ -101,7 +102,17 @@ impl HookAdmin for Admin {
             let view = admin.view_with_hooks()?;
             let (id, hook) = find_editable(&view, &name)?;
             let deleted = record(&*admin.handle, Command::DeleteHook { id }).await;
-            operator.log_action("hook deleted", &name, &describe(hook), &deleted);
+            let withdrawal = Withdrawal::Hook {
+                name: name.clone(),
+                made_ms: hook.made.as_ref().map(|made| made.wall_ms),
+            };
+            operator.log_withdrawal(
+                "hook deleted",
+                &name,
+                &describe(hook),
+                Some(withdrawal),
+                &deleted,
+            );
             deleted.map(drop)
         })
     }
@@ -110,6 +121,25 @@ impl HookAdmin for Admin {
         self.as_operator(&caller, |admin, _| async move {
             let devices = admin.edge.leaders().devices(&subject).await?;
             Ok(devices.into_iter().map(DeviceRow::from).collect())
+        })
+    }
+
+    fn push_status(&self, caller: Caller) -> Reply<PushStatus> {
+        self.as_operator(&caller, |admin, _| async move {
+            let (all, missing) = admin.edge.leaders().status(LIST_TIMEOUT).await;
+            let mut status = PushStatus::default();
+            (status.devices, status.silent) = (all.devices, all.silent);
+            (status.copied_ms, status.missing_shards) = (all.copied_ms, missing);
+            Ok(status)
+        })
+    }
+
+    fn release_devices(&self, caller: Caller) -> Reply<()> {
+        self.as_operator_to_completion(&caller, |admin, operator| async move {
+            let released = admin.edge.leaders().release_devices().await;
+            let touched = "they get notifications again";
+            operator.log_action("push devices released", &"all", &touched, &released);
+            released
         })
     }
 

@@ -11,6 +11,7 @@ use fanfare_core::name::TopicPattern;
 use fanfare_core::quota::TenantName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::Command;
+use fanfare_edge::audit::Withdrawal;
 use fanfare_edge::{Operator, token};
 use fanfare_rpc::keys::{
     KeyAdmin, KeyRow, MadeKey, NewKey, NewRevocation, Revocation, RevocationPage, RevocationQuery,
@@ -105,11 +106,22 @@ impl KeyAdmin for Admin {
     }
 
     fn revoke_key(&self, caller: Caller, name: String) -> Reply<()> {
-        self.as_operator(&caller, |admin, operator| async move {
+        self.as_operator_to_completion(&caller, |admin, operator| async move {
             check_is_no_key(&name, "name")?;
+            let known = Arc::clone(&admin.handle.view().borrow().credentials);
+            let key = Withdrawal::Key {
+                name: name.clone(),
+                made_ms: known.named(&name).map(|(_, key)| key.made_ms),
+            };
             let delete = Command::DeleteKey { name: name.clone() };
             let revoked = record_revocation(&*admin.handle, delete).await;
-            operator.log_action("API key revoked", &name, &"its sessions end", &revoked);
+            operator.log_withdrawal(
+                "API key revoked",
+                &name,
+                &"its sessions end",
+                Some(key),
+                &revoked,
+            );
             revoked
         })
     }
@@ -144,7 +156,11 @@ impl KeyAdmin for Admin {
             };
             let lifted = record_revocation(&*admin.handle, lift).await;
             let touched = before.map_or("it had none", |_| "its tokens are valid again");
-            operator.log_action("revocation lifted", &subject, &touched, &lifted);
+            let lift = before.map(|row| Withdrawal::Lift {
+                subject: subject.clone(),
+                revoked_ms: row.as_of(admin.clock.wall_ms()).at_ms,
+            });
+            operator.log_withdrawal("revocation lifted", &subject, &touched, lift, &lifted);
             lifted.map(|()| before.is_some())
         })
     }

@@ -16,6 +16,7 @@ mod outbox;
 mod pins;
 mod quotas;
 mod repair;
+mod replay;
 mod revoke;
 mod rules;
 mod scrub;

@@ -10,12 +10,15 @@ use fanfare_core::credential::{CLOCK_TOLERANCE_MS, Revoked, check_subject};
 use fanfare_core::level::{ACCESS_RECORDS, TENANT_ERASURE};
 use fanfare_core::millis;
 use fanfare_core::name::TopicPattern;
+use fanfare_core::quota::TenantName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{Command, View};
 use fanfare_edge::Operator;
+use fanfare_edge::audit::{AuditEntry, Withdrawal};
 use fanfare_edge::config::Revoker;
 use fanfare_edge::token::{MAX_PATTERNS, looks_like_key};
 use fanfare_host::Clock;
+use fanfare_rpc::audit::PastRevocation;
 use fanfare_rpc::keys::{NewRevocation, Revocation};
 use fanfare_rpc::public::Reply;
 use fanfare_rpc::tenants::TenantRevocation;
@@ -92,7 +95,11 @@ impl SubjectRevoker {
         Err(Refusal::new(Code::InvalidArgument, why).field("tenant"))
     }
 
-    async fn record(&self, request: &NewRevocation) -> Result<Revocation, Refusal> {
+    async fn record(
+        &self,
+        operator: &Operator,
+        request: &NewRevocation,
+    ) -> Result<Revocation, Refusal> {
         let invalid = |field, why: String| Refusal::new(Code::InvalidArgument, why).field(field);
         require_cluster(&*self.handle)?;
         if request.topics.len() > MAX_PATTERNS {
@@ -116,13 +123,46 @@ impl SubjectRevoker {
             ends_ms: request.duration.map(after),
             other_ms: other_ms.filter(|_| views.borrow().level >= ACCESS_RECORDS),
         };
-        let subject = request.subject.as_str().into();
-        record_revocation(&*self.handle, Command::Revoke { subject, row }).await?;
+        let push_topics = request.topics.iter().map(ToString::to_string).collect();
+        self.propose(
+            operator,
+            &request.subject,
+            row,
+            describe(request),
+            Some(push_topics),
+        )
+        .await?;
         // An earlier revocation may last longer.
         let stored = views.borrow().credentials.revoked.get(&request.subject);
         let stored_end = stored.map_or(0, |stored| stored.as_of(at_ms).end_ms());
         let ends_ms = row.ends_ms.map(|end| end.max(stored_end));
         Ok(Revocation::new(at_ms, ends_ms))
+    }
+
+    /// Records a row, and writes its audit line even if the caller leaves.
+    async fn propose(
+        &self,
+        operator: &Operator,
+        subject: &str,
+        row: Revoked,
+        touched: String,
+        push_topics: Option<Vec<String>>,
+    ) -> Result<(), Refusal> {
+        let (act, what) = match TenantName::from_subject(subject) {
+            Some(tenant) => ("tokens of a tenant revoked", tenant.to_string()),
+            None => ("tokens revoked", subject.to_owned()),
+        };
+        let withdrawal = Withdrawal::Tokens {
+            subject: subject.to_owned(),
+            revoked_ms: row.at_ms,
+            ends_ms: row.ends_ms,
+            other_ms: row.other_ms,
+            push_topics,
+        };
+        let mut entry = AuditEntry::new(operator, act, &what, touched, withdrawal);
+        let subject = subject.into();
+        entry.result = record_revocation(&*self.handle, Command::Revoke { subject, row }).await;
+        entry.result.clone()
     }
 }
 
@@ -150,10 +190,7 @@ impl Revoker for SubjectRevoker {
         async move {
             check_is_no_key(&request.subject, "subject")?;
             check_argument(&request.subject)?;
-            let revoked = revoker.record(&request).await;
-            let touched = describe(&request);
-            operator.log_action("tokens revoked", &request.subject, &touched, &revoked);
-            revoked
+            revoker.record(&operator, &request).await
         }
         .boxed()
     }
@@ -164,15 +201,44 @@ impl Revoker for SubjectRevoker {
             revoker.check_tenant_level()?;
             let mut request = NewRevocation::new(wanted.tenant.subject());
             (request.duration, request.caller_ms) = (wanted.duration, wanted.caller_ms);
-            let revoked = revoker.record(&request).await;
-            let touched = describe(&request);
-            operator.log_action(
-                "tokens of a tenant revoked",
-                &wanted.tenant,
-                &touched,
-                &revoked,
-            );
-            revoked
+            revoker.record(&operator, &request).await
+        }
+        .boxed()
+    }
+
+    fn repeat(&self, operator: Operator, past: PastRevocation) -> Reply<()> {
+        let revoker = self.clone();
+        async move {
+            if TenantName::from_subject(&past.subject).is_none() {
+                check_argument(&past.subject)?;
+            }
+            let expired_ms = past.revoked_ms.saturating_add(millis(revoker.token_age));
+            let row = Revoked {
+                at_ms: past.revoked_ms,
+                until_ms: expired_ms.max(past.ends_ms.unwrap_or(0)),
+                ends_ms: past.ends_ms,
+                other_ms: past.other_ms,
+            };
+            let now_ms = checked_wall_ms(&*revoker.handle, &*revoker.clock)?;
+            if row.is_ahead(now_ms) {
+                let why =
+                    "the revocation is dated in the future: use `fanfare token revoke` instead";
+                return Err(Refusal::new(Code::InvalidArgument, why).field("revoked_ms"));
+            }
+            let stored = revoker
+                .handle
+                .view()
+                .borrow()
+                .credentials
+                .revoked
+                .get(&past.subject);
+            if stored.is_some_and(|stored| stored.as_of(now_ms).at_ms >= row.as_of(now_ms).at_ms) {
+                return Ok(());
+            }
+            let touched = format!("tokens issued until {} ms are no longer valid", row.at_ms);
+            revoker
+                .propose(&operator, &past.subject, row, touched, None)
+                .await
         }
         .boxed()
     }

@@ -3,6 +3,7 @@
 
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
+use fanfare_edge::audit::Withdrawal;
 use fanfare_rpc::inspect::{NodeRequest, NodeResponse};
 use fanfare_rpc::keys::Revocation;
 use fanfare_rpc::public::{Caller, Reply};
@@ -39,10 +40,13 @@ Ok(erasure)
     fn finish_deletion(&self, caller: Caller, pattern: TopicPattern) -> Reply<Vec<String>> {
         self.as_operator_to_completion(&caller, |admin, operator| async move {
             let result = admin.delete_remains(&pattern).await;
-            operator.log_action(
+            operator.log_withdrawal(
                 "deletion finished",
                 &pattern,
                 &"forgotten topics and caches",
+                Some(Withdrawal::Forgotten {
+                    pattern: pattern.to_string(),
+                }),
                 &result,
             );
             result

@@ -65,6 +65,11 @@ impl OutboundGauges {
                 failures.insert(format!("push {name}"), remark);
             }
         }
+        if status.silent > 0 {
+            let remark = "restored push devices get no notifications until they register again, because their \
+                          users may have logged out: run `fanfare audit replay`, or see `fanfare push status`";
+            failures.insert("restored devices".to_owned(), remark.to_owned());
+        }
         *self.hooks.lock() = rows;
         for remark in remarks.replace_all("delivery to ", failures) {
             tracing::warn!("{remark}");

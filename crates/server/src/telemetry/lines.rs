@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use fanfare_edge::audit;
 use fanfare_host::Counter;
 use parking_lot::{Condvar, Mutex};
 use tracing_subscriber::fmt::MakeWriter;
@@ -13,6 +14,8 @@ use tracing_subscriber::fmt::MakeWriter;
 /// Maximum number of queued bytes. Further lines are dropped, so that a stalled reader cannot stall
 /// the node.
 const MAX_QUEUED_BYTES: usize = 1 << 20;
+/// Audit lines are queued up to this size, because a restore needs them, and other lines come in storms.
+const MAX_QUEUED_AUDIT_BYTES: usize = 8 << 20;
 /// Delay before retrying a write to a full non-blocking pipe.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -55,8 +58,12 @@ impl LineWriter {
 
     /// Queues whole lines, or counts them as lost if the queue is full.
     pub(super) fn put(&self, text: &[u8]) {
+        self.put_within(text, MAX_QUEUED_BYTES);
+    }
+
+    fn put_within(&self, text: &[u8], max_bytes: usize) {
         let mut queue = self.0.queue.lock();
-        if queue.bytes.len() + text.len() > MAX_QUEUED_BYTES {
+        if queue.bytes.len() + text.len() > max_bytes {
             return self.0.lost.add(count(text));
         }
         queue.bytes.extend_from_slice(text);
@@ -132,17 +139,39 @@ fn count(text: &[u8]) -> u64 {
     text.iter().filter(|byte| **byte == b'\n').count() as u64
 }
 
-impl<'a> MakeWriter<'a> for LineWriter {
-    type Writer = Self;
+/// Queues the text of one event.
+pub(super) struct EventWriter<'a> {
+    lines: &'a LineWriter,
+    is_audit: bool,
+}
 
-    fn make_writer(&'a self) -> Self {
-        self.clone()
+impl<'a> MakeWriter<'a> for LineWriter {
+    type Writer = EventWriter<'a>;
+
+    fn make_writer(&'a self) -> EventWriter<'a> {
+        EventWriter {
+            lines: self,
+            is_audit: false,
+        }
+    }
+
+    fn make_writer_for(&'a self, event: &tracing::Metadata<'_>) -> EventWriter<'a> {
+        EventWriter {
+            lines: self,
+            is_audit: event.target() == audit::TARGET,
+        }
     }
 }
 
-impl Write for LineWriter {
+impl Write for EventWriter<'_> {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        self.put(text);
+        match str::from_utf8(text) {
+            Ok(text) if !self.is_audit && text.contains(audit::TARGET) => {
+                self.lines.put(audit::escape_target(text).as_bytes())
+            }
+            Ok(_) | Err(_) if self.is_audit => self.lines.put_within(text, MAX_QUEUED_AUDIT_BYTES),
+            Ok(_) | Err(_) => self.lines.put(text),
+        }
         Ok(text.len())
     }
 

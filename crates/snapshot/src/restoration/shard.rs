@@ -110,6 +110,7 @@ impl Attempt<'_> {
         self.take(LoadStep::Begin {
             total_bytes: files.map(|file| file.length).sum(),
             accepts_damage,
+            snapshot_ms: Some(self.run.manifest.started_ms),
         })
         .await?;
         let (tables, mut accepted) = (self.send_checkpoint().await?, Vec::new());

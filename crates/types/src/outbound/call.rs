@@ -51,6 +51,8 @@ pub enum Call {
         after: Option<DeviceId>,
         through: Option<DeviceId>,
     },
+    /// Ends the silence of restored devices. It requires feature level 12.
+    Release,
 }
 
 /// The response to a [`Call`]. What the call did not ask for is empty.
@@ -62,6 +64,8 @@ pub struct Reply {
     pub superseded_by: Option<u64>,
     /// The owner that the device had in this shard, if the call changed the device.
     pub previous_owner: Option<Arc<str>>,
+    /// The registration has replaced another owner's, or has taken a topic from the device.
+    pub is_narrowed: bool,
     /// The provider has reported that the call's address will never be valid again.
     pub is_gone: bool,
     /// The last ID that `devices` covers, if there may be more.
@@ -129,6 +133,11 @@ pub struct OutboundStatus {
     pub hooks: Vec<HookStatus>,
     /// The providers that are failing.
     pub providers: Vec<ProviderFailure>,
+    /// The devices, and those that are silent since a restore. A device counts in each of its shards.
+    pub devices: u64,
+    pub silent: u64,
+    /// The wall-clock time from which the logouts of silent devices may be lost.
+    pub copied_ms: Option<u64>,
 }
 
 /// The backlog and the health of a hook.
@@ -227,6 +236,9 @@ impl OutboundStatus {
             hooks_version: (parts.iter().map(|part| part.hooks_version).min()).unwrap_or(0),
             hooks: merge_by(hooks, |row| row.id, add_hook),
             providers: ProviderFailure::longest(providers),
+            devices: parts.iter().map(|part| part.devices).sum(),
+            silent: parts.iter().map(|part| part.silent).sum(),
+            copied_ms: parts.iter().filter_map(|part| part.copied_ms).min(),
         }
     }
 }

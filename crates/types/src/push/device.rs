@@ -226,4 +226,11 @@ pub enum DeviceChange {
         after: Option<DeviceId>,
         through: Option<DeviceId>,
     },
+    /// Silences all devices, unless the shard has already applied the `Repair` of these `seconds`. This
+    /// and the next change require feature level 12.
+    Silence {
+        seconds: u64,
+    },
+    /// Ends the silence of all devices.
+    Release,
 }

@@ -91,6 +91,7 @@ fn clients_continue_after_the_restore_of_a_snapshot_taken_under_faults() {
         world.until("later acks", |world| world.events.acks() >= acks + 100)?;
 
         restore_during_power_cut(world, &backups, &second)?;
+        world.administer(0, async |admin| admin.release_devices().await)?;
         world.administer(0, async |admin| admin.resume().await)?;
         world.until("all replicas", has_all_replicas)?;
         world.pass(secs(5))?;

@@ -47,6 +47,8 @@ pub struct View {
     pub cluster: ClusterId,
     /// The value of [`Self::lineage`], if it differs from `cluster`.
     pub lineage: Option<ClusterId>,
+    /// The cluster whose snapshot this one was restored from, if that was not the first of the lineage.
+    pub predecessor: Option<ClusterId>,
     /// The feature level, which every binary in the cluster supports.
     pub level: u32,
     pub nodes: BTreeMap<NodeId, Node>,
@@ -156,6 +158,7 @@ impl View {
             version: 0,
             cluster: ClusterId(0),
             lineage: None,
+            predecessor: None,
             level: 0,
             nodes: BTreeMap::new(),
             departing: BTreeMap::new(),

@@ -388,6 +388,9 @@ impl OutboundScheduler {
             hooks_version: shard.hooks().version,
             hooks: shard.hooks().rows.keys().map(status).collect(),
             providers,
+            devices: shard.device_count() as u64,
+            silent: shard.silent_devices(),
+            copied_ms: shard.devices_copied_ms(),
         })
     }
 

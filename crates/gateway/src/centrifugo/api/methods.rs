@@ -110,7 +110,8 @@ impl Backend {
                 self.principal.rights.clone(),
                 self.call.context.id.text.clone(),
             );
-            let operator = Operator::from_client(&self.call.client, rights, request_id);
+            let operator =
+                Operator::from_client(self.call.edge(), &self.call.client, rights, request_id);
             operator.log_action(
                 "disconnected",
                 &selected,

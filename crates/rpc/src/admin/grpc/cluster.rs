@@ -11,6 +11,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::admin::cluster::{Changed, ClusterChange, Repair, RepairRequest, Sample, Upgraded};
+use crate::audit::{Ancestry, AuthorDeletion, PastRevocation};
 use crate::caller::Caller;
 use crate::client::MAX_MESSAGE;
 use crate::client::public::{PublicClient, await_response};
@@ -66,6 +67,9 @@ service! {
         finish_deletion(FinishDeletionRequest) -> FinishDeletionResponse = finish_deletion(pattern: TopicPattern) -> Vec<String>;
         list_revocations(ListRevocationsRequest) -> ListRevocationsResponse = revocations(query: RevocationQuery) -> RevocationPage;
         lift_revocation(LiftRevocationRequest) -> LiftRevocationResponse = lift_revocation(subject: String) -> bool;
+        get_ancestry(GetAncestryRequest) -> Ancestry = ancestry() -> Ancestry;
+        repeat_revocation(RepeatRevocationRequest) -> RepeatRevocationResponse = repeat_revocation(past: PastRevocation) -> ();
+        log_author_deletion(LogAuthorDeletionRequest) -> LogAuthorDeletionResponse = log_author_deletion(deletion: AuthorDeletion) -> ();
     }
     by_hand {
         async fn get_view(&self, request: Request<pb::GetViewRequest>) -> Rpc<pb::ClusterView> {

@@ -9,6 +9,7 @@ use crate::client::MAX_MESSAGE;
 use crate::client::public::{PublicClient, await_response};
 use crate::hooks::{
     DevicePage, DeviceQuery, DeviceRow, HookAdmin, HookList, HookSecret, HookUpdate, NewHook,
+    PushStatus,
 };
 use crate::pb::v1 as pb;
 use crate::pb::v1::hook_admin_client::HookAdminClient;
@@ -29,6 +30,8 @@ service! {
         list_devices(ListDevicesRequest) -> ListDevicesResponse = devices(subject: String) -> Vec<DeviceRow>;
         find_devices(DeviceQuery) -> DevicePage = find_devices(query: DeviceQuery) -> DevicePage;
         remove_devices(DeviceQuery) -> DevicePage = remove_devices(query: DeviceQuery) -> DevicePage;
+        get_push_status(GetPushStatusRequest) -> PushStatus = push_status() -> PushStatus;
+        release_devices(ReleaseDevicesRequest) -> ReleaseDevicesResponse = release_devices() -> ();
     }
     by_hand {
         async fn create(&self, request: Request<pb::CreateHookRequest>) -> Rpc<pb::HookSecret> {

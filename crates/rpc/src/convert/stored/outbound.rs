@@ -71,8 +71,10 @@ wire_oneof! {
         fields {
             revoke: Revoke { subject, patterns }
             prune: Prune { filter, after, through }
+            silence: Silence { seconds }
         }
         values { Set = Set, Remove = Remove, Gone = Gone }
+        flags { Release }
     }
     Advance = advance::Step {
         fields {

@@ -18,7 +18,7 @@ use crate::pb::stored as pb;
 wire! {
     View = pb::View {
         version, nodes, cluster, level, departing, missed, given_up, meta, shards, rules in Required, credentials, payload_limit,
-        next_node, next_replica, hooks, quotas, lineage, last_snapshot_ms, verified_snapshot_ms, repositories,
+        next_node, next_replica, hooks, quotas, lineage, predecessor, last_snapshot_ms, verified_snapshot_ms, repositories,
         hold, held_at, copy_of
     }
     (NodeId, Option<NodeId>) as (node, successor) = pb::Departing { node, successor }

@@ -3,11 +3,12 @@
 use super::*;
 use crate::hooks::{
     DevicePage, DeviceQuery, DeviceRow, HookAdmin, HookList, HookSecret, HookUpdate, NewHook,
+    PushStatus,
 };
 
 pub(super) struct Echo;
 
-fn echo<T>(request: &dyn std::fmt::Debug) -> Reply<T> {
+pub(super) fn echo<T>(request: &dyn std::fmt::Debug) -> Reply<T> {
     let refusal = Refusal::new(Code::InvalidArgument, format!("{request:?}"));
     async move { Err(refusal) }.boxed()
 }
@@ -35,6 +36,14 @@ impl HookAdmin for Echo {
 
     fn devices(&self, _caller: Caller, subject: String) -> Reply<Vec<DeviceRow>> {
         echo(&subject)
+    }
+
+    fn push_status(&self, _caller: Caller) -> Reply<PushStatus> {
+        echo(&())
+    }
+
+    fn release_devices(&self, _caller: Caller) -> Reply<()> {
+        echo(&())
     }
 
     fn find_devices(&self, _caller: Caller, query: DeviceQuery) -> Reply<DevicePage> {

@@ -123,6 +123,7 @@ async fn the_steps_of_a_load_survive_the_wire() {
     let begin = LoadStep::Begin {
         total_bytes: 1,
         accepts_damage: true,
+        snapshot_ms: Some(2),
     };
     let write = |table| LoadStep::Write {
         table,

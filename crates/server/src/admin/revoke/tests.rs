@@ -80,7 +80,10 @@ async fn revoked(
     node.wall_ms.store(wall_ms, Ordering::Relaxed);
     let mut request = NewRevocation::new("anna");
     request.caller_ms = caller_ms;
-    revoker.record(&request).await.unwrap();
+    revoker
+        .record(&Operator::default(), &request)
+        .await
+        .unwrap();
     node.wall_ms.store(NOW, Ordering::Relaxed);
     node
 }
@@ -127,7 +130,10 @@ async fn a_revocation_fails_while_this_node_still_accepts_the_tokens() {
     });
     let revoker = SubjectRevoker::new(node.clone(), node, &Auth::default());
     let request = NewRevocation::new("anna");
-    let refusal = revoker.record(&request).await.unwrap_err();
+    let refusal = revoker
+        .record(&Operator::default(), &request)
+        .await
+        .unwrap_err();
     assert_eq!(refusal.code, Code::OutcomeUnknown);
     assert!(refusal.detail.contains("recorded, but not in effect"));
 }

@@ -1,5 +1,7 @@
 //! The devices that follow a shard's topics: registration, limits, expiry, search and removal.
 
+mod silence;
+
 use std::sync::Arc;
 
 use crate::level::DEVICE_REMOVAL;
@@ -138,7 +140,10 @@ impl Shard {
                     Some(mut old) => {
                         let gains_time = old.registered_ms == 0 && new.registered_ms > 0;
                         old.registered_ms = new.registered_ms;
-                        age_ms >= RENEW_MS || gains_time || old != normalized(new)
+                        age_ms >= RENEW_MS
+                            || self.outbound.devices.is_silent(id)
+                            || gains_time
+                            || old != normalized(new)
                     }
                     None => !new.topics.is_empty(),
                 }
@@ -153,6 +158,8 @@ impl Shard {
                 after,
                 through,
             } => !self.selected(filter, *after, *through).is_empty(),
+            DeviceChange::Silence { .. } => self.device_count() > 0,
+            DeviceChange::Release => self.silent_devices() > 0,
         }
     }
 
@@ -183,6 +190,16 @@ impl Shard {
                     after,
                     through,
                 } => self.prune(filter, *after, *through, applying),
+                DeviceChange::Silence { seconds } => {
+                    if self.repaired_at() < *seconds {
+                        self.silence_devices(None);
+                    }
+                    applying.digest.number(self.silent_devices());
+                }
+                DeviceChange::Release => {
+                    applying.digest.number(self.silent_devices());
+                    self.outbound.devices.set_silence(None);
+                }
             }
         }
     }
@@ -238,7 +255,8 @@ impl Shard {
         if self.device_subject(id) != Some(&*device.subject) {
             self.remove_device(id, applying);
         }
-        self.put_device(id, device, self.header.running_ms, applying);
+        let renewed_ms = self.outbound.devices.renewal_time(self.header.running_ms);
+        self.put_device(id, device, renewed_ms, applying);
         let all = self.devices_of(&device.subject);
         let others = all.iter().filter(|other| **other != id);
         if all.len() > MAX_PER_SUBJECT

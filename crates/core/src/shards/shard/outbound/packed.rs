@@ -45,6 +45,10 @@ impl PackedDevice {
         self.0.header.header.1
     }
 
+    pub(super) fn registered_ms(&self) -> u64 {
+        self.0.header.header.2
+    }
+
     pub(super) fn subject(&self) -> &[u8] {
         self.field(SUBJECT)
     }
@@ -68,7 +72,7 @@ impl PackedDevice {
             subject: str::from_utf8(self.subject()).ok()?.into(),
             address: PushAddress::from_parts(self.0.slice[0], address)?,
             topics: topics.collect::<Option<_>>()?,
-            registered_ms: self.0.header.header.2,
+            registered_ms: self.registered_ms(),
         })
     }
 

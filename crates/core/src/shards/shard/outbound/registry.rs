@@ -56,6 +56,15 @@ order_by! { ByRenewal, (u64, DeviceId), |it| (it.0.renewed_ms(), it.0.id()) }
 struct ByTopic(PackedDevice, FieldOffset);
 order_by! { ByTopic, (&[u8], DeviceId), |it| (it.0.field(it.1), it.0.id()) }
 
+/// Marks the devices that came from a copy of the shard, which may lack their logouts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Silence {
+    /// The devices that were last renewed up to this running time are silent.
+    pub(super) through_ms: u64,
+    /// The copy has all logouts before this wall-clock time.
+    pub(super) copied_ms: u64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     by_id: ChunkMap<ById, ()>,
@@ -63,6 +72,9 @@ pub(super) struct Registry {
     by_renewal: ChunkMap<ByRenewal, ()>,
     by_topic: ChunkMap<ByTopic, ()>,
     bytes: u64,
+    silence: Option<Silence>,
+    /// The number of devices that `silence` covers.
+    silent: u64,
 }
 
 impl Registry {
@@ -85,6 +97,7 @@ impl Registry {
         self.by_renewal.insert(ByRenewal(packed.clone()), ());
         self.by_id.insert(ById(packed), ());
         self.bytes += new.cost();
+        self.silent += u64::from(self.is_silent_at(renewed_ms));
         old
     }
 
@@ -96,6 +109,7 @@ impl Registry {
         self.by_subject.remove(&BySubject(packed.clone()));
         self.by_renewal.remove(&ByRenewal(packed.clone()));
         self.by_id.remove(&ById(packed.clone()));
+        self.silent -= u64::from(self.is_silent_at(packed.renewed_ms()));
         packed.unpack().inspect(|old| self.bytes -= old.cost())
     }
 
@@ -106,6 +120,39 @@ impl Registry {
 
     pub(super) fn renewed_ms(&self, id: DeviceId) -> u64 {
         self.get(id).map_or(0, PackedDevice::renewed_ms)
+    }
+
+    pub(super) fn silence(&self) -> Option<Silence> {
+        self.silence
+    }
+
+    pub(super) fn set_silence(&mut self, silence: Option<Silence>) {
+        self.silence = silence;
+        let renewals = self.by_renewal.iter().map(|(it, ())| it.key().0);
+        self.silent = renewals.take_while(|ms| self.is_silent_at(*ms)).count() as u64;
+    }
+
+    pub(super) fn silent_count(&self) -> u64 {
+        self.silent
+    }
+
+    pub(super) fn is_silent(&self, id: DeviceId) -> bool {
+        self.silent > 0
+            && self
+                .get(id)
+                .is_some_and(|device| self.is_silent_at(device.renewed_ms()))
+    }
+
+    fn is_silent_at(&self, renewed_ms: u64) -> bool {
+        self.silence
+            .is_some_and(|silence| renewed_ms <= silence.through_ms)
+    }
+
+    /// Returns the time to store for a registration, which a silence in the same millisecond must not cover.
+    pub(super) fn renewal_time(&self, running_ms: u64) -> u64 {
+        self.silence.map_or(running_ms, |silence| {
+            running_ms.max(silence.through_ms.saturating_add(1))
+        })
     }
 
     /// Returns the earliest time of a renewal, with its device.

@@ -365,3 +365,41 @@ fn the_pages_of_several_shards_cover_each_device_once() {
     assert_eq!((topics.len(), topics.iter().sum()), (900, 1_200_usize));
     assert_eq!(worlds.map(|world| world.shard.device_count()), [0, 0]);
 }
+
+#[test]
+fn a_restored_device_is_silent_until_it_registers_again_or_is_released() {
+    let mut world = World::with_push();
+    let anna = world.register(device("anna", 1, &["a"]));
+    let ben = world.register(device("ben", 2, &["a"]));
+    let silent = |world: &World| [anna, ben].map(|id| world.shard.silence_of(id).is_some());
+    world.shard.silence_devices(Some(7_000));
+    world.restart();
+    assert_eq!(silent(&world), [true, true]);
+
+    let unchanged = DeviceChange::Set(device("anna", 1, &["a"]));
+    assert!(world.shard.changes_devices(&unchanged, 0));
+    world.apply(Command::SetDevices(vec![unchanged]));
+    assert_eq!(world.shard.silent_devices(), 1);
+    world.restart();
+    assert_eq!(silent(&world), [false, true]);
+
+    world.shard.silence_devices(Some(9_000));
+    assert_eq!(silent(&world), [true, true]);
+    assert_eq!(world.shard.devices_copied_ms(), Some(7_000));
+    world.apply(Command::SetDevices(vec![DeviceChange::Release]));
+    world.restart();
+    assert_eq!(silent(&world), [false, false]);
+    assert_eq!(world.shard.devices_copied_ms(), None);
+}
+
+#[test]
+fn a_silence_that_is_repeated_after_its_repair_spares_new_registrations() {
+    let mut world = World::with_push();
+    let silence = || Command::SetDevices(vec![DeviceChange::Silence { seconds: 500 }]);
+    world.register(device("anna", 1, &["a"]));
+    world.apply(silence());
+    world.apply(Command::Repair { seconds: 500 });
+    world.register(device("ben", 2, &["a"]));
+    world.apply(silence());
+    assert_eq!(world.shard.silent_devices(), 1);
+}

@@ -199,6 +199,8 @@ fn everything_comes_back_and_open_clients_get_one_gap_and_every_new_message() ->
         ensure!(new.credentials == old.credentials && new.quotas == old.quotas);
         ensure!(new.hooks.rows == old.hooks.rows && new.rules.rows() == old.rules.rows());
         ensure!(chat(cluster).await? == messages);
+        ensure!(admin.push_status().await?.silent == 1);
+        admin.release_devices().await?;
         ensure!(admin.devices("anna").await? == devices);
         let hooks = admin.hooks().await?.hooks;
         ensure!(hooks.len() == 1 && hooks[0].lag == 2, "{hooks:?}");

@@ -342,7 +342,8 @@ impl TopicStep<'_, '_> {
         let skip = note.for_subject(&key.subject, seen, self.scope.wall_ms);
         let skip = skip.err().or_else(|| {
             let devices = &self.common.devices;
-            let why = devices.withholds(key)?;
+            let silence = self.scope.shard.silence_of(key.device);
+            let why = silence.or(devices.withholds(key))?;
             // A wrong setting suspends every device, and the provider must not look healthy then.
             if devices.is_suspended(key) {
                 let error = devices.error(key.device).unwrap_or(why);

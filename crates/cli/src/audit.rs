@@ -1,0 +1,49 @@
+//! `fanfare audit replay`: repeats the withdrawals of the audit log that a restore has undone.
+//!
+//! `logs` reads the events, `plan` chooses among them, and `replay` repeats each. Every step first looks
+//! for what is older than its event, so the command can be repeated, and a dry run takes the same path.
+
+mod line;
+mod logs;
+mod older;
+mod plan;
+mod replay;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use crate::args::AuditCommand;
+use crate::failure::Failure;
+use crate::missing::MissingShards;
+use crate::{connection, scan};
+use logs::Logs;
+use plan::{Plan, Target};
+use report::Report;
+
+pub fn run(AuditCommand::Replay(args): &AuditCommand) -> Result<(), Failure> {
+    connection::run_admin(&args.common.connection, async |machine, admin| {
+        let logs = Logs::read(&args.files).await?;
+        // This request is not retried, so that a wrong address is reported at once.
+        let ancestry = admin.ancestry().await?;
+        let client = &scan::client(machine, admin);
+        let push = client.call(async |admin| admin.push_status().await).await?;
+        MissingShards::from_iter(push.missing_shards).require_none("nothing was repeated")?;
+        let target = Target {
+            ancestry,
+            copied_ms: push.copied_ms,
+            now_ms: client.clock.wall_ms(),
+            relatives: args.cluster.clone(),
+            assumes_own: args.assume_this_cluster,
+        };
+        let plan = Plan::new(&logs, &target);
+        let mut report = Report::new(args.dry_run, args.common.json);
+        Box::pin(replay::run(client, &target, &plan, &mut report)).await?;
+        let obstacle = report.obstacle_to_release(&plan);
+        if push.silent > 0 && obstacle.is_none() && !args.dry_run {
+            client
+                .call(async |admin| admin.release_devices().await)
+                .await?;
+        }
+        report.finish(&plan, push.silent)
+    })
+}
