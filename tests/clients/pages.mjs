@@ -40,6 +40,7 @@ export const ROWS = [
     "docs/quotas.md",
     "docs/tenants.md",
     "docs/wildcards.md",
+    "docs/writing-a-client.md",
   ],
 ];
 
@@ -67,5 +68,11 @@ export const ELSEWHERE = {
   "clients/js/recipes.md": "clients/js/test/uses/recipes.test.js",
   "clients/python/README.md": "clients/python/tests/test_readme.py",
   "clients/python/recipes.md": "clients/python/tests/test_readme.py",
+  "docs/languages.md": "tests/languages",
+  "clients/go/README.md": "tests/languages",
+  "clients/java/README.md": "tests/languages",
+  "clients/dotnet/README.md": "tests/languages",
+  "clients/php/README.md": "tests/languages",
+  "clients/ruby/README.md": "tests/languages",
   "crates/client/README.md": "cargo test --doc",
 };
