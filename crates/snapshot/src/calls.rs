@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fanfare_client::{AdminError, Advice, Code};
+use fanfare_core::id::ShardId;
 use fanfare_host::Clock;
 
 use crate::error::Error;
@@ -42,6 +43,15 @@ impl CallFailure {
                 part: part.to_owned(),
                 why,
             },
+        }
+    }
+
+    /// Returns the error of a restore that cannot do without this call about `shard`.
+    pub(crate) fn into_load_error(self, shard: ShardId) -> Error {
+        match self {
+            Self::Refused(error) => Error::Cluster(error),
+            Self::NoNode(why) => Error::Cluster(AdminError::Unreachable(why)),
+            Self::TimedOut(why) | Self::PinFailed(why) => Error::NotRestored { shard, why },
         }
     }
 

@@ -93,11 +93,18 @@ pub enum Error {
          directories. To continue, use a repository that has that snapshot, without --id"
     )]
     OtherSnapshot(u64),
-    /// A node has not taken a shard, or the shard has no leader in time.
     #[error(
-        "shard {shard} is not restored: {why}\nThe cluster stays held. Run the command again once \
-         that is corrected"
+        "nothing was loaded, because {0} is not the cluster's newest snapshot, whose ID begins with \
+         {1:013}. A shard cannot be loaded a second time, so use that one. To lose everything after the \
+         older one, add --accept-data-loss"
     )]
+    NotNewest(SnapshotId, u64),
+    #[error(
+        "the lost shards are not back: {0}\nCheck `fanfare cluster status`, and run the command again"
+    )]
+    NotRecreated(String),
+    /// A node has not taken a shard, or the shard has no leader in time.
+    #[error("shard {shard} is not restored: {why}\nRun the command again once that is corrected")]
     NotRestored { shard: ShardId, why: String },
     /// All shards without a damaged file are restored.
     #[error("{}", describe_damage(.0))]
@@ -125,7 +132,7 @@ fn describe_damage(files: &[DamagedFile]) -> String {
         "these shards are not restored, because each has a bad file or none:\n".to_owned();
     text.extend(files.iter().map(|file| format!("  {file}\n")));
     text.push_str(
-        "The cluster stays held. Run the command again with another copy of the repository, or with \
+        "Run the command again with another copy of the repository, or with \
          the --id of an older snapshot, from which it then takes these shards",
     );
     if files.iter().any(|file| file.has_messages) {

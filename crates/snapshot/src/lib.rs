@@ -37,7 +37,10 @@ pub use ownership::{Claim, Claimant};
 pub use pruning::{Pruned, prune};
 pub use recording::record_verified;
 pub use repository::{FileReader, Repository};
-pub use restoration::{Destination, RestoreOptions, Restored, restore};
+pub use restoration::{
+    Destination, RestoreOptions, Restored, find_lost_shards, restore, restore_lost_shards,
+    start_empty,
+};
 pub use retention::Keep;
 pub use store::{ARCHIVED, Entry, Store, Upload};
 pub use verification::{BadFile, Verified, verify};

@@ -4,6 +4,7 @@
 //! The cluster records which shards it lacks, so the command keeps no state, and a repeated one
 //! continues. It takes no lock, so it needs no permission to write.
 
+mod lost;
 mod shard;
 mod view;
 
@@ -23,6 +24,7 @@ use crate::manifest::Manifest;
 use crate::observer::{Done, Observer};
 use crate::repository::Repository;
 use crate::verification::has_bad_file;
+pub use lost::{find_lost_shards, restore_lost_shards, start_empty};
 use shard::Outcome;
 
 /// The number of shards that are sent at once. Each holds a chunk and one block of its checkpoint.
@@ -59,7 +61,7 @@ pub struct RestoreOptions {
     pub wait: Option<Duration>,
 }
 
-/// A held cluster whose requested shards all have a leader.
+/// A cluster whose requested shards all have a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
     pub cluster: ClusterId,
@@ -106,20 +108,7 @@ pub async fn restore(
     if begun.manifest.started_ms < begun.view_ms {
         Box::pin(run.require_rescue(&shards, begun.view_ms)).await?;
     }
-    let loads = Box::pin(run.load_all(&shards)).await?;
-    if !loads.refused.is_empty() {
-        return Err(Error::Damaged(loads.refused));
-    }
-    Box::pin(run.await_leaders(&shards)).await?;
-    let sent_bytes = run.done.get().bytes;
-    Ok(Restored {
-        cluster: begun.cluster,
-        manifest: begun.manifest,
-        view_ms: begun.view_ms,
-        loaded: loads.loaded,
-        sent_bytes,
-        damaged: loads.accepted,
-    })
+    Box::pin(run.complete(&shards, begun.view_ms)).await
 }
 
 /// One run of [`restore`], once the view exists.
@@ -150,6 +139,23 @@ fn is_unauthenticated(failure: &CallFailure) -> bool {
 }
 
 impl Restoration<'_> {
+    /// Loads the shards, and waits for their leaders.
+    async fn complete(&self, shards: &[ShardId], view_ms: u64) -> Result<Restored, Error> {
+        let loads = Box::pin(self.load_all(shards)).await?;
+        if !loads.refused.is_empty() {
+            return Err(Error::Damaged(loads.refused));
+        }
+        Box::pin(self.await_leaders(shards)).await?;
+        Ok(Restored {
+            cluster: self.cluster,
+            manifest: self.manifest.clone(),
+            view_ms,
+            loaded: loads.loaded,
+            sent_bytes: self.done.get().bytes,
+            damaged: loads.accepted,
+        })
+    }
+
     fn advance(&self, shards: u64, bytes: u64) {
         let mut done = self.done.get();
         (done.count, done.bytes) = (done.count + shards, done.bytes + bytes);
@@ -256,12 +262,6 @@ impl Restoration<'_> {
             calls.clock.sleep(POLL_INTERVAL).await;
             response = repeat().await;
         }
-        response.map_err(|failure| match failure {
-            CallFailure::Refused(error) => Error::Cluster(error),
-            CallFailure::NoNode(why) => Error::Cluster(AdminError::Unreachable(why)),
-            CallFailure::TimedOut(why) | CallFailure::PinFailed(why) => {
-                Error::NotRestored { shard, why }
-            }
-        })
+        response.map_err(|failure| failure.into_load_error(shard))
     }
 }

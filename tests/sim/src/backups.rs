@@ -26,7 +26,7 @@ pub struct Backups(MemDisk);
 pub struct Snapshot {
     pub manifest: Manifest,
     /// The simulated time at which it was requested.
-    started: Duration,
+    pub started: Duration,
 }
 
 /// Returns a seed that no other command has, because each draws the numbers of its pins and loads.
@@ -52,6 +52,35 @@ impl Backups {
             let creating = fanfare_snapshot::create(&repository, &admin, Uploads::Missing, &());
             let manifest = Box::pin(creating).await?.manifest;
             anyhow::Ok(Snapshot { manifest, started })
+        })
+    }
+
+    /// Starts to bring back the lost shards through node `at`: from the newest snapshot, or else empty.
+    pub fn recreate(&self, world: &mut World, at: usize, is_empty: bool) -> Running<Result<()>> {
+        let backups = self.clone();
+        let seed = command_seed(world);
+        let node = endpoints(&world.places[at].name);
+        world.begin("recreate", async move {
+            let machine = machine(seed);
+            let admin = Admin::new(machine.clone(), &node);
+            let found = fanfare_snapshot::find_lost_shards(&admin).await?;
+            if is_empty {
+                for shard in found.lost {
+                    Box::pin(fanfare_snapshot::start_empty(
+                        &admin,
+                        &*machine.clock,
+                        shard,
+                    ))
+                    .await?;
+                }
+                return Ok(());
+            }
+            let repository = backups.open(&machine);
+            let options = RestoreOptions::default();
+            let restoring =
+                fanfare_snapshot::restore_lost_shards(&repository, &admin, &found, &options, &());
+            Box::pin(restoring).await?;
+            anyhow::Ok(())
         })
     }
 

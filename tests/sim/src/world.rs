@@ -293,6 +293,16 @@ impl World {
         (0..nodes).for_each(|at| self.revive(at));
     }
 
+    /// Kills these nodes and erases their disks. Once the cluster has removed one, it can join again.
+    pub fn lose_disks(&mut self, nodes: &[usize]) {
+        for &at in nodes {
+            self.kill(at);
+            self.places[at].erase(self.plan.nodes);
+        }
+        // A repaired shard uses the indexes of its lost entries again.
+        self.safety = Safety::default();
+    }
+
     /// Starts node `at`, expects it to exit by itself, and returns the reason.
     pub fn refused(&mut self, at: usize) -> Result<String> {
         let place = Arc::clone(&self.places[at]);

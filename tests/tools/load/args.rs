@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use fanfare_tests::load::Plan;
 
+use crate::disk_loss::Recovery;
+
 const EXAMPLES: &str = "Examples:
   Kill the node that leads most shards at second 20, start it again at 40:
     fanfare-load --seconds 60 --rate 2000 --topics 200 --subscribers 500 --kill-at 20 --start-at 40
@@ -17,6 +19,8 @@ const EXAMPLES: &str = "Examples:
     fanfare-load --operations restart --topics 10000 --rate 500 --subscribers 0 --pattern-readers 3
   Kill a node while 20 clients change values, and 200 keep a map of them:
     fanfare-load --rate 200 --subscribers 0 --state-writers 20 --state-readers 200 --kill-at 20 --start-at 40
+  Destroy three of five disks, and load the lost shards from a snapshot:
+    fanfare-load --nodes 5 --lose-disks snapshot --rate 200 --topics 64 --subscribers 128
   Run every planned operation in turn, under load:
     fanfare-load --operations all --rate 1000 --subscribers 200
   Measure the write pauses of a rolling restart with TLS and 3,000 subscribers:
@@ -43,6 +47,9 @@ pub struct Args {
     /// added later would have no certificate.
     #[arg(long, requires = "operations", conflicts_with = "old_binary")]
     pub tls: bool,
+    /// Destroy the three disks of shard 0 under load, and recover in this way. It needs five nodes.
+    #[arg(long, value_name = "RECOVERY", conflicts_with_all = ["operations", "stored_by", "edges", "kill_at", "kill_all_at"])]
+    pub lose_disks: Option<Recovery>,
     /// Print the outcome as JSON.
     #[arg(long)]
     pub json: bool,

@@ -4,6 +4,7 @@
 
 mod actions;
 mod args;
+mod disk_loss;
 mod gate;
 mod promises;
 mod reopen;
@@ -34,7 +35,10 @@ async fn main() -> Result<ExitCode> {
     }
     let (cluster, _tunnels) = start(&args, dir).await?;
     let upgrade = async |operator: &mut Operator<'_>| upgrade::upgrade(operator, &args).await;
-    let outcome = Box::pin(load::run_on(&args.plan, cluster, upgrade)).await?;
+    let outcome = match args.lose_disks {
+        Some(way) => Box::pin(disk_loss::drill(&args.plan, cluster, dir, way)).await?,
+        None => Box::pin(load::run_on(&args.plan, cluster, upgrade)).await?,
+    };
     let text = if args.json {
         outcome.json().to_string()
     } else {

@@ -151,12 +151,13 @@ Examples:
   fanfare cluster repair 12    # dry run: show the surviving replicas
   fanfare cluster repair metadata --lost n2,n3 --accept-data-loss
   fanfare cluster repair all --lost n2,n3 --accept-data-loss --wait 5m
+  fanfare cluster repair all --empty --accept-data-loss    # no copy and no snapshot
 
 If the missing nodes still have their data, restart them instead, so that nothing is lost.
 
 If two of three disks are destroyed, recover the metadata first, then all shards, then replace \
 the lost nodes. The metadata and each shard are recovered from their most up-to-date surviving \
-replica.
+replica. Load a shard without any replica with `fanfare snapshot restore`, or start it with --empty.
 
 A damaged history file is healed from the other replicas. If every replica of the shard reports \
 damage, --accept-data-loss gives up the messages that none of them can read.")]
@@ -172,6 +173,10 @@ pub struct Repair {
     /// returns, it is rejected.
     #[arg(long, value_delimiter = ',', value_name = "NODES")]
     pub lost: Vec<String>,
+    /// Start the shards of which no copy is left without any data. A snapshot cannot be loaded into
+    /// them afterwards.
+    #[arg(long, requires = "accept_data_loss")]
+    pub empty: bool,
     /// Retry for up to this long, such as 90s or 5m. With `all`, wait until every shard has a
     /// leader.
     #[arg(long, value_name = "TIME", value_parser = duration)]

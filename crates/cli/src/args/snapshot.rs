@@ -149,7 +149,7 @@ fn time_to_keep(raw: &str) -> Result<Duration, String> {
     Ok(time)
 }
 
-/// Create a cluster from a snapshot, in place of `fanfare cluster init`.
+/// Create a cluster from a snapshot, or load the shards that a running cluster has lost.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -157,12 +157,15 @@ Examples:
   fanfare snapshot restore s3://backups/fanfare --id 1794625200123-5e1f09ac
   fanfare snapshot restore /backups --topic orders    # onto a scratch node
 
-Start any number of nodes with empty data directories first. The cluster is created through --ops, \
+Start any number of nodes with empty data directories first, without `fanfare cluster init`. The cluster is created through --ops, \
 which may need FANFARE_OPS_TOKEN. Its shards are sent through --grpc, which needs the grant `admin`: \
 a token, or an API key that the snapshot has.
 
 The cluster then serves only administrators until `fanfare cluster resume`. Until then you can run \
-this command again, and it loads the shards that are missing.")]
+this command again, and it loads the shards that are missing.
+
+In a running cluster, the command loads only the shards for which `fanfare cluster repair` has found no \
+copy. They serve at once, and the other shards keep their newer messages.")]
 pub struct SnapshotRestore {
     #[command(flatten)]
     pub repository: RepositoryArgs,
@@ -173,7 +176,8 @@ pub struct SnapshotRestore {
     #[arg(long, value_name = "NAME")]
     pub topic: Option<String>,
     /// Load files of messages even if they are damaged or missing. `fanfare cluster repair` then
-    /// gives up the messages that cannot be read.
+    /// gives up the messages that cannot be read. For lost shards, also allow an older snapshot than
+    /// the cluster's newest.
     #[arg(long)]
     pub accept_data_loss: bool,
     /// Admin address of any storage node.

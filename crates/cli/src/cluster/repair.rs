@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fanfare_client::{
-    Admin, Copy, Overview, Repair as Report, RepairRequest, ReplicaOverview, Verdict,
+    Admin, Copy, Machine, Overview, Repair as Report, RepairRequest, ReplicaOverview, Verdict,
 };
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::view::StoreState;
@@ -23,6 +23,8 @@ use crate::{connection, health, output};
 struct RepairState {
     printed: BTreeMap<Option<ShardId>, String>,
     repaired: BTreeSet<ShardId>,
+    /// The shards without a copy in the last attempt, for which waiting does not help.
+    lost: BTreeSet<ShardId>,
 }
 
 impl RepairState {
@@ -42,16 +44,60 @@ pub fn run(args: &Repair) -> Result<(), Failure> {
         let admin = connection::admin_client(machine.clone(), &endpoints);
         let mut state = RepairState::default();
         let at = connection::with_addresses(&args.connection);
-        let mut attempt = async || attempt(&admin, args, &mut state).await.map_err(&at);
+        let mut attempt = async || {
+            attempt(&admin, &machine, args, &mut state)
+                .await
+                .map_err(&at)
+        };
         match args.wait {
-            None => attempt().await,
-            Some(limit) => health::retry(&machine, limit, attempt).await,
+            None => attempt().await?,
+            Some(limit) => health::retry(&machine, limit, attempt).await?,
         }
+        if state.lost.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::Unsuccessful(lost_advice(&state.lost, args)))
     })
 }
 
+fn lost_advice(shards: &BTreeSet<ShardId>, args: &Repair) -> String {
+    let shards: Vec<String> = shards.iter().map(ShardId::to_string).collect();
+    let first = if args.accept_data_loss || args.lost.is_empty() {
+        ""
+    } else {
+        "\nAdd --accept-data-loss to give up the lost nodes, and then choose."
+    };
+    format!(
+        "these shards are still unavailable, because no copy of them is left: {}{first}\n\
+         To load them from the newest snapshot: fanfare snapshot restore REPOSITORY\n\
+         To start them without their data: fanfare cluster repair all --empty --accept-data-loss",
+        shards.join(", ")
+    )
+}
+
+/// Fails if the metadata has lost its majority, because the repair of a shard is recorded there.
+async fn require_metadata(admin: &Admin, args: &Repair) -> Result<(), Failure> {
+    let request = RepairRequest {
+        shard: None,
+        accept_data_loss: false,
+        lost: args.lost.clone(),
+    };
+    let verdict = admin.repair(&request, None).await?.findings.verdict;
+    if matches!(verdict, Verdict::Serves { .. } | Verdict::Majority { .. }) {
+        return Ok(());
+    }
+    let why = "the metadata has no majority: start its nodes, or run `fanfare cluster repair metadata` first";
+    Err(Failure::Unsuccessful(why.to_owned()))
+}
+
 /// Inspects the groups once, and repairs those that can be repaired.
-async fn attempt(admin: &Admin, args: &Repair, state: &mut RepairState) -> Result<(), Failure> {
+async fn attempt(
+    admin: &Admin,
+    machine: &Machine,
+    args: &Repair,
+    state: &mut RepairState,
+) -> Result<(), Failure> {
+    state.lost.clear();
     let overview = admin.overview().await?;
     let unavailable = unavailable(&overview, &args.lost);
     let (damaged, unhealed) = repair_damage(admin, args, &unavailable, state).await?;
@@ -62,9 +108,18 @@ async fn attempt(admin: &Admin, args: &Repair, state: &mut RepairState) -> Resul
         RepairTarget::All => unavailable,
     };
     if groups.is_empty() && damaged == 0 {
+        require_metadata(admin, args).await?;
         return output::line("every shard has a leader: there is nothing to repair");
     }
-    repair_groups(admin, args, &overview, groups, state).await?;
+    let repaired = repair_groups(admin, machine, args, &overview, groups, state).await;
+    if repaired.is_err()
+        && args.target != RepairTarget::Metadata
+        && let Err(Failure::Unsuccessful(why)) = require_metadata(admin, args).await
+        && state.printed.insert(None, why.clone()).is_none()
+    {
+        output::note(&why);
+    }
+    repaired?;
     match unhealed {
         0 => Ok(()),
         1 => Err(Failure::Unsuccessful("it is still damaged".to_owned())),
@@ -109,6 +164,7 @@ async fn repair_damage(
 /// Inspects groups that may have lost their majority, and repairs those that can be repaired.
 async fn repair_groups(
     admin: &Admin,
+    machine: &Machine,
     args: &Repair,
     overview: &Overview,
     mut groups: Vec<Option<ShardId>>,
@@ -137,8 +193,25 @@ async fn repair_groups(
             let address = row.map(|row| row.addresses.grpc.clone());
             report = admin.repair(&request, address.as_deref()).await?;
         }
+        let findings = &report.findings;
+        let mut lost =
+            shard.filter(|_| findings.verdict == Verdict::NoCopy && findings.silent.is_empty());
+        // A replica that another command has just created reports no copy either.
+        if lost.is_some()
+            && (args.accept_data_loss || args.lost.is_empty())
+            && let Ok(found) = fanfare_snapshot::find_lost_shards(admin).await
+        {
+            lost = lost.filter(|shard| found.lost.contains(shard));
+        }
+        if let Some(shard) = lost.filter(|_| args.empty) {
+            let started = fanfare_snapshot::start_empty(admin, &*machine.clock, shard);
+            Box::pin(started).await.map_err(empty_failure)?;
+            report.done = true;
+        } else {
+            state.lost.extend(lost);
+        }
         let healthy = matches!(report.findings.verdict, Verdict::Serves { .. });
-        left += usize::from(!report.done && !healthy);
+        left += usize::from(!report.done && !healthy && lost.is_none());
         repaired += usize::from(report.done);
         state.repaired.extend(shard.filter(|_| report.done));
         let text = match args.json {
@@ -158,6 +231,13 @@ async fn repair_groups(
             "{left} shards are still unavailable"
         ))),
     }
+}
+
+fn empty_failure(error: fanfare_snapshot::Error) -> Failure {
+    if let fanfare_snapshot::Error::Cluster(error) = error {
+        return error.into();
+    }
+    Failure::Unsuccessful(error.to_string())
 }
 
 /// Returns the shards that have no leader or no live majority. The second check is needed because,
@@ -236,7 +316,15 @@ fn report_text(overview: &Overview, report: &Report, shard: Option<ShardId>) -> 
              --accept-data-loss",
             silent.join(",")
         ),
-        (Verdict::NoCopy, _) => "No node that responded has a copy.".to_owned(),
+        (Verdict::NoCopy, true) => {
+            "No copy is left, so it starts empty; subscribers are told of the loss.".to_owned()
+        }
+        (Verdict::NoCopy, false) if !silent.is_empty() => format!(
+            "No node that responded has a copy. Start the others with their data. If they will never \
+             return with it, add them: --lost {} --accept-data-loss",
+            silent.join(",")
+        ),
+        (Verdict::NoCopy, false) => "No node that responded has a copy.".to_owned(),
         (Verdict::Majority { .. } | Verdict::Serves { .. }, _) => "Wait for it.".to_owned(),
     });
     lines.join("\n")

@@ -1,5 +1,7 @@
 //! `fanfare snapshot restore`.
 
+mod lost;
+
 use std::slice;
 
 use fanfare_client::{Admin, Code, TopicName};
@@ -46,6 +48,12 @@ pub fn run(args: &SnapshotRestore) -> Result<(), Failure> {
         let restoring =
             fanfare_snapshot::restore(&opened.repository, destination, &options, &opened);
         let restored = Box::pin(restoring).await;
+        if options.topic.is_none()
+            && restored.as_ref().is_err_and(lost::may_be_running)
+            && Box::pin(lost::restore(destination.admin, &options, args, &opened)).await?
+        {
+            return Ok(());
+        }
         print(
             &restored.map_err(|error| failure(error, args, &opened))?,
             args,
@@ -65,12 +73,12 @@ fn failure(error: Error, args: &SnapshotRestore, opened: &Opened) -> Failure {
     } else if let Error::Cluster(error) = error {
         let failure = connection::with_addresses(nodes)(error.into());
         connection::with_token_hint(&nodes.token, failure)
-    } else if let Error::OtherSnapshot(_) = error {
+    } else if let Error::OtherSnapshot(_) | Error::NotNewest(..) = error {
         Failure::Refused {
             code: Code::InvalidArgument.as_str().to_owned(),
             detail: error.to_string(),
         }
-    } else if let Error::NotRestored { .. } = error {
+    } else if let Error::NotRestored { .. } | Error::NotRecreated(_) = error {
         Failure::Unsuccessful(error.to_string())
     } else {
         opened.failure(error)
@@ -81,13 +89,17 @@ fn file_json(file: &DamagedFile) -> Value {
     json!({ "shard": file.shard.0, "file": file.path, "problem": file.why })
 }
 
-fn print(restored: &Restored, args: &SnapshotRestore) -> Result<(), Failure> {
-    let (manifest, loaded) = (&restored.manifest, restored.loaded.len() as u64);
-    let mut json = snapshot_json(manifest);
+fn restored_json(restored: &Restored) -> Value {
+    let mut json = snapshot_json(&restored.manifest);
     json["cluster"] = restored.cluster.to_string().into();
     json["loaded_shards"] = restored.loaded.iter().map(|shard| shard.0).collect();
     json["sent_bytes"] = restored.sent_bytes.into();
     json["bad_files"] = restored.damaged.iter().map(file_json).collect();
+    json
+}
+
+fn print(restored: &Restored, args: &SnapshotRestore) -> Result<(), Failure> {
+    let (manifest, loaded) = (&restored.manifest, restored.loaded.len() as u64);
     let text = format!(
         "loaded {loaded} of {} from snapshot {} of {} into cluster {}, {} sent",
         count(manifest.shard_count().into(), "shard"),
@@ -96,11 +108,26 @@ fn print(restored: &Restored, args: &SnapshotRestore) -> Result<(), Failure> {
         restored.cluster,
         bytes(restored.sent_bytes)
     );
-    output::result(args.common.json, json, text)?;
+    output::result(args.common.json, restored_json(restored), text)?;
     for note in notes(restored, args.topic.as_deref()) {
         output::note(&note);
     }
     Ok(())
+}
+
+fn damage_notes(restored: &Restored) -> Vec<String> {
+    let mut notes = Vec::new();
+    let damaged = restored.damaged.iter();
+    notes.extend(damaged.map(|file| format!("loaded although it is damaged: {file}")));
+    if !restored.damaged.is_empty() {
+        notes.push(
+            "readers of the damaged topics wait, and their shards get no other replicas, until \
+             `fanfare cluster repair all --accept-data-loss` has given up the messages that \
+             cannot be read"
+                .to_owned(),
+        );
+    }
+    notes
 }
 
 /// Returns what the operator must know, and do next.
@@ -119,16 +146,7 @@ fn notes(restored: &Restored, topic: Option<&str>) -> Vec<String> {
             time(restored.manifest.id)
         ));
     }
-    let damaged = restored.damaged.iter();
-    notes.extend(damaged.map(|file| format!("loaded although it is damaged: {file}")));
-    if !restored.damaged.is_empty() {
-        notes.push(
-            "readers of the damaged topics wait, and their shards get no other replicas, until \
-             `fanfare cluster repair all --accept-data-loss` has given up the messages that \
-             cannot be read"
-                .to_owned(),
-        );
-    }
+    notes.extend(damage_notes(restored));
     notes.push(match topic {
         Some(topic) => format!(
             "export the topic with `fanfare export {topic} >FILE`, and import that into the running \

@@ -70,6 +70,17 @@ pub(super) async fn recreate(
     let responses = handle.survey().await;
     let view = handle.newest_view();
     let found = classify(&before, &view, &responses);
+    let starts_empty = request.snapshot.is_empty() && !request.shards.is_empty();
+    if view
+        .hold
+        .as_ref()
+        .is_some_and(|hold| hold.snapshot_ms.is_some())
+        && !starts_empty
+    {
+        return Err(invalid(
+            "the whole cluster is being restored, which continues through --ops",
+        ));
+    }
     if request == RecreateRequest::default() {
         return Ok(found);
     }

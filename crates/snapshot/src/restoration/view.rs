@@ -71,6 +71,24 @@ fn table_bytes(copy: &ShardCopy) -> u64 {
     copy.tables.iter().map(|table| table.length).sum()
 }
 
+/// Reads what the nodes must know about a snapshot before they get its shards.
+pub(super) async fn describe(
+    repository: &Repository,
+    manifest: &Manifest,
+) -> Result<Source, Error> {
+    // This release would drop the parts of the view that it does not know.
+    if manifest.level > fanfare_core::level::KNOWN {
+        return Err(Error::NewerLevel(manifest.level));
+    }
+    let copies = (0..manifest.shard_count()).map(|shard| manifest.shard(ShardId(shard)));
+    Ok(Source {
+        view: repository.view(manifest).await?,
+        snapshot_ms: manifest.started_ms,
+        shard_bytes: copies.map(|copy| copy.map_or(0, table_bytes)).collect(),
+        only: None,
+    })
+}
+
 /// Describes a snapshot to the nodes, which check it before they change anything.
 async fn offer(
     repository: &Repository,
@@ -79,21 +97,14 @@ async fn offer(
     options: &RestoreOptions,
     observer: &dyn Observer,
 ) -> Result<Begun, Error> {
-    // This release would drop the parts of the view that it does not know.
-    if manifest.level > fanfare_core::level::KNOWN {
-        return Err(Error::NewerLevel(manifest.level));
-    }
-    let mut view = repository.view(&manifest).await?;
+    let mut source = describe(repository, &manifest).await?;
     // `fanfare cluster resume` takes this one over.
-    view.repositories = Vec::from_iter(repository.location.clone());
-    let copies = (0..manifest.shard_count()).map(|shard| manifest.shard(ShardId(shard)));
-    let only = options.topic.as_ref().and_then(|name| view.shard_of(name));
-    let source = encode_restore_source(&Source {
-        view,
-        snapshot_ms: manifest.started_ms,
-        shard_bytes: copies.map(|copy| copy.map_or(0, table_bytes)).collect(),
-        only,
-    });
+    source.view.repositories = Vec::from_iter(repository.location.clone());
+    let only = options
+        .topic
+        .as_ref()
+        .and_then(|name| source.view.shard_of(name));
+    let source = encode_restore_source(&Source { only, ..source });
     let restoring = send(destination, source, options.wait, observer).await;
     let restoring = restoring.map_err(Error::Ops)?;
     if restoring.is_new {

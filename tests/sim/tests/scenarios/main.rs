@@ -7,6 +7,7 @@ mod busy;
 mod disks;
 mod history;
 mod leaders;
+mod losses;
 mod members;
 mod outbound;
 mod overload;
