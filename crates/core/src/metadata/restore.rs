@@ -1,7 +1,29 @@
 //! Decides whether a snapshot can be restored onto a set of nodes, and makes their first view.
 //!
-//! The view keeps what users have stored, and knows no old node. Each shard starts with one replica,
-//! to which the planner adds the others once it has a leader.
+//! # Terms
+//!
+//! - The *source* describes a snapshot: its view, its start, and the size of each shard.
+//! - A restored cluster has a new ID. Its *lineage* is the ID of the cluster that began the shards' logs,
+//!   so all snapshots of one lineage have the same shards.
+//! - A shard is *unloaded* until its first replica has the snapshot's files, and *missing* until it has
+//!   also begun new epochs. The cluster is *held* until no shard is missing and an operator resumes it.
+//! - A shard's *share* on a node is that node's `history.disk`, divided by its number of replicas.
+//!
+//! # Invariants
+//!
+//! - The first view keeps what users have stored, and knows no old node.
+//! - Each shard starts with one replica. The planner adds the others once the shard has a leader.
+//! - No shard comes from a later snapshot than the view (R1).
+//! - A refusal comes before any change. In particular, nodes are refused if their disk budget would trim
+//!   restored messages that the old cluster had room for.
+//!
+//! # Example
+//!
+//! Six nodes with 80 GiB each had 16 shards, so each node had 8 replicas, and each share was 10 GiB. On
+//! three such nodes, each has 16 replicas, and a share is 5 GiB. A snapshot whose largest shard has
+//! 4 GiB is restored. With 7 GiB it is refused, and the error asks for 16 × 7 = 112 GiB.
+//!
+//! `lost_shard` covers a running cluster that needs only some shards of a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

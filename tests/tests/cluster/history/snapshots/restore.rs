@@ -1,6 +1,7 @@
 //! A snapshot is restored onto empty nodes: any number of them, and by several commands at once.
 
 mod faults;
+mod lost;
 mod state;
 
 use std::collections::BTreeSet;
