@@ -74,6 +74,7 @@ jobs:
           - { script: clients }
           - { script: libraries }
           - { script: libraries --conform }
+          - { script: languages }
           - { script: recipes }
           - { script: browser }
           - { script: upgrade }
@@ -88,7 +89,7 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: ${{ matrix.cache || 'debug' }}
-      - if: matrix.script == 's3' || matrix.script == 'recipes'
+      - if: matrix.script == 's3' || matrix.script == 'recipes' || matrix.script == 'languages'
         uses: mamba-org/setup-micromamba@v2
       - if: ${{ !matrix.root }}
         run: .ci/${{ matrix.script }}

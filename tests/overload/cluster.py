@@ -106,8 +106,8 @@ class Cluster:
         await self.fanfare("cluster", "init", "--shards", str(SHARDS), "--wait", "30s")
         await self.ready()
 
-    async def launch(self) -> None:
-        for node in self.storage + self.edges:
+    async def launch(self, *nodes: Node) -> None:
+        for node in nodes or self.storage + self.edges:
             command = [*AS_DEPENDANT, "taskset", "-c", ",".join(map(str, self.options.node_cpus)),
                        self.options.binary, "serve", "--cluster", "overload", "--name", node.name,
                        "--seeds", ",".join(seed.listener(PEER) for seed in self.storage),

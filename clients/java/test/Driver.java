@@ -5,7 +5,7 @@ import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.annotations.SerializedName;
 import fanfare.Fanfare;
-import java.io.PrintStream;
+import java.io.*;
 import java.time.Duration;
 import java.util.*;
 
@@ -31,9 +31,10 @@ final class Driver implements Fanfare.Handler<InterruptedException> {
   int patience = 30_000, slow, calls;
   boolean cursors;
 
-  public static void main(String[] args) {
-    for (Scanner input = new Scanner(System.in, UTF_8); input.hasNextLine(); ) {
-      Driver command = GSON.fromJson(input.nextLine(), Driver.class);
+  public static void main(String[] args) throws IOException {
+    var input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+    for (String line; (line = input.readLine()) != null; ) {
+      Driver command = GSON.fromJson(line, Driver.class);
       if (command.verb.equals("close") && command.as == null) break;
       if (command.verb.equals("subscribe")) {
         SUBSCRIPTIONS.put(command.as, new Thread(() -> command.run("done")));
