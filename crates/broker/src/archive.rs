@@ -1,8 +1,39 @@
 //! A replica's history on disk: its tables of rows and messages, and the work that maintains them.
+//! docs/adr/021-history-on-disk.md has the reasons for this design.
 //!
-//! The tables always hold the state as of the last durable checkpoint, and the shard's memory holds
-//! what has changed since. A merge replaces tables by equivalent ones, and the replaced files stay
-//! until a checkpoint no longer lists them. docs/adr/021-history-on-disk.md has the reasons.
+//! # Terms
+//!
+//! - A *table* is a sorted file that never changes. It *covers* a range of log entries, and has
+//!   either their messages, or the values and *rows* that they changed. A row is the record of one
+//!   topic, and its *extent* says which messages the topic retains.
+//! - A *checkpoint* is the replica's raft snapshot. It *lists* the tables that a restart uses.
+//! - The *write buffer* has the changes since the checkpoint. A *flush* writes them to new tables.
+//! - A *merge* replaces tables by one without the trimmed and deleted messages. A node runs one
+//!   merge at a time: the *turn to merge* is the lock `Storage::merging`.
+//! - A *scrub* verifies all tables in an *audit*, and rewrites those that have something to erase.
+//!   It is *paced*, which means slowed down to `history.copy_rate`.
+//! - A replica *pulls* records from another replica, the *source*: to catch up (`transfer`), to
+//!   replace damaged blocks (`heal`), or to free a full disk (`prune`). Tables that wait for their
+//!   checkpoint are *staged*. `salvage` gives up the records that no replica can read.
+//!
+//! # Invariants
+//!
+//! - The tables hold the state as of the last durable checkpoint, and memory holds the later
+//!   changes.
+//! - Tables are durable before a checkpoint lists them, and stay until no checkpoint in use lists
+//!   them.
+//! - Only a durable checkpoint decides what a merge drops, because a restart begins with that
+//!   state.
+//! - A retained message that no table has is damage. It is never reported as trimmed.
+//! - Replicas have different tables, so they copy records and not files.
+//!
+//! # Example
+//!
+//! Tables A and B cover the entries up to 100 and from 101 to 200, and the checkpoint is at entry
+//! 200. Entry 230 deletes a topic, which readers see at once. A merge of A and B would still keep
+//! the topic's messages. A flush at entry 250 adds table C and a new checkpoint, and now a merge
+//! writes table D without the topic. A and B are deleted once the checkpoint lists D. After a crash
+//! before that, the replica starts with A, B and C, deletes D, and replays its log from entry 251.
 
 mod audit;
 mod count;
@@ -37,6 +68,7 @@ use fanfare_store::{Directory, Kind, Table};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
+pub(crate) use count::Counted;
 pub(crate) use fault::{Damage, Fault};
 pub(crate) use loaded::{adopt_tables, upload_path};
 pub(crate) use pinned::PinnedFiles;
@@ -72,7 +104,8 @@ pub(crate) struct Archive {
     pub(crate) is_healing_rows: AtomicBool,
     /// Set while the next entry cannot be applied, because it needs damaged rows.
     pub(crate) is_blocked: AtomicBool,
-    /// Until then, a checkpoint that seems too large for the disk is refused without a count.
+    /// Until this time, another replica's checkpoint that seems too large for the disk is refused
+    /// without counting what it retains.
     count_again_at: Mutex<Duration>,
     /// Held while a checkpoint is written or restored.
     checkpointing: Mutex<()>,
@@ -180,7 +213,7 @@ impl Archive {
         }
     }
 
-    /// Returns some damage that is not healed yet. That of rows comes first.
+    /// Returns one damaged table that is not healed yet. Tables of rows come first.
     pub(crate) fn damage(&self) -> Option<Damage> {
         self.damage.lock().values().next_back().cloned()
     }
@@ -214,7 +247,7 @@ impl Archive {
         }
     }
 
-    /// Deletes the files that nothing needs. Returns true if no others remain than the listed ones.
+    /// Deletes the files that nothing needs. Returns true if only the listed tables remain.
     pub(crate) async fn collect_garbage(self: &Arc<Self>) -> Result<bool, Fault> {
         self.drop_abandoned_transfer();
         if !self.has_garbage.load(Ordering::SeqCst) {

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use fanfare_core::budget::memory::Held;
-use fanfare_core::budget::{Order, Rank};
+use fanfare_core::eviction::{Order, Rank};
 use fanfare_core::history::History;
 use fanfare_core::leader::Streams;
 use fanfare_core::name::TopicName;

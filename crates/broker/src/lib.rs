@@ -4,6 +4,7 @@
 //! The algorithms are in `core` and Raft is in `consensus`. This crate carries out their decisions.
 
 mod archive;
+mod backlogs;
 mod broker;
 mod confirm;
 mod deliver;
@@ -36,6 +37,7 @@ mod publish;
 mod quotas;
 mod replica;
 mod rounds;
+mod sender;
 mod served;
 mod service;
 mod shard;
@@ -51,5 +53,5 @@ pub use archive::verify_tables;
 pub use broker::{Broker, BuildError, ShardStatus};
 pub use metrics::Metrics;
 pub use options::{BrokerDeps, BrokerOptions};
-pub use outbound::sender::Sender;
 pub use pins::PinError;
+pub use sender::Sender;

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::Metrics;
-use crate::outbound::sender::Sender;
+use crate::sender::Sender;
 
 /// The dependencies of a broker.
 pub struct BrokerDeps {

@@ -3,10 +3,8 @@
 //! `core::leader::OutboundScheduler` decides, and `effects` carries its decisions out. Without a
 //! backlog, the actor has no timer, and applying an entry does not wake it.
 
-pub(crate) mod backlogs;
 mod effects;
 pub(crate) mod push_limits;
-pub(crate) mod sender;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

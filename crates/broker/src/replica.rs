@@ -15,7 +15,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use crate::archive::{Archive, Fault, Reader, Storage, Tables};
-use crate::outbound::backlogs::Backlogs;
+use crate::backlogs::Backlogs;
 use crate::pattern_feed::PatternFollowers;
 use crate::watched::WatchedTopics;
 pub(crate) use values::{NamedValue, named};

@@ -11,8 +11,8 @@ use fanfare_types::position::Position;
 use crate::draft_queue::PublishError;
 use crate::endpoint::BadEndpoint;
 use crate::server_error::{Ending, NO_TOKEN, ServerError, Status, problem_with_code};
-use crate::subscriber::Stopped;
-use crate::transport::TopicEnd;
+use crate::stopped::Stopped;
+use crate::transport_types::TopicEnd;
 
 /// An error of a [`Client`](crate::Client). Temporary failures are retried before one is returned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -102,6 +102,7 @@ mod sending;
 mod server_error;
 mod socket;
 mod stamp;
+mod stopped;
 mod storage;
 mod subscriber;
 mod subscription;
@@ -111,6 +112,7 @@ mod token_request;
 mod tokens;
 mod topic_state;
 mod transport;
+mod transport_types;
 mod values;
 mod windows;
 

@@ -25,7 +25,8 @@ use crate::stamp::Stamp;
 use crate::tokens::{Interest, Need, Store};
 use crate::transport::{Attached, Session, SessionEvent, TopicEnd, Transport, URL_LIMIT};
 
-pub use event::{Event, Stopped, SubscribeOptions};
+pub use crate::stopped::Stopped;
+pub use event::{Event, SubscribeOptions};
 pub use pattern::{PatternEvent, PatternSubscriber};
 
 enum Entry {

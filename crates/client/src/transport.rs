@@ -6,7 +6,6 @@ pub(crate) mod pattern;
 mod poll;
 mod split;
 mod stream;
-mod types;
 mod url;
 pub(crate) mod ws;
 
@@ -32,7 +31,7 @@ use crate::machine::Machine;
 use crate::server_error::{Ending, ServerError, Status};
 use crate::stamp::Stamp;
 use crate::tokens::Token;
-pub use types::{Attached, BadTransport, TopicEnd, Transport};
+pub use crate::transport_types::{Attached, BadTransport, TopicEnd, Transport};
 
 /// The parameters of a session.
 #[derive(Clone)]

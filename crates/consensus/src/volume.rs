@@ -36,8 +36,14 @@ impl Reserve {
         self.bytes.max(total / 100 * self.percent)
     }
 
-    /// Returns true if work that frees space afterwards may write `bytes`. It may use half of the
-    /// reserve. If something else has used that, it may use half of what is left above a sixteenth.
+    /// Returns true if work that frees space afterwards, such as a rewrite, may write `bytes`.
+    ///
+    /// Such work may use half of the reserve, or a full node could never free anything. If another
+    /// program has taken that half, small jobs must still run: each may use half of the free space
+    /// above the last sixteenth of the reserve, which stays for votes and metadata.
+    ///
+    /// With a reserve of 256 MiB, a job may write 128 MiB if 256 MiB are free, 42 MiB if 100 MiB
+    /// are free, and nothing if 16 MiB are free.
     pub(crate) fn lends(self, space: Space, bytes: u64) -> bool {
         let above = |divisor: u64| space.free.checked_sub(self.of(space.total) / divisor);
         above(2) >= Some(bytes) || above(16).map(|left| left / 2) >= Some(bytes)

@@ -10,6 +10,7 @@ pub mod dedup;
 pub mod deferral;
 pub mod ephemeral;
 pub mod erasure;
+pub mod eviction;
 pub mod extent;
 pub mod fair;
 pub mod healing;

@@ -19,14 +19,14 @@ use super::read::{Extents, Reader, Stream};
 use super::tables::{bytes_of, undecodable};
 use super::{Archive, Fault, Tables};
 
-/// The work of passing one row, as a number of bytes.
+/// Checking a row counts as reading this many bytes, so that a step over empty topics ends too.
 const ROW_COST: u64 = 128;
 
 /// Consecutive retained messages that no table has.
 pub(super) struct Hole {
     pub(super) topic: TopicName,
     pub(super) stream: Epoch,
-    /// The message before them, and the last of them.
+    /// The message before the hole, and the last message in the hole.
     pub(super) before: (Offset, Stamp),
     pub(super) last: (Offset, Stamp),
 }
@@ -34,7 +34,7 @@ pub(super) struct Hole {
 /// A table of messages that holds something to erase.
 pub(crate) struct Dirty {
     pub(crate) table: Listing,
-    /// The bytes that stay when it is rewritten.
+    /// The bytes that a rewrite of the table keeps.
     live: u64,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct Audit {
     tables: Arc<Tables>,
     extents: Extents,
     messages: Merge,
-    /// A record that was read, but whose topic has not had its turn.
+    /// A record that was read ahead, before the audit has reached its topic's row.
     pending: Option<Record>,
     decoder: format::FiledDecoder,
     /// The key of the current row, and its topic unless the row is a removal.
@@ -190,8 +190,9 @@ impl Job for Audit {
 }
 
 impl Archive {
-    /// Verifies all tables. Returns those of messages that hold anything which was trimmed or
-    /// deleted as of the last checkpoint. Those that need the least room for a rewrite come first.
+    /// Verifies all tables. Returns the tables of messages that hold anything which was trimmed or
+    /// deleted as of the last checkpoint, beginning with the one whose rewrite needs the least
+    /// room.
     pub(crate) async fn audit(self: &Arc<Self>) -> Result<Vec<Dirty>, Fault> {
         // A merge that began before the checkpoint would keep what is to be erased.
         let audited = {
@@ -242,8 +243,8 @@ impl Archive {
             .await
     }
 
-    /// Rewrites the tables that `choose` returns with their live bytes. That runs at full speed, and
-    /// the scrub makes up for it once others can have their turn.
+    /// Rewrites the tables that `choose` returns together with their live bytes. The rewrite runs
+    /// at full speed, because it blocks other merges. The scrub pauses afterwards to keep its rate.
     async fn erase(
         self: &Arc<Self>,
         choose: impl FnOnce(&Tables) -> (Vec<Arc<Table>>, u64),
@@ -256,7 +257,7 @@ impl Archive {
                 .await?;
             (bytes_of(&inputs), since)
         };
-        // A job does not pay for its last step either.
+        // As in any paced job, no pause follows the last step.
         (self
             .storage
             .pace_scrub(bytes.saturating_sub(STEP_BYTES), since))

@@ -22,15 +22,15 @@ use super::{Archive, Fault, Tables};
 
 struct Count {
     tables: Arc<Tables>,
-    /// The records of the tables of rows, until the first that is no value.
+    /// Reads the values, which come first in the tables of rows. It is `None` after the last value.
     values: Option<Merge>,
     streams: CurrentStreams,
     rows: Extents,
     live_rows: Measure,
     messages: Merge,
-    /// The next message, while the rows up to its own are being added.
+    /// The next message, which waits until the rows up to its topic have been counted.
     waiting: Option<Record>,
-    /// One for each table of messages.
+    /// The size that each table of messages would have after a rewrite.
     live_messages: Vec<Measure>,
     /// The name and the extent of the last row.
     topic: Option<(TopicName, Extent)>,
@@ -129,7 +129,7 @@ impl Job for Count {
 /// The tables that were counted.
 pub(crate) struct Counted {
     tables: Arc<Tables>,
-    /// One for each table of messages, and then one for all rows.
+    /// The sizes of each table of messages, and then of all tables of rows together.
     files: Vec<File>,
     pub(crate) contents: Contents,
 }
@@ -213,7 +213,7 @@ impl Archive {
                 Some(table) if tables.messages.iter().any(|own| Arc::ptr_eq(own, table)) => {
                     std::slice::from_ref(table)
                 }
-                // A scrub has rewritten it meanwhile.
+                // A scrub has rewritten the table meanwhile.
                 Some(_) => continue,
                 None => &tables.rows[..],
             };

@@ -11,7 +11,7 @@ use fanfare_store::{Directory, Kind, Table, Writer};
 
 use super::{Archive, Fault};
 
-/// The bytes that one step of a job reads.
+/// The bytes that one step of a job reads. A replica that stops has to wait for the current step.
 pub(super) const STEP_BYTES: u64 = 1 << 20;
 
 /// Work that takes many steps.

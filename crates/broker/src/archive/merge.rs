@@ -18,13 +18,14 @@ use super::tables::{bytes_of, entries_of, undecodable};
 use super::values::CurrentStreams;
 use super::{Archive, Fault, Tables};
 
-/// The number of records of a table from which its dead part is estimated.
+/// The number of records from which a table's dead part is estimated. A rough estimate is enough,
+/// because it only chooses the tables to rewrite.
 const SAMPLES: u64 = 32;
 
 /// What becomes of a stored message.
 pub(super) enum Fate {
     Keep,
-    /// It is deleted, and only this header of it stays.
+    /// The message is deleted, and only this header stays.
     Erase(bytes::Bytes),
     Drop,
 }
@@ -68,7 +69,8 @@ struct Rewrite {
 enum Filter {
     /// A removal must stay while an older table may have the row or the value.
     NewerRows,
-    /// These include the oldest table, so the rows of their values cost little more to read.
+    /// A merge that includes the oldest table of rows. It drops removals, and the values of streams
+    /// that no longer exist.
     OldestRows(Box<CurrentStreams>),
     Messages {
         extents: Box<Extents>,
@@ -125,7 +127,7 @@ impl Job for Rewrite {
 /// Why tables are rewritten.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// To have fewer of them.
+    /// To have fewer tables.
     Merge,
     /// To free space. The result is expected to have this many bytes.
     Reclaim(u64),

@@ -27,7 +27,7 @@ impl Archive {
         Arc::clone(&self.listed.lock())
     }
 
-    /// Pairs a checkpoint with its tables. Returns `None` if it lists others.
+    /// Pairs a checkpoint with its tables. Returns `None` if the checkpoint lists other tables.
     pub(crate) fn pin_files(
         self: &Arc<Self>,
         checkpoint: Checkpoint,

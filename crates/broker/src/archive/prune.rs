@@ -16,7 +16,8 @@ use super::tables::undecodable;
 use super::transfer::{Pull, retained_in};
 use super::{Archive, Fault};
 
-/// A table is replaced if that frees at least 1/N of it.
+/// A table is replaced only if that frees at least 1/N of it, because the rest has to cross the
+/// network.
 const MIN_GAIN_DIVISOR: u64 = 16;
 
 /// What another replica retains of some entries.

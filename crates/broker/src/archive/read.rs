@@ -20,7 +20,8 @@ const MAX_SCANNED: usize = 16_384;
 /// A set of tables, and whether reads of them may block.
 pub(crate) struct Reader<'a>(pub(crate) &'a Tables, pub(crate) Access);
 
-/// Rows in name order, and the name up to which they are complete, or `None` if no others follow.
+/// Rows in name order, and the name at which the scan has stopped, or `None` if it has reached the
+/// end.
 pub(crate) type Rows = (Vec<(TopicName, Row)>, Option<TopicName>);
 
 impl Reader<'_> {

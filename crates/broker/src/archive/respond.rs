@@ -16,7 +16,7 @@ use super::{Archive, Fault, Tables};
 
 /// A response ends after this many bytes of records.
 const RESPONSE_BYTES: usize = 1 << 20;
-/// It also ends after this many bytes have been read for it.
+/// A response also ends after this many bytes have been read, because most records may be left out.
 pub(super) const MAX_READ_BYTES: usize = 8 * RESPONSE_BYTES;
 
 /// Looks up the extents of the topics whose messages pass by in key order.

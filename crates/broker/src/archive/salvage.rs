@@ -72,8 +72,8 @@ impl Archive {
         );
         let mut headers = Output::new(self, Kind::Messages, entries.clone());
         for hole in holes {
-            // The last message's stamp is the only one that is known. It keeps the others for at
-            // least as long as their own would have.
+            // Only the stamp of the hole's last message is known. With that stamp, the earlier
+            // headers are retained for at least as long as their messages would have been.
             let (mut previous, stamp) = (hole.before.1, hole.last.1);
             for offset in (hole.before.0.next().0..=hole.last.0.0).map(Offset) {
                 let header = Filed {

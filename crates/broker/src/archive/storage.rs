@@ -32,7 +32,8 @@ pub(crate) struct Storage {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     budget: u64,
-    /// The bytes in all write buffers, apart from those that a conversion has put there.
+    /// The bytes in all write buffers, apart from history that was in memory before its shard was
+    /// paged.
     buffered: AtomicU64,
     reads: Arc<Semaphore>,
     /// The number of flushes that are being written.
@@ -55,15 +56,15 @@ pub(crate) struct Storage {
     snapshots: Rate,
 }
 
-/// Limits the bytes a second of all that share it.
+/// A limit on bytes per second, which several tasks share.
 pub(super) struct Rate {
     bytes_per_second: u64,
-    /// The time until which the bytes so far take.
+    /// The time at which the bytes so far will be within the rate.
     busy_until: Mutex<Duration>,
 }
 
 impl Rate {
-    /// Waits for as long as `bytes`, which were begun at `since`, may take.
+    /// Waits until work on `bytes`, which began at `since`, is within the rate.
     pub(super) async fn pace(&self, clock: &dyn Clock, bytes: u64, since: Duration) {
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64);
         let until = {
@@ -89,7 +90,7 @@ impl Storage {
         let budget = options.history_budget;
         Self {
             volume,
-            // With the rows that are not changed, the caches take a quarter of the budget.
+            // Blocks get 3/16 of the budget and unchanged rows 1/16, so the caches take a quarter.
             cache: Arc::new(Cache::new(budget / 16 * 3)),
             rng,
             clock,

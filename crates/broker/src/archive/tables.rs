@@ -16,15 +16,17 @@ use super::{Damage, Fault};
 /// The tables of a replica. Those of each kind are ordered by their entries, which do not overlap.
 #[derive(Clone, Default)]
 pub(crate) struct Tables {
-    /// The last entry whose results they hold, or `None` before the first checkpoint.
+    /// The last entry whose results the tables hold, or `None` before the first checkpoint.
     pub(crate) through: Option<u64>,
-    /// The shard's own state at that entry. Together with the rows, it says what may be erased.
+    /// The shard's header at the entry `through`. Together with the rows, it says what may be
+    /// erased.
     pub(crate) header: Arc<Header>,
     pub(crate) rows: Vec<Arc<Table>>,
     pub(crate) messages: Vec<Arc<Table>>,
     /// When the last complete scrub began, or else when the first table was written.
     pub(crate) scrubbed_wall_ms: u64,
-    /// They may lack the messages that are gone at this entry, even before the replica has applied it.
+    /// The tables may lack the messages that are gone as of this entry. After pruning, the replica
+    /// may not have applied that entry yet.
     pub(crate) complete_from: u64,
 }
 

@@ -35,7 +35,7 @@ const CHECKPOINT_POLLS: (u32, Duration) = (40, Duration::from_millis(250));
 /// The tables for a checkpoint that is not restored yet.
 #[derive(Clone)]
 pub(super) struct Staged {
-    /// They have all messages up to `tables.through`.
+    /// These tables have all messages up to the entry `tables.through`.
     tables: Tables,
     /// The last entry of the checkpoint. The tables may lack what was gone by then.
     checkpoint: u64,
@@ -45,9 +45,9 @@ pub(super) struct Staged {
 /// What a replica has pulled from others so far.
 pub(super) struct Pull {
     pub(super) output: Option<Output>,
-    /// The last key that needs no more attention.
+    /// The key after which the pull continues.
     pub(super) after: Vec<u8>,
-    /// The latest checkpoint that records are from.
+    /// The latest checkpoint from which a source has sent records.
     pub(super) checkpoint: u64,
     /// Whether the caller has found room for all records.
     pub(super) has_room: bool,

@@ -51,8 +51,8 @@ impl Reader<'_> {
 pub(crate) struct Summaries {
     tables: Arc<Tables>,
     decoder: format::ValueDecoder,
-    /// Set if the tables exceed their replica's share of the cache. A changed value moves to a newer
-    /// table, so its old block would rarely be read again before it is evicted.
+    /// A buffer for reads that bypass the cache, if the tables exceed their replica's share of it.
+    /// A changed value moves to a newer table, so its old block would rarely be read again.
     buffer: Option<Vec<u8>>,
 }
 

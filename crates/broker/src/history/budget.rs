@@ -1,12 +1,10 @@
-//! Keeps a shard's files within its share of `history.disk`.
-//!
-//! Every replica frees what is already gone. File sizes differ between replicas, so only the leader
-//! decides that more must go, only after an exact count, and only through the log.
-
-use std::time::Duration;
+//! Keeps a replica's files within its share of `history.disk`, by carrying out the steps of a
+//! [`Round`]. [`fanfare_core::budget`] explains the terms, and makes the decisions.
 
 use fanfare_core::budget;
-use fanfare_core::budget::disk::{Action, Plan, Trim};
+use fanfare_core::budget::disk::{Action, Trim};
+pub(super) use fanfare_core::budget::round::Schedule;
+use fanfare_core::budget::round::{Count, Needs, Next, Round, Status};
 use fanfare_core::fair::{Pool, Tenants};
 use fanfare_core::id::ShardId;
 use fanfare_core::injected::bug;
@@ -14,164 +12,140 @@ use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::shard::{Command, Unreadable};
 
 use super::{TOPICS_PER_ENTRY, checkpoint_if_behind, propose, relist};
-use crate::archive::Fault;
+use crate::archive::{Counted, Fault};
 use crate::directory::LocalReplica;
 use crate::leadership::Leadership;
 use crate::metrics::Metrics;
 use crate::shared::Shared;
 
 /// Above the share, a file is rewritten without a count if this percentage of it seems to be dead.
+/// The percentage is low, because a rewrite loses nothing and may save a count.
 const RECLAIM_PERCENT: u64 = 5;
-/// The pause after a count, in addition to ten times the length of the round.
-const BACKOFF: Duration = Duration::from_secs(2);
-/// The files may grow by 1/N of the share during that pause. A follower counts only if it exceeds
-/// the share by as much, because below that it usually waits for its leader's trim.
-const SLACK_DIVISOR: u64 = 32;
-/// How many counts in a row may be discarded as outdated. Steady deletions must not stop the trims.
-const MAX_RECOUNTS: u32 = 2;
 
-#[derive(Default)]
-pub(super) struct Schedule {
-    /// When the pause ends, and the size of the files that ends it early.
-    pause: (Duration, u64),
-    /// The view version, and the shard's share in that view.
-    share: Option<(u64, u64)>,
-    /// A floor whose proposal has failed but may still be applied, and the messages that it trims.
-    uncertain: Option<(u64, u64)>,
-    recounts: u32,
-}
-
-impl Schedule {
-    fn share(&mut self, shared: &Shared, shard: ShardId) -> u64 {
-        let view = shared.deps.view();
-        let share = match self.share {
-            Some((version, share)) if version == view.version => return share,
-            Some(_) | None => budget::disk_share(&view, shard),
-        };
-        let before = self.share.replace((view.version, share));
-        if before.is_some_and(|(_, before)| before != share) {
-            self.pause = Default::default();
-        }
-        share
-    }
-}
-
+/// Runs one round for a replica.
 pub(super) async fn enforce(
     shared: &Shared,
     (shard, local): (ShardId, &LocalReplica),
     schedule: &mut Schedule,
 ) -> Result<(), Fault> {
-    let (share, began) = (schedule.share(shared, shard), shared.deps.now());
-    let bytes = || local.replica.archive.tables().bytes();
-    // The files that a merge has replaced would stay until the next flush, and can double the size.
-    if bytes() > share / 2 {
-        relist(local).await?;
-    }
-    let lead = local.leader.as_ref().map(|leader| &*leader.lead);
-    let floor = local.replica.read().paging().map_or(0, |all| all.floor);
-    if let Some((_, messages)) = schedule.uncertain.take_if(|(wanted, _)| *wanted <= floor) {
-        report(&shared.deps.metrics, shard, messages, true);
-    }
-    let (tenants, wants_count, admitted) = lead.map_or_else(Default::default, |lead| {
-        let pools = lead.pools.lock();
-        let (tenants, protected) = (pools.tenants().clone(), &pools.protected);
-        (tenants, protected.wants_count(), protected.admitted())
-    });
-    let is_overrun = lead.is_some_and(|lead| {
-        let (bytes, buffer) = (bytes(), shared.storage.buffer_limit());
-        let overrun = &mut lead.pools.lock().overrun;
-        overrun.begin_round(share, bytes, buffer);
-        overrun.excess() > 0
-    });
-    // Injected bug: after a restart, a node trims as if the topics had no prefixes.
-    let has_restarted = || {
-        let (view, node) = (shared.deps.view(), shared.deps.node);
-        let own = view.nodes.get(&node);
-        own.is_some_and(|own| own.generation.0 > 1)
-    };
-    let tenants = if bug("B43") && has_restarted() {
-        Tenants::each_topic()
-    } else {
-        tenants
-    };
-    if bytes() > share || wants_count {
-        let (until, limit) = schedule.pause;
-        let is_awaited = lead.is_some_and(|lead| lead.pools.lock().protected.awaits_count());
-        if began < until && bytes() <= limit && !is_overrun && !is_awaited {
-            return Ok(());
-        }
-        reclaim(local, share).await?;
-    }
-    if bytes() <= share {
-        schedule.recounts = 0;
-        if let Some(lead) = lead {
-            lead.set_history_full(false);
-        }
-        if !wants_count {
-            return Ok(());
-        }
-    }
-    let (lead, slack) = (lead.filter(|lead| lead.serves()), share / SLACK_DIVISOR);
-    let mut busy = shared.deps.now().saturating_sub(began);
-    if lead.is_some() || bytes() > share.saturating_add(slack) {
-        let (plan, counted) = local.replica.archive.count(share, &tenants).await?;
-        // A count can take minutes, in which the operator may have made room.
-        if schedule.share(shared, shard) != share {
-            return Ok(());
-        }
-        let trims = lead.is_some() && matches!(plan, Plan::Trim(_));
-        let is_outdated = trims && local.replica.archive.is_outdated(&counted);
-        if is_outdated && schedule.recounts < MAX_RECOUNTS {
-            schedule.recounts += 1;
-            return Ok(());
-        }
-        schedule.recounts = 0;
-        if let Some(lead) = lead {
-            lead.set_history_full(plan == Plan::Full);
-            // A damaged file cannot be rewritten, so nobody knows how small the files can become.
-            let kept = if !local.replica.archive.damaged_messages().is_empty() {
-                u64::MAX
-            } else if plan == Plan::Full {
-                bytes()
-            } else {
-                counted.contents.capacity
-            };
-            let mut pools = lead.pools.lock();
-            pools.overrun.set_kept(kept);
-            pools.protected.record_count(&counted.contents, admitted);
-        }
-        busy = shared.deps.now().saturating_sub(began);
-        match (plan, lead) {
-            (Plan::Rewrite(files), _) => {
-                let archive = &local.replica.archive;
+    let archive = &local.replica.archive;
+    let (mut round, inputs) = begin(shared, (shard, local), schedule).await?;
+    let mut last_count = None;
+    loop {
+        let next = round.next(schedule, status(shared, local));
+        match (next, leadership(local), last_count.take()) {
+            (Next::Reclaim, ..) => reclaim(local, round.share()).await?,
+            (Next::ClearFull, Some(lead), _) => lead.set_history_full(false),
+            (Next::ClearFull, None, _) => {}
+            (Next::Count, ..) => {
+                last_count = Some(count(local, &mut round, &inputs.tenants).await?);
+                update_share(shared, shard, schedule);
+            }
+            (Next::RecordCount { is_full, kept }, Some(lead), Some(counted)) => {
+                lead.set_history_full(is_full);
+                let mut pools = lead.pools.lock();
+                pools.overrun.set_kept(kept);
+                pools
+                    .protected
+                    .record_count(&counted.contents, inputs.admitted);
+                last_count = Some(counted);
+            }
+            (Next::Rewrite(files), _, Some(counted)) => {
                 archive.rewrite_counted(counted, files).await?;
             }
-            // A restored cluster may have too small a budget. The hold leaves time to correct it.
-            (Plan::Trim(trims), Some(lead)) if !shared.deps.is_held() => {
-                let (capacity, heaviest) =
-                    (counted.contents.capacity, counted.contents.heaviest.clone());
-                // Replaced files stay on the disk for as long as something refers to them.
-                drop(counted);
-                let loses_messages = trims.iter().any(|one| one.messages > 0);
-                for one in trims {
-                    trim(lead, one, &tenants, schedule).await?;
-                }
-                if loses_messages {
-                    let now = shared.deps.now();
-                    lead.pools.lock().record_trim(Pool::Disk, now, heaviest);
-                }
-                reclaim(local, share).await?;
-                if bytes() > capacity {
-                    schedule.pause = Default::default();
-                    return Ok(());
-                }
+            (Next::Trim(trims), Some(lead), Some(counted)) => {
+                trim_all(lead, trims, counted, &inputs.tenants, schedule).await?;
             }
-            (Plan::Trim(_) | Plan::Full, _) => {}
+            (Next::Done, ..) => return Ok(()),
+            (next, ..) => unreachable!("{next:?} lacks its count or its leader"),
         }
     }
-    let until = shared.deps.now() + BACKOFF + busy * 10;
-    schedule.pause = (until, bytes().max(share).saturating_add(slack));
-    Ok(())
+}
+
+/// What a round takes from a leader's pools when it begins. A follower has the default.
+#[derive(Default)]
+struct Inputs {
+    tenants: Tenants,
+    /// The protected bytes that the leader has admitted so far, which the round's count will include.
+    admitted: u64,
+}
+
+async fn begin(
+    shared: &Shared,
+    (shard, local): (ShardId, &LocalReplica),
+    schedule: &mut Schedule,
+) -> Result<(Round, Inputs), Fault> {
+    let share = update_share(shared, shard, schedule);
+    let began = shared.deps.now();
+    // The files that a merge has replaced would stay until the next flush, and can double the size.
+    if file_bytes(local) > share / 2 {
+        relist(local).await?;
+    }
+    let floor = local.replica.read().paging().map_or(0, |all| all.floor);
+    let unreported = schedule.take_unreported(floor);
+    report(&shared.deps.metrics, shard, unreported, true);
+    let mut needs = Needs::default();
+    let mut inputs = Inputs::default();
+    if let Some(lead) = leadership(local) {
+        let bytes = file_bytes(local);
+        let buffer = shared.storage.buffer_limit();
+        let mut pools = lead.pools.lock();
+        pools.overrun.begin_round(share, bytes, buffer);
+        needs.wants_count = pools.protected.wants_count();
+        needs.is_urgent = pools.overrun.excess() > 0 || pools.protected.awaits_count();
+        inputs.tenants = pools.tenants().clone();
+        inputs.admitted = pools.protected.admitted();
+    }
+    // Injected bug: after a restart, a node trims as if the topics had no prefixes.
+    if bug("B43") && has_restarted(shared) {
+        inputs.tenants = Tenants::each_topic();
+    }
+    Ok((Round::new(began, share, needs), inputs))
+}
+
+fn has_restarted(shared: &Shared) -> bool {
+    let view = shared.deps.view();
+    let own = view.nodes.get(&shared.deps.node);
+    own.is_some_and(|own| own.generation.0 > 1)
+}
+
+fn update_share(shared: &Shared, shard: ShardId, schedule: &mut Schedule) -> u64 {
+    let view = shared.deps.view();
+    schedule.update_share(view.version, || budget::disk_share(&view, shard))
+}
+
+fn leadership(local: &LocalReplica) -> Option<&Leadership> {
+    local.leader.as_ref().map(|leader| &*leader.lead)
+}
+
+fn file_bytes(local: &LocalReplica) -> u64 {
+    local.replica.archive.tables().bytes()
+}
+
+fn status(shared: &Shared, local: &LocalReplica) -> Status {
+    Status {
+        now: shared.deps.now(),
+        bytes: file_bytes(local),
+        leads: leadership(local).is_some_and(Leadership::serves),
+        is_held: shared.deps.is_held(),
+    }
+}
+
+/// Reads all files, and passes the result to the round.
+async fn count(
+    local: &LocalReplica,
+    round: &mut Round,
+    tenants: &Tenants,
+) -> Result<Counted, Fault> {
+    let archive = &local.replica.archive;
+    let (plan, counted) = archive.count(round.share(), tenants).await?;
+    round.on_count(Count {
+        plan,
+        capacity: counted.contents.capacity,
+        is_outdated: archive.is_outdated(&counted),
+        has_damage: !archive.damaged_messages().is_empty(),
+    });
+    Ok(counted)
 }
 
 /// Rewrites the files in which samples find dead messages. This costs much less than a count.
@@ -183,6 +157,27 @@ async fn reclaim(local: &LocalReplica, share: u64) -> Result<(), Fault> {
     relist(local).await
 }
 
+async fn trim_all(
+    lead: &Leadership,
+    trims: Vec<Trim>,
+    counted: Counted,
+    tenants: &Tenants,
+    schedule: &mut Schedule,
+) -> Result<(), Fault> {
+    let heaviest = counted.contents.heaviest.clone();
+    // Replaced files stay on the disk for as long as the count refers to them.
+    drop(counted);
+    let loses_messages = trims.iter().any(|one| one.messages > 0);
+    for one in trims {
+        trim(lead, one, tenants, schedule).await?;
+    }
+    if loses_messages {
+        let now = lead.deps.now();
+        lead.pools.lock().record_trim(Pool::Disk, now, heaviest);
+    }
+    Ok(())
+}
+
 async fn trim(
     lead: &Leadership,
     trim: Trim,
@@ -192,9 +187,9 @@ async fn trim(
     let mut messages = trim.messages;
     match trim.action {
         Action::Propose(Command::Floor(floor)) => {
-            schedule.uncertain = Some((floor, messages));
+            schedule.on_floor_proposed(floor, messages);
             propose(lead, Command::Floor(floor)).await?;
-            schedule.uncertain = None;
+            schedule.on_floor_confirmed();
         }
         Action::Propose(command) => {
             // The topic has changed since the count, so it may lose another number of messages.

@@ -1,4 +1,4 @@
-//! The options of a subscriber, and the events and errors that it returns.
+//! The options of a subscriber, and the events that it returns.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use fanfare_types::gap::Since;
 use fanfare_types::name::TopicName;
 
 use crate::progress::Progress;
-use crate::server_error::{Ending, ServerError};
+use crate::server_error::Ending;
 use crate::transport::{Attached, TopicEnd, Transport};
 
 /// The options of a [`Subscriber`](crate::Subscriber).
@@ -60,26 +60,9 @@ pub enum Event {
     /// Messages that will never be delivered. A gap may be repeated after a reconnect.
     Gap(ReceivedGap),
     /// One topic has [ended](TopicEnd::end) after its last item, or a node has refused it. The others
-    /// continue. If the last topic is refused, the subscriber stops with [`Stopped::Told`].
+    /// continue. If the last topic is refused, the subscriber stops with
+    /// [`Stopped::Told`](crate::Stopped::Told).
     TopicEnded(TopicEnd),
     /// The session has ended, and the next one starts after a delay.
     Resuming { why: Ending, after: Duration },
-}
-
-/// The reason why a [`Subscriber`](crate::Subscriber) has stopped.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Stopped {
-    /// A retry cannot help, or new credentials were refused as well. The error's code has the
-    /// reason.
-    #[error("{0}")]
-    Told(Box<ServerError>),
-    /// All topics have ended.
-    #[error("no topics are left")]
-    NoTopics,
-    /// There is no address for one of the requested transports.
-    #[error("there is no address for the transport `{0}`")]
-    NoAddress(Transport),
-    /// No node responded within [`SubscribeOptions::first_contact`].
-    #[error("no node could be reached: {0}")]
-    Unreachable(String),
 }

@@ -14,7 +14,7 @@ use super::record::Parsed;
 const SHARED: usize = 64;
 /// The overhead of a parsed command, in addition to its own copy of the payload.
 const PARSED: usize = 512;
-/// The cache always keeps this fraction of its limit, because a new leader must send the latest entries.
+/// The cache always keeps 1/N of its limit, because a new leader must send the latest entries.
 const KEPT_DIVISOR: usize = 8;
 /// The maximum number of entries that one call evicts below the limit, because it blocks all replicas.
 const MAX_EARLY_EVICTIONS: usize = 64;

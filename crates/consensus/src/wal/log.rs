@@ -235,7 +235,7 @@ impl Wal {
         let oldest = self.index.lock().segments.keys().next().copied();
         match (step, oldest) {
             (Erase::Roll, _) => {
-                // This stays set if the roll fails, as it does for a write.
+                // `failed` stays set if the new segment cannot be started, as after a failed write.
                 self.failed = true;
                 self.roll()?;
                 self.failed = false;
@@ -304,7 +304,8 @@ impl Wal {
         if self.failed {
             return Err(io::Error::other("the log failed earlier"));
         }
-        // This stays set on any early return, because nothing may be written after a failed sync.
+        // `failed` stays set on any early return, because nothing may be written after a failed
+        // sync.
         self.failed = true;
         self.quiet = false;
         let mut written = Vec::new();
@@ -407,7 +408,8 @@ impl Wal {
         let named = name_segment("creating", &self.factory.dir, number);
         let next = match &self.preallocator {
             Some(preallocator) => match preallocator.take() {
-                // Space may have been freed since that attempt, or be queued for it.
+                // The preallocator may have failed long ago, and deleted segments may have made
+                // room since.
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                     preallocator.request(number);
                     preallocator.take()

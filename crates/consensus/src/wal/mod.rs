@@ -1,5 +1,39 @@
-//! The node's write-ahead log: segments, group commit, recovery and purging. It tracks replicas and
-//! indexes, but does not interpret entries.
+//! The node's write-ahead log. All replicas share it, so that one sync serves all their raft
+//! groups. It tracks replicas and indexes, but does not interpret entries.
+//! docs/adr/002-custom-write-ahead-log.md has the reasons for this design.
+//!
+//! # Terms
+//!
+//! - A *segment* is a file of fixed size. It is filled with zeros in advance, so that a sync writes
+//!   no metadata.
+//! - A [`Record`] is an entry, a vote or another change to one replica's log. It is *live* until a
+//!   later record replaces or removes it.
+//! - A [`Job`] has records of one replica. It is first *staged*, which shows its records to
+//!   readers. A *group commit* then writes and syncs the waiting jobs. This is not the commit of
+//!   raft.
+//! - A *durability mark* is a record that says how far the log had been synced before it.
+//! - A *roster* is a record that counts each replica's records, which tells whose records are
+//!   corrupt.
+//! - A *purge* removes a replica's oldest entries, and a *truncation* its newest.
+//! - A *lost* replica has been given up on this node, because its records may be corrupt.
+//!
+//! # Invariants
+//!
+//! - A job succeeds only after its records have been synced, and jobs complete in order.
+//! - A failed write or sync *poisons* the log, which then writes nothing more. A second sync could
+//!   succeed although the kernel has dropped the data.
+//! - Unreadable bytes that a mark declares durable are corruption, and are never truncated. Beyond
+//!   the marks they are a *torn* write, and the log ends there.
+//! - Segments are deleted oldest first, and only once a mark covers the records that replace
+//!   theirs.
+//!
+//! # Example
+//!
+//! A group commit ends at byte 5,000. The next one begins with a mark for byte 5,000 and would end
+//! at byte 9,000, but the power fails. If recovery cannot read the record at byte 7,000, it ends
+//! the log there, because no mark covers that record. If it cannot read the record at byte 3,000,
+//! the mark proves that durable data has changed, and it reports corruption. An idle log writes a
+//! mark after 50 ms, so that its last commit is covered too.
 
 pub(crate) mod bit_flips;
 mod by_index;

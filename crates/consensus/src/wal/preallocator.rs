@@ -20,7 +20,8 @@ enum Task {
 pub(super) struct Preallocator {
     tasks: Option<mpsc::SyncSender<Task>>,
     made: mpsc::Receiver<io::Result<Segment>>,
-    /// Tasks work in small steps, which leave the disk to the writer, unless it waits for them.
+    /// True while the writer waits for a task. Otherwise tasks work in small steps, which leave the
+    /// disk to the writer.
     is_awaited: Arc<AtomicBool>,
     thread: Option<thread::JoinHandle<()>>,
 }

@@ -14,9 +14,11 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use super::record::{Record, RecordKind};
 
-/// After this long without urgent work, the writer appends a durability mark.
+/// After this long without urgent work, the writer appends a durability mark. The mark costs a
+/// sync, but until then, corruption of the last commit would pass for a torn write.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(50);
-/// The maximum number of bytes in one group commit, unless a single job is larger.
+/// The maximum number of bytes in one group commit, unless a single job is larger. Every job waits
+/// for its whole commit.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// A callback that runs once, when a job is durable or has failed.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fanfare_host::Clock;
 use parking_lot::Mutex;
 
-/// The newest sample has a weight of one over this, so one slow sync fades quickly.
+/// The newest sample has a weight of 1/N, so one slow sync fades quickly.
 const SMOOTHING: u32 = 8;
 /// The average expires after this long without a sync.
 const MAX_AGE: Duration = Duration::from_secs(60);

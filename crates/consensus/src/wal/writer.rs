@@ -114,8 +114,9 @@ impl Log {
         }
         let bytes = u32::try_from(job.bytes()).unwrap_or(u32::MAX);
         self.0.room.add(bytes.into());
-        // A replica that waits here responds to no vote or heartbeat. Its other records need no limit
-        // of their own: it has one vote queued at a time, and the rest follow from its entries.
+        // Only entries wait for room, because a waiting replica responds to no vote or heartbeat.
+        // Other records need no limit: a replica queues one vote at a time, and the rest follow
+        // from entries.
         if job.has_entries() {
             let bytes = bytes.min(self.0.permit_limit);
             let permits = Arc::clone(&self.0.permits);

@@ -1,12 +1,20 @@
 //! Decides which client work a node does next, and which it refuses (V1 to V4 in docs/contract.md).
+//! docs/adr/028-one-admission-queue.md has the alternatives that were tried.
 //!
 //! # Terms
 //!
 //! - A [`Class`] is a kind of work, and a [`Flow`] is the client that the work is for.
-//! - A *turn* is one poll of a client's task. [`Turns`] orders the tasks that wait for one.
-//! - A *window* limits the work in flight at one [`Stage`], such as the publishes to one leader. Work
-//!   holds a [`Place`] there until its result arrives. [`Windows`] grants and refuses places.
-//! - The *target* is the response time that a window aims at.
+//! - A *turn* is one poll of a client's task, and a *pass* is one round through the runtime's run
+//!   queue. [`Turns`] chooses the tasks of each pass.
+//! - A *window* limits the work in flight at one [`Stage`], such as the publishes to one leader.
+//!   Work holds a [`Place`] there until its result arrives. [`Windows`] grants and refuses places.
+//! - A window's *limit* is a *weight*. A message or a read weighs 1, plus 1 for each 4 KiB.
+//! - A *light* flow has little in flight, and may take an *express* place in a full window.
+//! - The *target* is the response time that a window aims at: 100 ms by default. The *baseline* is
+//!   the time of a commit without a queue, and raises the target on slow disks and networks.
+//! - A window adapts its limit after each *round*, which is about one round trip. A *period* is ten
+//!   targets, and a call that gets no response stops counting after one or two periods.
+//! - A publish request is *late* once it has waited for 2.5 targets, and *prompt* before that.
 //!
 //! # Invariants
 //!
@@ -17,10 +25,14 @@
 //!
 //! # Example
 //!
-//! A backend sends 90 batches at once. A few begin, and the others wait unparsed. Their messages fill
-//! the windows of the leaders, which shrink until acks take about as long as the target. Another
-//! user's message takes an express place and waits for none of them. After 2 s the batches that still
-//! wait are refused, and the backend's next ones wait for only 0.25 s.
+//! A backend sends 90 batches at once. A few begin, and the others wait unparsed. Their messages
+//! fill the windows of the leaders, which shrink until acks take about as long as the target.
+//! Another user's message takes an express place and waits for no batch. After 2 s the batches that
+//! still wait are refused, and the backend's next ones wait for only 0.25 s.
+//!
+//! A window starts with a limit of 128. If it is full and responses take 200 ms, a limit of 64
+//! would meet the target, and the window goes halfway, to 96. If they take 50 ms, 256 would meet
+//! the target, but a window grows by at most a quarter in a round, to 160.
 
 mod baseline;
 mod fair_queue;
@@ -88,11 +100,13 @@ impl Class {
 /// A point at which work waits for a place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// Opening a session. Sessions hold no place, but wait while the reads of earlier ones do.
+    /// Opening a session. A session holds no place, but waits while the reads of earlier sessions
+    /// are queued.
     Session,
     /// Parsing a large publish request and submitting its messages.
     Bulk,
-    /// Messages whose shards have no leader, all of which the next leaders will get at once.
+    /// Messages whose shards have no leader. They are limited, because new leaders get them all at
+    /// once.
     Leaderless,
     /// Messages on their way to this leader.
     Publish(NodeId),

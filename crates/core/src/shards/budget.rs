@@ -1,8 +1,45 @@
-//! How much history a shard may retain.
+//! Decides how much history a shard may retain, and when acknowledged messages are trimmed for lack
+//! of space. [`fair`](crate::fair) decides whose messages those are.
 //!
-//! Each shard gets a share of the history budgets of the nodes that hold it in the target
-//! placement. Its leader trims what exceeds the share, and no rule may grant a topic more than the
-//! share. There are two budgets: one for memory, and from level 9 one for files.
+//! # Terms
+//!
+//! - A node has two *budgets*: `history.disk` for files, and `history.budget` for memory. Durable
+//!   history counts against the first, or below feature level 9 against the second.
+//! - A shard's *share* is a node's budget divided by the node's number of replicas. The smallest
+//!   such value among the shard's nodes applies, because all replicas retain the same messages.
+//! - *Dead* bytes are expired, deleted or trimmed, but still in a file. The others are *live*.
+//! - *Protected* bytes are live bytes that no trim frees: rows, values, and what `retain_last`
+//!   keeps.
+//! - The *capacity* is what the files may take: the share, or the protected bytes plus a quarter of
+//!   the share if that is more.
+//! - To *reclaim* is to rewrite files without their dead bytes. To *trim* is to give up live
+//!   messages.
+//! - A *count* reads every record of one checkpoint, and ends in a [`disk::Plan`].
+//! - A [`round`] reclaims, counts if the files still exceed the share, and trims if the live bytes
+//!   exceed the capacity.
+//!
+//! # Invariants
+//!
+//! - A trim cannot be undone, so it follows only from a count. Samples only choose files to
+//!   rewrite.
+//! - Only the leader trims, and only through the log, because file sizes differ between replicas.
+//! - A trim frees the excess and some *headroom*: up to an eighth of the capacity that is not
+//!   protected. It frees more only if it cannot divide the messages more finely.
+//! - A lower budget that would trim messages waits for an operator's confirmation ([`lowering`]).
+//!
+//! # Example
+//!
+//! Each node has a `history.disk` of 256 MB and 16 replicas, so a share is 16 MB. A shard's files
+//! have grown to 20 MB.
+//!
+//! - If 5 MB are dead, the files are rewritten, and no message is lost.
+//! - If 2 MB are dead and next to nothing is protected, the excess is 2 MB and the headroom is 16 /
+//!   8 = 2 MB. The leader trims 4 MB, which leaves 14 MB.
+//! - If 1 MB is dead and 14 MB are protected, the capacity is 14 + 16 / 4 = 18 MB. The excess is
+//!   1 MB and the headroom is 4 / 8 = 0.5 MB, so the trim leaves 17.5 MB.
+//!
+//! Two limits refuse publishes instead of trimming: `leader::protected` for the protected bytes,
+//! and `leader::overrun` for messages that arrive faster than rounds free space.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +51,10 @@ use crate::view::{Node, View};
 pub mod disk;
 pub mod lowering;
 pub mod memory;
-mod order;
+pub mod round;
 
 #[cfg(test)]
 mod tests;
-
-pub use order::{Order, Rank, stage};
 
 /// Returns the bytes that a shard may retain: the minimum, over its nodes, of the node's budget
 /// divided by its number of replicas. `default_budget` is assumed for nodes that have not reported
@@ -29,8 +64,9 @@ pub fn share(view: &View, shard: ShardId, default_budget: u64) -> u64 {
     share_of(view, shard, &replica_counts(view), default_budget)
 }
 
-/// Returns the memory that a shard may use while `leader` leads it. Once durable history is on disk,
-/// only the leader holds what this limits, so the budgets of the other nodes do not count.
+/// Returns the memory that a shard may use while `leader` leads it. Once durable history is on
+/// disk, this share limits only ephemeral messages. Followers have none, so their budgets do not
+/// count.
 #[must_use]
 pub fn led_share(view: &View, shard: ShardId, leader: NodeId, default_budget: u64) -> u64 {
     led_share_of(view, (shard, leader), &replica_counts(view), default_budget)
@@ -48,8 +84,8 @@ pub fn smallest_share(view: &View, default_budget: u64) -> u64 {
 }
 
 /// Returns the bytes that a shard's files may take: the minimum, over its nodes, of the node's
-/// `history.disk` divided by its number of replicas. Nodes that have not reported it limit nothing,
-/// so this is `u64::MAX` until one has.
+/// `history.disk` divided by its number of replicas. The share is `u64::MAX` until one of those
+/// nodes has reported its budget.
 #[must_use]
 pub fn disk_share(view: &View, shard: ShardId) -> u64 {
     disk_share_of(view, shard, &replica_counts(view))
@@ -83,9 +119,11 @@ pub(crate) fn assured_disk_shares(view: &View) -> Vec<u64> {
         .collect()
 }
 
-/// Returns the `history.disk` of a node that has not configured it. `recorded` is the value in the
-/// view, or 0 if there is none yet. It is kept, because the free space shrinks as history grows.
-/// It has room for what fits in memory, unless that is more than half of the `volume`.
+/// Returns the default for a node's `history.disk`: half of the free space at its first start.
+///
+/// `recorded` is the node's budget in the view, or 0 if there is none yet. A recorded budget stays,
+/// because the free space shrinks as history grows. The result is at least the memory budget or
+/// half of the `volume`, whichever is less, so that history which fitted in memory fits on disk.
 #[must_use]
 pub fn default_disk_budget(recorded: u64, (free, volume): (u64, u64), memory_budget: u64) -> u64 {
     let least = memory_budget.min(volume / 2);

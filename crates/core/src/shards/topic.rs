@@ -5,9 +5,9 @@ mod paged;
 
 use std::sync::Arc;
 
-use crate::budget::Rank;
 use crate::dedup::{Narrower, Window};
 use crate::end::EndReason;
+use crate::eviction::Rank;
 use crate::history::{History, Limits};
 use crate::injected::bug;
 use crate::message::{Content, Message};

@@ -5,11 +5,13 @@
 
 use std::time::Duration;
 
-/// A response is remembered for one or two spans of this many periods.
+/// The fastest response is remembered for one or two spans of this many periods, so that the
+/// baseline follows a disk that has become slower.
 const PERIODS_PER_SPAN: u32 = 5;
 /// Under load, a message waits for up to three commits before its own.
 const COMMITS_PER_RESPONSE: u32 = 4;
-/// A response has to arrive well within a period, after which its place does not count.
+/// The baseline raises the target by at most this factor. A response has to arrive well within a
+/// period of ten targets, after which its place may no longer count.
 const MAX_TARGETS: u32 = 7;
 
 #[derive(Debug, Default)]
@@ -32,7 +34,7 @@ impl Baseline {
         }
     }
 
-    /// Returns the window's target, which exceeds the usual one once the baseline is half of that.
+    /// Returns the window's target. It exceeds `usual` once the baseline is over half of `usual`.
     pub(super) fn target(&self, usual: Duration) -> Duration {
         let fastest = self.fastest.into_iter().flatten().min().unwrap_or_default();
         let needed = (fastest * COMMITS_PER_RESPONSE).saturating_sub(usual);

@@ -17,7 +17,7 @@ pub struct Flow {
     prefix: Option<Arc<str>>,
 }
 
-/// A hash of a flow. Two flows with the same hash only share their turns.
+/// A hash of a flow. A collision is harmless: the two flows are then queued as one.
 pub(super) type FlowId = u64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -11,11 +11,13 @@ use super::flow::FlowId;
 const BURST: Duration = Duration::from_secs(2);
 /// A flow whose requests have been prompt for this long may send another burst.
 const PROMPT_FOR: Duration = Duration::from_secs(1);
-/// The same after a refusal. It is longer than the delay after which refused requests return.
+/// A flow that was refused may send another burst after this long. The time covers the longest
+/// retry delay, so that the retries do not count as a new burst.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
 /// Flows beyond this many are not remembered, and may always wait for a whole burst.
 const MAX_LATE_FLOWS: usize = 16_384;
-/// This is more connections than a modest backend opens during one storm.
+/// How many requests of a flow may become late while they wait for a turn, before any is refused
+/// for that. It is more connections than a modest backend opens during one storm.
 const FEW_UNREAD: u32 = 64;
 /// A retry before this time would find the same queue.
 const MIN_RETRY_MS: u64 = 250;
@@ -37,8 +39,8 @@ pub enum Wait {
 }
 
 impl Wait {
-    /// Returns the longest wait. The libraries allow 5 s for a handshake, and 10 s for a message,
-    /// which includes its timeout of 5 s.
+    /// Returns the longest wait. A refusal must arrive before the client libraries give up: after
+    /// 5 s for a handshake, and after 10 s for a message, of which storing it may take 5 s.
     pub fn limit(self) -> Duration {
         match self {
             Self::Request => BURST,
@@ -70,7 +72,8 @@ impl LateFlows {
         (flow, since): (FlowId, Duration),
         is_first: bool,
     ) -> bool {
-        // A full window frees its places within about one target, so a prompt request needs a few.
+        // A full window frees its places within about one target, so a wait of a few targets is
+        // normal.
         let prompt = (target * 5 / 2).max(if is_first { BURST / 2 } else { Duration::ZERO });
         let is_unknown = || self.0.len() >= MAX_LATE_FLOWS && !self.0.contains_key(&flow);
         if now < since + prompt || is_unknown() {

@@ -24,7 +24,7 @@ pub struct ClassReport {
     pub delay: Duration,
     pub waiting: usize,
     pub refused: u64,
-    /// The flow that has most of `waiting`, and its number.
+    /// The flow with the most waiting items, and the number of those items.
     pub largest: Option<(String, usize)>,
     /// The number of flows that wait.
     pub flows: usize,

@@ -3,11 +3,12 @@
 //! If all users of a storm were let in, they would share the node equally, and all would time out
 //! before any had caught up.
 
-/// A session opens at least once in this many ticks, so that other clients' reads cannot lock all out.
+/// A session opens at least once in this many ticks, so that slow reads cannot lock out all new
+/// clients.
 const MAX_CLOSED_TICKS: u32 = 8;
-/// This is more than any node opens in a tick.
+/// The highest quota, which is more sessions than any node can open in a tick.
 const MAX_PER_TICK: usize = 4_096;
-/// A little less than one core serves in a tick.
+/// The first quota, which is slightly fewer sessions than one core serves in a tick.
 const INITIAL_PER_TICK: usize = 4;
 
 /// The number of waiting sessions that may open in a tick.

@@ -275,3 +275,21 @@ fn classes_get_equal_time_although_their_turns_differ_in_length() {
     let count = |who| pass.iter().filter(|task| **task == who).count();
     assert_eq!(["tls", "backend"].map(count), [5, 100]);
 }
+
+/// The example in the module's documentation.
+#[test]
+fn a_full_window_moves_halfway_to_the_fitting_limit_but_grows_by_at_most_a_quarter() {
+    for (took_ms, limit) in [(200, 96), (50, 160)] {
+        let target = super::target(Duration::from_millis(500));
+        let mut window = super::window::Window::new(Stage::Read(NodeId(1)), target, u64::MAX);
+        while window.has_room(0) {
+            window.take(0, Load::of(0), false);
+        }
+        let response = Response {
+            sent: Duration::ZERO,
+            needed_majority: false,
+        };
+        window.on_response(Duration::from_millis(took_ms), response, false);
+        assert_eq!(window.limit, limit);
+    }
+}

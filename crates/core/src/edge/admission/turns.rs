@@ -9,14 +9,14 @@ use super::fair_queue::{FairQueue, Ticket};
 use super::report::Tally;
 use super::{Class, Flow};
 
-/// The range of a thread's budget. A commit takes dozens of passes, but shorter passes make all
-/// batches smaller.
+/// The least and the most time that a thread gives client tasks in a pass. Longer passes delay
+/// commits, which take dozens of passes. Shorter passes make all batches smaller.
 const BUDGET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(7));
 /// The assumed length of a turn before any has been measured.
 const TYPICAL_TURN: Duration = Duration::from_micros(50);
 /// A turn counts as at least this long, which limits the number of tasks in a pass.
 const SHORTEST_TURN: Duration = Duration::from_micros(10);
-/// A longer turn was probably interrupted by the kernel.
+/// A turn counts as at most this long, because a longer one was probably interrupted by the kernel.
 const LONGEST_TURN: Duration = Duration::from_millis(10);
 /// A class's average follows about this many turns, which evens out those that the kernel interrupted.
 const AVERAGED_TURNS: u32 = 64;
@@ -72,8 +72,8 @@ impl<T> Turns<T> {
     pub fn budget(&self, others: Duration) -> Duration {
         let equal = others.clamp(BUDGET.0, BUDGET.1);
         let waits = |class| !self.queue(class).is_empty();
-        // Brokers use up any time on small entries. Publishers get enough to fill their windows, which
-        // makes the entries large.
+        // Brokers would spend any spare time on many small entries. Twice the budget lets
+        // publishers fill their windows, which makes the entries large.
         match waits(Class::Publish) && !waits(Class::Read) && !waits(Class::CatchUp) {
             true => 2 * equal,
             false => equal,

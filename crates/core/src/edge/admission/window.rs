@@ -12,15 +12,18 @@ use crate::injected::bug;
 
 /// Storing or sending this many bytes costs about as much as one more small message.
 const BYTES_PER_WEIGHT: u64 = 4 << 10;
-/// Smaller windows would make the entries of the log too small to be efficient.
+/// The smallest limit. Smaller windows would make the entries of the log too small to be efficient.
 const MIN_LIMIT: u64 = 64;
-/// While sessions wait, publishes give up that efficiency, because the brokers serve both.
+/// The smallest limit for publishes while sessions wait. The same brokers serve the reads of those
+/// sessions, which then matter more than large entries.
 const CONTENDED_MIN_LIMIT: u64 = 8;
 /// A flow is light while it has at most this weight in a window.
 const LIGHT: u64 = 8;
-/// Three nodes on one core work off their nine windows of this size in about one target.
+/// The first limit. Three nodes have nine windows for publishes, and even on one shared core they
+/// complete that much work in about one target.
 const INITIAL_LIMIT: u64 = 128;
-/// A leader stops reading a link that has twice as many messages.
+/// The highest limit. It is half of the backlog at which a leader stops reading from an edge's
+/// link.
 const MAX_LIMIT: u64 = 4_096;
 /// A stream that has waited may submit this weight in a row, so that it is not woken for each message.
 pub const QUANTUM: u64 = 64;
@@ -70,8 +73,9 @@ pub(super) struct Window {
     target: Duration,
     pub(super) limit: u64,
     max_bytes: u64,
-    /// The places of the current period and of the previous one. Older places do not count, so that
-    /// a shard that has stopped responding does not block the other shards of its leader.
+    /// The load of the places taken in the current period, and in the previous one. Older places do
+    /// not count, so that a shard that has stopped responding does not block the other shards of
+    /// its leader.
     held: [Load; 2],
     period: u64,
     period_end: Duration,
@@ -176,7 +180,7 @@ impl Window {
         }
     }
 
-    /// Frees all of a place but `kept`.
+    /// Shrinks a place to the load `kept`.
     pub(super) fn reduce(&mut self, place: &mut Place, kept: Load) {
         let before = std::mem::replace(&mut place.load, kept);
         let weight = before.weight - kept.weight;
@@ -194,8 +198,8 @@ impl Window {
         }
     }
 
-    /// Records a response. The limit is adapted once in each round
-    /// trip, by the mean: the fastest response may come from an idle shard of the same leader.
+    /// Records a response, and adapts the limit if a round has ended. The mean response time
+    /// decides, because the fastest response may come from an idle shard of the same leader.
     pub(super) fn on_response(&mut self, now: Duration, response: Response, sessions_wait: bool) {
         let sent = response.sent;
         if response.needed_majority {
@@ -235,7 +239,8 @@ impl Window {
     fn next_limit(&self, fitting: u64, peak: u64) -> u64 {
         let limit = self.limit;
         if fitting < limit || peak >= limit {
-            // This goes only half of the way, because the responses reflect an earlier limit.
+            // The limit moves only halfway to `fitting`, because the responses reflect an earlier
+            // limit.
             limit.midpoint(fitting).min(limit + limit / 4)
         } else if peak < limit / 2 && limit > initial_limit(self.stage) {
             // A limit that is not used has not been shown to meet the target.

@@ -15,8 +15,8 @@ use crate::injected::bug;
 /// At this many waiters in a stage, flows that already wait there are refused at once. Other flows
 /// are limited by the number of connections.
 const MAX_WAITING: usize = 32_768;
-/// A session that has used up its wait before its handshake may wait this long after it. The sum is
-/// below the 5 s that the libraries allow.
+/// A session's first request may wait at least this long, even if the handshake has used up the 4 s
+/// of [`Wait::Long`]. The sum is below the 5 s that the client libraries allow.
 const FIRST_REQUEST_WAIT: Duration = Duration::from_millis(750);
 
 /// A request for a place.
@@ -25,9 +25,9 @@ pub struct Request<'a> {
     pub stage: Stage,
     pub flow: &'a Flow,
     pub load: Load,
-    /// The number of further messages that its stream has ready.
+    /// The number of further messages that the same stream of publishes has ready.
     pub backlog: u64,
-    /// True if its stream has waited, and has not yet used up its [`QUANTUM`].
+    /// True if the request's stream has waited, and has not yet used up its [`QUANTUM`].
     pub has_quantum: bool,
     pub wait: Wait,
     /// When the work arrived at the node, which decides its order within the flow.
@@ -80,12 +80,12 @@ pub enum Entry {
 
 type Decision<T> = (T, Result<Place, Overloaded>);
 
-/// The windows of a node, and the requests that wait for them. `T` notifies one of those.
+/// The windows of a node, and the requests that wait for them. A `T` notifies a waiting request.
 #[derive(Debug)]
 pub struct Windows<T> {
     target: Duration,
     max_bytes: u64,
-    /// There are at most three for each node that has been a member.
+    /// The stages are never removed, but each node that has been a member adds at most three.
     stages: BTreeMap<Stage, StageQueue<T>>,
     late: LateFlows,
     gate: SessionGate,
@@ -117,7 +117,8 @@ impl<T> Windows<T> {
     pub fn new(target: Duration, publish_bytes: u64) -> Self {
         Self {
             target,
-            // Messages then wait fairly for a window long before the budget refuses anybody.
+            // With an eighth for each window, messages wait fairly long before the budget refuses
+            // anybody.
             max_bytes: (publish_bytes / 8).max(1),
             stages: BTreeMap::new(),
             late: LateFlows::default(),
@@ -188,14 +189,15 @@ impl<T> Windows<T> {
         }
     }
 
-    /// Frees all of a place but `kept`, for the next messages of the same stream.
+    /// Shrinks a place to the load `kept`, which makes room for the next messages of the same
+    /// stream.
     pub fn reduce(&mut self, place: &mut Place, kept: Load) {
         if let Some(queue) = self.stages.get_mut(&place.stage) {
             queue.window.reduce(place, kept);
         }
     }
 
-    /// Returns a place.
+    /// Gives a place back to its window, and admits the waiting requests that now fit.
     pub fn leave(&mut self, now: Duration, mut place: Place, response: Option<Response>) {
         let sessions_wait = self.do_sessions_wait();
         let Some(queue) = self.stages.get_mut(&place.stage) else {
@@ -234,7 +236,7 @@ impl<T> Windows<T> {
         std::mem::take(&mut self.decisions)
     }
 
-    /// Describes the time since the previous call.
+    /// Reports the waits and the refusals since the previous call.
     pub fn take_report<W>(&mut self, now: Duration, turns: &mut Turns<W>) -> Report {
         self.late.forget_old(now);
         let mut tallies = Class::ALL.map(|_| Tally::default());

@@ -35,7 +35,7 @@ pub struct FollowedPatterns<T> {
     /// How often any head has moved.
     moves: u64,
     tails: BTreeMap<u64, Tail<T>>,
-    /// The patterns whose tails have matches, and the size of those.
+    /// The patterns whose tails have matches, and the total size of those tails.
     cached: BTreeSet<u64>,
     bytes: u64,
     budget: u64,
@@ -63,8 +63,8 @@ impl<T> FollowedPatterns<T> {
         }
     }
 
-    /// Starts to follow a pattern, whose number must be higher than any before. It may be read once
-    /// [`Self::current_through`] has reached that.
+    /// Starts to follow a pattern, whose number must be higher than any before. The pattern may be
+    /// read once [`Self::current_through`] has reached its number.
     pub fn add(&mut self, number: u64, pattern: TopicPattern) {
         self.links.add(number, pattern);
         self.tails.insert(number, Tail::new(self.heads.len()));
@@ -160,7 +160,7 @@ impl<T> FollowedPatterns<T> {
         self.tails.get(&number).is_some_and(Tail::has_deletions)
     }
 
-    /// Drops those messages at once.
+    /// Drops the matches that may have been deleted, without waiting for [`DELETION_DELAY`].
     pub fn apply_deletions(&mut self, number: u64) {
         self.edit(number, |tail| tail.apply_deletions(Duration::MAX));
     }
@@ -197,8 +197,8 @@ impl<T> FollowedPatterns<T> {
         }
     }
 
-    /// Trims a tail by what all of them exceed their budget, but not below an equal share. A busy
-    /// pattern can thus use the room that idle ones do not need.
+    /// Trims one tail by the amount by which all tails exceed their budget, but not below an equal
+    /// share. A busy pattern can thus use the room that idle ones do not need.
     fn trim(&mut self, number: u64, now: Duration) {
         let share = self.budget / self.cached.len().max(1) as u64;
         let excess = self.bytes.saturating_sub(self.budget);

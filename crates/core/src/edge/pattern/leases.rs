@@ -1,5 +1,5 @@
-//! Decides which patterns a node follows. It divides them among its users, so that none of them can
-//! lock out the others, and keeps an unused one for a while.
+//! Decides which patterns a node follows. The node's limit is divided among its users, so that no
+//! user can lock out the others. An unused pattern is kept for a while.
 
 #[cfg(test)]
 mod tests;
@@ -48,17 +48,18 @@ struct Entry {
     released: Duration,
 }
 
-/// The patterns of a node, and who uses them. Only at a limit does a call sometimes visit them all.
+/// The patterns of a node, and who uses them. No call visits all patterns unless a limit is
+/// reached.
 #[derive(Debug, Default)]
 pub struct Leases {
     max: usize,
     limit: PrefixLimit,
     /// The lower limit for users that have started more than their share.
     plentiful: PrefixLimit,
-    /// The user with the most patterns among those that it has refused.
+    /// The user with the most patterns among those that `plentiful` has refused.
     greediest: Option<Starter>,
     patterns: BTreeMap<TopicPattern, Entry>,
-    /// The patterns without a lease, by the time of their last one.
+    /// The patterns without a lease, by the time at which their last lease ended.
     unused: BTreeSet<(Duration, TopicPattern)>,
     /// The number of patterns in use that each user has started.
     started: BTreeMap<Starter, usize>,
@@ -139,7 +140,8 @@ impl Leases {
             Some(Starter::Address(_)) => Some("address"),
             Some(Starter::Key) | None => None,
         };
-        // One subject or address may stand for many people, so it may use what is plentiful.
+        // One subject or address may stand for many people, so it may exceed its share while the
+        // node has plenty of room.
         let patterns = &self.patterns;
         if let Some(user) = user.filter(|_| own >= SHARE)
             && (self.plentiful.admit(name, 1, in_use, || holders(patterns))).is_err()

@@ -19,7 +19,8 @@ const MAX_ADDED: usize = 1_024;
 struct Route {
     node: NodeId,
     term: Term,
-    /// False until the leader has responded. Anything before that belongs to an earlier request.
+    /// False until the leader has responded. Events before the response belong to an earlier
+    /// request.
     started: bool,
     heard: Duration,
 }
@@ -30,7 +31,7 @@ struct Link {
     sent: u64,
     removed: Vec<u64>,
     shards: Vec<Follow>,
-    /// When it was last known to have a shard.
+    /// When the link was last known to serve a shard.
     used: Duration,
 }
 
@@ -117,7 +118,7 @@ impl Links {
         applies
     }
 
-    /// Ends a shard's route if it leads to `node`, and returns whether that had responded.
+    /// Ends a shard's route if it leads to `node`, and returns whether that node had responded.
     pub(super) fn end(&mut self, node: NodeId, shard: ShardId) -> Option<bool> {
         let route = self.routes.get_mut(shard.0 as usize)?;
         Some(route.take_if(|route| route.node == node)?.started)

@@ -107,8 +107,8 @@ impl<T: From<Matched>> Reader<T> {
         self.page = None;
     }
 
-    /// Offers `sink` everything that is available, each with the cursor after it. Returns false if
-    /// the sink has refused something. The cursor never moves past that.
+    /// Offers `sink` each available item, with the cursor after it. Returns false if the sink has
+    /// refused an item. The cursor never moves past a refused item.
     pub fn drain(
         &mut self,
         cursor: &mut Cursor,
@@ -420,7 +420,7 @@ impl<T: From<Matched>> Reader<T> {
             state.after_repair = Some(mark.after_repair(matches.through));
             return;
         }
-        // The entry that the reader was in does not exist then.
+        // After a reset, the entry inside which the reader had stopped does not exist.
         let is_reset = is_other_log || matches.gap == Some(GapReason::PositionAhead);
         let (replay, read_at) = (place.replay_of(shard), matches.read_at);
         let restrict = |at| replay.map_or(at, |replay| replay.baseline.restrict(at, read_at));

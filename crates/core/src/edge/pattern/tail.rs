@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::cursor::{ItemKey, Mark};
 use crate::pattern_link::ShardPlace;
 
-/// How long a match stays in the tail.
+/// How long a match stays in the tail. A subscriber that returns later reads pages instead.
 const MAX_AGE: Duration = Duration::from_secs(30);
 
 /// A match in the tail.
@@ -45,7 +45,7 @@ struct Deletion {
 /// One pattern's matches. While there are none, it has only a floor for each shard, which never has
 /// to move: all patterns share the heads.
 pub(super) struct Tail<T> {
-    /// An entry of each shard, in the log that its head belongs to.
+    /// For each shard, the entry after which the tail has every match.
     pub(super) floors: Box<[u64]>,
     /// The matches of each shard. It is empty while there are none.
     pub(super) items: Vec<VecDeque<Cached<T>>>,

@@ -14,10 +14,12 @@ use crate::shard::Command;
 #[cfg(test)]
 mod tests;
 
-/// A trim frees up to 1/N of the room more than it must, so that the files are not counted and
-/// rewritten for every new message.
+/// The headroom of a trim is 1/N of the capacity that is not protected, so that the files are not
+/// counted and rewritten for every new message. I1 limits the headroom: at 7/8 of the share, a
+/// flood still holds 47.5 %, and so remains larger than neighbours that hold 40 %.
 const HEADROOM_DIVISOR: u64 = 8;
-/// Unprotected messages have room in 1/N of the share, however much is protected.
+/// Unprotected messages have room in 1/N of the share, so that a flood of protected bytes cannot
+/// push them all out. A trim leaves 7/8 of this quarter, which is above the 20 % that I1 promises.
 const UNPROTECTED_DIVISOR: u64 = 4;
 
 /// A stored message that its topic retains.
@@ -25,9 +27,9 @@ const UNPROTECTED_DIVISOR: u64 = 4;
 pub struct Kept {
     pub offset: Offset,
     pub stamp: Stamp,
-    /// What it takes in its file after a rewrite.
+    /// The bytes that the message takes in its file after a rewrite.
     pub bytes: u64,
-    /// Only the header of a deleted message stays, and a trim of it loses nothing.
+    /// True if the message is deleted. Only its header is stored, so trimming it loses nothing.
     pub is_deleted: bool,
 }
 
@@ -35,7 +37,7 @@ pub struct Kept {
 #[derive(Clone, Copy, Debug)]
 pub struct File {
     pub length: u64,
-    /// Its length after a rewrite.
+    /// The length that the file would have without its dead bytes.
     pub live: u64,
 }
 
@@ -43,8 +45,9 @@ pub struct File {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     Propose(Command),
-    /// It proposes [`Command::Cut`] for the topics that [are under](Tenants::is_under) the prefix and
-    /// [may lose](Extent::may_lose_below) a message. They can be too many to list in a plan.
+    /// Propose [`Command::Cut`] for the topics that [are under](Tenants::is_under) the prefix and
+    /// [may lose](Extent::may_lose_below) a message. Those topics can be too many to list in a
+    /// plan.
     CutPrefix {
         prefix: String,
         entry: u64,
@@ -63,7 +66,7 @@ pub struct Trim {
 pub enum Plan {
     /// All retained messages fit, once the files with these indexes are rewritten.
     Rewrite(Vec<usize>),
-    /// The leader makes these in order. They may free too little, which the next tally finds.
+    /// The leader makes these trims in order. If they free too little, the next round trims again.
     Trim(Vec<Trim>),
     /// The protected bytes exceed the share, below the feature level that has a reserve for them. No
     /// trim would cure that, so all publishes are refused instead.
@@ -75,9 +78,10 @@ pub enum Plan {
 pub struct Contents {
     /// The bytes of the rows, of the values and of what `retain_last` keeps.
     pub protected: u64,
-    /// The topics and prefixes that hold them.
+    /// The topics and prefixes that hold the protected bytes.
     pub holders: Vec<(String, u64)>,
-    /// The bytes that the files may take. It exceeds the share if most of that is protected.
+    /// The bytes that the files may take. The capacity exceeds the share if over three quarters of
+    /// the share are protected.
     pub capacity: u64,
     /// The prefix that fills the share, if there is one.
     pub heaviest: Option<String>,
@@ -98,7 +102,8 @@ struct Current {
     stream: Epoch,
     head: Offset,
     kept_from: Offset,
-    /// The total cost of its messages so far, which is the unit of [`Command::Shrink`].
+    /// The total cost of all messages that the topic has had. [`Command::Shrink`] uses the same
+    /// unit.
     cost: u64,
 }
 
@@ -163,7 +168,8 @@ impl Tally {
             age: kept.stamp.entry,
             bytes: kept.bytes,
             messages: u64::from(!kept.is_deleted),
-            // A topic's newest message goes only once it is among the oldest of a prefix.
+            // A topic's newest message gets no mark, so that it goes only when a prefix is trimmed
+            // by age.
             mark: (kept.offset < topic.head).then_some(mark),
         });
     }
@@ -230,7 +236,8 @@ fn to_trim(Cut { reach, messages }: Cut<Mark>, level: u32) -> Trim {
     Trim { action, messages }
 }
 
-/// Returns the files whose rewrite brings all within `share`, for the least copying.
+/// Returns the files to rewrite so that the total length is within `share`. Those that free the
+/// most for each copied byte come first.
 fn to_rewrite(files: &[File], share: u64) -> Vec<usize> {
     let dead = |at: usize| files[at].length.saturating_sub(files[at].live);
     let mut chosen: Vec<usize> = (0..files.len()).filter(|at| dead(*at) > 0).collect();

@@ -24,7 +24,7 @@ impl Budget {
         }
     }
 
-    /// Returns its key in the configuration.
+    /// Returns the budget's key in the configuration.
     pub fn setting(self) -> &'static str {
         match self {
             Self::Memory => "history.budget",

@@ -13,7 +13,8 @@ mod tests;
 pub struct Held {
     pub topic: TopicName,
     pub bytes: u64,
-    /// It is lower for a stream whose oldest message has been its oldest for longer.
+    /// The stream's place in the order by age. The longer a stream has had the same oldest message,
+    /// the lower is its turn.
     pub turn: u64,
 }
 
@@ -34,7 +35,7 @@ pub fn choose_trims(streams: &[Held], bytes: u64, share: u64, tenants: &Tenants)
     let mut planner: Planner<Mark> = Planner::new(share, tenants.clone());
     for (at, stream) in streams.iter().enumerate() {
         planner.begin_topic(&stream.topic);
-        // The sizes of its messages are not known here, so it is divided evenly.
+        // The sizes of the messages are not known here, so the stream is divided into equal pieces.
         let mut added = 0;
         while added < stream.bytes {
             let piece = planner.step_bytes().clamp(1, stream.bytes - added);

@@ -1,17 +1,19 @@
-//! Exact amounts by age, in bounded memory.
+//! Sums up pieces by age, in bounded memory.
 //!
-//! Ages near the oldest one are told apart, and later ones less and less. So what cannot be divided
-//! now can be after everything older has been trimmed.
+//! The sums are exact, but a span covers more ages the further it is from the oldest piece. Once
+//! the older spans have been trimmed, the next plan therefore splits a wide span into narrow ones.
 
-/// The distance of an age from the oldest is rounded to this many significant bits.
+/// The distance of an age from the oldest is rounded to this many significant bits. The oldest
+/// 2,048 ages thus have a span each, and every doubling of the distance adds about 1,024 spans.
 const DISTANCE_BITS: u32 = 11;
-/// Runs are sorted and joined whenever their number has doubled, and has reached this one.
+/// Spans are sorted and joined whenever their number has doubled, which spreads the cost of
+/// sorting. Fewer spans than this are not worth a sort.
 const MIN_UNSORTED: usize = 4_096;
 
-/// What is trimmed together.
+/// The totals of the pieces in a range of ages.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AgeSpan {
-    /// The ages of its oldest and of its newest piece.
+    /// The ages of the oldest and of the newest piece.
     pub(super) first: u64,
     pub(super) last: u64,
     pub(super) bytes: u64,
@@ -20,7 +22,7 @@ pub(super) struct AgeSpan {
 }
 
 impl AgeSpan {
-    /// Adds a run that does not begin earlier.
+    /// Adds `other`, which must not begin before this span.
     pub(super) fn join(&mut self, other: Self) {
         self.last = self.last.max(other.last);
         self.bytes += other.bytes;
@@ -28,8 +30,9 @@ impl AgeSpan {
         self.messages += other.messages;
     }
 
-    /// Returns true if a run that does not begin earlier need not be told apart from this one.
-    /// The ranges are aligned, so those of different values of `oldest` contain each other.
+    /// Returns true if `other`, which must not begin earlier, overlaps this span or rounds to the
+    /// same age. Rounding is to powers of two, so spans that were built with different `oldest`
+    /// nest.
     pub(super) fn is_near(&self, other: &Self, oldest: u64) -> bool {
         let distance = self.first.saturating_sub(oldest);
         let shift = (u64::BITS - distance.leading_zeros()).saturating_sub(DISTANCE_BITS);
@@ -37,11 +40,11 @@ impl AgeSpan {
     }
 }
 
-/// The runs of many topics.
+/// The spans of many topics.
 #[derive(Debug, Default)]
 pub(super) struct Ages {
-    runs: Vec<AgeSpan>,
-    /// The number of runs after they were last joined.
+    spans: Vec<AgeSpan>,
+    /// The number of spans after they were last joined.
     joined: usize,
     bytes: u64,
 }
@@ -51,24 +54,24 @@ impl Ages {
         self.bytes
     }
 
-    pub(super) fn add(&mut self, run: AgeSpan) {
-        self.bytes += run.bytes;
-        self.runs.push(run);
-        if self.runs.len() >= MIN_UNSORTED.max(2 * self.joined) {
+    pub(super) fn add(&mut self, span: AgeSpan) {
+        self.bytes += span.bytes;
+        self.spans.push(span);
+        if self.spans.len() >= MIN_UNSORTED.max(2 * self.joined) {
             self.join();
         }
     }
 
     pub(super) fn append(&mut self, mut other: Self) {
-        // Moving the smaller one keeps long chains of prefixes cheap.
-        if other.runs.len() > self.runs.len() {
+        // Moving the shorter list of spans keeps long chains of prefixes cheap.
+        if other.spans.len() > self.spans.len() {
             std::mem::swap(self, &mut other);
         }
-        other.runs.into_iter().for_each(|run| self.add(run));
+        other.spans.into_iter().for_each(|span| self.add(span));
     }
 
-    /// Removes the oldest runs until at most `bytes` are left. No age is in two of them, or also in
-    /// one that is left.
+    /// Removes and returns the oldest spans, until at most `bytes` are left. No two spans share an
+    /// age afterwards, so a cut by age takes exactly the bytes that were counted.
     pub(super) fn take_oldest(&mut self, bytes: u64) -> Vec<AgeSpan> {
         if self.bytes <= bytes {
             return Vec::new();
@@ -76,22 +79,22 @@ impl Ages {
         self.join();
         let mut count = 0;
         while self.bytes > bytes {
-            self.bytes -= self.runs[count].bytes;
+            self.bytes -= self.spans[count].bytes;
             count += 1;
         }
-        self.runs.drain(..count).collect()
+        self.spans.drain(..count).collect()
     }
 
     fn join(&mut self) {
-        self.runs.sort_by_key(|run| run.first);
-        let oldest = self.runs.first().map_or(0, |run| run.first);
-        self.runs.dedup_by(|next, run| {
-            let is_near = run.is_near(next, oldest);
+        self.spans.sort_by_key(|span| span.first);
+        let oldest = self.spans.first().map_or(0, |span| span.first);
+        self.spans.dedup_by(|next, span| {
+            let is_near = span.is_near(next, oldest);
             if is_near {
-                run.join(*next);
+                span.join(*next);
             }
             is_near
         });
-        self.joined = self.runs.len();
+        self.joined = self.spans.len();
     }
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use super::tenants::{Tenants, label};
 
+/// A branch is heavy above 1/N of the limit, so only a few siblings can be heavy at once. The
+/// conditions of I2 and the text of refusals both name this quarter.
 const HEAVY_DIVISOR: u64 = 4;
 /// Deeper branches are not looked for, so that long names cannot make the search slow.
 const MAX_LEVELS: usize = 8;
@@ -12,7 +14,7 @@ const MAX_LEVELS: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Heavy {
     tenants: Tenants,
-    /// What each holds, with the children of the root first.
+    /// For each depth, the heavy branches with their amounts. The children of the root come first.
     levels: Vec<BTreeMap<String, u64>>,
 }
 
@@ -55,7 +57,8 @@ impl Heavy {
         self.levels.iter().filter(|level| !level.is_empty()).count()
     }
 
-    /// Follows the heaviest child from the root for as long as it is heavy, and names the last.
+    /// Descends from the root to the heaviest child while there is a heavy one, and names the last
+    /// branch.
     pub(super) fn heaviest(&self) -> Option<String> {
         let mut found = None;
         for (depth, level) in self.levels.iter().enumerate() {

@@ -4,11 +4,11 @@ use super::reserve::{Crowded, Reserve};
 use super::tenants::Tenants;
 use super::usage::{Fill, Pool, Usage};
 
-/// The heavy branches are found among about this many of the holders.
+/// The heavy branches are found among about this many holders, which bounds the cost of a search.
 const SAMPLES: u64 = 4_096;
 
-/// The limit of a pool. Its methods take what the pool uses, and a function that returns the names
-/// of the holders with their amounts. That is called only at the limit, and rarely.
+/// The limit of a pool. The methods take the amount in use, and a function `holders` that returns
+/// names with their amounts. `holders` is called only at the limit, and rarely.
 #[derive(Clone, Debug, Default)]
 pub struct PrefixLimit {
     pub(super) limit: u64,
@@ -24,7 +24,7 @@ impl PrefixLimit {
         }
     }
 
-    /// Sets the declared tenants. It costs next to nothing with a clone of the previous ones.
+    /// Sets the declared tenants. The call is cheap if `tenants` is a clone of the current value.
     pub fn set_tenants(&mut self, tenants: &Tenants) {
         if self.tenants != *tenants {
             self.reserve.invalidate();
@@ -56,7 +56,8 @@ impl PrefixLimit {
         self.reserve.usage(pool, fill)
     }
 
-    /// Sets the limit with which the prefix that fills the pool can add nothing, but at least `least`.
+    /// Chooses the limit so that the prefix which fills the pool is refused from `used` on. The
+    /// limit is at least `least`.
     pub(super) fn stop_at<'a, I>(&mut self, used: u64, least: u64, holders: impl FnOnce() -> I)
     where
         I: IntoIterator<Item = (&'a str, u64)>,

@@ -27,8 +27,9 @@ struct State {
 #[derive(Clone, Copy, Debug, Default)]
 struct Held {
     amount: u64,
-    /// The part of it that grew although its topic would have been refused. Member lists do, because
-    /// they must show whoever joins. It does not count against the reserve of the other topics.
+    /// The part of `amount` that was added while the topic would have been refused. Member lists
+    /// grow like that, because they must show whoever joins. An overdraft uses no reserve of other
+    /// topics.
     overdraft: u64,
 }
 
@@ -105,7 +106,7 @@ impl NodePool {
         self.lock().admit(topic, 0)
     }
 
-    /// Records that something of a topic has changed its size.
+    /// Records that an item which a topic holds, such as its member list, has changed its size.
     pub fn resize(&self, topic: &TopicName, before: u64, after: u64) {
         if after > before {
             self.lock().grow(topic, after - before);

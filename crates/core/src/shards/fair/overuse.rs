@@ -10,7 +10,8 @@ use crate::name::TopicName;
 #[cfg(test)]
 mod tests;
 
-/// This many requests within this time are reported.
+/// A limit is reported once this many requests have reached it within [`WINDOW`], so that an
+/// occasional refusal does not alarm the operator.
 const REQUESTS: usize = 60;
 const WINDOW: Duration = Duration::from_secs(60);
 

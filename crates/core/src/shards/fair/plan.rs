@@ -1,7 +1,4 @@
-//! The order in which a pool is trimmed (I1).
-//!
-//! To free something under a branch, take from whichever of its large children holds the most, in the
-//! same way. Once no large child has anything left to give, take the branch's oldest.
+//! The order in which a pool is trimmed (I1). The parent module has the rule and an example.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,38 +11,39 @@ use crate::name::TopicName;
 #[cfg(test)]
 mod tests;
 
-/// What a cut takes.
+/// The pieces that a cut removes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reach<M> {
     /// The pieces of one topic, up to and including the one with this mark.
     Topic { topic: TopicName, through: M },
-    /// The pieces with a lower age, of the topics that [are under](Tenants::is_under) the prefix.
+    /// The pieces older than `below`, in the topics that [are under](Tenants::is_under) the prefix.
     Prefix { prefix: String, below: u64 },
-    /// All pieces with a lower age.
+    /// The pieces older than `below`, in all topics.
     All { below: u64 },
 }
 
-/// One part of a trim, and the messages that it takes after the earlier parts.
+/// What one branch loses in a trim. `messages` excludes those that earlier cuts have removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut<M> {
     pub reach: Reach<M>,
     pub messages: u64,
 }
 
-/// The oldest pieces that are left of a branch.
+/// Pieces of one branch that are trimmed together. A branch's steps are ordered oldest first.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TrimStep<M> {
-    pub(super) run: AgeSpan,
-    /// The mark of its last piece, if the branch is a topic.
+    pub(super) span: AgeSpan,
+    /// The mark of the step's newest piece, if the branch is a topic.
     pub(super) mark: Option<M>,
 }
 
 impl<M> TrimStep<M> {
-    /// Returns true if a later plan could take a part of it.
+    /// Returns true if a later plan could split this step. A topic can be cut between any two
+    /// pieces, but a prefix only between two ages.
     fn is_divisible(&self) -> bool {
         match self.mark {
-            Some(_) => self.run.pieces > 1,
-            None => self.run.first < self.run.last,
+            Some(_) => self.span.pieces > 1,
+            None => self.span.first < self.span.last,
         }
     }
 }
@@ -60,7 +58,7 @@ pub(super) enum Owner {
 #[derive(Debug)]
 pub(super) struct Branch<M> {
     pub(super) owner: Owner,
-    /// The number of all topics under it.
+    /// The number of topics under the branch, including those of its large children.
     pub(super) topics: u64,
     pub(super) protected: u64,
     pub(super) steps: Vec<TrimStep<M>>,
@@ -75,17 +73,17 @@ impl<M> Branch<M> {
     }
 
     fn bytes(&self) -> u64 {
-        self.protected + self.steps.iter().map(|step| step.run.bytes).sum::<u64>()
+        self.protected + self.steps.iter().map(|step| step.span.bytes).sum::<u64>()
     }
 }
 
 /// A step with the index of its branch.
-type Turn<'a, M> = (usize, &'a TrimStep<M>);
+type BranchStep<'a, M> = (usize, &'a TrimStep<M>);
 
 /// What a pool holds, as a [`Planner`](super::Planner) has counted it.
 #[derive(Debug)]
 pub struct Plan<M> {
-    /// Each follows those below it.
+    /// The large branches and the root. Children come before their parent.
     pub(super) branches: Vec<Branch<M>>,
     pub(super) topics: u64,
     pub(super) share: u64,
@@ -93,22 +91,25 @@ pub struct Plan<M> {
 }
 
 impl<M: Copy> Plan<M> {
-    /// Returns the cuts that free between `least` and `most` bytes, in the order in which to make them.
+    /// Returns the cuts that aim to free between `least` and `most` bytes, in the order in which to
+    /// make them.
     ///
-    /// They free more only if the last step cannot be divided, or is the only one. If they free less,
-    /// the next plan frees more.
+    /// Steps are taken while their sum is within `most`. If the sum is then below `least`, the next
+    /// step is usually left to the next plan, which splits it more finely. That step is taken now,
+    /// although it exceeds `most`, if waiting cannot help: it is the first step, or it is
+    /// indivisible, like one huge message.
     pub fn cuts(&self, least: u64, most: u64) -> Vec<Cut<M>> {
         let mut taken: BTreeMap<usize, TrimStep<M>> = BTreeMap::new();
         let mut freed = 0;
         for (at, step) in self.order((0..self.branches.len()).collect(), 0) {
-            // The first step would be the same in the next plan.
+            // If nothing is trimmed, the next plan begins with the same step.
             let may_exceed = freed < least && (freed == 0 || !step.is_divisible());
-            if freed + step.run.bytes > most && !may_exceed {
+            if freed + step.span.bytes > most && !may_exceed {
                 break;
             }
-            freed += step.run.bytes;
+            freed += step.span.bytes;
             let extend = |all: &mut TrimStep<M>| {
-                all.run.join(step.run);
+                all.span.join(step.span);
                 all.mark = step.mark;
             };
             taken.entry(at).and_modify(extend).or_insert(*step);
@@ -124,14 +125,15 @@ impl<M: Copy> Plan<M> {
         Heavy::find(holders, self.share, &self.tenants).heaviest()
     }
 
-    /// Returns who holds the protected bytes. Those of small branches are named by a prefix.
+    /// Returns the holders of the protected bytes. A small branch counts towards a prefix above it.
     pub fn protected(&self) -> impl Iterator<Item = (&str, u64)> {
         let all = self.branches.iter().map(|one| (one.name(), one.protected));
         all.filter(|(_, bytes)| *bytes > 0)
     }
 
-    /// Orders the steps of these branches, whose paths agree in their first `depth` parts.
-    fn order(&self, members: Vec<usize>, depth: usize) -> Vec<Turn<'_, M>> {
+    /// Returns the steps of the branches `members` in the order of trimming. The paths of these
+    /// branches agree in their first `depth` parts.
+    fn order(&self, members: Vec<usize>, depth: usize) -> Vec<BranchStep<'_, M>> {
         let mut children: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         let mut own = Vec::new();
         for at in members {
@@ -146,18 +148,20 @@ impl<M: Copy> Plan<M> {
             let mut size: u64 = members.iter().map(|at| self.branches[*at].bytes()).sum();
             for (at, step) in self.order(members, depth + 1) {
                 by_size.push((size, (at, step)));
-                size -= step.run.bytes;
+                size -= step.span.bytes;
             }
         }
+        // Each step has the size of its child just before the step, so the largest child always
+        // pays.
         by_size.sort_by_key(|(size, _)| Reverse(*size));
         // A prefix and the presence events of its rooms are two branches with one path.
-        own.sort_by_key(|(_, step)| step.run.first);
-        let of_children = by_size.into_iter().map(|(_, turn)| turn);
+        own.sort_by_key(|(_, step)| step.span.first);
+        let of_children = by_size.into_iter().map(|(_, step)| step);
         of_children.chain(own).collect()
     }
 
     fn cut(&self, branch: &Branch<M>, step: &TrimStep<M>) -> Option<Cut<M>> {
-        let below = step.run.last + 1;
+        let below = step.span.last + 1;
         let reach = match &branch.owner {
             Owner::Topic(topic) => Reach::Topic {
                 topic: topic.clone(),
@@ -169,7 +173,7 @@ impl<M: Copy> Plan<M> {
                 below,
             },
         };
-        let messages = step.run.messages;
+        let messages = step.span.messages;
         Some(Cut { reach, messages })
     }
 }

@@ -1,34 +1,41 @@
 //! Builds a [`Plan`] from one pass over the topics in name order.
 //!
-//! When a branch ends, what makes it large becomes its steps, and the rest goes to its parent. So the
-//! memory depends on the number of large branches, and not on the number of topics or messages.
+//! When the pass leaves a large branch, the branch's oldest pieces become steps, until the rest is
+//! no longer large. That rest goes to the parent, where it competes by age. So the memory depends
+//! on the number of large branches, and not on the number of topics or messages.
 
 use super::ages::{AgeSpan, Ages};
 use super::plan::{Branch, Owner, Plan, TrimStep};
 use super::tenants::Tenants;
 use crate::name::TopicName;
 
-/// A branch is large if it holds more than 1/N of the share.
+/// A branch is large if it holds more than 1/N of the share. Only large branches have steps of
+/// their own, so a full pool has at most N of them at each depth, however many names a flood
+/// invents.
 const LARGE_DIVISOR: u64 = 256;
-/// In a pool of more than this many shares, "large" grows with the pool. That limits the memory of a
-/// plan, as does the next number.
+/// In a pool that holds more than this many shares, the threshold for "large" grows with the pool.
+/// That limits the memory of a plan after a budget has been lowered sharply.
 const MAX_SHARES: u64 = 16;
-/// A large branch is trimmed in steps of about 1/N of the pool.
+/// A large branch is trimmed in steps of about 1/N of the pool. Smaller steps would be more exact,
+/// but a plan keeps all its steps in memory.
 const STEP_DIVISOR: u64 = 4_096;
-/// A prefix of one topic is large only above 1/N of the share. So that topic's newest message waits
-/// for its turn by age, as it does without such a prefix, unless it is large enough to endanger I1.
+/// A prefix with only one topic is large only above 1/N of the share. Otherwise topics such as
+/// `doc.N.body`, with one big message each, would be trimmed by size, and the newest could go
+/// first. A sixteenth is less than the 7.5 % by which a trimmed flood exceeds its neighbours under
+/// I1.
 const LONE_DIVISOR: u64 = 16;
 
 /// A part of a topic that can be trimmed, such as a message.
 #[derive(Clone, Copy, Debug)]
 pub struct Piece<M> {
-    /// Its place in the order of arrival in the pool. A higher one is newer.
+    /// The piece's place in the pool's order of arrival, such as a log index. A higher age is
+    /// newer.
     pub age: u64,
     pub bytes: u64,
-    /// The messages that readers lose with it.
+    /// The number of messages that readers lose if the piece is trimmed.
     pub messages: u64,
-    /// Tells a cut of this topic alone to end after this piece. Only a cut by age takes a piece
-    /// without one.
+    /// The value that [`Reach::Topic`](super::Reach::Topic) has if a cut ends with this piece. A
+    /// piece without a mark goes only when a prefix or the root is trimmed by age.
     pub mark: Option<M>,
 }
 
@@ -76,7 +83,7 @@ impl<M: Copy> Planner<M> {
         }
     }
 
-    /// Returns the size below which pieces gain nothing from being smaller.
+    /// Returns the usual size of a step. Smaller pieces do not make a plan more exact.
     pub fn step_bytes(&self) -> u64 {
         self.share.max(self.counted) / STEP_DIVISOR
     }
@@ -114,22 +121,22 @@ impl<M: Copy> Planner<M> {
             return;
         };
         self.counted += piece.bytes;
-        let run = AgeSpan {
+        let span = AgeSpan {
             first: piece.age,
             last: piece.age,
             bytes: piece.bytes,
             pieces: 1,
             messages: piece.messages,
         };
-        let (mark, oldest) = (piece.mark, topic.steps.first().map(|step| step.run.first));
+        let (mark, oldest) = (piece.mark, topic.steps.first().map(|step| step.span.first));
         let last = topic.steps.last().zip(oldest);
-        let is_near = last.is_some_and(|(last, oldest)| last.run.is_near(&run, oldest));
+        let is_near = last.is_some_and(|(last, oldest)| last.span.is_near(&span, oldest));
         let max_bytes = if is_near && mark.is_some() {
             step_bytes
         } else {
             0
         };
-        push_step(&mut topic.steps, TrimStep { run, mark }, max_bytes);
+        push_step(&mut topic.steps, TrimStep { span, mark }, max_bytes);
     }
 
     pub fn finish(mut self) -> Plan<M> {
@@ -173,14 +180,14 @@ impl<M: Copy> Planner<M> {
             unlisted: topic.protected,
             ages: Ages::default(),
         };
-        let mut size = topic.protected + topic.steps.iter().map(|it| it.run.bytes).sum::<u64>();
+        let mut size = topic.protected + topic.steps.iter().map(|it| it.span.bytes).sum::<u64>();
         let (is_large, mut steps) = (size > large, Vec::new());
         for step in topic.steps {
             if size > large && step.mark.is_some() {
-                size -= step.run.bytes;
+                size -= step.span.bytes;
                 push_step(&mut steps, step, step_bytes);
             } else {
-                rest.ages.add(step.run);
+                rest.ages.add(step.span);
             }
         }
         if is_large {
@@ -192,8 +199,8 @@ impl<M: Copy> Planner<M> {
     /// Turns all but the newest `left` bytes into steps.
     fn steps_by_age(&self, ages: &mut Ages, left: u64) -> Vec<TrimStep<M>> {
         let mut steps = Vec::new();
-        for run in ages.take_oldest(left) {
-            push_step(&mut steps, TrimStep { run, mark: None }, self.step_bytes());
+        for span in ages.take_oldest(left) {
+            push_step(&mut steps, TrimStep { span, mark: None }, self.step_bytes());
         }
         steps
     }
@@ -223,11 +230,11 @@ impl<M: Copy> Planner<M> {
     }
 }
 
-/// Appends a step, as a part of the last one if they have at most `max_bytes` together.
+/// Appends a step, or merges it into the last step if both have at most `max_bytes` together.
 fn push_step<M>(steps: &mut Vec<TrimStep<M>>, step: TrimStep<M>, max_bytes: u64) {
     match steps.last_mut() {
-        Some(last) if last.run.bytes + step.run.bytes <= max_bytes => {
-            last.run.join(step.run);
+        Some(last) if last.span.bytes + step.span.bytes <= max_bytes => {
+            last.span.join(step.span);
             last.mark = step.mark;
         }
         Some(_) | None => steps.push(step),

@@ -13,16 +13,20 @@ use super::usage::{Fill, Pool, Usage};
 #[cfg(test)]
 mod tests;
 
-/// The reserve has this many parts, each of which is the limit divided by the next number.
+/// The number of parts of the reserve. Each heavy branch on a path costs one part, which is why I2
+/// needs names that differ within their first four segments.
 const PARTS: u64 = 4;
+/// A part is 1/N of the limit: the room that I2 promises the neighbours of a flood. With all parts,
+/// a pool can reach one and a half times its limit.
 const PART_DIVISOR: u64 = 8;
-/// The heavy branches are found again once 1/N of the limit has changed.
+/// The heavy branches are found again once 1/N of the limit has changed. A search is too slow for
+/// every request, and at this interval its result is off by only a quarter of a part.
 const REFRESH_DIVISOR: u64 = 32;
 
 /// Why a pool has refused a name. It is displayed as the end of the error's detail.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Crowded {
-    /// The longest heavy prefix of that name, so it reveals nothing about other names.
+    /// The longest heavy prefix of the refused name. It reveals nothing about the names of others.
     pub prefix: Option<String>,
 }
 
@@ -50,9 +54,10 @@ impl fmt::Display for Crowded {
 #[derive(Clone, Debug, Default)]
 pub struct Reserve {
     heavy: Heavy,
-    /// The state of the pool when they were found.
+    /// The fill of the pool when the heavy branches were found.
     found_at: Option<Fill>,
-    /// What has been admitted since. It may have replaced as much of other names.
+    /// The amount admitted since `found_at`. The holders can change by this much while the fill
+    /// stays the same, because other names release what they hold.
     admitted: u64,
 }
 
@@ -62,7 +67,7 @@ impl Reserve {
         Self::bound(limit, 0)
     }
 
-    /// Returns the use from which it refuses a name that is under `depth` heavy branches.
+    /// Returns the use from which the pool refuses a name that is under `depth` heavy branches.
     pub(crate) fn bound(limit: u64, depth: usize) -> u64 {
         limit.saturating_add(limit / PART_DIVISOR * PARTS.saturating_sub(depth as u64))
     }
@@ -110,8 +115,8 @@ impl Reserve {
         Ok(())
     }
 
-    /// Like [`Self::admit`], but only the names under fewer heavy branches than some other get a part of
-    /// the reserve. A flood therefore stops at the limit itself.
+    /// Like [`Self::admit`], but the names under the most heavy branches get no part of the
+    /// reserve. A flood therefore stops at the limit itself.
     pub(crate) fn admit_lighter(
         &mut self,
         name: &str,

@@ -12,11 +12,11 @@ use crate::quota::QuotaTable;
 #[cfg(test)]
 mod tests;
 
-/// The prefixes of the topics that belong to a room, and pay with it.
+/// The prefixes of a room's presence topics. `$events.t.a` counts towards the branches of `t.a`.
 const DERIVED: [&str; 2] = ["$events.", "$members."];
 
-/// The prefixes that compete directly with each other, however long they are. By default there are
-/// none. It is cheap to clone.
+/// The declared tenants, of which there are none by default. With the tenants `t.*.>`, the prefix
+/// `t.a.` competes directly with `news`, and not as a part of `t.`. Clones are cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tenants {
     patterns: Arc<Segments>,
@@ -76,8 +76,8 @@ impl Tenants {
         }
     }
 
-    /// Returns the branches that pay for a topic, a prefix or a pattern, from the child of the root
-    /// down to the name itself.
+    /// Returns the branches towards which a topic, a prefix or a pattern counts, from the child of
+    /// the root down to the name itself.
     pub fn path<'a>(&self, name: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
         let name = payer(name);
         let first_len = if self.is_flat {
@@ -98,7 +98,8 @@ impl Tenants {
         self.patterns.matched_len(topic).map(|len| &topic[..len])
     }
 
-    /// Returns true if a cut of `prefix` reaches the topic, which it does not inside a tenant below it.
+    /// Returns true if a cut of `prefix` applies to the topic. A cut of `t.` spares a declared
+    /// tenant `t.a.`, because that tenant is a child of the root.
     pub fn is_under(&self, topic: &str, prefix: &str) -> bool {
         topic.starts_with(prefix) && self.path(topic).any(|branch| branch == payer(prefix))
     }

@@ -1,8 +1,8 @@
 //! The rule of the limits on publishes in flight.
 //!
-//! Such a pool empties within a second, so the recent traffic shows who fills it. A prefix that sends
-//! most of that stops at the limit, and only the other names get a reserve. Without such a prefix
-//! nobody does, because a longer queue for everybody would only delay the refusals.
+//! Such a pool empties within a second, so the recent traffic shows who fills it. A prefix that
+//! sends most of the traffic stops at the limit, and only the other names get a reserve. Without
+//! such a prefix there is no reserve, because it would only delay the refusals.
 
 use std::collections::VecDeque;
 
@@ -14,12 +14,15 @@ use crate::name::TopicName;
 #[cfg(test)]
 mod tests;
 
-/// A topic is sampled whenever this many bytes have been sent.
+/// A topic is sampled whenever this many bytes have been sent, so most small messages cost only a
+/// sum.
 const SAMPLE_BYTES: u64 = 32 << 10;
+/// The samples cover the latest 4 MiB, so a flood that has ended is soon forgotten.
 const MAX_SAMPLES: usize = 128;
-/// The heavy branches are found again after this many new samples.
+/// The heavy branches are found again after this many new samples, and not for every message.
 const REFRESH_SAMPLES: usize = 16;
-/// A branch is heavy here if it has sent more than this many quarters of the bytes.
+/// A branch is heavy here if it has sent more than this many quarters of the bytes. Prefixes that
+/// share the traffic about evenly are thus no flood.
 const HEAVY_QUARTERS: u64 = 3;
 
 /// A sample of the latest messages, by their bytes.

@@ -34,11 +34,11 @@ pub enum Pool {
     Joins,
     /// The bytes of the members in the shards that a node leads.
     Members,
-    /// The bytes of their lists and changes.
+    /// The bytes of the member lists, and of their changes, in the shards that a node leads.
     MemberLists,
     /// The patterns that the subscribers of a node use.
     Patterns,
-    /// The part of them that one user may start.
+    /// The patterns that one user may start on a node.
     UserPatterns,
     /// The push devices that one user may have.
     UserDevices,
@@ -98,19 +98,19 @@ impl Fill {
 pub struct Usage {
     pub pool: Pool,
     pub fill: Fill,
-    /// The prefix that fills the pool while it is at its limit, or that did at its last trim. For
-    /// keys, it is also set while they arrive fast enough to reach the limit.
+    /// The prefix that fills a pool at its limit, or that filled the pool at its last trim. For
+    /// keys, the prefix is also set while keys arrive fast enough to reach the limit.
     pub prefix: Option<String>,
-    /// The time since its last trim.
+    /// The time since the pool's last trim.
     pub trimmed_ago: Option<Duration>,
 }
 
 impl Usage {
-    /// Describes a pool that is on its way to the limit. `sample` is a random one of its holders, and
-    /// a prefix is named only if it has most of them.
+    /// Describes a pool that is on its way to the limit, from a random `sample` of its holders. A
+    /// prefix is named only if it has over half of the sample.
     pub(crate) fn filling(pool: Pool, fill: Fill, sample: &[&str], tenants: &Tenants) -> Self {
         let holders = sample.iter().map(|name| (*name, 1));
-        // A heavy branch holds over a quarter of this, which is half of the sample.
+        // A heavy branch holds over a quarter of `scale`, and so over half of the sample.
         let scale = 2 * sample.len() as u64;
         Self {
             pool,

@@ -1,8 +1,42 @@
-//! Holds tenants to their quotas of bytes and topics (I3), without making a publish wait.
+//! Holds tenants to their quotas of bytes and topics (I3 in docs/contract.md), without making a
+//! publish wait.
 //!
-//! Each storage node keeps [`Accounts`]: the last measurement of each tenant, and what the node's
-//! leaders have admitted since. That sum only decides when to measure again. A refusal always follows
-//! from a measurement, because messages expire and topics are deleted without the node's knowledge.
+//! A tenant's topics are spread over all shards, and their messages expire without notice. No node
+//! can therefore keep an exact total. Each storage node keeps [`Accounts`] of its own instead.
+//!
+//! # Terms
+//!
+//! - A *measurement* asks all shards what a tenant stores. An [`Order`] starts it, and a
+//!   [`Finding`] is its result. A tenant is *full* if the last measurement has reached one of its
+//!   limits.
+//! - A tenant's *room* is its limit minus the last measurement.
+//! - A node's *portion* is a quarter of the room, divided by the number of storage nodes. A node
+//!   that has stored its portion measures again, and keeps admitting writes meanwhile.
+//! - A write makes a [`Claim`]. An admitted claim is a [`Charge`], which is *settled* once the
+//!   write is stored or has failed. Only settled charges use the portion, because a measurement can
+//!   miss others.
+//! - The *overdraft* lets a full tenant replace values and announce deletions, up to a limit.
+//!
+//! # Invariants
+//!
+//! - A refusal always follows from a measurement. The sum of the charges only decides when to
+//!   measure.
+//! - A refusal is final only if its measurement is at most 5 s old. Otherwise it is *undecided*,
+//!   and the client retries.
+//! - A shard that does not respond counts as empty, so a failure never makes a tenant full.
+//! - A quota never drops a message.
+//!
+//! # Example
+//!
+//! A tenant may store 120,000 bytes on three nodes, and a node has measured 60,000. Its portion is
+//! 60,000 / 4 / 3 = 5,000 bytes. After storing those, it measures 72,000, because the other nodes
+//! have stored too. Its next portion is 4,000 bytes, so measurements get more frequent near the
+//! limit.
+//!
+//! After a burst, the node measures 121,000 bytes. It now refuses with `limit_exceeded`, and
+//! measures every second while the tenant keeps trying. A publish after a silence of 6 s gets
+//! `overloaded`, because messages may have expired, and starts the measurement that decides its
+//! retry.
 
 mod account;
 mod accounts;
@@ -80,7 +114,7 @@ impl Amount {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
     pub amount: Amount,
-    /// True if it is a write that a full tenant needs, and may repeat only up to a limit.
+    /// True if a full tenant may make this write from its overdraft.
     pub may_overdraw: bool,
 }
 
@@ -93,8 +127,7 @@ impl From<Amount> for Claim {
     }
 }
 
-/// What has been admitted, and may not be visible to a measurement until it is
-/// [settled](Accounts::settle).
+/// An admitted amount. A measurement may miss it until it is [settled](Accounts::settle).
 #[derive(Debug)]
 #[must_use]
 pub struct Charge {
@@ -109,12 +142,14 @@ pub struct Order {
     /// True if the last measurement needed exact sizes, so that upper bounds are not worth a try.
     pub exact: bool,
     limits: Amount,
-    /// What had been admitted and settled at its start, and is therefore part of its result.
+    /// The charges that were settled when the measurement began, and that its result therefore
+    /// includes.
     covered: Amount,
 }
 
 impl Order {
-    /// Returns true if this upper bound of the bytes must be replaced by their exact sum.
+    /// Returns true if this upper bound of a tenant's bytes must be replaced by the exact sum.
+    /// Exact sizes need reads from the disk, which a tenant far below its limit is not worth.
     pub fn needs_exact(&self, bytes: u64) -> bool {
         bytes >= self.limits.bytes / 2
     }
@@ -126,7 +161,7 @@ pub struct Finding {
     pub used: Amount,
     /// True if a shard has not responded, and counts as empty.
     pub is_partial: bool,
-    /// The requests that it took, and the topics that they counted.
+    /// The number of requests to shards, and of the topics that those requests counted.
     pub steps: u64,
     pub counted: u64,
 }
@@ -138,8 +173,10 @@ impl Finding {
     }
 }
 
-/// Charges a durable draft with `charge`, unless its tenant may store any amount. `is_behind` says
-/// whether drafts of its topic may be stored ahead of it. The first of them was charged for the topic.
+/// Charges a durable draft by calling `charge`, unless its tenant has no limits.
+///
+/// `is_behind` is true if earlier drafts of the same topic are still pending. If the topic is new,
+/// the first of those drafts has already been charged for creating it.
 pub fn charge_draft<C>(
     draft: &Draft,
     tenant: Tenant<'_>,
@@ -163,22 +200,24 @@ pub fn charge_draft<C>(
         may_overdraw,
     }) {
         Ok(charged) => return Ok(Some(charged)),
-        // One of the drafts ahead may remove or shrink the value, which exempts only one draft.
+        // A pending draft may remove or shrink the same value, and then this one would free
+        // nothing.
         Err(_) if is_behind && meta.end().is_none() && shard.is_exempt(draft) => {
             refusals::undecided(tenant.name)
         }
         Err(_) if shard.is_exempt(draft) => return Ok(None),
-        // One of the drafts ahead may be about to store the key.
+        // A pending draft may have the same key, and then this one must be acked as a duplicate.
         Err(_) if is_behind && draft.key.is_some() => refusals::undecided(tenant.name),
         Err(refusal) => refusal,
     };
     Err(refusal.topic(draft.topic.clone()))
 }
 
-/// Returns what announcing the deletion of these messages asks of the account, if anything.
+/// Returns the claim for announcing the deletion of these messages, or `None` if that is free.
 ///
-/// An announcement that replaces a stored message or value is free, because each has only one. There is
-/// no such limit for messages that are trimmed, or are announcements themselves.
+/// Announcing the deletion of a stored message or value is free, because it can happen only once.
+/// Trimmed messages and announcements are charged, or a tenant could delete them to write without
+/// end.
 pub fn claim_announcements(
     topic: &TopicName,
     messages: impl Iterator<Item = (Offset, Footprint)>,

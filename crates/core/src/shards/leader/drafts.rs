@@ -128,8 +128,9 @@ impl<T: Ticket> Drafts<T> {
         self.awaited_rules.is_some()
     }
 
-    /// Ends that wait if the shard has the rules, or cannot take them now. Returns the queued
-    /// drafts, which must be admitted again.
+    /// Stops holding drafts back for new rules, once the shard has applied those rules or cannot
+    /// accept them now, as on a full disk. Returns the drafts that were held, which the caller must
+    /// admit again under the shard's current rules.
     pub fn check_rules(&mut self, standing: &Standing, shard: &Shard) -> Vec<Work<T>> {
         let may_come = standing.has_room && takes_rules(shard);
         // A repair of the metadata can take the awaited version back.

@@ -9,8 +9,10 @@ use crate::name::TopicName;
 #[cfg(test)]
 mod tests;
 
-/// The files may grow by 1/N of their target while they are trimmed, and at least by the next amount.
+/// While they are trimmed, the files may exceed their target by an *allowance* of 1/N of the
+/// target. The target plus the allowance is the *ceiling*.
 const ALLOWANCE_DIVISOR: u64 = 4;
+/// The smallest allowance, so that a short burst does not take a small shard to its ceiling.
 const MIN_ALLOWANCE: u64 = 64 << 20;
 
 /// The size of a shard's files, and the ceiling at which its leader stops adding to them.

@@ -1,8 +1,8 @@
 //! A leader's estimate of the bytes that no trim can free: rows, values, and what `retain_last` keeps.
 //!
 //! A count of the files takes time and misses the write buffer. So the estimate is the last count,
-//! plus what has been admitted since it began. That is too high if later messages have released some
-//! of it, so only a count can say that the pool is full.
+//! plus what has been admitted since. Newer messages can replace protected ones and make the
+//! estimate too high, so only a count can say that the pool is full.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ const SAMPLE_DIVISOR: u64 = 1_024;
 const MAX_SAMPLES: usize = 2_048;
 /// Within 1/N of the share below the limit, a count corrects the estimate before it can refuse.
 const NEAR_DIVISOR: u64 = 8;
-/// That count is due once 1/N of the share has been admitted.
+/// Near the limit, a count is due whenever 1/N of the share has been admitted since the last count.
 const RECOUNT_DIVISOR: u64 = 32;
 
 /// A topic that stands for the bytes that were admitted since the previous sample.
@@ -24,7 +24,7 @@ const RECOUNT_DIVISOR: u64 = 32;
 struct Sample {
     topic: TopicName,
     bytes: u64,
-    /// The value of [`Protected::admitted`] after them.
+    /// The value of [`Protected::admitted`] when the sample was taken.
     at: u64,
 }
 

@@ -308,7 +308,8 @@ impl Shard {
         self.restore_forgotten(name, applying);
         match self.topics.get(name) {
             None if self.class_of(name) == Class::Durable => {
-                // Devices can follow a topic that has no row. An epoch names a stream that is over.
+                // Devices can follow a topic that has no row. A deletion with an epoch leaves them
+                // alone, because it is meant for a stream that has already ended.
                 if epoch.is_none() {
                     self.end_registrations(name, applying);
                 }

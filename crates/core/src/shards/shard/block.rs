@@ -82,22 +82,23 @@ pub struct Header {
 /// The last repairs of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Repairs {
-    /// The highest `seconds` of any of them.
+    /// The highest `seconds` of any `Repair` command so far.
     pub seconds: u64,
-    /// The number of the log since the last one, which the cursors of patterns name.
+    /// The number of the current log. Each repair starts a new log, and the cursors of patterns
+    /// name it.
     pub log: u32,
-    /// One for each repair, oldest first, and as many as a topic keeps.
+    /// The seam of each recent repair, oldest first. A topic keeps the same number of seams.
     pub seams: Vec<LogSeam>,
 }
 
 /// The end of a log that a repair has continued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogSeam {
-    /// The number of that log.
+    /// The number of the log that has ended.
     pub log: u32,
-    /// Its last entry that the copy had.
+    /// The last entry of the ended log that the surviving copy had.
     pub index: u64,
-    /// The value of `Header::repaired` in it.
+    /// The value of `Header::repaired` before the repair.
     pub repaired: Epoch,
 }
 
@@ -110,7 +111,8 @@ pub struct Paging {
     pub floor: u64,
     /// The rules that some rows have not been settled with yet, oldest first.
     pub earlier_rules: Vec<EarlierRules>,
-    /// For each `n`, the running time until which messages expire that need a tick every 2^n seconds.
+    /// Element `n` is the running time until which the shard needs a tick every 2^n seconds, so
+    /// that its messages expire on time.
     pub aging: [u64; Self::TICK_CLASSES],
     /// The value of `Header::repaired` before the last repair.
     pub repaired_before: Epoch,
@@ -152,7 +154,7 @@ pub struct TopicRow {
     pub continues: Option<Epoch>,
     /// The running time of the topic's next expiry check, or 0 if none is needed.
     pub due_ms: u64,
-    /// The running time of its last use, or 0 below feature level 5.
+    /// The running time of the topic's last use, or 0 below feature level 5.
     pub used_ms: u64,
     pub window: Window,
     /// The number of retained messages, in this row and in the `History` blocks that follow.
@@ -168,7 +170,7 @@ pub struct Tombstone {
     pub counter: Epoch,
     /// The running time of the deletion.
     pub time_ms: u64,
-    /// The log index of its newest message.
+    /// The log index of the topic's newest message.
     pub newest_index: u64,
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::outbound::Losses;
+use super::outbound_rows::Losses;
 use crate::code::Code;
 use crate::end::EndReason;
 use crate::hook::{HookId, HookTable};
@@ -45,7 +45,8 @@ pub enum Command {
     SetOwn {
         topic: TopicName,
         own: RuleLayer,
-        /// If true, `own` replaces all of them. Otherwise unset fields keep their values.
+        /// If true, `own` replaces all the topic's own rules. Otherwise unset fields keep their
+        /// values.
         whole: bool,
     },
     /// Deletes a topic. With `epoch`, it does so only if that is the current stream.
@@ -105,8 +106,9 @@ pub enum Command {
         costs: Vec<u64>,
         announce: bool,
         wall_ms: u64,
-        /// Those of the messages that the leader has found to be values. Each that still is one is
-        /// removed, and always announced. Requires feature level 11.
+        /// The deleted messages that the leader has found to be values. A value that has not been
+        /// replaced since is removed, and its removal is always announced. Requires feature level
+        /// 11.
         values: Vec<ValueAt>,
     },
     /// Installs the patterns of the hooks, unless they are not newer than the shard's. This and the
@@ -144,8 +146,8 @@ pub enum Command {
         topics: Vec<TopicName>,
         wall_ms: u64,
     },
-    /// Takes the deadlines from all open topics, or gives those that have none their whole
-    /// `end_after` again. Requires feature level 11.
+    /// Suspends the deadlines of all open topics, or restarts the suspended ones with their whole
+    /// `end_after`. Requires feature level 11.
     PauseDeadlines { is_paused: bool },
     /// Deletes the forgotten topics of a pattern whose only wildcard is its last segment. Requires
     /// feature level 12.
@@ -216,7 +218,8 @@ pub struct Announcement {
     /// The topic `$events.ROOM`.
     pub events: TopicName,
     pub changes: Vec<RoomChange>,
-    /// True if the leader has no room for that topic. Unless it exists, the events count as lost.
+    /// True if the leader has no room for the topic `events`. Unless it exists, the events count as
+    /// lost.
     pub is_refused: bool,
 }
 
@@ -224,10 +227,10 @@ pub struct Announcement {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoomChange {
     Occupied,
-    /// It implies `Occupied`.
+    /// A member has joined, which implies `Occupied`.
     Joined(Member),
     Left(MemberId),
-    /// It implies `Left` for the remaining members.
+    /// The room is empty, which implies `Left` for the remaining members.
     Vacated,
 }
 
@@ -299,7 +302,7 @@ pub struct Batch {
 /// The result of an entry, for its proposer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The result of the commands that have no other.
+    /// The command has no result to report.
     Done,
     /// The number of messages that `Trim` or `TrimTo` dropped.
     Trimmed(u64),
@@ -416,7 +419,7 @@ pub struct TopicInfo {
     pub forgotten: Option<Duration>,
     /// Set if the topic has ended.
     pub end: Option<EndReason>,
-    /// The number of its values, and the bytes that they count against its limit.
+    /// The number of the topic's values, and the bytes that they count against its limit.
     pub values: u64,
     pub value_bytes: u64,
 }

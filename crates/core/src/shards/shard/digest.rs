@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::At;
 use super::block::{Block, Header, TopicRow};
-use super::outbound::OutboundRow;
+use super::outbound_rows::OutboundRow;
 use crate::dedup::Narrower;
 use crate::extent::Cuts;
 use crate::gap::TrimmedBy;

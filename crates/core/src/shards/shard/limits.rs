@@ -16,7 +16,8 @@ use crate::state::value_cost;
 
 /// About the bytes that a row takes in a file, without its name.
 const FILED_ROW_BYTES: u64 = 96;
-/// The largest end or `unset` that passes a limit of bytes. An empty one with the longest author fits.
+/// The cost of the largest end or `unset` that is exempt from limits of bytes. A message with no
+/// payload and the longest author fits.
 const MAX_EXEMPT_COST: u64 = 512;
 
 /// Returns the factor by which a shard's limits of keys and of topics in use are raised, so that a
@@ -114,8 +115,9 @@ impl Shard {
         })
     }
 
-    /// Returns `Some` if applying a draft now would store nothing, for a reason that its publisher must
-    /// learn. The value is a final error that stays truthful even if that reason goes away.
+    /// Returns a refusal if applying a draft now would store nothing: its key is taken, its topic
+    /// has ended, or a rule is missing. The refusal is final, and stays truthful even if the
+    /// obstacle goes away.
     pub(crate) fn obstacle(&self, draft: &Draft) -> Option<Refused> {
         if self.has_key(draft) {
             return Some(Code::IdempotencyExpired.into());
@@ -126,8 +128,9 @@ impl Shard {
         Some(Refused::because(cause, head.unwrap_or_default()))
     }
 
-    /// Returns true if limits of bytes do not refuse a draft, because it is small and finishes something
-    /// that is stored, or because it frees as much as it adds.
+    /// Returns true if limits of bytes do not refuse a draft. That holds for a small end of an
+    /// existing topic, a small `unset` of an existing value, and a `set` that frees as much as it
+    /// adds.
     pub(crate) fn is_exempt(&self, draft: &Draft) -> bool {
         let (name, cost) = (&draft.topic, draft.content.cost());
         let is_small = cost <= MAX_EXEMPT_COST;

@@ -1,9 +1,47 @@
-//! The replicated state machine of a shard: its topics, `apply(Entry) -> (Outcome, Effects)`,
-//! reads, snapshots and restore. The same entries produce the same state on every replica.
+//! The replicated state machine of a shard: its topics, `apply(Entry) -> (Outcome, Effects)`, reads
+//! and snapshots. docs/contributing/glossary.md has the terms that are not defined here.
 //!
-//! From feature level 9 a shard is *paged*: files have its rows and messages, and memory has only
-//! recent changes and the rows in use. Below that level everything is in memory, and `legacy`
-//! trims it. That code must keep its results for good, because older logs are replayed with it.
+//! # Terms
+//!
+//! - The [`Header`] is the state of the shard itself. A *row* is the record of one topic.
+//! - A *stream* is one life of a topic, from creation to deletion, and has an *epoch* from the
+//!   header's counter. A deleted topic leaves a *tombstone*. An unused one is *forgotten*, and
+//!   leaves a *remnant* from which its stream can continue.
+//! - The *running time* is the shard's clock. Entries carry it, and it stops while there is no
+//!   leader.
+//! - From feature level 9 a shard is *paged*: files have its rows and messages, and memory has only
+//!   recent changes and the rows in use. A topic is *loaded* if its row, or its absence, is in
+//!   memory.
+//! - A message's *stamp* has its entry, its time, and the bytes published before it. A row's
+//!   *extent* has *cuts* for count, bytes, age and the disk budget. A message above all cuts is
+//!   retained.
+//! - A change of rules touches no row. A *sweep* later *settles* rows: it stores the cuts that the
+//!   *earlier rules* have made.
+//!
+//! # Invariants
+//!
+//! - The same entries give the same state on every replica, and in every later release. A new
+//!   effect needs a new feature level. The header's hash *chain* reveals replicas that have
+//!   diverged.
+//! - Applying reads no clock and no file. The caller first loads the rows and values that an entry
+//!   names.
+//! - Reads change nothing, and no result depends on which other rows are in memory.
+//! - Cuts only rise, so a longer retention brings no message back.
+//!
+//! # Example
+//!
+//! `news` has epoch 7, retains at most three messages, and has the offsets 1 to 3. An entry appends
+//! two drafts, which become `7-4` and `7-5`. The cut for the count rises past offset 2, but no file
+//! changes. A reader at `7-1` gets a gap for offset 2, and then the offsets 3 to 5. Every replica
+//! gives that answer, whether or not a merge has removed offset 2 from its files.
+//!
+//! # Where to look
+//!
+//! - Entries: `command` defines them, and `apply` passes them on, mainly to `place`, `paged_apply`,
+//!   `values` and `outbound`. `legacy` has the code that only levels below 9 use.
+//! - Reads: `read` for memory, `reading` and `walk` for files, and `pattern_search` for wildcards.
+//! - Storage: `residence` loads and flushes rows, `snapshot` writes blocks, and `restore` reads
+//!   them.
 
 mod apply;
 mod block;
@@ -15,6 +53,7 @@ mod forget;
 mod legacy;
 mod limits;
 mod outbound;
+mod outbound_rows;
 mod paged_apply;
 mod paging;
 mod pattern_search;
@@ -53,7 +92,8 @@ pub use command::{
 };
 pub use fanfare_types::replica::At;
 pub use limits::{capacity_factor, max_keys};
-pub use outbound::{HookBacklog, HookCursor, Losses, OutboundRow, PushCursor};
+pub use outbound::HookBacklog;
+pub use outbound_rows::{HookCursor, Losses, OutboundRow, PushCursor};
 pub use paging::Review;
 pub use pattern_search::{MatchPlan, PatternPage, PatternSearch, Visit};
 pub(crate) use place::check_key;
@@ -74,8 +114,8 @@ pub use walk::{Files, NeedsFiles, NoFiles};
 pub use crate::rule_change::{RuleChange, RuleImpact, RuleReport};
 pub use crate::secret::Secret;
 
-use crate::budget::Order;
 use crate::dedup::Dedup;
+use crate::eviction::Order;
 use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::remnant::Remnants;

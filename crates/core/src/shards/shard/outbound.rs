@@ -13,11 +13,10 @@ mod packed;
 mod push;
 mod registry;
 mod rooms;
-mod rows;
 
 pub use hooks::HookBacklog;
-pub use rows::{HookCursor, Losses, OutboundRow, PushCursor};
 
+use super::outbound_rows::OutboundRow;
 use super::{Advance, Applying, Shard};
 use crate::fence::Fence;
 use crate::hook::HookTable;

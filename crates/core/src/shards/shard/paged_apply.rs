@@ -23,7 +23,7 @@ use crate::topic::Topic;
 const USUAL_REMNANTS: u32 = 100_000;
 
 impl Shard {
-    /// Turns all topics into paged ones, if the feature level has just begun to ask for that.
+    /// Turns all topics into paged ones, if the shard has just reached feature level 9.
     pub(super) fn start_paging(&mut self, entry: u64) {
         if self.header.level < ON_DISK || self.header.paging.is_some() {
             return;
@@ -162,8 +162,8 @@ impl Shard {
         for name in names {
             self.settle_row(name, applying);
         }
-        // The walk has skipped the rows for which all earlier rules together change nothing, so
-        // they can only be dropped together.
+        // The leader's sweep skips a row if all earlier rules together leave it unchanged. A part
+        // of those rules might change the row, so they can only be dropped together.
         if let Some(paging) = &mut self.header.paging
             && paging
                 .earlier_rules

@@ -22,6 +22,7 @@ pub(super) fn newly_protected(retain_last: u64, protects_existing: bool) -> u64 
 }
 
 impl Paging {
+    /// The number of intervals at which a shard can tick: 1, 2, 4, 8, 16 and 32 seconds.
     pub const TICK_CLASSES: usize = 6;
     /// With this many earlier rules, the leader sweeps before it proposes new ones.
     pub(crate) const MAX_EARLIER_RULES: usize = 8;

@@ -183,13 +183,13 @@ impl PatternSearch {
         self.after.index
     }
 
-    /// Returns the number of names that it holds.
+    /// Returns the number of topic names that the search holds.
     pub fn topic_count(&self) -> usize {
         self.agenda.len() + self.resident.len()
     }
 
-    /// Sets the memory in which it may keep its place in each topic's files, and the messages that
-    /// follow there. A new search has none. If it holds more than twice as much, it drops everything.
+    /// Sets the memory that the search may use for bookmarks, which is 0 at first. If the bookmarks
+    /// already take more than twice as much, all are dropped.
     pub fn set_read_ahead(&mut self, max_bytes: u64) {
         self.bookmarks.max_bytes = max_bytes;
         if self.bookmarks.bytes() / 2 > max_bytes {
@@ -197,7 +197,7 @@ impl PatternSearch {
         }
     }
 
-    /// Returns how much of that memory it uses.
+    /// Returns the memory that the bookmarks use.
     pub fn read_ahead_bytes(&self) -> u64 {
         self.bookmarks.bytes()
     }
@@ -255,7 +255,7 @@ impl PatternSearch {
         false
     }
 
-    /// Returns the name after which the rows of the files are needed next, if they are.
+    /// Returns the name after which the listing continues in the files, if it needs their rows now.
     pub fn wanted_rows(&self) -> Option<Option<TopicName>> {
         match &self.listing {
             Listing::Files(after) => Some(after.clone()),

@@ -38,7 +38,7 @@ pub struct Reading {
 /// What a quota needs to know about a message that is to be deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
-    /// It is 0 if the message is gone.
+    /// The message's cost, or 0 if the message is gone.
     pub cost: u64,
     pub is_announcement: bool,
 }

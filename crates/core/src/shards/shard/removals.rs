@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 use super::Command;
 use crate::name::{TopicName, TopicPattern};
 
-/// This bounds the memory of a shard. A replay that outlasts so many may get a needless gap.
+/// The number of removals that a shard remembers. A replay that outlasts so many may get a needless
+/// gap.
 const MAX_REMOVALS: usize = 1_024;
 
 #[derive(Debug)]
@@ -20,7 +21,7 @@ struct Removal {
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     recent: VecDeque<Removal>,
-    /// Those up to this entry are not known.
+    /// The removals up to this entry are not known.
     known_after: u64,
 }
 

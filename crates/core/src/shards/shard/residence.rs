@@ -26,11 +26,12 @@ pub(super) struct Residence {
     absent: BTreeMap<TopicName, Option<u64>>,
     /// The number of rows and removals that are not written yet.
     changed: u64,
-    /// The part of the write buffer that a conversion has put there.
+    /// The part of the write buffer that was in memory before the shard was paged.
     pub(super) converted_bytes: u64,
     /// The number of unchanged rows that the last eviction had to keep.
     pinned: u64,
-    /// The memory of the deletion marks in the rows that were loaded or written since then.
+    /// The memory of the deletion marks in the rows that were loaded or written since the last
+    /// eviction.
     mark_bytes: u64,
     pub(super) values: ValueStore,
 }
@@ -124,7 +125,7 @@ impl Shard {
     }
 
     /// Drops the rows that are neither changed nor pinned, if they take more memory than `max_rows`
-    /// usual ones. As many values stay loaded.
+    /// usual rows. `max_rows` also limits the number of loaded values.
     pub fn evict_rows(&mut self, max_rows: u64, is_pinned: impl Fn(&TopicName) -> bool) {
         self.evict_values(max_rows);
         let unchanged = |shard: &Self| {

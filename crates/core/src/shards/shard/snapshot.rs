@@ -24,7 +24,8 @@ use crate::topic::Topic;
 /// A point-in-time copy of a shard, which yields the blocks of its snapshot one by one.
 pub struct Frozen {
     header: Option<Box<Header>>,
-    /// The topics that are not fully written. `written` records of the first one are.
+    /// The topics that are not fully written. Of the first topic, `written` records are already in
+    /// blocks.
     topics: VecDeque<(TopicName, Arc<Topic>)>,
     written: usize,
     keys: FrozenKeys,

@@ -38,7 +38,7 @@ impl ValueKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ValueSummary {
     pub offset: Offset,
-    /// Its [`value_cost`].
+    /// The [`value_cost`] of the value.
     pub cost: u64,
 }
 
@@ -64,7 +64,7 @@ struct Change {
 /// A value that needs no file.
 #[derive(Debug, Default)]
 struct Known {
-    /// `None` is no value.
+    /// `None` if the value is known not to exist.
     summary: Option<ValueSummary>,
     change: Option<Change>,
 }
@@ -103,8 +103,9 @@ pub(super) type Stream<'a> = (&'a TopicName, Epoch);
 
 #[derive(Debug, Default)]
 pub(super) struct ValueStore {
-    /// They are not part of the row, because a forgotten topic's removals must still be written. Its
-    /// stream may continue, and the older values in the files would then return.
+    /// The values of each stream. They are not part of the row, because a forgotten topic's
+    /// removals must still be written. Otherwise the older values in the files would return if the
+    /// stream continued.
     streams: Map<(TopicName, Epoch), Map<ValueName, Known>>,
     /// The number of values in all streams.
     len: u64,
@@ -147,7 +148,7 @@ impl ValueStore {
         (known, &mut self.changed)
     }
 
-    /// Takes what the files have. A change overrides it.
+    /// Records what the files have for a value, unless memory has a newer change.
     pub(super) fn load(&mut self, key: ValueKey, value: Option<ValueSummary>) {
         let (known, _) = self.find_or_add(key);
         if known.change.is_none() {

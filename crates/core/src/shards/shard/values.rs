@@ -25,7 +25,7 @@ use crate::topic::Topic;
 #[derive(Clone, Debug)]
 pub struct ValueReading {
     pub request: StateRequest,
-    /// The stream under which the files have them.
+    /// The stream under which the files have the topic's values.
     pub stream: Epoch,
     /// The totals of all the topic's values, selected or not.
     pub totals: ValueTotals,
@@ -247,7 +247,8 @@ impl Shard {
     ) -> ValueTotals {
         let (topic, stream) = (&reading.request.topic, reading.stream);
         let head = self.head(topic).unwrap_or_default().offset;
-        // A flush of the last applied entry may already be under way, and must not count for this.
+        // A flush of the last applied entry may be under way, and must not mark these changes as
+        // written.
         let entry = self.header.applied.index + 1;
         let mut totals = ValueTotals::default();
         for message in reading.finish(filed.to_vec()) {
@@ -258,7 +259,7 @@ impl Shard {
                 totals.count += 1;
                 totals.bytes += value_cost(name, &message.content);
             } else {
-                // Its message is lost, and another one will get that offset.
+                // The value's message is lost, and another message will get its offset.
                 let key = ValueKey::new((topic, stream), name);
                 self.residence.values.change(key, None, entry);
             }

@@ -66,11 +66,11 @@ pub(super) struct Walk<'a, F> {
     /// Messages of earlier entries or wall times are not wanted.
     min_entry: u64,
     min_wall_ms: u64,
-    /// The runs in files, newest first.
-    runs: Vec<FileSpan>,
+    /// The spans in files, newest first.
+    spans: Vec<FileSpan>,
     /// The message before the first retained one that is wanted.
     pub(super) before: (Offset, Stamp),
-    /// The first of them, if it is in a file.
+    /// The first retained message that is wanted, if it is in a file.
     pub(super) first: Option<Filed>,
 }
 
@@ -117,7 +117,7 @@ impl<'a, F: Files> Walk<'a, F> {
             extent,
             min_entry,
             min_wall_ms,
-            runs: Vec::new(),
+            spans: Vec::new(),
             before: newest,
             first: None,
         };
@@ -132,7 +132,7 @@ impl<'a, F: Files> Walk<'a, F> {
                 None if bug("B24") => break,
                 None => return Err(files.missing(name, stamp.entry)),
             };
-            walk.runs.push(FileSpan {
+            walk.spans.push(FileSpan {
                 entry: stamp.entry,
                 first: first.offset,
                 last,
@@ -190,35 +190,35 @@ impl<'a, F: Files> Walk<'a, F> {
 
     /// Returns the record at an offset, unless it is trimmed or in memory.
     pub(super) fn record(&self, offset: Offset) -> Result<Option<Filed>, F::Error> {
-        let Some(run) = self
-            .runs
+        let Some(span) = self
+            .spans
             .iter()
-            .find(|run| (run.first..=run.last).contains(&offset))
+            .find(|span| (span.first..=span.last).contains(&offset))
         else {
             return Ok(None);
         };
         let stream = (self.name, self.extent.stream);
         match self
             .files
-            .records(stream, run.entry, offset)
+            .records(stream, span.entry, offset)
             .next()
             .transpose()?
         {
             Some(record) if record.offset == offset => Ok(Some(record)),
-            Some(_) | None => Err(self.files.missing(self.name, run.entry)),
+            Some(_) | None => Err(self.files.missing(self.name, span.entry)),
         }
     }
 
     /// Calls `visit` for each record in the files, in order, until it returns false. Returns true
     /// if it has seen them all.
     pub(super) fn read(&self, mut visit: impl FnMut(Filed) -> bool) -> Result<bool, F::Error> {
-        for run in self.runs.iter().rev() {
+        for span in self.spans.iter().rev() {
             let stream = (self.name, self.extent.stream);
-            let mut records = self.files.records(stream, run.entry, run.first);
-            for offset in run.first.0..=run.last.0 {
+            let mut records = self.files.records(stream, span.entry, span.first);
+            for offset in span.first.0..=span.last.0 {
                 let record = records.next().transpose()?;
                 let record = record.filter(|record| record.offset.0 == offset);
-                if !visit(record.ok_or_else(|| self.files.missing(self.name, run.entry))?) {
+                if !visit(record.ok_or_else(|| self.files.missing(self.name, span.entry))?) {
                     return Ok(false);
                 }
             }

@@ -264,3 +264,34 @@ fn the_others_keep_a_quarter_if_the_protected_messages_alone_exceed_the_share() 
     shard.is_below_level_11 = true;
     assert_eq!(shard.plan(), Plan::Full);
 }
+
+/// The examples in the documentation of `fair`.
+#[test]
+fn a_flood_pays_alone_until_its_prefix_is_no_larger_than_a_neighbour() {
+    for (news, flood, left) in [(400, 1_200, [400, 200, 800]), (800, 800, [700, 200, 500])] {
+        let mut stored = Stored::default();
+        (0..news).for_each(|_| stored.publish("news", 10_000));
+        (0..200).for_each(|_| stored.publish("t.quiet.chat", 10_000));
+        stored.publish_many("t.noisy", flood, 10_000);
+        stored.trim();
+        let kept = ["news", "t.quiet.", "t.noisy."].map(|name| stored.retained(name));
+        assert_eq!(kept.each_ref().map(Vec::len), left);
+        let oldest = kept[2].iter().map(|one| one.stamp.entry).min();
+        assert_eq!(oldest, Some(stored.entry + 1 - left[2] as u64));
+    }
+}
+
+/// The example in the documentation of `budget`.
+#[test]
+fn protected_bytes_raise_the_capacity_and_shrink_the_headroom() {
+    let mut stored = Stored::default();
+    stored.publish("pinned", 14_000_000);
+    stored.protect("pinned");
+    (0..400).for_each(|_| stored.publish("news", 10_000));
+    assert_eq!(stored.plan(), Plan::Rewrite(Vec::new()));
+    (0..100).for_each(|_| stored.publish("news", 10_000));
+    if let Plan::Trim(trims) = stored.plan() {
+        trims.into_iter().for_each(|trim| stored.apply(trim));
+    }
+    assert_eq!(stored.live(), 17_500_000);
+}

@@ -8,26 +8,34 @@ use super::{Amount, Claim, Finding, Order, refusals};
 use crate::quota::Resource;
 use crate::receipt::Refusal;
 
-/// How long a measurement may refuse for good.
+/// How long a measurement justifies a final refusal. I3 promises that freed room is usable after
+/// this time.
 const VALID_FOR: Duration = Duration::from_secs(5);
-/// The time between the measurements of a tenant that is being refused.
+/// The time between the measurements of a tenant that is being refused. It is well below
+/// [`VALID_FOR`], so that a tenant which keeps trying gets final refusals.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// All nodes together admit 1/N of a tenant's room before each of them measures it.
+/// The portions of all nodes add up to 1/N of a tenant's room. No node sees what the others admit,
+/// so this is the quarter by which I3 lets a tenant exceed its limit.
 const ROOM_DIVISOR: u64 = 4;
-/// A measurement is followed by a pause of N times its cost, and at least by the next time, so that
-/// one tenant cannot use up the time for all. Pauses are left out until they add up to the burst.
+/// The denominator of the fractions of a portion, so that a random `u32` is a random fraction.
+const WHOLE_PORTION: u32 = u32::MAX;
+/// A tenant's measurement is followed by a pause of N times its cost. One tenant thus gets at most
+/// half of the tenth of a core that a node spends on measurements.
 const PAUSE_FACTOR: u32 = 20;
+/// The shortest pause, which limits the requests for a tenant that is cheap to measure.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
+/// Pauses are postponed until they add up to this time, because a tenant that nears its limit needs
+/// several measurements in quick succession.
 const PAUSE_BURST: Duration = Duration::from_secs(8);
 
-/// Why a tenant needs a measurement. A later reason replaces an earlier one.
+/// Why a tenant needs a measurement. If several reasons apply, the last variant counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
-    /// It has none since the quotas last changed.
+    /// The tenant has not been measured since the quotas last changed.
     Unmeasured,
-    /// It has been refused, or its measurement lacks a shard.
+    /// The tenant has been refused, or a shard did not respond to its last measurement.
     Repeat,
-    /// This node has stored its part of the room.
+    /// This node has stored its portion of the tenant's room.
     Growth,
 }
 
@@ -35,19 +43,20 @@ pub(super) enum Reason {
 pub(super) struct Account {
     pub(super) name: Arc<str>,
     limits: Amount,
-    /// The result of the last measurement, or nothing.
+    /// The result of the last measurement, or zero before the first.
     used: Amount,
-    /// When that ended, unless it was made for other limits.
+    /// When the last measurement ended. It is `None` if the limits have changed since its start.
     measured_at: Option<Duration>,
     is_partial: bool,
-    /// The number of the quota table when it began. Nothing is counted while a tenant has no limits,
-    /// so after any change the account may have missed something.
+    /// How often the quotas had changed when the last measurement began. Nothing is charged while a
+    /// tenant has no limits, so after any change the account may have missed writes.
     table: Option<u64>,
     started_at: Duration,
-    /// When the pauses after its measurements would end.
+    /// When the tenant's pauses would end if none were postponed.
     paused_until: Duration,
-    /// What `used` may lack, and the part of that which is not settled.
+    /// The charges that the last measurement may have missed.
     admitted: Amount,
+    /// The part of `admitted` that is not settled.
     in_flight: Amount,
     overdraft: Overdraft,
     pub(super) waits_for: Option<Reason>,
@@ -73,7 +82,8 @@ impl Account {
         }
     }
 
-    /// Takes the limits in force. An older measurement then only tells how urgent the next one is.
+    /// Sets the current limits. A measurement for other limits refuses nothing, and only tells how
+    /// urgent the next measurement is.
     pub(super) fn set_limits(&mut self, limits: Amount) {
         if limits != self.limits {
             (self.limits, self.measured_at, self.table) = (limits, None, None);
@@ -117,25 +127,30 @@ impl Account {
         self.in_flight = self.in_flight.minus(amount);
     }
 
-    /// Returns what a measurement would find beyond the last one, through this node.
+    /// Returns the settled charges that the last measurement does not include.
     fn settled(&self) -> Amount {
         self.admitted.minus(self.in_flight)
     }
 
-    /// Returns true if what one of `nodes` has stored is at least `part` of what it may store without
-    /// a measurement, where `u32::MAX` is all of it.
-    pub(super) fn has_grown(&self, nodes: u64, part: u32) -> bool {
+    /// Returns true if this node has stored at least `fraction / WHOLE_PORTION` of its portion, in
+    /// bytes or in topics. `nodes` is the number of storage nodes.
+    ///
+    /// With a room of 60,000 bytes and three nodes, the whole portion is 5,000 bytes. A limit that
+    /// is already reached has no portion: refusals cause its measurements.
+    pub(super) fn has_used_portion(&self, nodes: u64, fraction: u32) -> bool {
         Amount::RESOURCES.into_iter().any(|resource| {
             let stored = u128::from(self.settled().of(resource));
             let room = u128::from(self.limits.minus(self.used).of(resource));
-            let whole = u128::from(ROOM_DIVISOR * nodes) * u128::from(u32::MAX);
-            stored > 0 && stored * whole >= room * u128::from(part) && !self.has_reached(resource)
+            let whole = u128::from(ROOM_DIVISOR * nodes) * u128::from(WHOLE_PORTION);
+            stored > 0
+                && stored * whole >= room * u128::from(fraction)
+                && !self.has_reached(resource)
         })
     }
 
     /// Returns why the tenant needs a measurement, apart from a refusal.
     pub(super) fn need(&self, nodes: u64, table: u64) -> Option<Reason> {
-        if self.has_grown(nodes, u32::MAX) {
+        if self.has_used_portion(nodes, WHOLE_PORTION) {
             Some(Reason::Growth)
         } else if self.is_partial && self.admitted != Amount::default() {
             Some(Reason::Repeat)
@@ -177,7 +192,7 @@ impl Account {
     pub(super) fn end_measurement(&mut self, now: Duration, order: &Order, finding: &Finding) {
         self.is_being_measured = false;
         (self.used, self.is_partial) = (finding.used, finding.is_partial);
-        // For a higher limit, the bytes may be only an upper bound.
+        // A measurement for a higher limit may be only an upper bound, which must not refuse.
         self.measured_at = (order.limits == self.limits).then_some(now);
         self.admitted = self.admitted.minus(order.covered);
         if !self.is_partial {

@@ -11,9 +11,11 @@ use crate::name::TopicName;
 use crate::quota::{QuotaTable, Tenant};
 use crate::receipt::Refusal;
 
-/// An eviction passes over at most this many accounts that are worth keeping.
+/// An eviction skips at most this many accounts that are worth keeping, because a publish waits for
+/// it.
 const MAX_SPARED: usize = 32;
-/// A tenant that stops publishing is not measured again, so it counts as full for this long.
+/// A tenant that stops publishing is not measured again, so it is reported as full for only this
+/// long.
 const FULL_FOR: Duration = Duration::from_secs(60);
 
 /// What to do about measurements.
@@ -157,10 +159,11 @@ impl Accounts {
         self.full.len()
     }
 
-    /// Evicts the oldest account that can go, if the table is full.
+    /// Evicts the oldest account that is not needed, if the table is full.
     ///
-    /// What it has admitted is forgotten. So it is measured instead, with a probability in proportion
-    /// to that, or a slow writer among millions would never be.
+    /// An evicted account's charges are forgotten, so a slow writer among millions would never be
+    /// measured. An account that has used a tenth of its portion therefore has a chance of one in
+    /// ten to be measured instead of evicted.
     fn make_room(&mut self, mut random: impl FnMut() -> u32) {
         if self.table.len() < self.capacity {
             return;
@@ -172,7 +175,7 @@ impl Accounts {
             let Some(account) = self.table.get_mut(&name) else {
                 continue;
             };
-            if account.has_grown(self.storage_nodes, random()) {
+            if account.has_used_portion(self.storage_nodes, random()) {
                 self.has_news |= self.schedule.add(account, Reason::Growth);
             }
             let is_needed = account.is_full() || account.waits_for >= Some(Reason::Repeat);

@@ -1,22 +1,26 @@
-//! What a full tenant may still store through one node to finish its work.
+//! What a full tenant may still store through one node, to replace values and announce deletions.
 //!
-//! It is counted from the tenant's usage and not from its limit, because a burst or a lowered quota
-//! can leave a tenant far above that.
+//! The overdraft is counted from the tenant's usage and not from its limit, because a burst or a
+//! lowered quota can leave a tenant far above the limit.
 
-/// All nodes together allow 1/N of the limit, and each at least the next amount, which is about a
-/// hundred small messages.
+/// The overdrafts of all nodes add up to 1/N of the limit. Each such write appends a message, so
+/// without a bound a tenant could evade its quota.
 const LIMIT_DIVISOR: u64 = 4;
+/// The smallest overdraft on a node, so that even a tiny quota allows about a hundred small
+/// messages.
 const MIN_BYTES: u64 = 16 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Overdraft {
-    /// The lowest usage since the first bytes were taken. It never rises while the tenant is full.
+    /// The tenant's lowest usage since it began to overdraw. It never rises while the tenant is
+    /// full.
     base: Option<u64>,
     taken: u64,
 }
 
 impl Overdraft {
-    /// Returns true if one of `nodes` may admit another message beyond `limit`.
+    /// Returns true if this node's overdraft is not used up. `nodes` is the number of storage
+    /// nodes.
     pub(super) fn has_room(&self, limit: u64, nodes: u64) -> bool {
         self.taken < (limit / LIMIT_DIVISOR / nodes).max(MIN_BYTES)
     }
@@ -26,7 +30,8 @@ impl Overdraft {
         self.taken += bytes;
     }
 
-    /// Gives back what the tenant has not kept. `used` is an upper bound from a new measurement.
+    /// Refunds the overdrawn bytes that the tenant no longer stores. `used` is an upper bound of
+    /// its usage, from a new measurement.
     pub(super) fn correct(&mut self, used: u64) {
         if let Some(base) = &mut self.base {
             *base = used.min(*base);

@@ -31,7 +31,7 @@ pub(super) fn full(tenant: &str, resource: Resource, max: u64) -> Refusal {
     Refusal::for_publish(Code::LimitExceeded, detail).field(field)
 }
 
-/// The tenant has been full, but it is too early to refuse this request for good.
+/// The tenant was full, but a new measurement or a pending draft may change the result.
 pub(super) fn undecided(tenant: &str) -> Refusal {
     let detail =
         format!("the tenant `{tenant}` was at its quota, which is being checked: try again");

@@ -12,17 +12,22 @@ use super::account::{Account, Reason};
 /// The accounts are boxed, because a map whose keys keep changing is mostly empty slots.
 pub(super) type Table = HashMap<Arc<str>, Box<Account>>;
 
+/// Measurements mostly wait for the network, so several run at once. Their cost is known only
+/// afterwards, so their number needs a limit too.
 const MAX_RUNNING: usize = 16;
-/// Measurements take 1/N of a core, on average over the next time.
+/// A node's measurements take 1/N of a core on average, however many tenants there are.
 const CORE_DIVISOR: u32 = 10;
+/// How far measurements may get ahead of that average, so that a few in a row need not wait.
 const BURST: Duration = Duration::from_secs(2);
-/// The lengths of the queues. A tenant that finds one full tries again with its next publish.
+/// The limits of the queues. The queue of growing tenants is short, because each choice scans it. A
+/// tenant that finds its queue full tries again with its next publish.
 const MAX_GROWING: usize = 1_024;
 const MAX_WAITING: usize = 16_384;
-/// The time between first measurements.
+/// The time between the measurements of unmeasured tenants. A restart or a change of quotas makes
+/// all tenants unmeasured at once.
 const FIRST_INTERVAL: Duration = Duration::from_millis(20);
 /// With more unmeasured tenants than this, the node would measure at full speed for good, and evict
-/// most results unused. It then slows down, and relies on their growth.
+/// most results unused. It then uses [`SLOW_FIRST_INTERVAL`], and relies on [`Reason::Growth`].
 const LARGE_BACKLOG: usize = 10_000;
 const SLOW_FIRST_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,7 +40,7 @@ pub(super) struct Schedule {
     next_first_at: Duration,
     turn: usize,
     running: usize,
-    /// When the cost of the measurements so far will have been paid for.
+    /// The time at which the measurements so far will average 1/[`CORE_DIVISOR`] of a core.
     spent: Duration,
 }
 
@@ -88,7 +93,8 @@ impl Schedule {
         self.spent = self.spent.max(now) + cost * CORE_DIVISOR;
     }
 
-    /// Takes the fullest tenant. They keep growing while they wait, so their order is not stored.
+    /// Takes the fullest of the growing tenants. Tenants grow while they wait, so the queue is not
+    /// sorted.
     fn take_growing(&mut self, now: Duration, table: &Table) -> Result<Arc<str>, Duration> {
         let (mut fullest, mut again_at) = (None::<&Account>, Duration::MAX);
         self.growing.retain(|name| {

@@ -350,3 +350,19 @@ fn an_overdraft_ends_at_its_limit_and_returns_as_far_as_the_usage_falls() {
     assert!(node.store("t.a", 1).is_err());
     assert_eq!(exhaust(&mut node), (6, Code::Overloaded));
 }
+
+/// The example in the module's documentation.
+#[test]
+fn measurements_become_more_frequent_until_one_finds_the_tenant_full() {
+    let mut node = Node::after(amount(60_000, 1));
+    for (portion, found) in [(5_000, 72_000), (4_000, 121_000)] {
+        node.store("t.a", portion - 1).unwrap();
+        assert!(node.order().is_none());
+        node.store("t.a", 1).unwrap();
+        node.measure(amount(found, 1));
+    }
+    node.now += 5 * SECOND;
+    assert_eq!(node.store("t.a", 1).unwrap_err().code, Code::LimitExceeded);
+    node.now += SECOND;
+    assert_eq!(node.store("t.a", 1).unwrap_err().code, Code::Overloaded);
+}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::budget::stage;
+use crate::eviction::stage;
 use crate::gap::TrimmedBy;
 use crate::history::Limits;
 use crate::level::BOUNDED_TICKS;
@@ -14,8 +14,8 @@ use crate::topic::Topic;
 
 /// The number of topics that one tick or one sweep step checks, which bounds the time of an entry.
 const MAX_TOPICS_PER_ENTRY: usize = 1_024;
-/// The number of messages that one entry drops for age or for the budget. It is more than the
-/// entries in between can append.
+/// The number of messages that one entry drops for age or for the budget. It is more than can be
+/// appended between two such entries, so trimming keeps up.
 const MAX_DROPS_PER_ENTRY: usize = 4_096;
 
 impl Shard {

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::rows::OutboundRow;
 use crate::chunk_map::ChunkMap;
 use crate::end::{EndReason, MAX_OPEN_TOPICS};
 use crate::fair::Fill;
@@ -16,14 +15,16 @@ use crate::message::{Action, Content, Draft};
 use crate::millis;
 use crate::name::TopicName;
 use crate::rule::RuleTable;
+use crate::shard::outbound_rows::OutboundRow;
 use crate::shard::{Applying, Shard};
 
 /// The shortest and the longest time between entries while a topic is open.
 const MIN_TICK_MS: u64 = 1_000;
 const MAX_TICK_MS: u64 = 32_000;
-/// Within those, it is 1/N of the time until the next deadline.
+/// Within those bounds, the time between entries is 1/N of the time until the next deadline. A
+/// failover thus delays a deadline by about one percent.
 const TICK_DIVISOR: u64 = 100;
-/// The deadline of a topic while the cluster is held, so that its writer cannot reach it.
+/// The deadline of every open topic while the cluster is held, because no writer can publish then.
 const PAUSED: u64 = u64::MAX;
 /// How long a topic stays open without its rule. That is enough to correct a mistake, and then frees
 /// its place among the open topics.
@@ -31,9 +32,9 @@ const WITHOUT_RULE_MS: u64 = 3_600_000;
 
 #[derive(Debug, Default)]
 pub(super) struct OpenTopics {
-    /// The running time from which each is abandoned.
+    /// The running time from which each open topic is abandoned.
     deadlines: ChunkMap<TopicName, u64>,
-    /// The same rows, the earliest first. It is derived.
+    /// An index of `deadlines`, the earliest first.
     order: BTreeSet<(u64, TopicName)>,
 }
 

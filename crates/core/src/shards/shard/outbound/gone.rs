@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::rows::OutboundRow;
 use crate::push::device::DeviceId;
+use crate::shard::outbound_rows::OutboundRow;
 
 /// The number of addresses that a shard remembers, in about 400 kB. One that is forgotten costs its
 /// device another notification, after which it is remembered again.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::rows::{HookCursor, Losses, OutboundRow};
 use crate::chunk_map::ChunkMap;
 use crate::hook::{HookId, HookTable};
 use crate::message::Message;
 use crate::name::TopicName;
 use crate::position::{Epoch, Position};
+use crate::shard::outbound_rows::{HookCursor, Losses, OutboundRow};
 use crate::shard::{Applying, Reader, Shard};
 
 /// Maximum number of cursors of one hook, which is divided among the shards.
@@ -23,7 +23,7 @@ pub struct HookBacklog {
     pub oldest_wall_ms: Option<u64>,
     /// The number of messages that were reported in gaps.
     pub missed: u64,
-    /// A gap without a topic is due while these two differ.
+    /// While `lost` and `reported` differ, the hook is owed a gap that names no topic.
     pub lost: Losses,
     pub reported: Losses,
 }
@@ -31,7 +31,7 @@ pub struct HookBacklog {
 #[derive(Debug, Default)]
 pub(super) struct HookCursors {
     table: HookTable,
-    /// It has the same keys as the table.
+    /// The backlog of each hook in the table of hooks.
     hooks: BTreeMap<HookId, Backlog>,
 }
 

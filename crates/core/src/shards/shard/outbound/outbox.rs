@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::rows::OutboundRow;
 use crate::code::Code;
 use crate::fence::Fence;
 use crate::message::Draft;
 use crate::position::Position;
+use crate::shard::outbound_rows::OutboundRow;
 use crate::shard::{Applying, DraftOutcome, Shard};
 
 /// The number of keys that a shard remembers, which is more than the rows of a round.

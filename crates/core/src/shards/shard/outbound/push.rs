@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::registry::Registry;
-use super::rows::{OutboundRow, PushCursor};
 use crate::chunk_map::ChunkMap;
 use crate::name::TopicName;
 use crate::position::{Epoch, Position};
 use crate::push::device::DeviceId;
+use crate::shard::outbound_rows::{OutboundRow, PushCursor};
 use crate::shard::{Applying, Reader, Shard};
 
 type ByDevice<T> = ChunkMap<(TopicName, DeviceId), T>;

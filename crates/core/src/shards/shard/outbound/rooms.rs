@@ -1,12 +1,12 @@
 //! Presence events. The shard stores whom it has announced, and writes an event to `$events.ROOM`
 //! only if that changes, so events alternate whatever successive leaders propose (H4).
 
-use super::rows::OutboundRow;
 use crate::chunk_map::ChunkMap;
 use crate::message::{Content, EventName};
 use crate::name::TopicName;
 use crate::presence::{Member, MemberId, event_json};
 use crate::rule::{Class, RuleLayer};
+use crate::shard::outbound_rows::OutboundRow;
 use crate::shard::{Announcement, Applying, RoomChange, Shard};
 use crate::topic::Topic;
 

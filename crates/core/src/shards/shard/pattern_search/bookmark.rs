@@ -17,7 +17,8 @@ use crate::topic::{Filed, Topic};
 
 /// One visit reads at most this many messages that its page does not need.
 const MAX_READ_AHEAD: usize = 32;
-/// The stamps beyond the last kept message. They locate the next messages without a walk.
+/// The number of stamps kept beyond the last kept message. They locate the next messages without a
+/// walk.
 const SPARE_STAMPS: usize = 4;
 /// The memory of a bookmark without a row or messages.
 const BOOKMARK_BYTES: u64 = 384;
@@ -43,7 +44,7 @@ pub(super) struct Source<'a, F> {
     pub(super) max_bytes: u64,
 }
 
-/// Consecutive messages of one topic. The default has none, and continues no reader.
+/// Consecutive messages of one topic that a search has read ahead. The default is empty.
 #[derive(Debug, Default)]
 pub(super) struct Bookmark {
     epoch: Epoch,
@@ -51,7 +52,7 @@ pub(super) struct Bookmark {
     first: Offset,
     previous_entry: u64,
     stamps: VecDeque<Stamp>,
-    /// The messages of the first stamps, and their memory.
+    /// The messages that belong to the first of `stamps`, and the memory of those messages.
     messages: VecDeque<Stored>,
     message_bytes: u64,
     /// The row that the files had for the topic, and [`Shard::written`](crate::shard::Shard::written)
@@ -64,7 +65,7 @@ impl Bookmark {
         self.stamps.is_empty()
     }
 
-    /// Returns the memory that it takes.
+    /// Returns the memory that the bookmark takes.
     pub(super) fn bytes(&self) -> u64 {
         let row = self.row.as_ref().and_then(|row| row.1.extent());
         BOOKMARK_BYTES + self.message_bytes + row.map_or(0, |one| ROW_BYTES + one.mark_bytes())
@@ -205,6 +206,6 @@ impl Bookmark {
 /// How far one read has come.
 struct Progress {
     next: Offset,
-    /// The number of messages that were read since the page had enough, if it has.
+    /// The number of messages that were read ahead, or `None` while the page wants more.
     ahead: Option<usize>,
 }

@@ -114,10 +114,12 @@ impl PatternPage {
         names
     }
 
-    /// Moves the topics of the last page to their next entry, where a bookmark saves a visit for that.
+    /// Moves each topic of the last page to its next entry in the agenda, if its bookmark knows
+    /// that entry. This saves a visit.
     fn postpone_passed(&mut self) {
         let (after, search) = (self.after(), &mut self.search);
-        // More than these are left from the listing, and have no bookmarks.
+        // A page has fewer topics than this. Any others come from the listing, and have no
+        // bookmarks.
         let passed = (search.agenda.iter().take(2 * MAX_PAGE.0 as usize))
             .take_while(|(entry, _)| *entry <= after);
         for due in Vec::from_iter(passed.cloned()) {

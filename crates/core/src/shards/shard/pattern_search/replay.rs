@@ -156,12 +156,13 @@ pub(super) struct Past<'a> {
     pub(super) baseline: Baseline,
     /// The extent as the row stores it.
     pub(super) stored: Extent,
-    /// Whether a command may have trimmed the topic since, if that is known.
+    /// Whether a command may have trimmed the topic since the baseline, or `None` if that is
+    /// unknown.
     pub(super) is_trimmed_since: Option<bool>,
 }
 
 impl Past<'_> {
-    /// Returns true if the topic's last trimmed message is known to have been gone by then.
+    /// Returns true if the topic's last trimmed message is known to have been gone at the baseline.
     pub(super) fn lacked<F: Files>(
         &self,
         source: &Source<'_, F>,
@@ -215,7 +216,7 @@ impl Past<'_> {
         if size.0 == head {
             then.retain_last = retain_last;
         }
-        // What the limits have not removed, an earlier command has.
+        // If retention has not removed the message, an earlier command has.
         let by_command = is_trimmed_since.is_some()
             && !exceeds(&Retention { retain_last, ..now }, (head, self.stored.bytes))
             && !may_be_released;

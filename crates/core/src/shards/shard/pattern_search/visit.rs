@@ -32,7 +32,8 @@ struct Listed {
     name: TopicName,
     /// `None` if the row is in the files.
     resident: Option<Arc<Topic>>,
-    /// As in [`Past`].
+    /// Whether a command may have trimmed the topic since the baseline, or `None` if that is
+    /// unknown.
     is_trimmed_since: Option<bool>,
 }
 

@@ -38,7 +38,7 @@ pub struct PushCursor {
 /// The numbers of messages that a hook has lost without a cursor, since it was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
-    /// Their topic was deleted or forgotten.
+    /// The messages whose topic was deleted or forgotten.
     pub ended: u64,
     /// The hook had too many cursors, or the shard had no room for a topic of presence events.
     pub over_limit: u64,
@@ -112,7 +112,7 @@ impl OutboundRow {
     }
 
     /// Returns the bytes that the row counts towards the size of its block.
-    pub(in crate::shards::shard) fn cost(&self) -> u64 {
+    pub(super) fn cost(&self) -> u64 {
         let Self::Device { device, .. } = self else {
             return 256;
         };

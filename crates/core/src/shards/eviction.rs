@@ -1,7 +1,7 @@
-//! The order in which entries are evicted when a budget is used up.
+//! The order in which topics in memory lose messages when a budget is used up.
 //!
-//! The largest entries go first. If all entries are small, the one with the lowest turn goes first.
-//! Finding the next entry does not require a scan of all entries.
+//! The largest entries go first. If all entries are small, the one with the lowest *turn* goes
+//! first, such as the earliest time of expiry. Finding the next entry needs no scan of all entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
