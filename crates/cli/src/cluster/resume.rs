@@ -38,7 +38,7 @@ pub fn run(args: &Resume) -> Result<(), Failure> {
             let json = json!({ "resumed": false, "unresponsive": [] });
             return output::result(args.common.json, json, "the cluster is not held");
         };
-        let outbound = Outbound::survey(&machine, &admin).await;
+        let outbound = Outbound::survey(&admin).await;
         output::note(&format!(
             "The cluster is {}.\n{}{CHECKLIST}",
             origin(&hold),

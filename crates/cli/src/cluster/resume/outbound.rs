@@ -1,16 +1,11 @@
 //! What a resumed cluster begins to call: its hooks, devices and outbox. A part that cannot be listed
 //! is named, and does not keep the cluster held.
 
-use std::time::Duration;
-
-use fanfare_client::{Admin, AdminError, DeviceQuery, HookState, Machine, OutboxState};
+use fanfare_client::{Admin, AdminError, HookState, OutboxState};
 use serde_json::{Value, json};
 
 use crate::ask::count;
 use crate::{outbox, output};
-
-/// How long devices are counted. There may be millions, and the clients are waiting.
-const COUNT_TIME: Duration = Duration::from_secs(3);
 
 pub(super) struct Outbound {
     /// The list for the operator, in whole lines.
@@ -19,7 +14,7 @@ pub(super) struct Outbound {
 }
 
 impl Outbound {
-    pub(super) async fn survey(machine: &Machine, admin: &Admin) -> Self {
+    pub(super) async fn survey(admin: &Admin) -> Self {
         let outbox = admin.outbox_status().await.map(|status| {
             Vec::from_iter((status.state != OutboxState::Off).then(|| outbox::tables(&status)))
         });
@@ -27,7 +22,7 @@ impl Outbound {
         let mut text = "Resuming it starts:\n".to_owned();
         for (kind, lines) in [
             ("hooks", hooks(admin).await),
-            ("push devices", devices(machine, admin).await),
+            ("push devices", devices(admin).await),
             ("outbox", outbox),
         ] {
             match lines {
@@ -84,19 +79,24 @@ async fn hooks(admin: &Admin) -> Result<Vec<String>, AdminError> {
     Ok(lines.collect())
 }
 
-async fn devices(machine: &Machine, admin: &Admin) -> Result<Vec<String>, AdminError> {
-    let end = machine.clock.now() + COUNT_TIME;
-    let (mut query, mut all) = (DeviceQuery::default(), 0);
-    let bound = loop {
-        let page = admin.find_devices(&query).await?;
-        all += page.devices.len() as u64;
-        query.page_token = page.next_page_token;
-        match query.page_token {
-            None if all == 0 => return Ok(Vec::new()),
-            None => break "",
-            Some(_) if machine.clock.now() >= end => break "at least ",
-            Some(_) => {}
-        }
-    };
-    Ok(vec![format!("push for {bound}{}", count(all, "device"))])
+async fn devices(admin: &Admin) -> Result<Vec<String>, AdminError> {
+    let status = admin.push_status().await?;
+    let (active, mut lines) = (status.devices.saturating_sub(status.silent), Vec::new());
+    if active > 0 {
+        lines.push(format!("push for {}", count(active, "device")));
+    }
+    if status.silent > 0 {
+        lines.push(format!(
+            "no push for {}, until each registers again, or `fanfare audit replay` or `fanfare \
+             push release` releases them",
+            count(status.silent, "silent device")
+        ));
+    }
+    if !status.missing_shards.is_empty() {
+        let shards = count(status.missing_shards.len() as u64, "shard");
+        lines.push(format!(
+            "push for the devices of {shards} that did not respond"
+        ));
+    }
+    Ok(lines)
 }
