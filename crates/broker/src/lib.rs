@@ -37,6 +37,7 @@ mod publish;
 mod quotas;
 mod replica;
 mod rounds;
+mod secret;
 mod sender;
 mod served;
 mod service;

@@ -6,7 +6,7 @@
 
 mod active_topics;
 mod handover;
-pub(crate) mod maintenance;
+mod maintenance;
 mod proposing;
 
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Checks that the files of a crate, and of the Python client, have no import cycles, so that each
-//! can be read after its dependencies.
+//! can be read after its dependencies. The same holds for whole modules, with all their files.
 //!
 //! A name counts for the file that defines it, whichever module re-exports it. A child may use what
 //! its ancestors define. Every other use counts, also that of a child by its parent.
@@ -14,6 +14,21 @@ use super::{LAYERS, root, walk};
 type Module = Vec<String>;
 /// The files that each file uses.
 type Graph = BTreeMap<Module, BTreeSet<Module>>;
+
+/// The imports that close a cycle between whole modules, though not between files: the crate, a
+/// module, and the siblings that it imports. This list may only shrink.
+const TOLERATED: &[(&str, &str, &[&str])] = &[
+    ("consensus", "snapshot", &["machine"]),
+    ("core", "view", &["placement"]),
+    ("edge", "auth", &["presence"]),
+    ("edge", "config", &["audit", "auth", "limits"]),
+    ("edge", "presence", &["state"]),
+    ("edge", "session", &["fetch"]),
+    ("protocol", "json", &["presence", "query", "start"]),
+    ("rpc", "admin", &["client", "convert", "received", "server"]),
+    ("rpc", "convert", &["client", "raft"]),
+    ("server", "config", &["keys", "tls"]),
+];
 
 fn module(src: &Path, file: &Path) -> Module {
     let inside = file.strip_prefix(src).unwrap().with_extension("");
@@ -179,18 +194,73 @@ fn cycles(mut graph: Graph) -> Vec<String> {
     lines.collect()
 }
 
+fn graph_of(krate: &str) -> Graph {
+    let mut files = BTreeMap::new();
+    for (module, text) in sources(&root().join("crates").join(krate).join("src"), "rs") {
+        files.insert(module, paths(&product(&text)));
+    }
+    graph(&files)
+}
+
+/// Turns each import between files into one between the sibling modules that contain them. The first
+/// `folders` names of a path only group files, and are left out.
+fn between_siblings(files: &Graph, folders: usize) -> Graph {
+    let inner = |file: &Module| file[folders.min(file.len().saturating_sub(1))..].to_vec();
+    let mut modules = Graph::new();
+    for (file, others) in files {
+        let from = inner(file);
+        for to in others.iter().map(inner) {
+            if let Some(fork) = from.iter().zip(&to).position(|(one, other)| one != other) {
+                let imports = modules.entry(from[..=fork].to_vec()).or_default();
+                imports.insert(to[..=fork].to_vec());
+            }
+        }
+    }
+    modules
+}
+
 #[test]
 fn files_of_a_crate_import_each_other_one_way() {
     let mut report = Vec::new();
     for (krate, _) in LAYERS {
-        let mut files = BTreeMap::new();
-        for (module, text) in sources(&root().join("crates").join(krate).join("src"), "rs") {
-            files.insert(module, paths(&product(&text)));
-        }
-        let lines = cycles(graph(&files)).into_iter();
+        let lines = cycles(graph_of(krate)).into_iter();
         report.extend(lines.map(|line| format!("{krate}::{line}")));
     }
     assert!(report.is_empty(), "import cycle:\n{}", report.join("\n"));
+}
+
+#[test]
+fn modules_of_a_crate_import_each_other_one_way() {
+    let mut report = Vec::new();
+    for (krate, _) in LAYERS {
+        // `core` exports the modules of its folders from its root.
+        let mut modules = between_siblings(&graph_of(krate), usize::from(*krate == "core"));
+        for (_, from, siblings) in TOLERATED.iter().filter(|row| row.0 == *krate) {
+            let imports = modules.entry(vec![(*from).to_owned()]).or_default();
+            for to in *siblings {
+                let exists = imports.remove([(*to).to_owned()].as_slice());
+                assert!(exists, "remove {krate}::{from} -> {to} from TOLERATED");
+            }
+        }
+        let lines = cycles(modules).into_iter();
+        report.extend(lines.map(|line| format!("{krate}::{line}")));
+    }
+    assert!(report.is_empty(), "import cycle:\n{}", report.join("\n"));
+}
+
+#[test]
+fn a_cycle_through_different_files_of_a_module_is_found() {
+    let files = [
+        ("error.rs", "use crate::transport::End;"),
+        ("transport.rs", "pub use types::End;"),
+        ("transport/types.rs", ""),
+        ("transport/ws.rs", "use crate::error::Error;"),
+    ];
+    let files = files.map(|(file, text)| (module("".as_ref(), file.as_ref()), paths(text)));
+    let files = graph(&files.into());
+    let expected = ["error imports transport", "transport imports error"];
+    assert_eq!(cycles(between_siblings(&files, 0)), expected);
+    assert!(cycles(files).is_empty());
 }
 
 /// An import counts even if it is only for type checking.

@@ -25,7 +25,7 @@ use crate::archive::{adopt_tables, upload_path};
 use crate::loads::{Receiving, Slot};
 use crate::machine::ShardMachine;
 use crate::replica::Replica;
-use crate::shard::maintenance::secret;
+use crate::secret::secret;
 use crate::shared::Shared;
 
 /// How long a request waits for its step before the caller has to ask again.

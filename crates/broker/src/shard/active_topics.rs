@@ -22,11 +22,11 @@ use parking_lot::Mutex;
 use ractor::ActorId;
 
 use super::ShardRef;
-use super::maintenance::secret;
 use crate::fanout::Fanout;
 use crate::leadership::Leadership;
 use crate::messages::Idle;
 use crate::pending::Pending;
+use crate::secret::secret;
 use crate::served::ServedTopic;
 use crate::topic::{self, TopicActor, TopicRef};
 use crate::watched::WatchedTopics;

@@ -7,12 +7,12 @@ use fanfare_consensus::ProposeError;
 use fanfare_core::budget::{self, memory};
 use fanfare_core::fair::Pool;
 use fanfare_core::leader::{self, Due, Wanted};
-use fanfare_core::shard::{self, EPOCH_ORIGIN_MS, Entry, Outcome, Secret};
+use fanfare_core::shard::{self, EPOCH_ORIGIN_MS, Entry, Outcome};
 use fanfare_core::view::{Command, View};
-use fanfare_host::Rng;
 
 use super::{Msg, ShardRef, State};
 use crate::leadership::Leadership;
+use crate::secret::secret;
 
 /// The number of epochs reserved at once for ephemeral streams.
 const EPOCH_BLOCK_SIZE: u32 = 1_000;
@@ -149,13 +149,4 @@ async fn propose(lead: &Leadership, mut entry: Entry) -> Result<Outcome, Propose
     }
     let done = lead.group.propose(lead.term, entry, PROPOSAL_TIMEOUT).await;
     done.map(|(_, outcome)| outcome)
-}
-
-/// Generates a random secret key.
-pub(crate) fn secret(rng: &dyn Rng) -> Secret {
-    let mut secret = [0; 32];
-    let (low, high) = secret.split_at_mut(16);
-    low.copy_from_slice(&rng.next_u128().to_be_bytes());
-    high.copy_from_slice(&rng.next_u128().to_be_bytes());
-    Secret(secret)
 }
