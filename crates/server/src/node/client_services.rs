@@ -140,7 +140,13 @@ async fn report_pools(edge: Arc<Edge>, metrics: Arc<Metrics>) {
     }
 }
 
-fn admin(node: &NodeContext, edge: &Edge, peers: &PeerClients, role: RoleAdmin) -> Admin {
+fn admin(
+    node: &NodeContext,
+    cluster_name: &str,
+    edge: &Edge,
+    peers: &PeerClients,
+    role: RoleAdmin,
+) -> Admin {
     let (handle, api) = (role.metadata(), GrpcApi::new(edge.clone()));
     let inspector = Arc::new(Inspector {
         id: handle.node(),
@@ -161,7 +167,7 @@ fn admin(node: &NodeContext, edge: &Edge, peers: &PeerClients, role: RoleAdmin) 
         role,
         topics: edge.topic_admin(api.admin_gate(), api.delete_gate(), rules),
         gate: api.admin_gate(),
-        cluster_name: node.config.cluster.as_str().into(),
+        cluster_name: cluster_name.into(),
         tracker: node.tracker.without_panic_handler(),
         stop: node.stop.clone(),
         roster: edge.roster(),
