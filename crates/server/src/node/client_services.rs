@@ -84,7 +84,7 @@ impl ClientServices {
         let (queue, metrics) = (node.admission.clone(), Arc::clone(&node.metrics));
         node.run(overload::report(queue, Arc::clone(&edge), metrics));
         node.run(report_hold(role.clone(), Arc::clone(&node.metrics)));
-        let admin = Arc::new(admin(node, &edge, peers, role));
+        let admin = Arc::new(admin(node, &config.cluster, &edge, peers, role));
         let (routes, grpc_health) = grpc_routes(node, &edge, Arc::clone(&admin))?;
         Ok(Self {
             admin,
