@@ -39,10 +39,10 @@ async def conform(project: Project, tool: str, *flags: str) -> str:
 
 
 async def prepare(project: Project, tool: str, reconnects: int) -> bool:
+    torture = [f"--reconnects={reconnects}", "--rate=30"]  # Five clusters run at once.
     return (await check(project, "installed", project.install())
             and await check(project, "transcripts", conform(project, tool, "--once", "--at-once", "2"))
-            and (not reconnects
-                 or await check(project, "torture", conform(project, tool, f"--reconnects={reconnects}"))))
+            and (not reconnects or await check(project, "torture", conform(project, tool, *torture))))
 
 
 async def set_stage(project: Project, cluster: Cluster) -> Stage:

@@ -58,9 +58,12 @@ async def payloads_and_names_arrive_unchanged(s: Stage) -> None:
     topic = s.topic("a+b&c=%41#?/\\\"")
     reading = await s.app.subscribe(topic)
     values = ["Zürich 🎺", "", "x" * 60_000, {"n": 2 ** 53 + 1}, False, 0, json.loads("[" * 100 + "]" * 100)]
-    for fields in [*({"data": value} for value in values),
-                   {"data_base64": base64.b64encode(bytes(range(256))).decode()},
-                   {"data": "hi", "event": "a+b", "tags": {"0": "ü &+:", "to": "b"}}]:
+    messages: list[dict[str, object]] = [
+        *({"data": value} for value in values),
+        {"data_base64": base64.b64encode(bytes(range(256))).decode()},
+        {"data": "hi", "event": "a+b", "tags": {"0": "ü &+:", "to": "b"}},
+    ]
+    for fields in messages:
         ack = await s.app.publish(topic, author="anna", **fields)
         await s.app.expect(reading, "message", topic=topic, position=ack["position"], by="anna", **fields)
     await s.app.cancel(reading)
