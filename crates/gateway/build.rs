@@ -4,7 +4,7 @@
 use std::ffi::OsStr;
 use std::fmt::Write as _;
 use std::hash::{DefaultHasher, Hasher as _};
-use std::path::{Path, PathBuf};
+use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
 const SOURCES: &str = "../../clients/js/src";
 
@@ -22,7 +22,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for file in files {
         let mut hasher = DefaultHasher::new();
         hasher.write(&std::fs::read(&file)?);
-        let name = file.strip_prefix(&root)?;
+        let name = file.strip_prefix(&root)?.to_string_lossy();
+        let name = name.replace(MAIN_SEPARATOR, "/");
         let tag = format!("\"{:016x}\"", hasher.finish());
         write!(
             rows,

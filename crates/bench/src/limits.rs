@@ -4,10 +4,10 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use fanfare_host::system::thread_cpu_time;
 use hdrhistogram::Histogram;
-use rustix::time::{ClockId, clock_gettime};
 
 use super::latency::{Latency, histogram, record_latency};
 
@@ -72,12 +72,12 @@ fn sync(path: &Path, time: Duration) -> io::Result<Histogram<u64>> {
         .append(true)
         .open(path)?;
     let mut taken = histogram();
-    let end = now().saturating_add(time);
-    while now() < end {
+    let began = now();
+    while began.elapsed() < time {
         file.write_all(&BLOCK)?;
         let before = now();
         file.sync_data()?;
-        record_latency(&mut taken, now().saturating_sub(before));
+        record_latency(&mut taken, before.elapsed());
     }
     Ok(taken)
 }
@@ -95,11 +95,11 @@ fn send_cpu(bytes: usize) -> io::Result<Duration> {
         Ok(())
     });
     let frame = vec![b'x'; bytes];
-    let before = cpu();
+    let before = thread_cpu_time()?;
     for _ in 0..SENDS {
         client.write_all(&frame)?;
     }
-    let used = cpu().saturating_sub(before);
+    let used = thread_cpu_time()?.saturating_sub(before);
     drop(client);
     reading
         .join()
@@ -123,7 +123,7 @@ fn rounds(bytes: usize) -> io::Result<Histogram<u64>> {
         let before = now();
         client.write_all(&frame)?;
         client.read_exact(&mut frame)?;
-        record_latency(&mut taken, now().saturating_sub(before));
+        record_latency(&mut taken, before.elapsed());
     }
     echoing
         .join()
@@ -140,17 +140,9 @@ fn pair() -> io::Result<(TcpStream, TcpStream)> {
     Ok((client, server))
 }
 
-fn now() -> Duration {
-    span(ClockId::Monotonic)
-}
-
-/// Returns the CPU time of this thread.
-fn cpu() -> Duration {
-    span(ClockId::ThreadCPUTime)
-}
-
-fn span(clock: ClockId) -> Duration {
-    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
+#[expect(clippy::disallowed_methods, reason = "this measures the real machine")]
+fn now() -> Instant {
+    Instant::now()
 }
 
 #[cfg(test)]

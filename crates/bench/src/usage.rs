@@ -3,11 +3,13 @@
 use std::io;
 use std::time::Duration;
 
+use fanfare_host::system::read_process_file;
+
 use super::outcome::ResourceUsage;
 
 /// Returns the user and kernel CPU time of all threads of a process, with a resolution of 10 ms.
 pub fn cpu(pid: u32) -> io::Result<Duration> {
-    let stat = read_proc("stat", pid)?;
+    let stat = read_process_file(pid, "stat")?;
     // The name, in parentheses, may contain spaces. utime and stime are the 14th and 15th fields.
     let fields = stat.rsplit_once(')').map_or("", |split| split.1);
     let mut ticks = fields.split_whitespace().skip(11).map(str::parse::<u64>);
@@ -19,20 +21,15 @@ pub fn cpu(pid: u32) -> io::Result<Duration> {
 
 /// Returns the resident memory of a process, in bytes.
 pub fn resident(pid: u32) -> io::Result<u64> {
-    let status = read_proc("status", pid)?;
+    let status = read_process_file(pid, "status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.and_then(|line| line.trim_end_matches("kB").trim().parse::<u64>().ok());
     kib.map(|kib| kib * 1_024)
         .ok_or_else(|| format_error("status", pid))
 }
 
-#[expect(clippy::disallowed_methods, reason = "not node storage")]
-fn read_proc(file: &str, pid: u32) -> io::Result<String> {
-    std::fs::read_to_string(format!("/proc/{pid}/{file}"))
-}
-
 fn format_error(file: &str, pid: u32) -> io::Error {
-    let why = format!("/proc/{pid}/{file} is not as Linux writes it");
+    let why = format!("the file /proc/{pid}/{file} is not as Linux writes it");
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 

@@ -4,6 +4,8 @@
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Write as _};
 
+use fanfare_host::system;
+
 use crate::failure::Failure;
 
 /// Returns true if stdin is a terminal and `--yes` was not given. Redirected output does not
@@ -17,7 +19,7 @@ pub fn is_interactive(yes: bool) -> bool {
 fn show(question: &str) -> io::Result<()> {
     let mut err = io::stderr();
     if !err.is_terminal()
-        && let Ok(mut terminal) = File::create("/dev/tty")
+        && let Ok(mut terminal) = File::create(system::TERMINAL)
     {
         return terminal.write_all(question.as_bytes());
     }

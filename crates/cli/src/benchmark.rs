@@ -6,6 +6,7 @@ use std::time::Duration;
 use fanfare_bench::{self as bench, BenchError, Outcome, Pace, Phase, Plan};
 use fanfare_client::Via;
 use fanfare_core::rule::RuleLayer;
+use fanfare_host::system;
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 
@@ -17,6 +18,13 @@ use crate::{connection, output, paint, runtime};
 const EXTRA_FILES: u64 = 64;
 
 pub fn run(args: &Bench) -> Result<(), Failure> {
+    if !system::IS_LINUX && !args.server_pid.is_empty() {
+        let why = "--server-pid: measuring another process needs Linux, so leave this option out";
+        return Err(Failure::Usage(why.to_owned()));
+    }
+    if args.limits {
+        or_usage_error("--limits", system::thread_cpu_time())?;
+    }
     let plan = plan(args)?;
     ensure_file_limit(&plan);
     let mut builder = Builder::new_multi_thread();
@@ -126,7 +134,7 @@ fn ensure_file_limit(plan: &Plan) {
     let clients = plan.subscribers.saturating_add(plan.publishers);
     let wanted = u64::try_from(clients).unwrap_or(u64::MAX);
     let wanted = wanted.saturating_add(EXTRA_FILES);
-    if let Some(allowed) = runtime::raise_open_file_limit()
+    if let Some(allowed) = system::raise_descriptor_limit()
         && allowed < wanted
     {
         output::note(&format!(

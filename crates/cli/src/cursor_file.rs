@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{File, TryLockError};
 use std::io::{self, Write as _};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use fanfare_client::{BadProgress, PatternProgress, Progress, TopicPattern};
+use fanfare_host::{Disk as _, RealDisk, system};
 use tokio::io::AsyncReadExt as _;
 
 use crate::failure::Failure;
@@ -170,30 +170,26 @@ fn bad(path: &Path, why: &dyn std::fmt::Display) -> Failure {
 
 /// Opens, locks and reads the file at `path`. Returns `None` if it does not exist.
 async fn read(path: &Path) -> io::Result<Option<(File, Vec<u8>)>> {
+    system::recover_file(path)?;
     loop {
-        let mut file = match tokio::fs::File::open(path).await {
-            Ok(file) => file,
+        let file = match tokio::fs::File::open(path).await {
+            Ok(file) => file.into_std().await,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error),
         };
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes).await?;
-        let file = file.into_std().await;
+        // On Windows, reading a file that another command has locked would fail.
         lock(&file)?;
         // The previous holder of the lock may have replaced the file after it was opened here.
-        let (ours, there) = (file.metadata()?, tokio::fs::metadata(path).await?);
-        if (ours.dev(), ours.ino()) == (there.dev(), there.ino()) {
-            return Ok(Some((file, bytes)));
+        if system::is_same_file(&file, path)? {
+            let (mut file, mut bytes) = (tokio::fs::File::from_std(file), Vec::new());
+            file.read_to_end(&mut bytes).await?;
+            return Ok(Some((file.into_std().await, bytes)));
         }
     }
 }
 
 /// Replaces the file atomically: writes and syncs a temporary file, renames it, and syncs the
 /// directory. The new file is locked before it becomes visible.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "this is a file of the command, not of a node"
-)]
 fn replace(path: &Path, bytes: &[u8], held: bool) -> io::Result<File> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
@@ -213,12 +209,12 @@ fn replace(path: &Path, bytes: &[u8], held: bool) -> io::Result<File> {
     if !held && path.try_exists()? {
         return Err(in_use());
     }
-    std::fs::rename(&temporary, path)?;
+    RealDisk.rename(&temporary, path)?;
     let dir = match path.parent() {
         Some(dir) if !dir.as_os_str().is_empty() => dir,
         Some(_) | None => Path::new("."),
     };
-    File::open(dir)?.sync_all()?;
+    RealDisk.sync_dir(dir)?;
     Ok(file)
 }
 

@@ -2,14 +2,15 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
 
 use fanfare_client::{Endpoints, Machine};
+use fanfare_host::system;
 use fanfare_server::config::{self, Edge, LogFormat, Logs, Setting};
 use fanfare_server::dev::{self, Addresses, Cluster, Plan, SHARDS};
 use fanfare_server::telemetry;
 use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::{ApplyOptions, Dev, NodeFlags};
 use crate::ask::count;
@@ -51,7 +52,8 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
     let rules = args.rules.as_deref().map(Source::read).transpose()?;
     let (mut base, dialects) =
         configure::layers(None, true, &NodeFlags::default())?.dev_dialects()?;
-    runtime::raise_open_file_limit();
+    system::raise_descriptor_limit();
+    system::relax_syncs();
     dev::prepare(&args.dir, args.fresh).map_err(usage)?;
     dev::provide_push_key(&mut base.push.web, &args.dir).map_err(usage)?;
     base.raft.election = ELECTION_TIMEOUT;
@@ -117,15 +119,13 @@ fn apply_rules(plan: &Plan, rules: &Source) -> Result<(), Failure> {
     runtime::run(&mut Builder::new_current_thread(), Box::pin(apply))?
 }
 
-/// Waits for SIGTERM or SIGINT. If a node exits first, returns the reason.
+/// Waits for a request to stop. If a node exits first, returns the reason.
 async fn wait_for_signal(cluster: &Cluster) -> Result<Option<String>, Failure> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut stop = pin!(system::stop_requested()?);
     let mut poll = tokio::time::interval(Duration::from_secs(1));
     loop {
         tokio::select! { biased;
-            _ = terminate.recv() => return Ok(None),
-            _ = interrupt.recv() => return Ok(None),
+            () = &mut stop => return Ok(None),
             _ = poll.tick() => if let Some(why) = cluster.ended() {
                 return Ok(Some(why));
             },
@@ -189,23 +189,23 @@ fn welcome(plan: &Plan, dialects: &[Setting], in_container: bool) -> String {
             "
 So that other fanfare commands find these nodes:
 
-  export FANFARE_URL={}
-  export FANFARE_GRPC={}
-  export FANFARE_OPS=http://{}
+  {}
+  {}
+  {}
 ",
-            all(|node| node.edge),
-            all(|node| node.grpc),
-            first.ops,
+            system::export_command("FANFARE_URL", &all(|node| node.edge)),
+            system::export_command("FANFARE_GRPC", &all(|node| node.grpc)),
+            system::export_command("FANFARE_OPS", &format!("http://{}", first.ops)),
         );
     }
     text += &format!(
         "
 Open http://{first}/ in a browser to see it at work. Or try this in another terminal:
 
-  curl -N 'http://{last}/v1/sse?topic=news'
-  curl 'http://{first}/v1/publish?topic=news' -d 'hello'
-  curl 'http://{last}/v1/poll?topic=news'
-  curl -X POST 'http://{first}/dev/nodes/{n}/kill'    # and …/start; also stop, pause, resume
+  {curl} -N 'http://{last}/v1/sse?topic=news'
+  {curl} 'http://{first}/v1/publish?topic=news' -d 'hello'
+  {curl} 'http://{last}/v1/poll?topic=news'
+  {curl} -X POST 'http://{first}/dev/nodes/{n}/kill'    # and …/start; also stop, pause, resume
 
 Centrifugo, Mercure and Pusher clients connect to the same ports, with these settings.
 Variables such as FANFARE_PUSHER__KEY override them:
@@ -217,6 +217,7 @@ To try out permissions, use tokens: fanfare token issue --help
 Press Ctrl-C to stop. The data is kept in {dir}.
 ",
         dialects = dialect_lines(dialects),
+        curl = system::CURL,
         first = first.edge,
         ops = first.ops,
         last = last.edge,

@@ -16,10 +16,9 @@ mod variables;
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use fanfare_host::{Rng, SystemRng};
+use fanfare_host::{Rng, SystemRng, system};
 use serde_json::json;
 
 use crate::args::ImportCentrifugo;
@@ -149,8 +148,8 @@ fn write(dir: &Path, imported: &Imported) -> Result<(), Failure> {
 }
 
 fn create(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    let mut options = fs::OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(mode).open(path)?;
+    let mut options = system::options_with_mode(mode);
+    let mut file = options.write(true).create_new(true).open(path)?;
     file.write_all(text.as_bytes())
 }
 

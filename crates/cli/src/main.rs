@@ -73,6 +73,10 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
+    fanfare_host::system::run_main(parse_and_run)
+}
+
+fn parse_and_run() -> ExitCode {
     let args = Args::parse();
     let code = match run(args.command) {
         Ok(()) => ExitCode::SUCCESS,

@@ -4,18 +4,7 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::runtime::Builder;
-
-/// Raises the soft limit on open files to the hard limit, which is higher on many systems. Returns
-/// the resulting limit, or `None` if it is unlimited.
-pub fn raise_open_file_limit() -> Option<u64> {
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    // If this fails, continue with the current limit.
-    setrlimit(Resource::Nofile, limit).ok();
-    getrlimit(Resource::Nofile).current
-}
 
 /// Runs a command to completion, and abandons any tasks that are still running.
 pub fn run<T>(builder: &mut Builder, command: impl Future<Output = T>) -> io::Result<T> {

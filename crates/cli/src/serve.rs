@@ -4,11 +4,11 @@ use std::pin::pin;
 use std::process;
 
 use fanfare_core::view::Addresses;
+use fanfare_host::system::{self, Hangups};
 use fanfare_server::config::Config;
 use fanfare_server::node::{Deps, Mode, Node, Removed};
 use fanfare_server::telemetry;
 use tokio::runtime::Builder;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::args::Serve;
 use crate::failure::Failure;
@@ -32,7 +32,12 @@ pub fn run(args: &Serve) -> Result<(), Failure> {
         return Err(Failure::Usage(why.to_owned()));
     }
     let config = layers.resolve()?;
-    runtime::raise_open_file_limit();
+    if !system::IS_LINUX {
+        output::note(
+            "warning: on this system, fanfare is only for development. Production needs Linux",
+        );
+    }
+    system::raise_descriptor_limit();
     runtime::run(
         Builder::new_multi_thread().max_blocking_threads(disk_threads(config.history.budget)),
         serve(config, args.single_node),
@@ -47,13 +52,9 @@ fn disk_threads(history_budget: u64) -> usize {
 }
 
 async fn serve(config: Config, single: bool) -> Result<(), Failure> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let stop = system::stop_requested()?;
     // From here on SIGHUP cannot end the process, even while the node starts or stops.
-    let hangup = signal(SignalKind::hangup())?;
-    let stop = async move {
-        tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
-    };
+    let hangup = Hangups::listen()?;
     let deps = Deps::real(&config).await.map_err(|error| usage(&error))?;
     let mode = Mode {
         init: single.then_some(SHARDS),
@@ -96,7 +97,7 @@ fn usage(error: &anyhow::Error) -> Failure {
 /// certificates and keys.
 async fn run_node(
     stop: impl Future<Output = ()>,
-    mut hangup: Signal,
+    mut hangup: Hangups,
     config: Config,
     deps: Deps,
     mode: Mode,

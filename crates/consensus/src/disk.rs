@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use fanfare_host::{Disk, Operation, run_blocking, run_blocking_for};
+use fanfare_host::{Disk, Operation, run_blocking, run_blocking_for, system};
 
 /// Runs blocking disk work off the async runtime.
 pub(crate) async fn blocking<T: Send + 'static>(
@@ -50,9 +50,7 @@ pub(crate) fn create_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 /// Returns true if a read failed because of corrupt data or a bad sector. Other replicas still have
 /// that data.
 pub(crate) fn is_bad_data(error: &io::Error) -> bool {
-    /// The value of `EIO`, which is the same on every Unix.
-    const IO: i32 = 5;
-    error.kind() == io::ErrorKind::InvalidData || error.raw_os_error() == Some(IO)
+    error.kind() == io::ErrorKind::InvalidData || system::is_bad_sector(error)
 }
 
 /// Returns true if the error means that the volume is full, which is not a disk failure.

@@ -1,7 +1,6 @@
 //! The file system interface, which tests replace. Every durability guarantee depends on
 //! [`File::sync`] and [`Disk::sync_dir`].
 
-#[cfg(unix)]
 mod real;
 
 use std::any::Any;
@@ -14,7 +13,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-#[cfg(unix)]
 pub use real::RealDisk;
 
 /// The kinds of disk call.
@@ -211,7 +209,6 @@ impl DirLock {
 /// An open handle to a directory. While it is open, no other directory can reuse its inode number,
 /// even after it is deleted.
 #[derive(Debug)]
-#[cfg_attr(not(unix), expect(dead_code, reason = "only the real disk has one"))]
 pub struct HeldDir {
     dir: fs::File,
     path: PathBuf,
@@ -228,7 +225,7 @@ pub trait File: Send + Sync {
     }
     /// Writes all of `buf` at `at`.
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()>;
-    /// Makes the file's bytes and length durable (fdatasync).
+    /// Makes the file's bytes and length durable (fdatasync). The file must be open for writing.
     fn sync(&self) -> io::Result<()>;
     /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;

@@ -11,7 +11,7 @@ mod dns;
 mod escape;
 #[cfg(any(test, feature = "testing"))]
 mod faulty;
-#[cfg(all(unix, any(test, feature = "testing")))]
+#[cfg(any(test, feature = "testing"))]
 pub mod golden;
 #[cfg(any(test, feature = "testing"))]
 mod journal;
@@ -26,19 +26,17 @@ mod rng;
 mod rounds;
 #[cfg(any(test, feature = "testing"))]
 pub mod simulated;
+pub mod system;
 mod tasks;
 mod tls;
-mod usage;
 mod volatile;
 
 pub use client_tasks::{ClientTasks, TaskOrigin};
 pub use clock::{Clock, RealClock, within};
 pub use count::{Counter, Gauge, Histogram, HistogramSnapshot};
-#[cfg(unix)]
-pub use disk::RealDisk;
 pub use disk::{
-    DirLock, Disk, DiskLayer, File, HeldDir, Open, Operation, Space, as_blocking_thread, begin,
-    create_replacing, may_block, read_file, replace_file, run_blocking, run_blocking_for,
+    DirLock, Disk, DiskLayer, File, HeldDir, Open, Operation, RealDisk, Space, as_blocking_thread,
+    begin, create_replacing, may_block, read_file, replace_file, run_blocking, run_blocking_for,
 };
 pub use escape::escape_controls;
 #[cfg(any(test, feature = "testing"))]
@@ -54,10 +52,10 @@ pub use peer_certificate::PeerCertificate;
 pub use power_cut::PowerCut;
 pub use rng::{Rng, SeededRng, SystemRng};
 pub use rounds::RequestCoalescer;
+pub use system::{MemoryUse, descriptor_limit, memory_use};
 pub use tasks::{FailPoints, Panicked, Tasks};
 pub use tls::{
     Alpn, BadCertificate, Certificate, Cleartext, Credentials, MutualConnector, TlsAcceptor,
     TlsConnector,
 };
-pub use usage::{MemoryUse, descriptor_limit, memory_use};
 pub use volatile::{PowerLost, VolatileDisk};

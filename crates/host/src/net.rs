@@ -9,11 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use futures_util::future::{BoxFuture, FutureExt as _, poll_fn};
-use rustix::net::RecvFlags;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
-use crate::dns;
 use crate::peer_certificate::PeerCertificate;
+use crate::{dns, system};
 
 /// A connected, non-blocking socket. Poll it for readiness, then try the operation.
 pub trait Socket: Send + Sync + 'static {
@@ -188,10 +187,6 @@ impl TcpSocket {
             is_unwritten: AtomicBool::new(is_accepted),
         }))
     }
-
-    fn recv(&self, buf: &mut [u8]) -> io::Result<usize> {
-        Ok(rustix::net::recv(&self.stream, buf, RecvFlags::empty())?.1)
-    }
 }
 
 impl Socket for TcpSocket {
@@ -206,7 +201,7 @@ impl Socket for TcpSocket {
         let mut part = None;
         let read = self.stream.try_io(Interest::READABLE, || {
             self.is_unread.store(false, Ordering::Relaxed);
-            let count = self.recv(buf)?;
+            let count = system::recv(&self.stream, buf)?;
             if count == 0 || count == buf.len() {
                 return Ok(count);
             }
@@ -217,7 +212,7 @@ impl Socket for TcpSocket {
         });
         if self.is_unread.load(Ordering::Relaxed) {
             // The readiness flag is untouched, so Tokio still reports whatever this read leaves.
-            let read = self.recv(buf);
+            let read = system::recv(&self.stream, buf);
             let may_have_more = matches!(read, Ok(count) if count > 0 && count == buf.len());
             self.is_unread.store(may_have_more, Ordering::Relaxed);
             return read;
@@ -253,7 +248,7 @@ impl Socket for TcpSocket {
     }
 
     fn shutdown_write(&self) -> io::Result<()> {
-        rustix::net::shutdown(&self.stream, rustix::net::Shutdown::Write).map_err(io::Error::from)
+        socket2::SockRef::from(&self.stream).shutdown(std::net::Shutdown::Write)
     }
 }
 
@@ -286,10 +281,7 @@ impl TcpListener {
     /// It has no effect on systems without the option.
     pub fn unsent(self, max_bytes: u32) -> io::Result<Self> {
         // Accepted connections inherit the option from the listener.
-        #[cfg(target_os = "linux")]
-        socket2::SockRef::from(&self.0).set_tcp_notsent_lowat(max_bytes)?;
-        #[cfg(not(target_os = "linux"))]
-        let _ = max_bytes;
+        system::limit_unsent(&self.0, max_bytes)?;
         Ok(self)
     }
 
@@ -297,10 +289,7 @@ impl TcpListener {
     /// which detects dead peers. It has no effect on systems without the option.
     pub fn with_user_timeout(self, time: std::time::Duration) -> io::Result<Self> {
         // Accepted connections inherit the option from the listener.
-        #[cfg(target_os = "linux")]
-        socket2::SockRef::from(&self.0).set_tcp_user_timeout(Some(time))?;
-        #[cfg(not(target_os = "linux"))]
-        let _ = time;
+        system::set_user_timeout(&self.0, time)?;
         Ok(self)
     }
 }
@@ -310,9 +299,7 @@ fn listen(address: SocketAddr) -> io::Result<tokio::net::TcpListener> {
         SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
         SocketAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
     };
-    // Without this, a restarted node could not bind until its old connections leave `TIME_WAIT`.
-    socket.set_reuseaddr(true)?;
-    // On Linux, accepted connections inherit this, which saves a system call for each.
+    system::prepare_listener(&socket, address)?;
     socket.set_nodelay(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
@@ -322,8 +309,7 @@ impl Listener for TcpListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, SocketAddr)>> {
         async {
             let (stream, from) = self.0.accept().await?;
-            #[cfg(not(target_os = "linux"))]
-            stream.set_nodelay(true)?;
+            system::prepare_accepted(&stream);
             Ok((TcpSocket::stream(stream, true), from))
         }
         .boxed()

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::{DirLock, Disk, File, HeldDir, Open, Operation, Space};
+use crate::{DirLock, Disk, File, HeldDir, Open, Operation, Space, create_replacing};
 
 pub(crate) fn missing(path: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, path.display().to_string())
@@ -220,7 +220,13 @@ impl Shared {
         let mut temporary = path.as_os_str().to_os_string();
         temporary.push(".unsynced");
         let temporary = PathBuf::from(temporary);
-        let file = self.inner.open(&temporary, Open::Create)?;
+        let file = match self.inner.open(&temporary, Open::Create) {
+            // An earlier process was killed before its rename.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                create_replacing(&*self.inner, &temporary)?
+            }
+            opened => opened?,
+        };
         for change in content.held.drain(..) {
             file.write_all_at(&change.bytes, change.at)?;
         }

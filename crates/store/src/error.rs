@@ -3,8 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The error number of a bad sector, which is the same on every Unix.
-const EIO: i32 = 5;
+use fanfare_host::system;
 
 /// An error from reading a table.
 #[derive(Debug, thiserror::Error)]
@@ -30,9 +29,7 @@ impl Error {
     pub fn damage(&self) -> Option<(&Path, &KeyRange)> {
         match self {
             Self::Corrupt(Damage { path, keys, .. }) => Some((path, keys)),
-            Self::Io { path, error, keys } if error.raw_os_error() == Some(EIO) => {
-                Some((path, keys))
-            }
+            Self::Io { path, error, keys } if system::is_bad_sector(error) => Some((path, keys)),
             Self::Io { .. } | Self::NotCached | Self::Unsupported { .. } => None,
         }
     }

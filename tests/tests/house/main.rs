@@ -3,6 +3,7 @@
 
 mod imports;
 mod replicated;
+mod systems;
 
 use std::collections::BTreeMap;
 use std::fs;

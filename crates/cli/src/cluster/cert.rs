@@ -3,12 +3,11 @@
 use std::fs;
 use std::io::{self, Write as _};
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_host::{Certificate, Clock as _, Credentials, RealClock, Rng as _, SystemRng};
+use fanfare_host::{Certificate, Clock as _, Credentials, RealClock, Rng as _, SystemRng, system};
 use fanfare_server::tls::{Names, is_label};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -234,8 +233,8 @@ fn make_dir(path: &Path) -> Result<(), Failure> {
 
 /// Writes a new key file that only its owner can read.
 fn create(path: &Path, text: &str) -> Result<(), Failure> {
-    let mut options = fs::OpenOptions::new();
-    let written = options.write(true).create_new(true).mode(0o600).open(path);
+    let mut options = system::options_with_mode(0o600);
+    let written = options.write(true).create_new(true).open(path);
     let written = written.and_then(|mut file| {
         file.write_all(text.as_bytes())?;
         file.sync_all()

@@ -57,7 +57,7 @@ impl Process {
                     ..Mode::default()
                 };
                 let listening = |at: &Addresses| announce.send(at.clone()).unwrap();
-                let hangup = signal(SignalKind::hangup())?;
+                let hangup = Hangups::listen()?;
                 run_node(stopped, hangup, config, deps, mode, listening).await
             };
             let ended = runtime::run(&mut Builder::new_multi_thread(), node);

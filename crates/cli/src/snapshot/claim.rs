@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use fanfare_client::{Admin, Machine};
-use fanfare_host::within;
+use fanfare_host::{system, within};
 use fanfare_snapshot::{Claim, Claimant, Cluster, Error};
-use rustix::fs::Mode;
 use serde_json::json;
 
 use super::repository::{Opened, Purpose};
@@ -37,7 +36,7 @@ pub fn run(args: &SnapshotClaim) -> Result<(), Failure> {
 fn open(args: &RepositoryArgs) -> Result<Opened, Failure> {
     let opened = Opened::open(args, Purpose::Inspect, |_| String::new())?;
     // Root often runs this, and the user of the scheduled job must read the file. It has no secret.
-    rustix::process::umask(Mode::WGRP | Mode::WOTH);
+    system::set_umask(0o022);
     Ok(opened)
 }
 

@@ -2,14 +2,12 @@
 
 use std::cell::RefCell;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fanfare_client::Machine;
-use fanfare_host::RealDisk;
+use fanfare_host::{RealDisk, system};
 use fanfare_snapshot::{Directory, Done, Error, Observer, Repository, Store};
-use rustix::fs::Mode;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::s3;
 use crate::args::{RepositoryArgs, Trust};
@@ -43,7 +41,8 @@ fn s3_location(location: &str) -> Result<Option<&str>, Failure> {
     let Some((scheme, rest)) = location.split_once(":/") else {
         return Ok(None);
     };
-    if scheme.contains('/') {
+    // On Windows, `C:/backups` is a path.
+    if scheme.contains('/') || Path::new(location).is_absolute() {
         return Ok(None);
     }
     let rest = rest.strip_prefix('/');
@@ -71,7 +70,7 @@ fn directory(args: &RepositoryArgs, purpose: Purpose) -> Result<PathBuf, String>
         return Err(why.to_owned());
     }
     // A snapshot has messages and secrets, so its files are for their owner only.
-    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    system::set_umask(0o077);
     let root = std::path::absolute(&args.location).map_err(|error| error.to_string())?;
     Ok(root.components().collect())
 }
@@ -133,9 +132,9 @@ impl Opened {
         &self,
         operation: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Failure> {
-        let mut terminated = signal(SignalKind::terminate())?;
+        let terminated = system::terminated()?;
         tokio::select! { biased;
-            _ = terminated.recv() => Err(Failure::Interrupted),
+            () = terminated => Err(Failure::Interrupted),
             done = operation => done.map_err(|error| self.failure(error)),
         }
     }

@@ -1,16 +1,15 @@
-//! The real file system. It requires Unix, so nodes do too. The client does not use it and also
-//! runs on other systems.
+//! The real file system.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read as _};
-use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use super::{DirLock, Disk, File, HeldDir, Open, Space};
+use crate::system;
 
 /// The name of a directory's lock file.
 const LOCK: &str = "lock";
@@ -41,24 +40,22 @@ impl Disk for RealDisk {
         let file = fs::File::open(path)?;
         let mut bytes = Vec::new();
         (&file).take(max_bytes).read_to_end(&mut bytes)?;
-        if file.metadata()?.file_type().is_fifo() {
+        if system::is_pipe(&file)? {
             pipes.insert(path.to_owned(), bytes.clone());
         }
         Ok(bytes)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        system::rename(from, to)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        system::remove_file(path)
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir(path)
+        system::remove_dir(path)
     }
 
     #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
@@ -66,24 +63,21 @@ impl Disk for RealDisk {
         fs::create_dir_all(path)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path)?.sync_all()
+        system::sync_dir(path)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
         let entries = fs::read_dir(path)?.map(|entry| Ok(entry?.path()));
         let mut paths: Vec<PathBuf> = entries.collect::<io::Result<_>>()?;
+        paths.retain(|path| !system::is_aside(path));
         paths.sort();
         Ok(paths)
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        let volume = rustix::fs::statvfs(path)?;
-        Ok(Space {
-            free: volume.f_bavail.saturating_mul(volume.f_frsize),
-            total: volume.f_blocks.saturating_mul(volume.f_frsize),
-        })
+        let [free, total] = system::space(path)?;
+        Ok(Space { free, total })
     }
 
     fn lock(&self, dir: &Path, make: bool) -> io::Result<DirLock> {
@@ -96,18 +90,18 @@ impl Disk for RealDisk {
             opened => opened?,
         };
         match file.try_lock() {
-            Ok(()) => Ok(DirLock(Arc::new(Mutex::new(Some(file))))),
+            Ok(()) => {
+                system::recover_dir(dir)?;
+                Ok(DirLock(Arc::new(Mutex::new(Some(file)))))
+            }
             Err(fs::TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             Err(fs::TryLockError::Error(error)) => Err(error),
         }
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this type wraps the file system")]
     fn hold(&self, dir: &Path) -> io::Result<Option<HeldDir>> {
-        Ok(Some(HeldDir {
-            dir: fs::File::open(dir)?,
-            path: dir.to_path_buf(),
-        }))
+        let path = dir.to_path_buf();
+        Ok(system::hold_dir(dir)?.map(|dir| HeldDir { dir, path }))
     }
 }
 
@@ -116,12 +110,10 @@ impl HeldDir {
     /// this could not be determined.
     pub fn still_exists(&self) -> io::Result<bool> {
         use io::ErrorKind::{NotADirectory, NotFound};
-        let now = match fs::metadata(&self.path) {
-            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(false),
-            found => found?,
-        };
-        let held = self.dir.metadata()?;
-        Ok((held.dev(), held.ino()) == (now.dev(), now.ino()))
+        match system::is_same_file(&self.dir, &self.path) {
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(false),
+            found => found,
+        }
     }
 }
 
@@ -129,21 +121,19 @@ struct RealFile(fs::File);
 
 impl File for RealFile {
     fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        self.0.read_exact_at(buf, at)
+        system::read_exact_at(&self.0, buf, at)
     }
 
-    #[cfg(target_os = "linux")]
     fn try_read_at(&self, buf: &mut [u8], at: u64) -> bool {
-        let (len, flags) = (buf.len(), rustix::io::ReadWriteFlags::NOWAIT);
-        rustix::io::preadv2(&self.0, &mut [io::IoSliceMut::new(buf)], at, flags) == Ok(len)
+        system::read_cached(&self.0, buf, at)
     }
 
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
-        self.0.write_all_at(buf, at)
+        system::write_all_at(&self.0, buf, at)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        system::sync_data(&self.0)
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -156,18 +146,17 @@ impl File for RealFile {
         u64::try_from(since.as_millis()).ok()
     }
 
-    #[cfg(target_os = "linux")]
     fn uncache(&self) -> io::Result<()> {
-        rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed).map_err(io::Error::from)
+        system::uncache(&self.0)
     }
 
     fn free_gradually(&mut self, has_time: &dyn Fn() -> bool) -> io::Result<()> {
         let metadata = self.0.metadata()?;
         let mut length = metadata.len();
-        while metadata.nlink() == 0 && length > FREE_STEP && has_time() {
+        while system::is_unlinked(&metadata) && length > FREE_STEP && has_time() {
             length -= FREE_STEP;
             self.0.set_len(length)?;
-            self.0.sync_data()?;
+            system::sync_data(&self.0)?;
         }
         Ok(())
     }

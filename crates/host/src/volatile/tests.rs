@@ -130,3 +130,15 @@ fn only_the_selected_call_fails() {
     assert_eq!(faults.count(Operation::Sync), 3);
     assert_eq!(faults.count(Operation::Write), 1);
 }
+
+#[test]
+fn a_temporary_file_of_a_killed_process_is_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let (below, path) = (crate::RealDisk, dir.path().join("vote"));
+    below
+        .open(&path.with_extension("unsynced"), Open::Create)
+        .unwrap();
+    let disk = VolatileDisk::new(Arc::new(below));
+    crate::replace_file(&disk, dir.path(), &path, b"7").unwrap();
+    assert_eq!(below.list(dir.path()).unwrap(), [path]);
+}

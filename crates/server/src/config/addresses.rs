@@ -110,7 +110,7 @@ impl Config {
 fn collide(a: SocketAddr, b: SocketAddr) -> bool {
     // Other systems may allow binding a specific address while the same port is bound on all
     // interfaces.
-    let everywhere = cfg!(target_os = "linux")
+    let everywhere = fanfare_host::system::IS_LINUX
         && a.is_ipv4() == b.is_ipv4()
         && (a.ip().is_unspecified() || b.ip().is_unspecified());
     a.port() > 0 && a.port() == b.port() && (a.ip() == b.ip() || everywhere)

@@ -1,12 +1,11 @@
 //! The Web Push key of a dev cluster. It is kept, because a browser's subscription works only with
 //! the key that it was made for.
 
-use std::fs::OpenOptions;
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use fanfare_host::system;
 use fanfare_outbound::push::SigningKey;
 
 use crate::config::WebPush;
@@ -22,10 +21,9 @@ pub fn provide_push_key(web: &mut WebPush, dir: &Path) -> Result<()> {
 }
 
 fn create_if_empty(path: &Path) -> Result<()> {
-    let mut file = OpenOptions::new()
+    let mut file = system::options_with_mode(0o600)
         .append(true)
         .create(true)
-        .mode(0o600)
         .open(path)?;
     if file.metadata()?.len() == 0 {
         let pem = SigningKey::generate_pem().context("no key could be generated")?;

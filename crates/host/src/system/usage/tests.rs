@@ -32,19 +32,10 @@ fn the_closest_limit_counts() {
     assert_eq!(most(&[older, (inside, "134217728\n")]), 128);
 }
 
-#[test]
-fn the_open_file_limit_is_read() {
-    let limits = "Limit                     Soft Limit           Hard Limit           Units\n\
-                  Max open files            1024                 524288               files\n";
-    assert_eq!(number(limits, "Max open files"), Some(1_024));
-    let unlimited = "Max open files  unlimited unlimited files";
-    assert_eq!(number(unlimited, "Max open files"), None);
-}
-
 #[cfg(target_os = "linux")]
 #[test]
 fn this_process_uses_some_memory_and_is_below_its_limit() {
     let MemoryUse { resident, most } = memory_use().unwrap();
     assert!(0 < resident && resident < most, "{resident} of {most}");
-    assert!(descriptor_limit().is_none_or(|limit| limit > 2));
+    assert!(crate::descriptor_limit().is_none_or(|limit| limit > 2));
 }

@@ -1,4 +1,4 @@
-//! The resource usage and limits of this process. They are only available on Linux.
+//! The memory usage and limit of this process. They are only available on Linux.
 
 use std::path::{Path, PathBuf};
 
@@ -20,12 +20,7 @@ fn read(path: &Path) -> Option<String> {
 
 /// Returns the memory usage and limit of this process.
 pub fn memory_use() -> Option<MemoryUse> {
-    memory_of(&read)
-}
-
-/// Returns the maximum number of file descriptors that this process may open.
-pub fn descriptor_limit() -> Option<u64> {
-    number(&read(Path::new("/proc/self/limits"))?, "Max open files")
+    cfg!(target_os = "linux").then(|| memory_of(&read))?
 }
 
 /// Returns the first number in the line that starts with `name`.

@@ -1,0 +1,35 @@
+//! Optimizations and measurements that only Linux has.
+
+use std::fs::File;
+use std::io;
+use std::time::Duration;
+
+use socket2::SockRef;
+use tokio::net::{TcpListener, TcpStream};
+
+/// Fills `buf` if the page cache has those bytes, and returns whether it did.
+pub(crate) fn read_cached(file: &File, buf: &mut [u8], at: u64) -> bool {
+    let (len, flags) = (buf.len(), rustix::io::ReadWriteFlags::NOWAIT);
+    rustix::io::preadv2(file, &mut [io::IoSliceMut::new(buf)], at, flags) == Ok(len)
+}
+
+pub(crate) fn uncache(file: &File) -> io::Result<()> {
+    rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed).map_err(io::Error::from)
+}
+
+pub(crate) fn limit_unsent(listener: &TcpListener, max_bytes: u32) -> io::Result<()> {
+    SockRef::from(listener).set_tcp_notsent_lowat(max_bytes)
+}
+
+pub(crate) fn set_user_timeout(listener: &TcpListener, time: Duration) -> io::Result<()> {
+    SockRef::from(listener).set_tcp_user_timeout(Some(time))
+}
+
+/// An accepted connection inherits its listener's options, which saves a system call for each.
+pub(crate) fn prepare_accepted(_: &TcpStream) {}
+
+/// Reads one of the files in which the kernel describes a process.
+#[expect(clippy::disallowed_methods, reason = "not node storage")]
+pub fn read_process_file(pid: u32, name: &str) -> io::Result<String> {
+    std::fs::read_to_string(format!("/proc/{pid}/{name}"))
+}
