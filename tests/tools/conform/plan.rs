@@ -8,6 +8,8 @@ const EXAMPLES: &str = "Examples:
     fanfare-conform --driver 'node clients/js/test/driver.js'
   Those with `gap` in their name, and those of rule B7, over long polls alone:
     fanfare-conform --driver 'node clients/js/test/driver.js' --only gap --only B7 --over poll
+  Those for a basic client:
+    fanfare-conform --basic --driver 'ruby -I clients/ruby/lib clients/ruby/test/driver.rb'
   Divide the answers at every byte in turn, which takes long:
     fanfare-conform --driver 'node clients/js/test/driver.js' --places 100000
   Cut the client off from three nodes 50 times, under load:
@@ -30,6 +32,10 @@ pub struct Plan {
     /// The command that starts the client's driver.
     #[arg(long, value_name = "COMMAND")]
     pub driver: String,
+    /// Test a basic client, which only polls, and publishes one message at a time: play the
+    /// transcripts with the rule `basic`. With --reconnects, never tell it to retry.
+    #[arg(long, conflicts_with_all = ["over", "without", "seeds"])]
+    pub basic: bool,
     /// Play only transcripts whose name contains this, or that test this rule. Can be repeated.
     #[arg(long, value_name = "NAME")]
     pub only: Vec<String>,

@@ -21,6 +21,9 @@ pub async fn play_all(plan: &Plan) -> Result<bool> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../clients/conformance/transcripts");
     let folder = plan.transcripts.as_deref().unwrap_or(&own);
     let mut scripts = read_all(folder)?;
+    if plan.basic {
+        scripts = scripts.into_iter().filter_map(Script::into_basic).collect();
+    }
     let named = |script: &Script, only: &String| {
         script.name.contains(only.as_str()) || script.rules.contains(only)
     };

@@ -96,6 +96,20 @@ impl Script {
         self.steps.retain(|step| step["saw"] != "status");
     }
 
+    /// Returns the transcript as a basic client plays it, if it applies to one. Such a client reports
+    /// neither a status nor a backlog, and promises no reaction times.
+    pub(super) fn into_basic(mut self) -> Option<Self> {
+        if !self.rules.iter().any(|rule| rule == "basic") {
+            return None;
+        }
+        self.over = vec![Some(Kind::Poll)];
+        self.without_status();
+        for step in &mut self.steps {
+            *step = without(step, &["backlog", "within_ms"]);
+        }
+        Some(self)
+    }
+
     fn members(value: &Value, name: &str) -> Result<Self> {
         let known = [
             "name",

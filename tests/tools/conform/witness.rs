@@ -17,6 +17,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::driver::Driver;
+use super::plan::Plan;
 use super::torture::connect;
 
 pub(super) const TOPICS: [&str; 2] = ["torture.a", "torture.b"];
@@ -24,6 +25,8 @@ const READER: &str = "reader";
 const PUBLISHER: &str = "publisher";
 /// The limit on pending drafts, below the 1,000 that a client queues.
 const MAX_PENDING: usize = 800;
+/// A basic client publishes one at a time, so the others wait in the pipe to its driver.
+const MAX_PENDING_BASIC: usize = 20;
 
 /// The state reported by both drivers so far.
 #[derive(Default)]
@@ -50,16 +53,15 @@ pub(super) struct Witness {
 impl Witness {
     /// Starts both drivers. Publishing begins once the subscriptions are confirmed.
     pub(super) async fn start(
-        driver: &str,
+        plan: &Plan,
         urls: &[String],
         events: &Arc<EventLog>,
-        rate: u64,
     ) -> Result<Self> {
         let observed = Arc::<Observed>::default();
         let (read, seen) = mpsc::unbounded_channel();
         let (published, publisher_lines) = mpsc::unbounded_channel();
-        let reader = Driver::start(driver, read)?;
-        let publisher = Driver::start(driver, published)?;
+        let reader = Driver::start(&plan.driver, read)?;
+        let publisher = Driver::start(&plan.driver, published)?;
         reader.send_command(&connect(urls)).await?;
         publisher.send_command(&connect(urls)).await?;
         for topic in TOPICS {
@@ -106,7 +108,11 @@ impl Witness {
         let all_ready = |witness: &Self| witness.observed.ready.lock().len() == TOPICS.len();
         let ready = witness.until(Duration::from_secs(30), all_ready).await;
         ready.context("the subscriptions were not answered")?;
-        let publishing = publish(publisher, Arc::clone(events), observed, rate);
+        let limit = match plan.basic {
+            true => MAX_PENDING_BASIC,
+            false => MAX_PENDING,
+        };
+        let publishing = publish(publisher, Arc::clone(events), observed, plan.rate, limit);
         tasks.push(AbortOnDropHandle::new(tokio::spawn(publishing)));
         witness._tasks = tasks;
         Ok(witness)
@@ -278,6 +284,7 @@ async fn publish(
     events: Arc<EventLog>,
     observed: Arc<Observed>,
     rate: u64,
+    max_pending: usize,
 ) {
     let mut tick =
         interval(Duration::from_secs(1) / u32::try_from(rate.max(1)).unwrap_or(u32::MAX));
@@ -287,7 +294,7 @@ async fn publish(
         if observed.over.load(Ordering::Relaxed) {
             return;
         }
-        if observed.waiting.lock().len() >= MAX_PENDING {
+        if observed.waiting.lock().len() >= max_pending {
             continue;
         }
         let topic = TOPICS[usize::from(number.is_multiple_of(2))];
