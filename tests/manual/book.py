@@ -92,6 +92,7 @@ def for_site(page: Path, names: dict[Path, str], source_url: str) -> str:
 
     parts = BLOCK.split(page.read_text(encoding="utf-8"))
     parts[::2] = [LINK.sub(rewrite, COMMENT.sub("", prose)) for prose in parts[::2]]
+    parts[::2] = [prose.replace('<img src="docs/images/', '<img src="images/') for prose in parts[::2]]
     parts[1::2] = [re.sub(r"\A(```\w*).*", r"\1", block) for block in parts[1::2]]
     return "".join(parts)
 

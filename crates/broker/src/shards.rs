@@ -289,6 +289,7 @@ impl State {
         let damage = damage.filter(|_| started.is_err() && replica.archive.has_damaged_rows());
         match damage {
             Some(damage) => (self.shared.stopped_by_damage.lock()).insert(shard, (id, damage.why)),
+            None if started.is_err() => None,
             None => self.shared.stopped_by_damage.lock().remove(&shard),
         };
         let group = match started {

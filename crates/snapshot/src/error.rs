@@ -96,7 +96,7 @@ pub enum Error {
     #[error(
         "nothing was loaded, because {0} is not the cluster's newest snapshot, whose ID begins with \
          {1:013}. A shard cannot be loaded a second time, so use that one. To lose everything after the \
-         older one, add --accept-data-loss"
+         older one, check it with `fanfare snapshot verify --id {0}`, and add --accept-data-loss"
     )]
     NotNewest(SnapshotId, u64),
     #[error(

@@ -60,6 +60,10 @@ pub(super) async fn create_repaired_replica(
     };
     let entries = Arc::new(EntryCodec);
     let founded = rebootstrap(&shared.deps.groups, group, from, machine, entries, repair).await;
+    // The shard then counts as lost, so that it can be loaded from a snapshot or started empty.
+    if let Some(error) = founded.as_ref().err().filter(|error| is_unusable(error)) {
+        (shared.stopped_by_damage.lock()).insert(shard, (to, with_source(error)));
+    }
     let founded = founded.map_err(|error| match error {
         RebootstrapError::Running(replica) => StartError::Running(replica),
         error @ (RebootstrapError::Nothing(_) | RebootstrapError::Stored { .. }) => {
@@ -71,6 +75,15 @@ pub(super) async fn create_repaired_replica(
         "a shard restarts from this copy; data that only the other nodes had is lost"
     );
     Ok(())
+}
+
+/// Returns true if the copy itself is at fault, and not, for example, a full disk.
+fn is_unusable(error: &RebootstrapError) -> bool {
+    match error {
+        RebootstrapError::Running(_) => false,
+        RebootstrapError::Nothing(_) => true,
+        RebootstrapError::Stored { source, .. } => source.kind() == std::io::ErrorKind::InvalidData,
+    }
 }
 
 /// Formats an error and its source on one line.

@@ -109,7 +109,12 @@ async fn attempt(
     };
     if groups.is_empty() && damaged == 0 {
         require_metadata(admin, args).await?;
-        return output::line("every shard has a leader: there is nothing to repair");
+        let text = "every shard has a leader: there is nothing to repair";
+        if args.json {
+            output::note(text);
+            return Ok(());
+        }
+        return output::line(text);
     }
     let repaired = repair_groups(admin, machine, args, &overview, groups, state).await;
     if repaired.is_err()

@@ -98,7 +98,7 @@ pub fn warning(view: &View) -> Option<String> {
 
 /// Checks that lost shards may be loaded from a snapshot, which has the view `taken`.
 ///
-/// The snapshot must be this cluster's own, or a relative's from before this cluster was restored. A
+/// The snapshot must be this cluster's own, or a relative's no later than the restored one. A
 /// later snapshot of the old cluster or of a staging copy has messages that this cluster never had.
 pub fn check_snapshot(
     view: &View,
@@ -106,9 +106,12 @@ pub fn check_snapshot(
     snapshot_ms: u64,
     wall_ms: u64,
 ) -> Result<(), Refusal> {
-    let is_ancestor =
-        taken.lineage() == view.lineage() && repair_seconds(snapshot_ms) < view.held_at;
-    if taken.cluster != view.cluster && !is_ancestor {
+    // An adopted copy keeps the cluster's ID, so the time of the hold is part of the identity.
+    let is_own = taken.cluster == view.cluster && taken.held_at == view.held_at;
+    let is_ancestor = taken.lineage() == view.lineage()
+        && repair_seconds(snapshot_ms) < view.held_at
+        && snapshot_ms <= view.last_snapshot_ms;
+    if !is_own && !is_ancestor {
         let cluster = taken.cluster;
         return Err(Refusal::OtherCluster { cluster });
     }

@@ -66,7 +66,7 @@ pub fn assess(
     };
     let silent = voters.iter().filter(|id| !there(id));
     let silent = silent.filter_map(|id| view.node_of(*id));
-    let silent: BTreeSet<NodeId> = silent.filter(may_have_data).collect();
+    let mut silent: BTreeSet<NodeId> = silent.filter(may_have_data).collect();
 
     // A damaged replica that is running reports its voters, and completes the majority of a sound one.
     let only_votes = |(_, copy): &&(NodeId, Copy)| {
@@ -88,6 +88,12 @@ pub fn assess(
             replica: copy.replica,
         },
     };
+    // Without any other copy, a leaving or replaced replica is worth waiting for too.
+    if let (Verdict::NoCopy, Some(row)) = (&verdict, shard.and_then(|shard| view.shard(shard))) {
+        let replaced = view.given_up.get(&row.id).into_iter().flatten();
+        let nodes = row.present().chain(replaced).map(|replica| replica.node);
+        silent.extend(nodes.filter(may_have_data));
+    }
     Findings {
         voters: voters.len(),
         silent: silent.into_iter().collect(),

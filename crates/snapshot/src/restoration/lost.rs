@@ -12,8 +12,9 @@ use fanfare_rpc::snapshots::{LoadRequest, LoadStatus, LoadStep, LostShards, Recr
 
 use super::{DEFAULT_WAIT, MIN_WAIT, POLL_INTERVAL, Restoration, RestoreOptions, Restored, view};
 use crate::calls::{CallFailure, Calls, LEADER_TIMEOUT};
-use crate::choice::newest;
 use crate::error::Error;
+use crate::id::SnapshotId;
+use crate::manifest::Manifest;
 use crate::observer::{Done, Observer};
 use crate::repository::Repository;
 
@@ -32,21 +33,13 @@ pub async fn restore_lost_shards(
     options: &RestoreOptions,
     observer: &dyn Observer,
 ) -> Result<Restored, Error> {
-    let manifest = match options.id {
-        Some(id) => (repository.manifest(id).await?).ok_or(Error::UnknownSnapshot(id))?,
-        None => newest(repository, observer).await?,
-    };
     let calls = Calls {
         clock: &*repository.clock,
         observer,
         node_timeout: options.wait.unwrap_or(DEFAULT_WAIT).max(MIN_WAIT),
     };
-    let mut request = RecreateRequest {
-        shards: Vec::new(),
-        snapshot: encode_restore_source(&view::describe(repository, &manifest).await?),
-    };
-    // Without shards, the cluster only checks that the snapshot is its own.
-    recreate(&calls, admin, &request).await?;
+    let (manifest, mut request) =
+        Box::pin(choose(repository, &calls, admin, found, options.id)).await?;
     if manifest.started_ms < found.last_snapshot_ms && !options.accept_data_loss {
         return Err(Error::NotNewest(manifest.id, found.last_snapshot_ms));
     }
@@ -65,6 +58,37 @@ pub async fn restore_lost_shards(
         }),
     };
     Box::pin(run.complete(&found.lost, manifest.started_ms)).await
+}
+
+/// Returns the `named` snapshot, or else the newest that has all lost shards, if the cluster accepts it as
+/// its own. A partial snapshot will do. The request describes the snapshot, and names no shard yet.
+async fn choose(
+    repository: &Repository,
+    calls: &Calls<'_>,
+    admin: &Admin,
+    found: &LostShards,
+    named: Option<SnapshotId>,
+) -> Result<(Manifest, RecreateRequest), Error> {
+    let mut refusal = None;
+    let ids = repository.ids().await?.into_iter().rev();
+    for id in ids.filter(|id| named.is_none_or(|named| named == *id)) {
+        let Some(manifest) = repository.manifest(id).await? else {
+            continue;
+        };
+        let request = RecreateRequest {
+            shards: Vec::new(),
+            snapshot: encode_restore_source(&view::describe(repository, &manifest).await?),
+        };
+        let has_all = (found.lost.iter()).all(|shard| manifest.shard(*shard).is_some());
+        let error = match recreate(calls, admin, &request).await {
+            Ok(_) if has_all || named.is_some() => return Ok((manifest, request)),
+            Ok(_) => Error::OnlyPartial,
+            Err(error @ Error::Cluster(_)) => error,
+            Err(error) => return Err(error),
+        };
+        refusal.get_or_insert(error);
+    }
+    Err(refusal.unwrap_or(named.map_or(Error::NoSnapshot, Error::UnknownSnapshot)))
 }
 
 /// Starts a lost shard without any data, and waits for its leader.

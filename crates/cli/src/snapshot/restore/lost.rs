@@ -72,7 +72,9 @@ pub(super) async fn restore(
         time(id),
         bytes(restored.sent_bytes)
     );
-    output::result(args.common.json, restored_json(&restored), text)?;
+    let mut json = restored_json(&restored);
+    json["missing_shards"] = found.unavailable.iter().map(|shard| shard.0).collect();
+    output::result(args.common.json, json, text)?;
     for note in damage_notes(&restored) {
         output::note(&note);
     }
@@ -82,6 +84,11 @@ pub(super) async fn restore(
     );
     if !found.unavailable.is_empty() {
         output::note(&others);
+    }
+    if restored.loaded != found.lost {
+        let why =
+            "another command has meanwhile loaded the other lost shards, or started them empty";
+        return Err(Failure::Unsuccessful(why.to_owned()));
     }
     Ok(true)
 }

@@ -141,6 +141,7 @@ fn only_a_snapshot_from_the_past_of_the_cluster_is_loaded() {
         cluster: ClusterId(old.cluster.0 + 1),
         lineage: Some(old.cluster),
         held_at: 400,
+        last_snapshot_ms: EPOCH_ORIGIN_MS + 300_000,
         ..old.clone()
     };
     let check = |view: &View, taken: &View, second: u64| {
@@ -151,7 +152,13 @@ fn only_a_snapshot_from_the_past_of_the_cluster_is_loaded() {
         Err(Refusal::OtherCluster { cluster })
     };
     assert_eq!(check(&restored, &restored, 450), Ok(()));
-    assert_eq!(check(&restored, &old, 399), Ok(()));
+    assert_eq!(check(&restored, &old, 300), Ok(()));
+    assert_eq!(check(&restored, &old, 350), other(&old));
+    let adopted = View {
+        held_at: 400,
+        ..old.clone()
+    };
+    assert_eq!(check(&old, &adopted, 450), other(&adopted));
     assert_eq!(check(&restored, &old, 450), other(&old));
     assert_eq!(check(&old, &restored, 450), other(&restored));
     let behind = Refusal::ClockBehind { seconds: 2 };
