@@ -79,14 +79,18 @@ impl ShardState {
     }
 }
 
-/// Removes what a restore drops on purpose: the progress of pushes, and the outbox's fence.
+/// Removes what a restore changes on purpose: the progress and the silence of devices, and the
+/// outbox's fence.
 fn kept_part(mut row: OutboundRow) -> Option<OutboundRow> {
     if let OutboundRow::Device { since, .. } = &mut row {
         since.clear();
     }
     let is_dropped = matches!(
         row,
-        OutboundRow::PushCursor { .. } | OutboundRow::DeviceCursor { .. } | OutboundRow::Fence(_)
+        OutboundRow::PushCursor { .. }
+            | OutboundRow::DeviceCursor { .. }
+            | OutboundRow::Fence(_)
+            | OutboundRow::Silence { .. }
     );
     (!is_dropped).then_some(row)
 }

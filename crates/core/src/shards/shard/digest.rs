@@ -340,6 +340,10 @@ impl Digest {
                 self.number(10);
                 self.bytes(&device.0);
             }
+            OutboundRow::Silence {
+                through_ms,
+                copied_ms,
+            } => self.numbers([12, *through_ms, *copied_ms]),
             OutboundRow::OpenTopic { topic, deadline_ms } => {
                 self.numbers([11, *deadline_ms]);
                 self.text(topic.as_str());

@@ -42,12 +42,17 @@ pub(super) type FrozenRows = Box<dyn Iterator<Item = OutboundRow> + Send + Sync>
 impl Outbound {
     /// Returns all rows, in an order in which each depends only on earlier ones.
     pub(super) fn freeze(&self) -> FrozenRows {
+        let silence = self.devices.silence().map(|silence| OutboundRow::Silence {
+            through_ms: silence.through_ms,
+            copied_ms: silence.copied_ms,
+        });
         let rows = (self.hooks.freeze())
             .chain(self.push.freeze(&self.devices))
             .chain(self.rooms.freeze())
             .chain(self.outbox.freeze())
             .chain(self.gone.freeze())
-            .chain(self.open.freeze());
+            .chain(self.open.freeze())
+            .chain(silence);
         // Injected bug: the snapshot omits the cursors.
         Box::new(rows.filter(|row| !(bug("B29") && row.is_cursor())))
     }
@@ -86,6 +91,13 @@ impl Outbound {
             OutboundRow::Fence(fence) => self.outbox.fence = *fence,
             OutboundRow::OutboxKey { key, position } => self.outbox.insert(*key, *position),
             OutboundRow::GoneAddress(device) => return self.gone.insert(*device),
+            &OutboundRow::Silence {
+                through_ms,
+                copied_ms,
+            } => self.devices.set_silence(Some(registry::Silence {
+                through_ms,
+                copied_ms,
+            })),
             OutboundRow::OpenTopic { topic, deadline_ms } => {
                 return self.open.set(topic, *deadline_ms);
             }

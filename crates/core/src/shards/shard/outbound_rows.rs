@@ -101,6 +101,11 @@ pub enum OutboundRow {
         topic: TopicName,
         deadline_ms: u64,
     },
+    /// The devices that were last renewed up to a running time are from a copy of a wall-clock time.
+    Silence {
+        through_ms: u64,
+        copied_ms: u64,
+    },
 }
 
 impl OutboundRow {

@@ -96,6 +96,7 @@ wire_oneof! {
             room: Room { room, member }
             outbox_key: OutboxKey { key, position }
             open_topic: OpenTopic { topic, deadline_ms }
+            silence: Silence { through_ms, copied_ms }
         }
         values { Hooks = Hooks, Fence = Fence, GoneAddress = GoneAddress }
     }
