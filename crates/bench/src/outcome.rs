@@ -175,7 +175,7 @@ impl Outcome {
             "verdicts": verdicts,
             "first": self.report.first,
             "servers": servers.collect::<Vec<_>>(),
-            "own": used_json(None, &self.own, self.measured),
+            "own": fanfare_host::system::IS_LINUX.then(|| used_json(None, &self.own, self.measured)),
             "cpu_of_a_delivery_ns": self.cpu_per_delivery().map(nanos),
             "limits": self.limits.iter().map(limits_json).collect::<Vec<_>>(),
         })

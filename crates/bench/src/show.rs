@@ -90,7 +90,9 @@ impl Outcome {
         for (pid, used) in &self.servers {
             self.used(f, &format!("server {pid}"), used)?;
         }
-        self.used(f, "this process", &self.own)?;
+        if fanfare_host::system::IS_LINUX {
+            self.used(f, "this process", &self.own)?;
+        }
         for limits in &self.limits {
             limits.row(f)?;
         }
