@@ -4,6 +4,7 @@
 //! Every step is idempotent, and a repeated call finds the cluster that an earlier one has created.
 
 use fanfare_core::id::ClusterId;
+use fanfare_core::level::OUTBOX_OWNER;
 use fanfare_core::restore::{Refusal, Source};
 use fanfare_core::view::View;
 use fanfare_rpc::members::Stage;
@@ -85,8 +86,10 @@ impl Cluster {
         }
         let wall_ms = self.shared.deps.clock().wall_ms();
         let mut view = View::restored(new, source, wall_ms)?;
+        // An older binary would drop the name from its copy of the view.
+        let has_older_nodes = view.member_nodes().any(|node| node.level < OUTBOX_OWNER);
         view.copy_of
-            .take_if(|name| *name == self.shared.config.cluster);
+            .take_if(|name| has_older_nodes || *name == self.shared.config.cluster);
         Ok(view)
     }
 }

@@ -31,6 +31,9 @@ Before you resume it:
    your erasure deadlines.
 3. Expect hooks to repeat what they delivered later, in the new epoch.
 4. Outbox rows that were published later are gone: insert them again.";
+const TAKES_OUTBOX: &str = "\
+It takes the outbox tables from a cluster of the same name, or from any if they
+record no owner. If it is only a copy, first give it another `outbox.url`.";
 
 pub fn run(args: &Resume) -> Result<(), Failure> {
     connection::run_admin(&args.common.connection, async |machine, admin| {
@@ -46,6 +49,8 @@ pub fn run(args: &Resume) -> Result<(), Failure> {
         ));
         if let Some(original) = &hold.copy_of {
             output::note(&copy_warning(original));
+        } else if outbound.may_have_outbox {
+            output::note(TAKES_OUTBOX);
         }
         if !args.yes {
             let act =

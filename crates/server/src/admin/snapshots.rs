@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::level::{KNOWN_REPOSITORIES, OUTBOX_OWNER};
+use fanfare_core::level::KNOWN_REPOSITORIES;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{Command, Replica, ShardRow, View};
 use fanfare_rpc::convert::stored::encode_view;
@@ -171,7 +171,7 @@ impl SnapshotAdmin for Admin {
                 let why = "this node is behind the cluster's metadata";
                 return Err(Refusal::new(Code::NotReady, why));
             }
-            let copy_of = (view.level >= OUTBOX_OWNER).then(|| admin.cluster_name.to_string());
+            let copy_of = Some(admin.cluster_name.to_string());
             let data = encode_view(&View {
                 copy_of,
                 ..Arc::unwrap_or_clone(view)

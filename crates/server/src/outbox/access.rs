@@ -20,6 +20,7 @@ const MAX_CA_BYTES: u64 = 4 << 20;
 /// A claim takes up to three steps, and one more whenever another node is faster.
 const MAX_STEPS: usize = 6;
 const REMARK: &str = "outbox owner";
+const GUARD_REMARK: &str = "outbox guard";
 
 /// The outbox of a storage node that has `outbox.url`.
 pub(crate) struct Access {
@@ -43,6 +44,7 @@ pub(crate) struct Standing {
     pub(crate) superseded: watch::Sender<bool>,
     /// Adding the guard locks the queue, so a process tries that only once by itself.
     has_tried_guard: AtomicBool,
+    was_asked: AtomicBool,
 }
 
 impl Access {
@@ -66,6 +68,9 @@ impl Access {
 
     /// Like [`Self::claim_on`], on a connection of its own.
     pub(crate) async fn claim(&self, view: &View, occasion: Occasion) -> Result<(), String> {
+        self.standing
+            .was_asked
+            .fetch_or(occasion != Occasion::Routine, Ordering::Relaxed);
         let mut database = self.connect().await?;
         let claimed = self.claim_on(&mut database, view, occasion).await;
         database.close().await;
@@ -84,6 +89,7 @@ impl Access {
             name: &self.cluster_name,
             view,
             is_disposable: self.is_disposable,
+            was_asked: self.standing.was_asked.load(Ordering::Relaxed),
             wall_ms: self.clock.wall_ms(),
         };
         database.identify(Identity::of(view));
@@ -94,7 +100,10 @@ impl Access {
                 Decision::Guard if occasion != Occasion::Routine => guard(database).await?,
                 Decision::Guard if !self.standing.has_tried_guard.swap(true, Ordering::Relaxed) => {
                     if let Err(why) = guard(database).await {
-                        tracing::warn!(why, "other clusters are not kept from the outbox");
+                        let remark =
+                            format!("another cluster could take rows of the outbox: {why}");
+                        tracing::warn!("{remark}");
+                        self.metrics.remarks.set(GUARD_REMARK, Some(remark));
                     }
                 }
                 Decision::Guard | Decision::Publish => return self.conclude(tables, None),
@@ -105,6 +114,9 @@ impl Access {
     }
 
     fn conclude(&self, tables: Tables, exclusion: Option<Exclusion>) -> Result<(), String> {
+        if tables != Tables::Unguarded {
+            self.metrics.remarks.set(GUARD_REMARK, None);
+        }
         *self.standing.owner.lock() = match tables {
             Tables::Owned(owner) => Some(owner.name),
             Tables::Unguarded | Tables::Unowned => None,

@@ -10,7 +10,7 @@ use crate::{outbox, output};
 pub(super) struct Outbound {
     /// The list for the operator, in whole lines.
     pub(super) text: String,
-    may_have_outbox: bool,
+    pub(super) may_have_outbox: bool,
 }
 
 impl Outbound {

@@ -105,6 +105,8 @@ pub struct Claimant<'a> {
     pub view: &'a View,
     /// Set if the next start makes a new cluster, which this one must not lock out.
     pub is_disposable: bool,
+    /// Whether an operator has asked this process for the tables, even without success.
+    pub was_asked: bool,
     pub wall_ms: u64,
 }
 
@@ -138,12 +140,14 @@ impl Claimant<'_> {
 
     /// Such tables stay as they are until a cluster may have a predecessor to keep out.
     fn decide_unguarded(&self, occasion: Occasion) -> Decision {
-        let was_resumed = self.view.held_at > 0 && self.view.level >= OUTBOX_OWNER;
+        let is_successor = self.view.held_at > 0 || self.view.metadata_repairs() > 0;
+        // Below that level, a cluster that was restored long ago may still return to its release.
+        let needs_guard = self.was_asked || (is_successor && self.view.level >= OUTBOX_OWNER);
         match (&self.view.copy_of, occasion) {
             (Some(original), Occasion::Routine | Occasion::Resume) => {
                 Decision::Stop(Exclusion::new(&format!("presumably `{original}`"), true))
             }
-            (None, Occasion::Routine) if !was_resumed => Decision::Publish,
+            (None, Occasion::Routine) if !needs_guard => Decision::Publish,
             _ => Decision::Guard,
         }
     }

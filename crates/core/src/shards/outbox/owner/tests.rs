@@ -22,6 +22,7 @@ fn claim(
         name,
         view,
         is_disposable: name == "dev",
+        was_asked: false,
         wall_ms: 0,
     };
     for _ in 0..3 {
@@ -49,6 +50,9 @@ fn a_restore_a_cold_copy_and_a_repair_supersede_the_original() {
         ..cluster(1, 0)
     };
     for next in [cluster(2, 10), cluster(1, 10), repaired] {
+        let older = &mut Tables::Unguarded;
+        claim(older, "shop", &next, Routine).unwrap();
+        claim(older, "shop", &original, Routine).unwrap_err();
         let tables = &mut owned_by(&original);
         claim(tables, "shop", &next, Routine).unwrap();
         assert!(
