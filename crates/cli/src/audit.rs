@@ -27,9 +27,11 @@ pub fn run(AuditCommand::Replay(args): &AuditCommand) -> Result<(), Failure> {
         let ancestry = admin.ancestry().await?;
         let client = &scan::client(machine, admin);
         let push = client.call(async |admin| admin.push_status().await).await?;
-        MissingShards::from_iter(push.missing_shards).require_none("nothing was repeated")?;
+        let overview = client.call(async |admin| admin.overview().await).await?;
         let target = Target {
             ancestry,
+            shards: overview.shards.len() as u32,
+            missing: MissingShards::from_iter(push.missing_shards),
             copied_ms: push.copied_ms,
             now_ms: client.clock.wall_ms(),
             relatives: args.cluster.clone(),

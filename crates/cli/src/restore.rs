@@ -275,7 +275,7 @@ impl Importer<'_> {
                 let own = line.json["own"].as_object();
                 own.is_some_and(|own| own.is_empty()) && self.table.create != CreatePolicy::Explicit
             }
-            Some(Marker::End { .. }) => true,
+            Some(Marker::End { .. } | Marker::Partial) => true,
             None => false,
         }
     }

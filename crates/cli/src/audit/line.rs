@@ -172,12 +172,15 @@ fn parse_json(text: &str) -> Line {
         let time = rest.get(..TIME_LENGTH).and_then(Time::parse);
         return Line::Unreadable(time.filter(|_| !rest.contains("{\"timestamp\":")));
     };
+    // Nodes escape the target in the text of users, and decoding has undone that.
+    let is_escaped = |decoded: &str| decoded.contains(TARGET) && !text.contains(TARGET);
     let Some(target) = object["target"].as_str() else {
         let inner = WRAPPERS.iter().find_map(|name| wrapped(&object[name]));
+        let inner = inner.filter(|line| !is_escaped(line) || object["MESSAGE"].is_array());
         return inner.map_or(Line::Unknown, |line| parse(&line));
     };
     let time = object["timestamp"].as_str().and_then(Time::parse);
-    if target == TARGET {
+    if target == TARGET && !is_escaped(target) {
         let event = time.and_then(|time| json_event(time, &object));
         return event
             .map(Box::new)

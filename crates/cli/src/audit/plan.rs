@@ -11,6 +11,7 @@ use super::line::Event;
 use super::logs::Logs;
 use super::older;
 use crate::ask::count;
+use crate::missing::MissingShards;
 
 /// The changes that are lost with a shard, and that no replay repeats.
 const TOPIC_SETTINGS: [&str; 2] = ["topic created", "rules of a topic set"];
@@ -21,6 +22,8 @@ const SETTING_WORDS: [&str; 5] = ["rule", "quota", "hook", "API key", "policy"];
 #[derive(Default)]
 pub struct Target {
     pub ancestry: Ancestry,
+    pub shards: u32,
+    pub missing: MissingShards,
     /// The time from which the logouts of its silent devices may be lost.
     pub copied_ms: Option<u64>,
     pub now_ms: u64,
@@ -34,6 +37,13 @@ impl Target {
         let own = [&self.ancestry.cluster, &self.ancestry.predecessor];
         record.lineage == self.ancestry.lineage
             && (own.contains(&&record.cluster) || self.relatives.contains(&record.cluster))
+    }
+
+    fn has_written(&self, event: &Event) -> bool {
+        event
+            .record
+            .as_ref()
+            .is_some_and(|record| record.cluster == self.ancestry.cluster)
     }
 
     /// Returns false for a time whose changes are known to be in the snapshot.
@@ -118,6 +128,9 @@ impl<'a> Plan<'a> {
             plan.notes.push(note);
         }
         plan.add_holes(logs, target);
+        if !target.missing.is_empty() {
+            plan.doubt = Some(format!("{} did not respond", target.missing));
+        }
         plan
     }
 
@@ -145,15 +158,31 @@ impl<'a> Plan<'a> {
                 "it is dated in the future, so it could withdraw what is newer: check the clocks";
             return self.omit(Some(event), place, why);
         }
+        if !event.is_certain {
+            // The snapshot shows what became of an earlier request.
+            if !target.may_have_lost(event.time.ms()) {
+                return;
+            }
+            // In doubt, tokens stay revoked. And without a snapshot's time, the request may have failed long ago.
+            let is_lift = matches!(withdrawal, Withdrawal::Lift { .. });
+            let is_broad = matches!(
+                withdrawal,
+                Withdrawal::Topic { .. }
+                    | Withdrawal::Trim { .. }
+                    | Withdrawal::Key { .. }
+                    | Withdrawal::Hook { .. }
+            );
+            if is_lift || (is_broad && target.ancestry.snapshot_ms.is_none()) {
+                let why =
+                    "the node did not know whether this was done: check it, and remove the line";
+                return self.omit(Some(event), place, why);
+            }
+        }
         if let Withdrawal::Lift {
             subject,
             revoked_ms,
         } = &withdrawal
         {
-            // In doubt, tokens stay revoked.
-            if !event.is_certain {
-                return self.settings.push((event, place));
-            }
             let latest = self.lifted.entry(subject.clone()).or_default();
             *latest = (*latest).max(*revoked_ms);
         }
@@ -170,12 +199,8 @@ impl<'a> Plan<'a> {
         if act == "topic created" {
             self.created.insert(&event.what, event.time.ms());
         }
-        let is_own = event
-            .record
-            .as_ref()
-            .is_some_and(|record| record.cluster == ancestry.cluster);
         // A cluster keeps its own changes, unless it has lost a shard or was started from cold copies.
-        let is_lost = match (is_own, ancestry.is_held) {
+        let is_lost = match (target.has_written(event), ancestry.is_held) {
             (true, false) => TOPIC_SETTINGS.contains(&act),
             (true, true) if ancestry.snapshot_ms.is_some() => false,
             _ => {
@@ -244,6 +269,15 @@ impl<'a> Plan<'a> {
                 .any(|event| event.record.is_none() && event.time.ms() >= since_ms)
         {
             self.doubt = Some("an older release has logged no logouts".to_owned());
+        } else if !target.ancestry.is_held
+            && own
+                .iter()
+                .any(|event| reaches(event) && target.has_written(event))
+        {
+            // The logs of the surviving nodes reach back far enough, and look complete without the others.
+            let why = "the lost nodes have received logouts too. If their logs were included, run \
+                       `fanfare push release`";
+            self.doubt = Some(why.to_owned());
         }
     }
 

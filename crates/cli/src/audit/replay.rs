@@ -210,8 +210,8 @@ impl Replay<'_> {
                 .map(|()| Changes::new()),
             Withdrawal::Topic { topic, head } => {
                 let head = head.as_deref().map(parse).transpose()?;
-                let mut changes = self.unfollow(topic, at_ms).await?;
-                changes.extend(self.delete_topic(&parse(topic)?, head, step).await?);
+                let mut changes = self.delete_topic(&parse(topic)?, head, step).await?;
+                changes.extend(self.unfollow(topic, at_ms).await?);
                 Ok(changes)
             }
             Withdrawal::Trim { topic, through } => {

@@ -137,9 +137,7 @@ impl Report {
         }
         output::result(self.is_json, json, text)?;
         if let Some(why) = obstacle {
-            output::note(&format!(
-                "restored push devices stay silent, because {why}: see `fanfare push status`"
-            ));
+            output::note(&format!("restored push devices stay silent, because {why}"));
         }
         if self.has_erased && self.repeated > 0 && !self.is_dry_run {
             output::note("`fanfare cluster scrub` removes the erased messages from the disks now");

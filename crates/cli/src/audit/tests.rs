@@ -1,5 +1,5 @@
 use fanfare_client::Ancestry;
-use fanfare_server::audit::Withdrawal;
+use fanfare_server::audit::{UNKNOWN_OUTCOME, Withdrawal};
 use futures_util::FutureExt as _;
 use serde_json::json;
 
@@ -120,6 +120,7 @@ fn text_that_a_user_has_chosen_is_no_event() {
             "{}  INFO fanfare::session: session closed reason={inner}",
             time(6)
         ),
+        fanfare_server::audit::escape_target(&json!({ "log": inner }).to_string()),
         format!("ssion closed agent=\"{inner}"),
         json!({ "timestamp": time(6), "message": inner, "target": "fanfare::session" }).to_string(),
     ] {
@@ -210,4 +211,17 @@ fn a_bulk_deletion_of_an_older_release_spares_the_messages_in_between() {
     assert_eq!(plan.steps[0].withdrawal, messages(vec![2, 3, 4, 5]));
     assert_eq!(plan.steps[1].withdrawal, messages(vec![2, 5]));
     assert_eq!(places(&plan).1, ["log:3"]);
+}
+
+#[test]
+fn a_cluster_that_has_lost_only_shards_leaves_what_is_in_doubt_to_the_operator() {
+    let unknown =
+        |minute| trim(minute, "a1").replace(" what=", &format!("{UNKNOWN_OUTCOME} what="));
+    let (logs, mut target) = (read(&[unknown(1), snapshot(), unknown(6)]), restored());
+    assert_eq!(places(&Plan::new(&logs, &target)), (vec!["log:3"], vec![]));
+    target.copied_ms = target.ancestry.snapshot_ms.take();
+    (target.ancestry.cluster, target.ancestry.is_held) = ("a1".to_owned(), false);
+    let plan = Plan::new(&logs, &target);
+    assert_eq!(places(&plan), (vec![], vec!["log:1", "log:3"]));
+    assert!(plan.doubt.unwrap().contains("push release"));
 }

@@ -37,7 +37,9 @@ impl Replay<'_> {
             }
         }
         let (pattern, mut erased) = (parse::<TopicPattern>(pattern)?, BTreeMap::new());
-        let mut topics = Topics::new(self.client, Some(&pattern)).with_events();
+        let mut topics = Topics::new(self.client, Some(&pattern))
+            .with_events()
+            .without_missing(&self.target.missing);
         while let Some(mut rows) = topics.next_page().await? {
             rows.retain(|row| row.class == Class::Durable);
             let visit = async |page: Page<'_>| {
@@ -68,6 +70,7 @@ impl Replay<'_> {
             };
             scan::for_each_page(self.client, &rows, visit).await?;
         }
+        topics.missing().require_none("messages may be left")?;
         Ok(erased)
     }
 }

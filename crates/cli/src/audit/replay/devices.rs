@@ -13,6 +13,9 @@ impl Replay<'_> {
         removal: &DeviceRemoval,
         at_ms: u64,
     ) -> Result<Changes, Failure> {
+        self.target
+            .missing
+            .require_none("push registrations may be left")?;
         let mut query = DeviceQuery::default();
         (query.subject, query.device) = (removal.subject.clone(), removal.device.clone());
         query.topics = removal
@@ -92,6 +95,9 @@ impl Replay<'_> {
         kept: &[String],
         at_ms: u64,
     ) -> Result<Changes, Failure> {
+        self.target
+            .missing
+            .require_none("push registrations may be left")?;
         let mut query = DeviceQuery::default();
         (query.device, query.before_ms) = (Some(device.to_owned()), Some(at_ms));
         let page = self

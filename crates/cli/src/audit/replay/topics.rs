@@ -14,6 +14,7 @@ use fanfare_core::message::{EventName, Message};
 
 use super::{Changes, Replay, Step, counted};
 use crate::failure::{Failure, is_refusal};
+use crate::missing::MissingShards;
 use crate::scan::{self, Topics};
 
 /// The most messages that one request reads or deletes.
@@ -36,6 +37,12 @@ fn is_announcement(message: &Message) -> bool {
 
 impl Replay<'_> {
     async fn row(&self, name: &TopicName) -> Result<Option<TopicRow>, Failure> {
+        let missing = self
+            .target
+            .missing
+            .iter()
+            .filter(|shard| *shard == name.shard(self.target.shards));
+        MissingShards::from_iter(missing).require_none("the topic is unchanged")?;
         match self
             .client
             .call(async |admin| admin.topic_row(name).await)
@@ -341,10 +348,12 @@ impl Replay<'_> {
         tenant: &TenantName,
         at_ms: u64,
     ) -> Result<Changes, Failure> {
-        let mut cleared = 0;
+        let (mut cleared, mut missing) = (0, self.target.missing.clone());
         // Deleting a room deletes its events, so they come first.
         for pattern in tenant.events().iter().chain([tenant.topics()]) {
-            let mut topics = Topics::new(self.client, Some(pattern)).with_events();
+            let mut topics = Topics::new(self.client, Some(pattern))
+                .with_events()
+                .without_missing(&missing);
             while let Some(rows) = topics.next_page().await? {
                 for rows in rows.chunks(super::CONCURRENT_STEPS) {
                     let erase = async |row| {
@@ -358,7 +367,9 @@ impl Replay<'_> {
                     cleared += all.iter().filter(|changes| !changes.is_empty()).count() as u64;
                 }
             }
+            missing = topics.missing();
         }
+        missing.require_none("topics may be left")?;
         self.delete_forgotten(tenant.topics(), at_ms).await?;
         let mut changes = counted(cleared, "topic");
         if cleared > 0 && !self.target.ancestry.is_held {
@@ -374,6 +385,9 @@ impl Replay<'_> {
         at_ms: u64,
     ) -> Result<(), Failure> {
         if self.is_frozen_before(at_ms) {
+            self.target
+                .missing
+                .require_none("forgotten topics may be left")?;
             self.change(async |admin| admin.finish_deletion(pattern).await)
                 .await?;
         }
