@@ -225,7 +225,10 @@ impl Creation<'_> {
 
     async fn take_ownership(&self, claimant: &Claimant) -> Result<Admission, Error> {
         let admission = claimant.admit(self.repository, Claim::Create, &()).await?;
-        if let Some(replaced) = claimant.record(self.repository, &admission).await? {
+        if let Some(replaced) = claimant
+            .record(self.repository, &admission, Claim::Create)
+            .await?
+        {
             self.observer.note(&format!(
                 "the cluster {} has taken the repository over from {replaced}",
                 claimant.cluster

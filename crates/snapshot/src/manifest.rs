@@ -44,6 +44,9 @@ pub struct Cluster {
     pub id: Hex,
     /// Its [`View::held_at`], because a cluster that starts from cold copies keeps its ID.
     pub held_at: u64,
+    /// Its [`View::metadata_repairs`]. The nodes that a repair gave up may start again with fewer.
+    #[serde(default)]
+    pub repairs: u64,
     /// Older releases do not tell it.
     pub name: Option<String>,
 }
@@ -53,6 +56,7 @@ impl Cluster {
         Self {
             id: Hex(view.cluster.0),
             held_at: view.held_at,
+            repairs: view.metadata_repairs(),
             name,
         }
     }

@@ -74,7 +74,7 @@ impl Admission {
         let is_recorded = owner.is_some();
         if let (None, Some(newest)) = (&owner, &newest) {
             let cluster = repository.cluster_of(newest).await?;
-            owner = cluster.map(|cluster| Owner::new(cluster, None));
+            owner = cluster.map(Owner::first);
         }
         Ok(Self {
             newest,
@@ -113,7 +113,7 @@ impl Claimant {
         if admission.is_empty {
             return Err(Error::NoSnapshot);
         }
-        self.record(repository, &admission).await
+        self.record(repository, &admission, claim).await
     }
 
     /// Fails unless the cluster may own the repository. It writes nothing.
@@ -146,9 +146,10 @@ impl Claimant {
         &self,
         repository: &Repository,
         admission: &Admission,
+        claim: Claim,
     ) -> Result<Option<Cluster>, Error> {
         let previous = admission.owner.as_ref();
-        let owner = Owner::new(self.cluster.clone(), previous);
+        let owner = Owner::new(self.cluster.clone(), previous, claim);
         if !admission.is_recorded || previous != Some(&owner) {
             let contents = serde_json::to_vec_pretty(&owner).unwrap_or_default();
             repository.write(layout::OWNER, contents.into()).await?;

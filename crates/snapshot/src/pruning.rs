@@ -63,18 +63,27 @@ impl Pruning<'_> {
         let repository = self.repository;
         let expired_locks = self.lock.require_alone().await?;
         let (folders, mut snapshots) = (repository.ids().await?, Vec::new());
-        let mut complete = Vec::new();
+        let (owner, mut complete, mut own) = (repository.owner().await?, Vec::new(), Vec::new());
         for id in &folders {
             let Some(manifest) = self.manifest(*id).await? else {
                 continue;
             };
             snapshots.push(*id);
-            complete.extend((!manifest.is_partial()).then_some(*id));
+            if !manifest.is_partial() {
+                complete.push(*id);
+                let clusters = owner.as_ref().zip(manifest.cluster.as_ref());
+                own.extend(
+                    clusters
+                        .is_some_and(|(owner, cluster)| cluster.is(owner))
+                        .then_some(*id),
+                );
+            }
         }
-        // Partial snapshots expire like the others, but never displace a complete one.
+        // Partial and foreign snapshots expire like the others, but never displace a better one.
         let now_ms = repository.clock.wall_ms();
         let mut kept = keep.select(&snapshots, now_ms);
         kept.extend(keep.select(&complete, now_ms));
+        kept.extend(keep.select(&own, now_ms));
         if kept.len() < snapshots.len() && !complete.is_empty() {
             kept.insert(self.readable_newest().await?);
         }

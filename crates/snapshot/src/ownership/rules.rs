@@ -22,16 +22,28 @@ pub(super) struct Owner {
     pub(super) cluster: Cluster,
     /// The latest `held_at` of all owners so far, so that none of them returns by itself.
     latest_held_at: u64,
+    /// The owner before, if its name was unknown, so that this one may yet turn out to be a copy.
+    unnamed: Option<Cluster>,
 }
 
 impl Owner {
-    pub(super) fn new(cluster: Cluster, previous: Option<&Self>) -> Self {
+    pub(super) fn first(cluster: Cluster) -> Self {
+        Self::new(cluster, None, Claim::Create)
+    }
+
+    pub(super) fn new(cluster: Cluster, previous: Option<&Self>, claim: Claim) -> Self {
+        let unnamed = match previous.filter(|_| claim != Claim::Explicit) {
+            Some(owner) if owner.cluster.is(&cluster) => owner.unnamed.clone(),
+            Some(owner) if owner.cluster.name.is_none() => Some(owner.cluster.clone()),
+            Some(_) | None => None,
+        };
         let latest_held_at = previous
             .map_or(0, |owner| owner.latest_held_at)
             .max(cluster.held_at);
         Self {
             cluster,
             latest_held_at,
+            unnamed,
         }
     }
 
@@ -43,10 +55,14 @@ impl Owner {
         active_ms: u64,
     ) -> Option<&'static str> {
         let names = self.cluster.name.as_ref().zip(other.name.as_ref());
-        if claim == Claim::Explicit || self.cluster.is(other) {
+        if claim == Claim::Explicit {
             None
+        } else if self.cluster.is(other) {
+            (other.repairs < self.cluster.repairs)
+                .then_some("as it was before a repair. Stop the nodes that the repair gave up")
         } else if names.is_some_and(|(own, other)| own != other) {
-            Some("which has another name. A copy needs a repository of its own")
+            let is_original = self.unnamed.as_ref().is_some_and(|former| former.is(other));
+            (!is_original).then_some("which has another name. A copy needs a repository of its own")
         } else if other.held_at <= self.latest_held_at {
             Some("which it has replaced. Stop the old cluster")
         } else if claim == Claim::Resume && names.is_none() {

@@ -148,3 +148,38 @@ async fn the_lock_of_a_create_stops_it_until_that_has_expired() {
     assert_recovers(&world).await;
     assert!(world.paths(layout::LOCKS).await.is_empty());
 }
+
+/// Makes the store refuse this many new files, even empty ones.
+fn refuse_files(world: &World, count: u64) {
+    for nth in 1..=count {
+        world
+            .faults
+            .fail(Operation::Rename, nth, io::ErrorKind::QuotaExceeded);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_refuses_even_an_empty_lock_can_be_pruned() {
+    for refusals in [2, 6, 100] {
+        let world = three_snapshots().await;
+        refuse_files(&world, refusals);
+        prune(&world.repository(), NEWEST, &()).await.unwrap();
+        assert_eq!(complete_snapshots(&world).await, [id(3)]);
+        assert_eq!(world.paths(layout::TABLES).await, [table(2), table(3)]);
+        assert!(world.paths(layout::LOCKS).await.is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prune_without_a_lock_yields_to_a_command_that_has_found_room() {
+    let world = three_snapshots().await;
+    refuse_files(&world, 2);
+    let repository = world.repository();
+    let lock = Lock::new(&repository, Holder::Prune, id(4));
+    let work = async {
+        repository.write(&layout::lock(id(5)), Bytes::new()).await?;
+        lock.secure().await
+    };
+    let stopped = lock.hold(work, &()).await;
+    assert!(matches!(stopped, Err(Error::LockLost(_))), "{stopped:?}");
+}
