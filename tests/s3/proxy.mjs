@@ -5,16 +5,23 @@ import { createServer, request as send } from "node:http";
 import { buffer } from "node:stream/consumers";
 
 /**
- * `unavailable` and `denied` are errors in place of the request. The server performs the others, and then its response
+ * The keys of `ERRORS` are errors in place of the request. The server performs the others, and then its response
  * is `lost`, `cut` in the middle, or has a `flipped` bit.
- * @typedef {"unavailable" | "denied" | "lost" | "cut" | "flipped"} Fault
+ * @typedef {keyof typeof ERRORS | "lost" | "cut" | "flipped"} Fault
  * @typedef {import("node:http").IncomingMessage} Message
  * @typedef {(request: Message) => Fault | undefined} Plan
  */
 
 /** @type {Fault[]} */
 export const TRANSIENT = ["unavailable", "lost", "cut"];
-const ERRORS = { unavailable: [503, "SlowDown"], denied: [403, "AccessDenied"] };
+const ERRORS = {
+  unavailable: [503, "SlowDown"],
+  denied: [403, "AccessDenied"],
+  archived: [403, "InvalidObjectState"],
+  unchecked: [400, "MissingContentMD5"],
+  quota: [403, "QuotaExceeded"],
+  full: [507, "XMinioStorageFull"],
+};
 
 /**
  * Returns a plan that fails the first attempt of every third request, and of each step of a multipart upload.

@@ -81,13 +81,45 @@ test("prune deletes the older snapshot, and the newer one stays intact", async (
   assert.deepEqual([verified.snapshots, verified.bad_files], [[second.id], []]);
 });
 
+test("archived files are uploaded again, and no snapshot is taken while they stay unreadable", async () => {
+  /** @type {(written: Set<string> | undefined) => import("./proxy.mjs").Plan} */
+  const archive = (written) => ({ method, url }) => {
+    if (method === "PUT") written?.add(url.split("?")[0]);
+    return method === "GET" && url.includes("/tables/") && !written?.has(url) ? "archived" : undefined;
+  };
+  await assert.rejects(snapshot(["create"], { plan: archive(undefined) }), { code: 1, stderr: /archive storage class/ });
+  const [healed] = await snapshot(["create"], { plan: archive(new Set()) });
+  assert.equal(healed.uploaded_bytes, healed.bytes);
+});
+
+test("a bucket with Object Lock gets a checksum with each upload", async () => {
+  /** @type {import("./proxy.mjs").Plan} */
+  const plan = ({ method, headers }) => (method === "PUT" && !headers["x-amz-checksum-sha256"] ? "unchecked" : undefined);
+  await snapshot(["create", "--full"], { plan });
+});
+
+test("a request is repeated more than ten times", async () => {
+  let failures = 11;
+  created.push(...await snapshot(["create"], { plan: () => (failures-- > 0 ? "unavailable" : undefined) }));
+});
+
+test("a bucket that refuses every upload for lack of room is pruned", async () => {
+  for (const [fault, keep] of [["quota", 2], ["full", 1]]) {
+    /** @type {import("./proxy.mjs").Plan} */
+    const plan = ({ method }) => (method === "PUT" ? fault : undefined);
+    await assert.rejects(snapshot(["create"], { plan }), { code: 1, stderr: /snapshot prune/ });
+    await snapshot(["prune", `--keep-last=${keep}`], { plan });
+    assert.equal((await listed()).length, keep);
+  }
+});
+
 test("an empty node gets every message back, and the restore writes nothing to the bucket", async () => {
   const before = await messages(original);
   assert.equal(before.length, 152);
   original.kill();
   proxy.requests = [];
   const [restored] = await snapshot(["restore", "--wait", "2m"], { node: empty });
-  assert.deepEqual([restored.id, restored.loaded_shards], [created[1].id, [0, 1]]);
+  assert.deepEqual([restored.id, restored.loaded_shards], [created.at(-1).id, [0, 1]]);
   assert.deepEqual(proxy.requests.filter(({ method }) => !["GET", "HEAD"].includes(method)), []);
   await empty.run(["cluster", "resume", "--yes"]);
   assert.deepEqual(await messages(empty), before);
