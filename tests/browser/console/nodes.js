@@ -26,23 +26,23 @@ export const ADMIN = token("operator", { admin: true });
 export const BACKEND = token("backend", { admin: true, publish: [">"], subscribe: [">"], presence: [">"] });
 
 export class Node {
-  constructor(name, ports, dir, seeds, { env, toml }) {
+  constructor(name, ports, dir, seeds, { env, toml, cluster = "shop", binary }) {
     const [peer, edge, grpc, ops] = ports.map((port) => `127.0.0.1:${port}`);
     this.role = name.startsWith("e") ? "edge" : "storage";
-    this.args = ["serve", "--cluster", "shop", "--name", name, "--seeds", seeds, "--edge", edge, "--grpc", grpc, "--ops", ops];
+    this.args = ["serve", "--cluster", cluster, "--name", name, "--seeds", seeds, "--edge", edge, "--grpc", grpc, "--ops", ops];
     if (this.role === "storage") this.args.push("--peer", peer, "--data", join(dir, name));
     if (toml) {
       writeFileSync(join(dir, `${name}.toml`), toml);
       this.args.push("--config", join(dir, `${name}.toml`));
     }
-    Object.assign(this, { name, env, host: edge, port: ports[1], url: `http://${edge}`, grpc: `http://${grpc}`, ops: `http://${ops}`, log: "" });
+    Object.assign(this, { name, env, binary, host: edge, port: ports[1], url: `http://${edge}`, grpc: `http://${grpc}`, ops: `http://${ops}`, log: "" });
   }
 
   async start() {
     const env = { ...LONG_HEADER_TIMEOUT, FANFARE_ROLE: this.role, FANFARE_AUTH__SECRET: SECRET, FANFARE_OPS__TOKEN: OPS_TOKEN };
     // A long election timeout keeps the leaders in place on a busy machine.
     if (this.role === "storage") Object.assign(env, { FANFARE_LOG__SEGMENT: "8MiB", FANFARE_RAFT__ELECTION: "2s" });
-    this.process = spawn(process.env.FANFARE_BIN, this.args, { env: { ...env, ...this.env }, stdio: ["ignore", "ignore", "pipe"] });
+    this.process = spawn(this.binary ?? process.env.FANFARE_BIN, this.args, { env: { ...env, ...this.env }, stdio: ["ignore", "ignore", "pipe"] });
     this.process.stderr.on("data", (data) => { this.log = (this.log + data).slice(-5000); });
     this.exited = once(this.process, "exit");
     await this.passes("healthz");

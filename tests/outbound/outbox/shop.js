@@ -10,6 +10,9 @@ import { BACKEND } from "../../browser/console/nodes.js";
 
 const ACCOUNTS = 4;
 
+/** The first schema that was released, which databases still have. */
+export const FIRST_SCHEMA = readFileSync(new URL("first-schema.sql", import.meta.url), "utf8");
+
 /** Returns a statement that inserts the numbers from `first` to `last`. */
 export const insert = (topic, first, last = first) =>
   `INSERT INTO fanfare_outbox (topic, data) SELECT '${topic}', to_json(n) FROM generate_series(${first}, ${last}) n;`;

@@ -1,15 +1,11 @@
 // Tables that are not as the relay expects them: other privileges, triggers, encodings and schemas.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { metric, range, remarks, until } from "../support.js";
 import { fanfare, startNode, startWithTables } from "./node.js";
 import { launch } from "./postgres.js";
-import { insert, manualExamples, messages, payloads, retainAll, status } from "./shop.js";
-
-/** The first schema that was released, which databases still have. */
-const FIRST_SCHEMA = readFileSync(new URL("first-schema.sql", import.meta.url), "utf8");
+import { FIRST_SCHEMA, insert, manualExamples, messages, payloads, retainAll, status } from "./shop.js";
 
 /** @param {string} text */
 const example = (text) => manualExamples().find(({ code }) => code.includes(text)).code;

@@ -49,7 +49,6 @@ pub(crate) struct Shared {
     /// How tokens are verified, or `None` if no key is configured.
     pub(crate) tokens: Option<Tokens>,
     pub(crate) groups: GroupDeps,
-    pub(crate) disk: Arc<dyn Disk>,
     pub(crate) cluster: Cluster,
     pub(crate) barriers: Barriers,
     pub(crate) shard_keys: Option<usize>,
@@ -185,7 +184,6 @@ impl Shared {
             config,
             tokens,
             groups,
-            disk,
             cluster: Cluster::new(membership, deps),
             barriers: mode.barriers.clone(),
             shard_keys: mode.shard_keys,
