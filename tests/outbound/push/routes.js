@@ -151,10 +151,10 @@ export function routeTests({ web, cluster, post, register, registered, notify, p
   test("revoking a tenant removes its topics from every device, also that of a wider token", async () => {
     await cluster.cli("quota", "set", "now.tenant.*.>");
     await register("staff", ["now.tenant.a.news", "now.tenant.ab.news"]);
-    const member = userToken("member", ["now.tenant.a.>"]), device = { topics: ["now.tenant.a.news"], ...web.device().address };
+    const member = userToken("tenant-member", ["now.tenant.a.>"]), device = { topics: ["now.tenant.a.news"], ...web.device().address };
     assert.equal((await post("push/device", member, device)).status, 200);
     assert.equal((await revoke({ tenant: "now.tenant.a" })).status, 200);
-    assert.deepEqual([await registered("staff"), await registered("member")], [[["now.tenant.ab.news"]], []]);
+    assert.deepEqual([await registered("staff"), await registered("tenant-member")], [[["now.tenant.ab.news"]], []]);
     assert.equal((await post("push/device", member, device, { node: cluster.nodes[2] })).code, "unauthenticated");
   });
 
