@@ -15,7 +15,7 @@ mod tests;
 use crate::args::AuditCommand;
 use crate::failure::Failure;
 use crate::missing::MissingShards;
-use crate::{connection, scan};
+use crate::{connection, output, scan};
 use logs::Logs;
 use plan::{Plan, Target};
 use report::Report;
@@ -45,6 +45,16 @@ pub fn run(AuditCommand::Replay(args): &AuditCommand) -> Result<(), Failure> {
             client
                 .call(async |admin| admin.release_devices().await)
                 .await?;
+        }
+        if push.devices > 0
+            && push.silent == 0
+            && target.ancestry.is_held
+            && let Some(why) = &plan.doubt
+        {
+            output::note(&format!(
+                "warning: the push devices are not silent, and {why}. `fanfare push remove --before now` \
+                 keeps users who have logged out from being notified"
+            ));
         }
         report.finish(&plan, push.silent)
     })

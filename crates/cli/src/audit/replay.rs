@@ -24,6 +24,9 @@ use crate::progress::Progress;
 /// Each step waits for a commit, and a day can have millions.
 const CONCURRENT_STEPS: usize = 16;
 
+/// A step with its changes, or with the reason why it has failed.
+type Taken<'a> = (&'a Step<'a>, Result<Changes, String>);
+
 struct Replay<'a> {
     client: &'a RetryingAdmin,
     target: &'a Target,
@@ -144,7 +147,7 @@ impl Replay<'_> {
         stage: Stage,
         name: &str,
         steps: Vec<&'s Step<'s>>,
-    ) -> Result<Vec<(&'s Step<'s>, Result<Changes, String>)>, Failure> {
+    ) -> Result<Vec<Taken<'s>>, Failure> {
         let mut erased = Ok(BTreeMap::new());
         if stage == Stage::Authors {
             erased = unless_fatal(Box::pin(self.erase_authors(name, &steps)).await)?;

@@ -24,7 +24,7 @@ pub async fn status(admin: &Admin, is_json: bool) -> Result<(), Failure> {
     if let Some(copied) = copied {
         output::note(&format!(
             "a restore may have undone logouts since {copied}, so those devices get nothing until they \
-             register again. `fanfare audit replay` repeats the logouts and releases the others, and \
+             register again. `fanfare audit replay` repeats the logouts, and \
              `fanfare push release` releases all"
         ));
     }
