@@ -1,12 +1,13 @@
 //! Proptest strategies for the types that are only stored: entries, blocks, the view and its
 //! commands.
 
+mod credentials;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fanfare_core::credential::{ApiKey, Credentials, KeyDigest, Revoked};
+use fanfare_core::credential::KeyDigest;
 use fanfare_core::dedup::{KeyHash, KeyRow, Narrower, Window};
-use fanfare_core::grant::Grants;
 use fanfare_core::history::Record;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::position::{Epoch, Offset};
@@ -24,6 +25,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
+use self::credentials::{credentials, key, revoked, subject};
 use super::tables::{paging, repairs};
 use super::{
     class, create, draft, id, layer, message, number, pattern, pattern_rules, table, topic,
@@ -323,57 +325,6 @@ fn quota() -> impl Strategy<Value = Quota> {
     parts.prop_map(|(pattern, bytes, topics, rate)| Quota {
         pattern: pattern.parse().unwrap(),
         limits: fanfare_core::testing::limits(bytes, topics, rate),
-    })
-}
-
-fn key() -> impl Strategy<Value = ApiKey> {
-    let patterns = || vec(pattern(), 0..3);
-    let grants = (
-        patterns(),
-        patterns(),
-        patterns(),
-        patterns(),
-        patterns(),
-        any::<bool>(),
-    );
-    let grants = grants.prop_map(
-        |(subscribe, publish, history, presence, delete, admin)| Grants {
-            subscribe,
-            publish,
-            history,
-            presence,
-            delete,
-            admin,
-            ..Grants::default()
-        },
-    );
-    made!(ApiKey {
-        name: "[a-z.]{1,8}",
-        grants: grants.prop_map(Arc::new),
-        made_ms: number(),
-        expires_ms: option::of(number()),
-        made_by: option::of("[a-z]{0,8}"),
-    })
-}
-
-fn subject() -> impl Strategy<Value = Arc<str>> {
-    "[a-z]{1,8}".prop_map(Arc::from)
-}
-
-fn revoked() -> impl Strategy<Value = Revoked> {
-    made!(Revoked {
-        at_ms: number(),
-        until_ms: number(),
-        ends_ms: option::of(number()),
-        other_ms: option::of(number()),
-    })
-}
-
-fn credentials() -> impl Strategy<Value = Credentials> {
-    made!(Credentials {
-        version: number(),
-        keys: btree_map(id(KeyDigest), key(), 0..3),
-        revoked: vec((subject(), revoked()), 0..3).prop_map(FromIterator::from_iter),
     })
 }
 
