@@ -34,8 +34,6 @@ pub fn run(command: &OutboxCommand) -> Result<(), Failure> {
                 "waiting": status.waiting,
                 "failed": status.failed,
                 "last_error": status.last_error,
-                "database": status.database,
-                "owner": status.owner,
             });
             output::result(args.json, json, text(&status))
         }),

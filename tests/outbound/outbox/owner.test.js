@@ -77,7 +77,7 @@ const stories = {
     const before = contents(repository);
 
     await old.start();
-    await status(old, { ...REFUSED, owner: "shop" });
+    await status(old, REFUSED);
     assert.match(old.log, REFUSED.last_error);
     assert.match((await remarks(old)).join(), REFUSED.last_error);
     assert.equal(await metric(old, "fanfare_outbox_refused"), 1);
@@ -89,7 +89,7 @@ const stories = {
     await assert.rejects(old.cli("snapshot", "create", repository), /belongs to/);
     assert.deepEqual(contents(repository), before);
 
-    await assert.rejects(old.cli("outbox", "take-over"), /add --yes/);
+    await assert.rejects(old.cli("outbox", "take-over"), /which `shop` owns.*add --yes/);
     await old.cli("outbox", "take-over", "--yes");
     await status(next, REFUSED);
     await getsEveryRow(old, database, "back");
@@ -135,7 +135,7 @@ const stories = {
     await database.sql(topics.map((topic) => insert(topic, 1, 3)).join(""));
     await survivor.cli("cluster", "repair", "metadata", "--lost", lost.join(), "--accept-data-loss", "--wait", "2m");
     await survivor.cli("cluster", "repair", "all", "--lost", lost.join(), "--empty", "--accept-data-loss", "--wait", "2m");
-    await status(survivor, { state: "ok", waiting: 0, owner: "shop" });
+    await status(survivor, { state: "ok", waiting: 0 });
     for (const topic of topics) assert.deepEqual(await payloads(survivor, topic), [1, 2, 3]);
   },
 
@@ -147,7 +147,7 @@ const stories = {
     assert.match(notes, /a copy of the cluster `shop`/);
     await getsEveryRow(node, database, "recorded");
     await database.sql("DROP FUNCTION fanfare_outbox_guard CASCADE; DROP TABLE fanfare_outbox_owner");
-    await status(copy, { ...REFUSED, owner: null });
+    await status(copy, { last_error: /presumably `shop`/ });
     await getsEveryRow(node, database, "unrecorded");
   },
 
@@ -190,7 +190,7 @@ const stories = {
     await getsEveryRow(next, database, "unguarded");
     assert.match((await remarks(next)).join(), /another cluster could take rows/);
     await database.sql((await fanfare({}, "outbox", "schema", "--owner")).repeat(2));
-    await status(next, { state: "ok", owner: "shop" });
+    await database.waitFor("SELECT FROM fanfare_outbox_owner");
     await assert.rejects(database.sql("SET ROLE shopper; UPDATE fanfare_outbox_owner SET decided_at = 0"), /permission denied/);
   },
 
@@ -221,7 +221,7 @@ const stories = {
 
   async "a new cluster is refused until it takes over, and its empty node mentions the restore"(t, postgres) {
     const { database, node } = await startWithTables(t, postgres, "unrelated");
-    await status(node, { owner: "shop" });
+    await status(node, { state: "ok" });
     const other = await emptyNode(t, database.url());
     await other.start();
     await until("the advice", () => other.cli("cluster", "status").catch(String).then((text) => /snapshot restore/.test(text)));
