@@ -10,6 +10,11 @@ const { constants } = require("node:os");
 const REPEAT_MS = 100;
 /** No event reports that the parent has ended, so it is polled. */
 const PARENT_POLL_MS = 200;
+/**
+ * These commands wind down after a signal, so they get a session of their own, in which a Ctrl-C arrives only once.
+ * The others end at the first one, and need the terminal's session to show their questions on /dev/tty.
+ */
+const DETACHED_COMMANDS = ["dev", "serve", "bench"];
 
 /** @typedef {import("node:child_process").ChildProcess} Child */
 
@@ -40,7 +45,6 @@ function runOnWindows() {
   start(false).on("exit", exit);
 }
 
-/** The child has a session of its own, so that it gets each signal once, whether that came from the terminal or not. */
 function runOnUnix() {
   for (const signal of /** @type {const} */ (["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"])) {
     let last = -Infinity;
@@ -57,7 +61,7 @@ function runOnUnix() {
     child.kill("SIGCONT");
   });
 
-  const child = start(true);
+  const child = start(DETACHED_COMMANDS.includes(process.argv[2] ?? ""));
   if (child.pid === undefined) return;
   // SIGKILL cannot be passed on, but it closes this pipe without a line.
   const script = `read -r line || kill -KILL ${child.pid}`;
@@ -69,10 +73,16 @@ function runOnUnix() {
     await guardEnded;
     exit(code, signal);
   });
-  if (process.env.npm_lifecycle_event === "npx") stopWithParent(child);
+  if (isAwaitedByNpm()) stopWithParent(child);
 }
 
-/** npx sends SIGTERM only to the shell in which it runs a command, and that ends without passing it on. @param {Child} child */
+/** Every descendant of a script inherits these variables, so the script must name the command, and have no lone `&`. */
+function isAwaitedByNpm() {
+  const { npm_lifecycle_event: event, npm_lifecycle_script: script = "" } = process.env;
+  return event === "npx" || (/(?<![\w.-])fanfare(\s|$)/.test(script) && !/(?<![&<>])&(?!&)/.test(script));
+}
+
+/** npm sends SIGTERM only to the shell in which it runs a command, and that ends without passing it on. @param {Child} child */
 function stopWithParent(child) {
   const parent = process.ppid;
   const timer = setInterval(() => {

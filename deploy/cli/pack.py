@@ -17,19 +17,21 @@ import stat
 import subprocess
 import sys
 import tarfile
+import tempfile
 import time
 import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
+from sources import ROOT, copy_sources
+
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parent.parent
 VERSION = re.findall(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text("utf-8"), re.MULTILINE)[0]
 MODIFIED = int(os.environ.get("SOURCE_DATE_EPOCH") or time.time())
 LICENCE = "MIT OR Apache-2.0"
 OWN_LICENCES = ("LICENSE-APACHE", "LICENSE-MIT")
 LICENCES = (*OWN_LICENCES, "LICENCES.txt")
-EXECUTABLES = ("fanfare", "fanfare.exe", "launcher.cjs")
+EXECUTABLES = ("fanfare", "fanfare.exe")
 SUMMARY = "The fanfare push server and its commands, for development and tests"
 README = f"""# fanfare-cli
 
@@ -71,8 +73,8 @@ PLATFORMS = {
 }
 
 
-def mode(name: str) -> int:
-    return 0o755 if name.rpartition("/")[2] in EXECUTABLES else 0o644
+def mode(name: str, data: bytes) -> int:
+    return 0o755 if name.rpartition("/")[2] in EXECUTABLES or data.startswith(b"#!") else 0o644
 
 
 def below(folder: str, files: Files) -> Files:
@@ -84,13 +86,13 @@ def write_archive(path: Path, files: Files) -> None:
         with zipfile.ZipFile(path, "w") as archive:
             for name, data in files.items():
                 entry = zipfile.ZipInfo(name, time.gmtime(MODIFIED)[:6])
-                entry.external_attr = (stat.S_IFREG | mode(name)) << 16
+                entry.external_attr = (stat.S_IFREG | mode(name, data)) << 16
                 archive.writestr(entry, data, zipfile.ZIP_DEFLATED)
     else:
         with gzip.GzipFile(path, "wb", compresslevel=6, mtime=0) as out, tarfile.open(fileobj=out, mode="w") as tar:
             for name, data in files.items():
                 member = tarfile.TarInfo(name)
-                member.size, member.mode, member.mtime = len(data), mode(name), MODIFIED
+                member.size, member.mode, member.mtime = len(data), mode(name, data), MODIFIED
                 tar.addfile(member, io.BytesIO(data))
     print(path)
 
@@ -108,9 +110,10 @@ def archive_binary(built: Path, into: Path) -> None:
     platform = PLATFORMS.get("-".join(built.name.split("-")[:3]))
     if platform is None or platform.release.startswith("linux"):
         sys.exit(f"{built} must be named after a target for macOS or Windows, such as aarch64-apple-darwin")
-    paths = [ROOT / name for name in ("README.md", "CHANGELOG.md", *OWN_LICENCES)]
-    paths += sorted([*ROOT.glob("docs/**/*"), *ROOT.glob("proto/**/*")])
-    files = {path.relative_to(ROOT).as_posix(): path.read_bytes() for path in paths if path.is_file()}
+    with tempfile.TemporaryDirectory() as scratch:
+        copy_sources(Path(scratch))
+        paths = sorted(Path(scratch).rglob("*"))
+        files = {path.relative_to(scratch).as_posix(): path.read_bytes() for path in paths if path.is_file()}
     files[platform.binary] = (built / platform.binary).read_bytes()
     files["LICENCES.txt"] = subprocess.check_output([sys.executable, "-Xutf8", "deploy/licences", built.name], cwd=ROOT)
     write_archive(into / platform.archive, below(platform.folder, files))

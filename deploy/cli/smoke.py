@@ -3,16 +3,20 @@
 Run: python3 deploy/cli/smoke.py DIR        on Linux, macOS or Windows, with the files of pack.py. It uses no registry
 """
 
+import json
 import os
+import select
 import shutil
 import signal
 import socket
 import subprocess
 import sys
+import tarfile
 import tempfile
 import time
+import zipfile
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 WINDOWS = os.name == "nt"
@@ -85,6 +89,25 @@ def dev(fanfare: Command) -> Iterator[Process]:
         process.kill()
 
 
+def check_prompt(fanfare: Command) -> None:
+    """A question reaches the terminal although stderr is redirected."""
+    import pty  # Windows cannot import it.
+
+    pid, terminal = pty.fork()
+    if pid == 0:
+        os.execvp("sh", ["sh", "-c", 'exec "$@" topic delete news 2>errors.log', "sh", *map(str, fanfare)])
+    with open(terminal, "r+b", buffering=0) as screen:
+        screen.write(b"n\n")
+        shown = b""
+        # Linux reports the end of a terminal's output as an error.
+        with suppress(OSError):
+            while select.select([screen], [], [], TIMEOUT)[0] and (text := screen.read(1024)):
+                shown += text
+    os.waitpid(pid, 0)
+    errors = Path("errors.log").read_text()
+    assert b"Continue?" in shown and "nothing was changed" in errors, (shown, errors)
+
+
 def check_command(fanfare: Command) -> None:
     assert "no such command" in run(*fanfare, "no such command", code=2)
     with dev(fanfare) as process:
@@ -97,7 +120,25 @@ def check_command(fanfare: Command) -> None:
             send(process.pid, number)
         assert process.returncode == 0, f"{number.name} gave the exit code {process.returncode}"
     with dev(fanfare) as process:
+        check_prompt(fanfare)
         os.killpg(process.pid, signal.SIGKILL)
+
+
+def check_scripts() -> None:
+    """A command ends with `npm run`, unless the script has put it in the background."""
+    scripts = {
+        "front": "true && fanfare 2>&1",
+        "back": "fanfare sub news --from=earliest --count=2 >received 2>&1 & "
+        "until grep -q hello received; do sleep 0.1; done",
+    }
+    Path("package.json").write_text(json.dumps({"scripts": scripts}))
+    npm: Command = ["npm", "--offline", "--silent", "run"]
+    with dev([*npm, "front", "--"]) as process:
+        Path("received").touch()
+        run(*npm, "back")
+        run(*npm, "front", "--", "pub", "news", "later")
+        until("the subscriber in the background", lambda: "later" in Path("received").read_text())
+        process.terminate()
 
 
 def check_npm(release: Path) -> None:
@@ -117,6 +158,7 @@ def check_npm(release: Path) -> None:
         for send, number in ((os.kill, signal.SIGTERM), (os.killpg, signal.SIGINT)):
             with dev(["npx", "--offline", "fanfare-cli"]) as process:
                 send(process.pid, number)
+        check_scripts()
 
 
 def check_wheel(release: Path) -> None:
@@ -126,7 +168,20 @@ def check_wheel(release: Path) -> None:
     check_command([scripts / "fanfare"])
 
 
+def check_archives(release: Path) -> None:
+    """The manual installs the libraries and the examples from any platform's archive."""
+    for path in release.glob("fanfare-[0-9]*"):
+        if "-image-" in path.name:
+            continue
+        with zipfile.ZipFile(path) if path.suffix == ".zip" else tarfile.open(path) as archive:
+            names = archive.namelist() if isinstance(archive, zipfile.ZipFile) else archive.getnames()
+        needed = {"clients/js/package.json", "clients/go/go.mod", "examples/support-desk/start", "deploy/compose.yaml"}
+        missing = needed - {name.partition("/")[2] for name in names}
+        assert not missing, f"{path.name} lacks {missing}"
+
+
 def main(release: Path) -> None:
+    check_archives(release)
     # A node would take these for its settings.
     for name in [name for name in os.environ if name.startswith("FANFARE_")]:
         del os.environ[name]
