@@ -43,6 +43,8 @@ jobs:
             run: FULL=1 SEEDS=$SEED..$((SEED + 99)) .ci/libraries --network
           - name: phones
             run: .ci/phones
+          - name: platforms
+            run: rustup component add rust-src && .ci/platforms
           - name: fuzzing
             run: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz && .ci/fuzz
     steps:
