@@ -16,7 +16,7 @@ public sealed class FanfareClient
     private const int AttemptSeconds = 10; // Twice the time in which a node responds.
     private const int PollSeconds = 25; // Below the idle timeout of common proxies.
     private const int MaxRenewals = 3; // More new tokens in a row would be rejected too.
-    private const string Start = @"\A(latest|earliest|first|(last|time):.*|\d+-\d+)\z";
+    private const string Start = @"\A([a-z]{1,12}(:.*)?|\d+-\d+)\z";
 
     private static readonly SocketsHttpHandler SharedHandler = new()
     {
@@ -27,6 +27,7 @@ public sealed class FanfareClient
     };
 
     private readonly string[] _urls;
+    private readonly string? _key;
     private volatile int _node;
     private volatile string? _credential;
 
@@ -42,7 +43,11 @@ public sealed class FanfareClient
     }
 
     /// <summary>An API key, or a fixed token.</summary>
-    public string? Key { private get; init; }
+    public string? Key
+    {
+        private get => _key;
+        init => _key = IsPrintable($"{value}".Trim()) ? value : throw new ArgumentException("the key must be printable ASCII");
+    }
 
     /// <summary>Is called for the first request, and whenever a node has rejected its last result.</summary>
     public Func<CancellationToken, Task<string>>? Token { get; init; }
@@ -69,6 +74,10 @@ public sealed class FanfareClient
         {
             const string detail = "the key and the content type must be printable ASCII";
             throw new FanfareException("invalid_argument", Outcome.NotPlaced, detail);
+        }
+        if (o.Tags?.Keys.Any(name => name.Contains(':')) == true)
+        {
+            throw new FanfareException("invalid_argument", Outcome.NotPlaced, "the name of a tag cannot contain a colon");
         }
         var (body, type) = (data ?? "") switch
         {
@@ -162,7 +171,7 @@ public sealed class FanfareClient
             }
             else
             {
-                Log($"fanfare: messages were missed: {gap}");
+                Log($"fanfare: messages of {gap.Topic ?? item.Text("pattern")} were missed: {gap.Reason}");
             }
             return gap.Reason == "position_ahead" ? Rank(gap.To) : UInt128.Max(highest, Rank(gap.To));
         }
@@ -494,7 +503,7 @@ internal sealed record Problem(
         {
             return new(code, json.Text("detail") ?? "", json.Text("outcome") != "not_placed", advice, json);
         }
-        var detail = $"{url} did not respond as a node does: check the proxy";
+        var detail = $"{url} did not respond as a node: check the port and any proxy";
         return new($"http_{status}", detail, status is < 400 or 408 or >= 500, status == 413 ? "give_up" : null);
     }
 

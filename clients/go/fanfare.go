@@ -20,6 +20,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -36,7 +37,7 @@ const (
 
 var (
 	headerSyntax  = regexp.MustCompile(`^[ -~]*$`)
-	startSyntax   = regexp.MustCompile(`^(latest|earliest|first|(last|time):.*|\d+-\d+)$`)
+	startSyntax   = regexp.MustCompile(`^([a-z]{1,12}(:.*)?|\d+-\d+)$`)
 	patternSyntax = regexp.MustCompile(`^((\*|[^*>. ]+)\.)*(\*|>|[^*>. ]+)$`)
 )
 
@@ -86,6 +87,9 @@ type Client struct {
 func New(config Config) (*Client, error) {
 	if len(config.URLs) == 0 || slices.ContainsFunc(config.URLs, isInvalidURL) {
 		return nil, errors.New("fanfare: give URLs such as http://127.0.0.1:8080")
+	}
+	if !headerSyntax.MatchString(strings.TrimSpace(config.Key)) {
+		return nil, errors.New("fanfare: the key must be printable ASCII")
 	}
 	config.URLs = slices.Clone(config.URLs)
 	config.Timeout = cmp.Or(config.Timeout, 30*time.Second)
@@ -146,6 +150,9 @@ func (c *Client) Publish(ctx context.Context, topic string, data any, options *P
 	}
 	maps.DeleteFunc(query, func(_ string, values []string) bool { return values[0] == "" })
 	for name, value := range o.Tags {
+		if strings.Contains(name, ":") {
+			return Ack{}, &Failure{Code: "invalid_argument", Outcome: NotPlaced, Detail: "the name of a tag cannot contain a colon"}
+		}
 		query.Add("tag", name+":"+value)
 	}
 	key := cmp.Or(o.Key, fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()))
@@ -206,7 +213,7 @@ func (c *Client) Subscribe(ctx context.Context, topic, from string, handler Hand
 	if from = cmp.Or(strings.TrimSpace(from), "latest"); !startSyntax.MatchString(from) {
 		from, cursor = "latest", from
 	}
-	reader := reader{Handler: handler, isPattern: kind == "pattern", logger: c.config.Logger}
+	reader := reader{Handler: handler, isPattern: kind == "pattern", logger: c.config.Logger.With("subscription", topic)}
 	// The first poll does not wait, so that the subscription has a cursor before it is ready.
 	for wait := time.Duration(0); ; wait = pollWait {
 		query := url.Values{kind: {topic}, "from": {from}, "cursor": {cursor}}
@@ -229,6 +236,26 @@ func (c *Client) Subscribe(ctx context.Context, topic, from string, handler Hand
 		}
 		cursor = page.Cursor
 	}
+}
+
+// CursorFile is the path of a file that keeps the cursor of one subscription.
+type CursorFile string
+
+// Load returns the saved cursor, or start if there is no file yet.
+func (f CursorFile) Load(start string) (string, error) {
+	saved, err := os.ReadFile(string(f))
+	if errors.Is(err, os.ErrNotExist) {
+		return start, nil
+	}
+	return cmp.Or(string(saved), start), err
+}
+
+// Save replaces the file in one step, so that a kill or a full disk leaves the previous cursor.
+func (f CursorFile) Save(cursor string) error {
+	if err := os.WriteFile(string(f)+".new", []byte(cursor), 0o600); err != nil {
+		return err
+	}
+	return os.Rename(string(f)+".new", string(f))
 }
 
 // reader passes the items of one subscription to its handler.
@@ -450,7 +477,7 @@ func refusal(base string, status int, body []byte) *problem {
 	if json.Unmarshal(body, &p) == nil && p.Code != "" && p.Advice != "" {
 		return &p
 	}
-	p = problem{Code: fmt.Sprint("http_", status), Detail: base + " did not respond as a node does: check the proxy"}
+	p = problem{Code: fmt.Sprint("http_", status), Detail: base + " did not respond as a node: check the port and any proxy"}
 	if status/100 == 4 && status != http.StatusRequestTimeout {
 		p.Outcome = NotPlaced
 	}

@@ -68,6 +68,8 @@ async def payloads_and_names_arrive_unchanged(s: Stage) -> None:
         await s.app.expect(reading, "message", topic=topic, position=ack["position"], by="anna", **fields)
     await s.app.cancel(reading)
     await s.fails(topic, "invalid_argument", "not_placed", data="hi", key="two\r\nlines")
+    await s.fails(topic, "invalid_argument", "not_placed", data="hi", tags={"a:b": "c"})
+    await s.app.expect(s.app.send("subscribe", topic=topic, from_="oldest"), "done", code="invalid_argument")
 
 
 async def a_token_allows_only_what_was_granted(s: Stage) -> None:
@@ -80,6 +82,7 @@ async def a_token_allows_only_what_was_granted(s: Stage) -> None:
     await s.connect(key=granted["token"], urls=s.nodes)
     await s.app.publish("other", data="hi")
     await s.fails("other", "payload_too_large", "not_placed", data="x" * 2_000_000)
+    await s.app.expect(s.app.send("connect", urls=s.nodes, key="\ufeffkey"), "failed", code="thrown")
     await s.connect(key="wrong")
     await s.fails("other", "unauthenticated", "not_placed", data="hi")
 
@@ -193,12 +196,12 @@ async def the_examples_run(s: Stage) -> None:
     assert "Anna has the seat" in (output := await project.run(command, **env)), output
     write(project.manual)
     reading = await s.app.subscribe(s.topic("invoices.new"))
-    await s.app.publish(s.topic("orders.7"), data={"total": 30})
+    await s.app.publish(s.topic("orders.7"), data="not JSON")
     async with project.start(command, **env) as worker, asyncio.timeout(PATIENCE):
         while not (project.directory / "cursor").exists():
             assert worker.returncode is None, (await worker.communicate())[0].decode()
             await asyncio.sleep(0.1)
-        await s.app.expect(reading, "message", data={"order": {"total": 30}})
+        await s.app.expect(reading, "message", data={"order": s.topic("orders.7")})
     await s.app.cancel(reading)
 
 

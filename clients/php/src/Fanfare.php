@@ -19,7 +19,7 @@ final class Client
     private const POLL_SECONDS = 25; // Below the idle timeout of common proxies.
     private const MAX_RENEWALS = 3; // More new tokens in a row would be rejected too.
     private const HEADER = '/\A[ -~]*\z/';
-    private const START = '/\A(latest|earliest|first|(last|time):.*|\d+-\d+)\z/';
+    private const START = '/\A([a-z]{1,12}(:.*)?|\d+-\d+)\z/';
 
     /** @var list<string> */
     private readonly array $urls;
@@ -48,6 +48,9 @@ final class Client
         $this->urls = array_values((array) $urls);
         if (!$this->urls || preg_grep('~\Ahttps?://[^\s,?#]+\z~', $this->urls, PREG_GREP_INVERT)) {
             throw new InvalidArgumentException('give URLs such as http://127.0.0.1:8080');
+        }
+        if (!preg_match(self::HEADER, trim($key ?? ''))) {
+            throw new InvalidArgumentException('the key must be printable ASCII');
         }
         $this->node = array_rand($this->urls);
         $this->log = $log ?? error_log(...);
@@ -81,6 +84,9 @@ final class Client
         if (!preg_match(self::HEADER, $key . $contentType)) {
             $detail = 'the key and the content type must be printable ASCII';
             throw new Failure('invalid_argument', Outcome::NotPlaced, $detail);
+        }
+        if (preg_grep('/:/', array_keys($tags))) {
+            throw new Failure('invalid_argument', Outcome::NotPlaced, 'the name of a tag cannot contain a colon');
         }
         $data ??= '';
         $flags = JSON_THROW_ON_ERROR | JSON_UNESCAPED_SLASHES | JSON_UNESCAPED_UNICODE | JSON_PRESERVE_ZERO_FRACTION;
@@ -550,7 +556,7 @@ final class Problem extends Exception
             $isUnknown = ($json['outcome'] ?? null) !== 'not_placed';
             return new self($json['code'], $json['detail'] ?? '', $isUnknown, $json['advice'], $json);
         }
-        $detail = "$url did not respond as a node does: check the proxy";
+        $detail = "$url did not respond as a node: check the port and any proxy";
         $isUnknown = intdiv($status, 100) !== 4 || $status === 408;
         return new self("http_$status", $detail, $isUnknown, $status === 413 ? 'give_up' : 'retry_later');
     }

@@ -12,7 +12,7 @@ module Fanfare
   POLL_SECONDS = 25 # Below the idle timeout of common proxies.
   MAX_RENEWALS = 3 # More new tokens in a row would be rejected too.
   HEADER = /\A[ -~]*\z/
-  START = /\A(latest|earliest|first|(last|time):.*|\d+-\d+)\z/
+  START = /\A([a-z]{1,12}(:.*)?|\d+-\d+)\z/
   PATTERN = /\A(?=[!-~]{1,255}\z)((\*|[^*>.]+)\.)*(\*|>|[^*>.]+)\z/
   RIGHTS = %i[subscribe publish history presence delete author].freeze
 
@@ -110,6 +110,7 @@ module Fanfare
     def initialize(urls, key: nil, token: nil, timeout: 30, ca_file: nil, logger: Kernel)
       @nodes = Array(urls).map { |url| Node.new(url, ca_file) }.shuffle
       raise ArgumentError, 'give URLs such as http://127.0.0.1:8080' if @nodes.empty?
+      raise ArgumentError, 'the key must be printable ASCII' unless HEADER.match?(key.to_s.b.strip)
       raise ArgumentError, 'token must be callable: pass a fixed one as key' if token && !token.respond_to?(:call)
 
       @key = key
@@ -122,14 +123,9 @@ module Fanfare
     # if it is binary, nil as an empty message, and anything else as JSON. The other options are +event+, +author+,
     # +expect+, +end+, +set+, +unset+ and +expect_value+.
     def publish(topic, data = nil, key: nil, tags: {}, content_type: nil, **options)
-      unknown = options.keys - %i[event author expect end set unset expect_value]
-      raise ArgumentError, "unknown option #{unknown.first}: put data in braces" unless unknown.empty?
-      unless HEADER.match?("#{key}#{content_type}".b)
-        raise Failure.new('invalid_argument', :not_placed, 'the key and the content type must be printable ASCII')
-      end
-
+      check_options("#{key}#{content_type}", tags.to_h, options)
       body, type = encode(data)
-      query = [[:topic, topic], *options.compact, *tags.map { |name, value| [:tag, "#{name}:#{value}"] }]
+      query = [[:topic, topic], *options.compact, *tags.to_h.map { |name, value| [:tag, "#{name}:#{value}"] }]
       key = key.to_s.empty? ? SecureRandom.hex : key.to_s
       ack = call(Request.new('publish', query, @timeout, key:, body:, content_type: content_type || type))
       Ack.new(*ack.values_at('position', 'reached', 'duplicate'))
@@ -157,6 +153,15 @@ module Fanfare
     def inspect = "#<#{self.class} #{@nodes.join(' ')}>"
 
     private
+
+    def check_options(headers, tags, options)
+      unknown = options.keys - %i[event author expect end set unset expect_value]
+      raise ArgumentError, "unknown option #{unknown.first}: put data in braces" unless unknown.empty?
+
+      detail = 'the key and the content type must be printable ASCII' unless HEADER.match?(headers.b)
+      detail = 'the name of a tag cannot contain a colon' if tags.keys.any?(/:/)
+      raise Failure.new('invalid_argument', :not_placed, detail) if detail
+    end
 
     def encode(data)
       return [data.to_json, 'application/json'] unless data.nil? || data.is_a?(String)
@@ -397,7 +402,7 @@ module Fanfare
     end
 
     def proxy_page(status)
-      Problem.local("http_#{status}", "#{self} did not respond as a node does: check the proxy",
+      Problem.local("http_#{status}", "#{self} did not respond as a node: check the port and any proxy",
                     unknown: status / 100 != 4 || status == 408, advice: status == 413 ? 'give_up' : 'retry_later')
     end
   end

@@ -4,10 +4,12 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.google.gson.Gson;
 import com.google.gson.GsonBuilder;
+import com.google.gson.JsonDeserializer;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParseException;
 import com.google.gson.JsonParser;
+import com.google.gson.JsonSerializer;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
@@ -17,6 +19,7 @@ import java.net.URLEncoder;
 import java.security.GeneralSecurityException;
 import java.time.Duration;
 import java.time.Instant;
+import java.time.temporal.Temporal;
 import java.util.Base64;
 import java.util.Collection;
 import java.util.Collections;
@@ -47,10 +50,19 @@ public final class Fanfare {
   private static final int POLL_SECONDS = 25; // Below the idle timeout of common proxies.
   private static final int MAX_RENEWALS = 3; // More new tokens in a row would be rejected too.
   private static final String HEADER = "[ -~]*";
-  private static final String START = "latest|earliest|first|(last|time):.*|\\d+-\\d+";
+  private static final String START = "[a-z]{1,12}(:.*)?|\\d+-\\d+";
   private static final String PATTERN = "(?=[!-~]{1,255}$)((\\*|[^*>.]+)\\.)*(\\*|>|[^*>.]+)";
   private static final Gson GSON =
-      new GsonBuilder().serializeNulls().disableHtmlEscaping().create();
+      new GsonBuilder()
+          .serializeNulls()
+          .disableHtmlEscaping()
+          .registerTypeHierarchyAdapter(
+              Temporal.class,
+              (JsonSerializer<Temporal>) (time, type, gson) -> gson.serialize(time.toString()))
+          .registerTypeAdapter(
+              Instant.class,
+              (JsonDeserializer<Instant>) (json, type, gson) -> Instant.parse(json.getAsString()))
+          .create();
   private static final Logger LOG = Logger.getLogger("fanfare");
   // HttpURLConnection ignores interrupts and has no total timeout, so it runs on other threads.
   private static final ExecutorService THREADS = Executors.newCachedThreadPool(Fanfare::daemon);
@@ -93,6 +105,7 @@ public final class Fanfare {
 
     /** Sets an API key, or a fixed token. */
     public Builder key(String key) {
+      require(key == null || key.strip().matches(HEADER), "the key must be printable ASCII");
       this.key = key;
       return this;
     }
@@ -144,7 +157,11 @@ public final class Fanfare {
       type = "text/plain; charset=utf-8";
       request.body = Objects.toString(data, "").getBytes(UTF_8);
     } else {
-      request.body = GSON.toJson(data).getBytes(UTF_8);
+      String json = GSON.toJson(data);
+      require(
+          !json.equals("null") || data instanceof JsonElement,
+          "Gson skips anonymous and local classes: publish a map, a record or a static class");
+      request.body = json.getBytes(UTF_8);
     }
     request.contentType = Objects.toString(options.contentType, type);
     request.key =
@@ -152,6 +169,10 @@ public final class Fanfare {
     request.createsValue = "0-0".equals(options.query.get("expect_value"));
     if (!(request.key + request.contentType).matches(HEADER)) {
       String detail = "the key and the content type must be printable ASCII";
+      throw request.failure(new Problem("invalid_argument", detail, false, null));
+    }
+    if (options.tags.keySet().stream().anyMatch(name -> name.contains(":"))) {
+      String detail = "the name of a tag cannot contain a colon";
       throw request.failure(new Problem("invalid_argument", detail, false, null));
     }
     return new Ack(call(request));
@@ -339,7 +360,15 @@ public final class Fanfare {
     rights.forEach(Fanfare::checkRight);
     long now = Instant.now().getEpochSecond();
     var claims =
-        Map.of("sub", subject, "iat", now, "exp", now + ttl.getSeconds(), "fanfare", rights);
+        Map.of(
+            "sub",
+            subject,
+            "iat",
+            now,
+            "exp",
+            now + ttl.getSeconds(),
+            "fanfare",
+            Map.copyOf(rights));
     Base64.Encoder base64 = Base64.getUrlEncoder().withoutPadding();
     String header = base64.encodeToString("{\"alg\":\"HS256\",\"typ\":\"JWT\"}".getBytes(UTF_8));
     String body = header + "." + base64.encodeToString(GSON.toJson(claims).getBytes(UTF_8));
@@ -432,6 +461,11 @@ public final class Fanfare {
     /** Parses the data with Gson. */
     public <T> T json(Class<T> type) {
       return GSON.fromJson(text(), type);
+    }
+
+    @Override
+    public String toString() {
+      return topic + " " + position + " " + text();
     }
   }
 
@@ -733,7 +767,7 @@ public final class Fanfare {
         problem = new Problem("unauthenticated", detail, false, null);
         problem.advice = "reauthenticate";
       } else {
-        String detail = url + " did not respond as a node does: check the proxy";
+        String detail = url + " did not respond as a node: check the port and any proxy";
         problem = new Problem("http_" + status, detail, status / 100 != 4 || status == 408, null);
         problem.advice = status == 413 ? "give_up" : "retry_later";
       }
