@@ -151,7 +151,7 @@ Examples:
   fanfare cluster repair 12    # dry run: show the surviving replicas
   fanfare cluster repair metadata --lost n2,n3 --accept-data-loss
   fanfare cluster repair all --lost n2,n3 --accept-data-loss --wait 5m
-  fanfare cluster repair all --empty --accept-data-loss    # no copy and no snapshot
+  fanfare cluster repair all --empty --accept-data-loss    # without a snapshot
 
 If the missing nodes still have their data, restart them instead, so that nothing is lost.
 
