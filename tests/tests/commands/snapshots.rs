@@ -8,7 +8,7 @@ use fanfare_tests::cluster::Cluster;
 use fanfare_tests::files;
 use serde_json::{Value, json};
 
-use crate::support::{contains, nowhere, piped, status_with, succeeds};
+use crate::support::{contains, nowhere, piped, status_with, succeeds, wait_for_count};
 
 #[test]
 fn snapshots_are_created_listed_verified_and_pruned() -> Result<()> {
@@ -137,5 +137,79 @@ fn one_topic_is_exported_from_a_scratch_node_and_a_whole_cluster_is_resumed() ->
             .exits(4)?;
         succeeds(node, &resume).await?;
         cluster.head(0, "news", 3).await
+    })
+}
+
+#[test]
+fn a_repository_that_has_vanished_is_noticed_and_a_verification_is_recorded() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let (node, dir) = (cluster.node(0), tempfile::tempdir()?);
+        let repository = dir.path().to_str().context("not text")?;
+        let create = ["snapshot", "create", repository, "--new-repository"];
+        succeeds(node, &create[..3]).await?;
+        fs::remove_dir_all(&dir)?;
+        contains(
+            &piped(node, &create[..3]).await?.exits(1)?.stderr,
+            &["mounted"],
+        )?;
+        ensure!(!dir.path().exists());
+        succeeds(node, &create).await?;
+
+        ensure!(cluster.local_view(0)?.verified_snapshot_ms == 0);
+        succeeds(
+            node,
+            &["snapshot", "verify", repository, "--newest", "--record"],
+        )
+        .await?;
+        wait_for_count(
+            cluster.ops(0),
+            "fanfare_snapshot_verified_timestamp_seconds",
+        )
+        .await?;
+        Ok(())
+    })
+}
+
+#[test]
+fn resuming_takes_the_repository_over_and_a_copy_under_another_name_must_claim_it() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let (node, dir) = (cluster.node(0), tempfile::tempdir()?);
+        let repository = dir.path().to_str().context("not text")?;
+        let (create, ops) = (
+            ["snapshot", "create", repository],
+            format!("http://{}", cluster.ops(0)),
+        );
+        let owner = || fs::read_to_string(dir.path().join("owner.json"));
+        let recover = async || -> Result<String> {
+            cluster.start_empty(1).await?;
+            succeeds(node, &["snapshot", "restore", repository, "--ops", &ops]).await?;
+            succeeds(node, &["cluster", "resume", "--yes"]).await?;
+            Ok(cluster.local_view(0)?.cluster.to_string())
+        };
+        succeeds(node, &create).await?;
+        let successor = recover().await?;
+        contains(&owner()?, &[&successor])?;
+
+        let before = (owner()?, files::all(dir.path())?);
+        cluster.configure(0, |config| config.cluster = "staging".to_owned())?;
+        let copy = recover().await?;
+        contains(
+            &piped(node, &create).await?.exits(1)?.stderr,
+            &["another name", "snapshot claim"],
+        )?;
+        piped(
+            node,
+            &["snapshot", "verify", repository, "--newest", "--record"],
+        )
+        .await?
+        .exits(1)?;
+        ensure!((owner()?, files::all(dir.path())?) == before);
+
+        succeeds(node, &["snapshot", "claim", repository]).await?;
+        succeeds(node, &create).await?;
+        contains(
+            &succeeds(node, &["snapshot", "list", repository]).await?,
+            &[&format!("staging/{copy:.8}")],
+        )
     })
 }

@@ -6,11 +6,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_core::id::ShardId;
 use fanfare_core::name::TopicName;
 use fanfare_host::{Disk as _, Operation};
-use fanfare_snapshot::{Done, Manifest, Observer, RestoreOptions};
+use fanfare_snapshot::{Done, Error, Manifest, Observer, RestoreOptions, Uploads};
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::files::with_extensions;
 use fanfare_tests::wait::until_every;
@@ -153,6 +153,60 @@ fn an_older_snapshot_provides_a_damaged_shard_and_a_newer_one_provides_none() ->
         ensure!(backups.restore(cluster, &newest()).await?.manifest == older);
         Ok(())
     })
+}
+
+#[test]
+fn an_older_snapshot_neither_continues_nor_replaces_the_restore_of_an_intact_one() -> Result<()> {
+    Cluster::run_with(setup(1), async |cluster| {
+        let (backups, _, older) = Backups::of_inboxes(cluster).await?;
+        let newer = backups.take(cluster).await?;
+        cluster.start_empty(1).await?;
+        let (admin, options, observer) = (client(cluster, &[0])?, newest(), AfterChunks::new(1));
+        tokio::select! {
+            _ = backups.restore_as(cluster, &admin, &options, &observer) => {}
+            () = observer.reached.notified() => {}
+        }
+        let refusal = ["nothing was loaded", "empty data directories"];
+        backups.refuses(cluster, &from(&older), &refusal).await?;
+        ensure!(backups.restore(cluster, &from(&newer)).await?.loaded == [ShardId(0)]);
+        backups.refuses(cluster, &from(&older), &refusal).await
+    })
+}
+
+#[test]
+fn a_partial_snapshot_saves_the_healthy_shards_and_an_older_one_provides_the_rest() -> Result<()> {
+    Cluster::run_with(
+        Setup {
+            shards: 2,
+            ..setup(1)
+        },
+        async |cluster| {
+            let (backups, mut inboxes, complete) = Backups::of_inboxes(cluster).await?;
+            inboxes.publish(cluster.node(0), 1).await?;
+            let lost = topic(0).parse::<TopicName>()?.shard(2);
+            let (path, at) = files::holding(&cluster.data(0), &mark(0, 1))?;
+            files::corrupt(&path, at)?;
+            let created = backups.create(&client(cluster, &[0])?, Uploads::All).await;
+            let Err(Error::Partial { manifest, .. }) = created else {
+                bail!("{created:?}");
+            };
+            ensure!(manifest.missing == [lost.0] && backups.intact().await? == 2);
+            ensure!(cluster.local_view(0)?.last_snapshot_ms == complete.started_ms);
+
+            cluster.start_empty(1).await?;
+            backups
+                .refuses(cluster, &from(&manifest), &["partial"])
+                .await?;
+            ensure!(client(cluster, &[0])?.resume().await.is_err());
+            ensure!(backups.restore(cluster, &from(&complete)).await?.loaded == [lost]);
+            for name in (0..TOPICS).map(topic) {
+                let is_saved = name.parse::<TopicName>()?.shard(2) != lost;
+                let found = items(cluster.node(0), &name, "first").await?.len() as u64;
+                ensure!(found == ROUNDS + u64::from(is_saved), "{name} has {found}");
+            }
+            Ok(())
+        },
+    )
 }
 
 #[test]
