@@ -64,6 +64,17 @@ fn a_truncated_export_is_noticed_and_a_complete_copy_adds_the_rest() -> Result<(
 }
 
 #[test]
+fn an_import_fails_if_the_cluster_refuses_a_quota() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        succeeds(node, &["quota", "set", "t.*.>", "--topics=5"]).await?;
+        let line = json!({ "type": "quota", "pattern": "t.>", "limits": { "topics": 9 } });
+        let imported = restore(node, &line.to_string(), &[]).await?.exits(1)?;
+        contains(&imported.stderr, &["is not restored"])
+    })
+}
+
+#[test]
 fn an_export_stays_readable_for_older_releases_and_after_a_filter_of_messages() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);

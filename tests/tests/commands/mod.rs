@@ -9,6 +9,7 @@ mod ends;
 mod exports;
 mod looks;
 mod members;
+mod missing_shards;
 mod operator;
 mod rules;
 mod running_nodes;

@@ -151,12 +151,25 @@ async fn delete_matching(
             .with_events()
             .without_missing(&totals.missing);
         while let Some(rows) = topics.next_page().await? {
+            let is_partial = !topics.missing().is_empty();
             let deletions = stream::iter(&rows).map(|row| async move {
                 // With the epoch, a repeated attempt cannot delete a topic that was created again.
                 // That of an ephemeral topic also changes with its leader.
                 let epoch = (row.info.rules.class == Class::Durable).then_some(row.info.head.epoch);
                 let name = &row.info.name;
-                let deleted = client.call(async |admin| admin.delete(name, epoch).await);
+                let deleted = client.call(async |admin| {
+                    let deleted = admin.delete(name, epoch).await;
+                    // Its presence events may be in a missing shard, for which a retry would wait in vain.
+                    // If the topic itself is gone, this ends the attempts with `topic_not_found`.
+                    if is_partial
+                        && deleted
+                            .as_ref()
+                            .is_err_and(|why| is_refusal(why, Code::OutcomeUnknown))
+                    {
+                        admin.topic(name).await?;
+                    }
+                    deleted
+                });
                 (row, deleted.await)
             });
             let mut deletions = deletions.buffer_unordered(CONCURRENT_DELETES);

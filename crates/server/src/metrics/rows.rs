@@ -133,11 +133,11 @@ fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
 fn store(metrics: &fanfare_consensus::Metrics) -> Vec<Row> {
     metric_rows!(metrics, fanfare_consensus::Metrics {
         log_bytes: Gauge "log_bytes", "Bytes of the write-ahead log on disk";
-        log_budget: Gauge "log_budget_bytes", "Bytes of the log beyond which a snapshot replaces the oldest \
+        log_budget: Gauge "log_budget_bytes", "Bytes of the log beyond which a checkpoint replaces the oldest \
                                                part";
         log_live_bytes: Gauge "log_live_bytes", "Of these, bytes that a replica still needs";
         log_index_bytes: Gauge "log_index_bytes", "Bytes of memory used by the log's index";
-        log_index_budget: Gauge "log_index_budget_bytes", "Bytes of the index beyond which snapshots replace \
+        log_index_budget: Gauge "log_index_budget_bytes", "Bytes of the index beyond which checkpoints replace \
                                                            entries";
         log_cache_bytes: Gauge "log_cache_bytes", "Bytes of memory used by recent entries of the log";
         log_cache_budget: Gauge "log_cache_budget_bytes", "Limit for these bytes";
@@ -149,14 +149,14 @@ fn store(metrics: &fanfare_consensus::Metrics) -> Vec<Row> {
         reserve_bytes: Gauge "log_reserve_bytes", "Free bytes below which messages are refused";
         replicas_lost: Gauge "replicas_lost", "Replicas here whose data is damaged, and which are copied again";
         flipped_bits: Counter "flipped_bits", "Flipped bits of the log that the last start corrected";
-        set_aside: Counter "set_aside", "Damaged segments and snapshots, and unknown replicas, that were set \
+        set_aside: Counter "set_aside", "Damaged segments and checkpoints, and unknown replicas, that were set \
                                          aside";
-        snapshots_written: Counter "snapshots_written", "Snapshots written of this node's replicas";
-        snapshots_sent: Counter "snapshots_sent", "Snapshots that arrived at another node";
+        snapshots_written: Counter "snapshots_written", "Checkpoints written of this node's replicas";
+        snapshots_sent: Counter "snapshots_sent", "Checkpoints that arrived at another node";
         snapshots_installed: Counter "snapshots_installed",
-            "Snapshots from other nodes that replaced a replica's state here";
+            "Checkpoints from other nodes that replaced a replica's state here";
         snapshots_failed: Counter "snapshots_failed",
-            "Snapshots that could not be written, sent or received";
+            "Checkpoints that could not be written, sent or received";
     })
 }
 
