@@ -58,6 +58,7 @@ class Windows(unittest.TestCase):
             for name in TRANSPORTS:
                 assert payloads(shell.output(name)) == sent, name
         with shell.node(*dev) as process:
+            self.assertIn("is in use", shell.run(*dev, "--fresh", code=2))
             assert shell.history() == sent
             process.send_signal(signal.SIGINT)  # Wine turns this into Ctrl-C.
             assert process.wait(PATIENCE) == 0

@@ -81,19 +81,21 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         cluster.stop();
         return Err(failure);
     }
-    // The cluster keeps running even if stdout is closed.
-    output::line(&welcome(&plan, &dialects, in_container())).ok();
-    if !args.listen.is_loopback() {
-        output::note(&format!(
-            "warning: the nodes listen on {} without authentication. Anyone who can reach these \
+    let announce = || {
+        // The cluster keeps running even if stdout is closed.
+        output::line(&welcome(&plan, &dialects, in_container())).ok();
+        if !args.listen.is_loopback() {
+            output::note(&format!(
+                "warning: the nodes listen on {} without authentication. Anyone who can reach these \
              ports can read, publish and delete, so do not expose them to a network that you do \
              not trust",
-            args.listen
-        ));
-    }
+                args.listen
+            ));
+        }
+    };
     let ended = runtime::run(
         &mut Builder::new_current_thread(),
-        wait_for_signal(&cluster),
+        wait_for_signal(&cluster, announce),
     )??;
     output::note("stopping …");
     cluster.stop();
@@ -120,8 +122,13 @@ fn apply_rules(plan: &Plan, rules: &Source) -> Result<(), Failure> {
 }
 
 /// Waits for a request to stop. If a node exits first, returns the reason.
-async fn wait_for_signal(cluster: &Cluster) -> Result<Option<String>, Failure> {
+async fn wait_for_signal(
+    cluster: &Cluster,
+    announce: impl FnOnce(),
+) -> Result<Option<String>, Failure> {
     let mut stop = pin!(system::stop_requested()?);
+    // A program may send its signal as soon as it has read the announcement.
+    announce();
     let mut poll = tokio::time::interval(Duration::from_secs(1));
     loop {
         tokio::select! { biased;

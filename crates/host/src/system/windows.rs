@@ -30,7 +30,6 @@ const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
 const ERROR_INVALID_FUNCTION: i32 = 1;
 const ERROR_ACCESS_DENIED: i32 = 5;
 const ERROR_CRC: i32 = 23;
-const ERROR_SHARING_VIOLATION: i32 = 32;
 const ERROR_IO_DEVICE: i32 = 1_117;
 
 fn is_one_of(error: &io::Error, codes: &[i32]) -> bool {
@@ -88,9 +87,8 @@ pub(crate) fn write_all_at(file: &File, buf: &[u8], at: u64) -> io::Result<()> {
 }
 
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    let in_use = [ERROR_ACCESS_DENIED, ERROR_SHARING_VIOLATION];
     match fs::rename(from, to) {
-        Err(error) if is_one_of(&error, &in_use) && to.is_file() => aside::replace(from, to),
+        Err(error) if aside::is_in_use(&error) => aside::replace(from, to),
         renamed => renamed,
     }
 }

@@ -351,6 +351,13 @@ pub fn prepare(dir: &Path, fresh: bool) -> Result<()> {
         bail!("{shown} is not a directory of `fanfare dev`: choose another one with --dir");
     }
     if fresh && !empty {
+        let is_running = |node: &PathBuf| {
+            let locked = disk.lock(node, false).map(|lock| lock.release());
+            locked.is_err_and(|e| e.kind() == std::io::ErrorKind::WouldBlock)
+        };
+        if disk.list(dir)?.iter().any(is_running) {
+            bail!("{shown} is in use: stop the other `fanfare dev`, or choose another --dir");
+        }
         remove_contents(&disk, dir).with_context(|| format!("cannot empty {shown}"))?;
     }
     disk.create_dir_all(dir)

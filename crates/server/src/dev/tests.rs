@@ -34,3 +34,15 @@ fn only_a_directory_created_by_dev_is_emptied() {
     prepare(&own, true).unwrap();
     assert_eq!(RealDisk.list(&own).unwrap().len(), 1, "only the mark");
 }
+
+#[test]
+fn the_data_of_a_running_cluster_is_not_emptied() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = dir.path().join("n2");
+    prepare(dir.path(), false).unwrap();
+    RealDisk.create_dir_all(&node).unwrap();
+    let running = RealDisk.lock(&node, true).unwrap();
+    assert!(prepare(dir.path(), true).is_err() && node.exists());
+    running.release();
+    assert!(prepare(dir.path(), true).is_ok() && !node.exists());
+}

@@ -52,3 +52,22 @@ fn a_directory_is_removed_once_it_has_only_removed_files() {
     remove_dir(&dir).unwrap();
     assert!(files(root.path()).is_empty());
 }
+
+#[test]
+fn a_file_is_not_recovered_while_its_owner_replaces_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let owner = fs::File::create(dir.path().join("a.fanfare-replaced")).unwrap();
+    owner.lock().unwrap();
+    assert!(recover_file(&dir.path().join("a")).is_err());
+    drop(owner);
+    recover_file(&dir.path().join("a")).unwrap();
+    assert_eq!(files(dir.path()), ["a="]);
+}
+
+#[test]
+fn a_call_is_repeated_only_while_the_file_is_in_use() {
+    let in_use = io::Error::from_raw_os_error(ERROR_SHARING_VIOLATION);
+    let mut errors = [in_use, io::ErrorKind::NotFound.into()].into_iter();
+    let done = retry_while_in_use(|| errors.next().map_or(Ok(()), Err));
+    assert_eq!(done.unwrap_err().kind(), io::ErrorKind::NotFound);
+}
