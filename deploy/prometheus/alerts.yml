@@ -443,9 +443,7 @@ groups:
           section: "Scheduled snapshots"
 
       - alert: FanfareSnapshotUnverified
-        expr: >-
-          max by (cluster) (fanfare_snapshot_last_timestamp_seconds) > max by (cluster) (fanfare_snapshot_verified_timestamp_seconds)
-          and time() - max by (cluster) (fanfare_snapshot_verified_timestamp_seconds) > 24 * 3600
+        expr: max by (cluster) (fanfare_snapshot_last_timestamp_seconds) > max by (cluster) (fanfare_snapshot_verified_timestamp_seconds) and time() - max by (cluster) (fanfare_snapshot_verified_timestamp_seconds) > 24 * 3600
         for: 4h
         labels: {severity: ticket}
         annotations:

@@ -322,8 +322,8 @@ SHARD  LEADER  TERM  REPLICAS (entries behind)
         assert_eq!(status_text(&survey([]), false), text);
         let lost = Some("no majority".to_owned());
         let reported = status_text(&survey([(NodeId(1), lost), (NodeId(2), None)]), false);
-        let line = "\nalpha is not ready: no majority\nview 12,";
-        assert_eq!(reported, text.replace("\nview 12,", line));
+        let line = "\nalpha is not ready: no majority\nmetadata version 12,";
+        assert_eq!(reported, text.replace("\nmetadata version 12,", line));
     }
 
     #[test]
