@@ -19,6 +19,7 @@ SMALL_LIMITS = {
     "FANFARE_LOG__BUDGET": "4MiB",
     "FANFARE_LOG__SNAPSHOT_AFTER": "256KiB",
     "FANFARE_HISTORY__BUDGET": "16MiB",
+    "FANFARE_HISTORY__DISK": "1GiB",
 }
 
 
@@ -70,7 +71,7 @@ class Windows(unittest.TestCase):
         """Publishes until a log segment is deleted, and a table too, which only a merge does without trimming."""
         sent: list[str] = []
         seen: set[Path] = set()
-        self.shell.run("topic", "set", "news", "--retain-bytes=1GiB", "--retain-count=100000")
+        self.shell.run("topic", "set", "news", "--retain-bytes=60MiB", "--retain-count=100000")
         while not {".wal", ".msgs"} <= {path.suffix for path in seen if not path.exists()}:
             assert len(sent) < 5_000, seen
             batch = numbered(len(sent), 30, 10_000)
