@@ -21,6 +21,7 @@ mod v11_transfers;
 mod v11_trim;
 mod v11_zones;
 mod v12;
+mod v12_recovery;
 mod v2;
 mod v4;
 mod v5;
