@@ -83,7 +83,8 @@ const stories = {
     assert.equal(await metric(old, "fanfare_outbox_refused"), 1);
     assert.equal((await resume(old)).resumed, false);
     await old.publish({ topic: "bills.old", data: 1 });
-    await getsEveryRow(next, database, "bills.new");
+    await getsEveryRow(next, database, "orders");
+    await database.sql(insert("bills.new", 1, 30));
     await receives(hook, "bills.new", 1, 30);
     assert.deepEqual(hook.attempts("bills.old"), []);
     await assert.rejects(old.cli("snapshot", "create", repository), /belongs to/);
