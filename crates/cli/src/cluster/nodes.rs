@@ -279,8 +279,14 @@ fn print_progress(wait: &Wait, node: NodeId, progress: &Progress) -> Result<(), 
 fn leaving(view: &Overview, node: NodeId, name: &str) -> Progress {
     let left = count_replicas(view, node);
     let moving = view.shards.iter().filter(|row| !row.leaving.is_empty());
-    let done = left == 0 && current_nodes(view).all(|row| row.id != node);
+    // Only a leader can drop a replica, so the other shards list a removed node until their repair.
+    let is_stuck = |row: &&ShardOverview| row.leader.is_none() && has_replica(row, node);
+    let done = left == view.shards.iter().filter(is_stuck).count()
+        && current_nodes(view).all(|row| row.id != node);
     let text = match moving.count() {
+        _ if done && left > 0 => format!(
+            "{name} is removed for good; {left} of its shards have no leader: see `fanfare cluster repair all`"
+        ),
         _ if done => format!("{name} is removed for good"),
         0 if left > 0 => format!(
             "{name} has replicas of {left} shards; 0 are moving. If that lasts, \

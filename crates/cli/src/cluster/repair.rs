@@ -290,6 +290,15 @@ fn report_text(overview: &Overview, report: &Report, shard: Option<ShardId>) -> 
             "{group} has {reachable} of {} replicas: a majority, which will elect a leader by itself",
             findings.voters
         ),
+        // Every node has a copy of the metadata, and the report does not say which of them vote.
+        Verdict::MayComeBack | Verdict::Ready { .. }
+            if shard.is_none() && findings.copies.len() > 1 =>
+        {
+            format!(
+                "{group} has no majority of its {} voting replicas",
+                findings.voters
+            )
+        }
         Verdict::MayComeBack | Verdict::NoCopy | Verdict::Ready { .. } => {
             let (copies, voters) = (findings.voting_copies(), findings.voters);
             let why = if copies * 2 > voters {
