@@ -96,13 +96,22 @@ pub enum Error {
     #[error(
         "nothing was loaded, because {0} is not the cluster's newest snapshot, whose ID begins with \
          {1:013}. A shard cannot be loaded a second time, so use that one. To lose everything after the \
-         older one, check it with `fanfare snapshot verify --id {0}`, and add --accept-data-loss"
+         older one, check it with `fanfare snapshot verify REPOSITORY --id {0}`, and add --accept-data-loss"
     )]
     NotNewest(SnapshotId, u64),
     #[error(
         "the lost shards are not back: {0}\nCheck `fanfare cluster status`, and run the command again"
     )]
     NotRecreated(String),
+    #[error(
+        "nothing was loaded, because the cluster is already restored from snapshot {restored}, and not \
+         from the newest, {newest}. To change to the newest, start the nodes again with empty data \
+         directories. To keep what is restored, go on to `fanfare cluster resume`"
+    )]
+    AlreadyRestored {
+        restored: SnapshotId,
+        newest: SnapshotId,
+    },
     /// A node has not taken a shard, or the shard has no leader in time.
     #[error("shard {shard} is not restored: {why}\nRun the command again once that is corrected")]
     NotRestored { shard: ShardId, why: String },

@@ -108,7 +108,15 @@ pub async fn restore(
     if begun.manifest.started_ms < begun.view_ms {
         Box::pin(run.require_rescue(&shards, begun.view_ms)).await?;
     }
-    Box::pin(run.complete(&shards, begun.view_ms)).await
+    let done = Box::pin(run.complete(&shards, begun.view_ms)).await?;
+    if let Some(newest) = begun
+        .passed_over
+        .filter(|_| done.loaded.is_empty() && begun.only.is_none())
+    {
+        let restored = done.manifest.id;
+        return Err(Error::AlreadyRestored { restored, newest });
+    }
+    Ok(done)
 }
 
 /// One run of [`restore`], once the view exists.

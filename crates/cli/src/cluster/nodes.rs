@@ -207,7 +207,10 @@ fn apply_and_wait(
                 && machine.clock.now().saturating_sub(began) < QUORUM_TIMEOUT.min(wait.timeout)
             {
                 if !std::mem::replace(&mut wait_announced, true) {
-                    output::note(&format!("waiting up to {QUORUM_TIMEOUT:?}: {error}"));
+                    output::note(&format!(
+                        "waiting up to {:?}: {error}",
+                        QUORUM_TIMEOUT.min(wait.timeout)
+                    ));
                 }
                 machine.clock.sleep(POLL_INTERVAL).await;
                 continue;

@@ -15,7 +15,7 @@ use super::damage;
 use crate::args::{Repair, RepairTarget};
 use crate::failure::Failure;
 use crate::node::name_of;
-use crate::{connection, health, output};
+use crate::{ask, connection, health, output, table};
 
 /// State kept between attempts: the last text printed for each group, so that only changes are
 /// printed, and the shards that this command has already repaired.
@@ -42,6 +42,9 @@ pub fn run(args: &Repair) -> Result<(), Failure> {
     connection::run_authenticated(&args.connection.token, async |machine| {
         let machine = crate::environment::or_node_secret(machine, &endpoints);
         let admin = connection::admin_client(machine.clone(), &endpoints);
+        if args.empty {
+            mention_snapshot(&admin).await?;
+        }
         let mut state = RepairState::default();
         let at = connection::with_addresses(&args.connection);
         let mut attempt = async || {
@@ -58,6 +61,23 @@ pub fn run(args: &Repair) -> Result<(), Failure> {
         }
         Err(Failure::Unsuccessful(lost_advice(&state.lost, args)))
     })
+}
+
+/// Warns that an empty start gives up the cluster's snapshot, if it has one, and asks at a terminal.
+async fn mention_snapshot(admin: &Admin) -> Result<(), Failure> {
+    let found = fanfare_snapshot::find_lost_shards(admin).await.ok();
+    let Some(found) = found.filter(|found| found.last_snapshot_ms > 0) else {
+        return Ok(());
+    };
+    let text = format!(
+        "the cluster took a snapshot at {}, which cannot be loaded into a shard that has started empty",
+        table::time(found.last_snapshot_ms)
+    );
+    if ask::is_interactive(false) {
+        return ask::confirm(&text, false).await;
+    }
+    output::note(&text);
+    Ok(())
 }
 
 fn lost_advice(shards: &BTreeSet<ShardId>, args: &Repair) -> String {
@@ -227,9 +247,11 @@ async fn repair_groups(
     }
     match left {
         // With `--wait`, keep going until the repaired shards have leaders.
-        0 if repaired > 0 && args.wait.is_some() && args.target == RepairTarget::All => Err(
-            Failure::Unsuccessful(format!("shards that have no leader yet: {repaired}")),
-        ),
+        0 if repaired > 0 && args.wait.is_some() && args.target == RepairTarget::All => {
+            Err(Failure::Unsuccessful(format!(
+                "no leader yet for {repaired} of the repaired shards"
+            )))
+        }
         0 => Ok(()),
         1 => Err(Failure::Unsuccessful("it is still unavailable".to_owned())),
         left => Err(Failure::Unsuccessful(format!(

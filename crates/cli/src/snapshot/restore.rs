@@ -73,7 +73,9 @@ fn failure(error: Error, args: &SnapshotRestore, opened: &Opened) -> Failure {
     } else if let Error::Cluster(error) = error {
         let failure = connection::with_addresses(nodes)(error.into());
         connection::with_token_hint(&nodes.token, failure)
-    } else if let Error::OtherSnapshot(_) | Error::NotNewest(..) = error {
+    } else if let Error::OtherSnapshot(_) | Error::NotNewest(..) | Error::AlreadyRestored { .. } =
+        error
+    {
         Failure::Refused {
             code: Code::InvalidArgument.as_str().to_owned(),
             detail: error.to_string(),

@@ -34,9 +34,14 @@ fn classify(before: &View, view: &View, responses: &BTreeMap<NodeId, Copies>) ->
     };
     for row in &view.shards {
         let mut copies = responses.values().flat_map(|response| &response.copies);
+        // A shard that was just repaired or loaded needs nothing from the operator.
+        let is_starting = row.repaired.is_some()
+            && row
+                .present()
+                .all(|replica| responses.contains_key(&replica.node));
         if before.shard(row.id) == Some(row) && lost_shard::is_lost(view, row, responses) {
             found.lost.push(row.id);
-        } else if !copies.any(|copy| copy.shard == Some(row.id) && copy.serves) {
+        } else if !is_starting && !copies.any(|copy| copy.shard == Some(row.id) && copy.serves) {
             found.unavailable.push(row.id);
         }
     }

@@ -22,7 +22,8 @@ use crate::outbox::{Access, unconfigured};
 /// How long a node tries to claim the tables. A resume must fit into the 10 s that a caller waits.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_MARGIN: Duration = Duration::from_millis(500);
-const HELD: &str = "the cluster is held, so the rows wait until `fanfare cluster resume`";
+const HELD: &str =
+    "the cluster is held, so the rows wait until `fanfare cluster resume`, and are not counted";
 
 impl OutboxAdmin for Admin {
     fn outbox_status(&self, caller: Caller) -> Reply<OutboxStatus> {

@@ -3,8 +3,8 @@
 use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::clocks::MAX_SKEW_MS;
 use fanfare_core::id::NodeId;
-use fanfare_core::overload;
 use fanfare_core::view::{Node, StoreState};
+use fanfare_core::{lost_shard, overload};
 use fanfare_rpc::inspect::NodeReport;
 use fanfare_rpc::public::{ClusterStatus, ShardStatus};
 use serde::Serialize;
@@ -76,10 +76,17 @@ fn of_groups(status: &ClusterStatus) -> Vec<Problem> {
     let count = |is: fn(&ShardStatus) -> bool| status.shards.iter().filter(|row| is(row)).count();
     let total = status.view.shards.len();
     let leaderless = total.saturating_sub(count(|shard| shard.leader.is_some()));
-    if leaderless > 0 {
+    if let Some(warning) = lost_shard::warning(&status.view) {
+        let title = format!("No leader for {leaderless} of {total} shards");
+        all.push(Problem::outage(
+            title,
+            &format!("Their topics are unavailable, and {warning}."),
+        ));
+    } else if leaderless > 0 {
         all.push(Problem::outage(
             format!("No leader for {leaderless} of {total} shards"),
-            "Their topics are unavailable until a majority of their replicas elects one.",
+            "Their topics are unavailable until a majority of their replicas elects one. If the disks are \
+             lost, run `fanfare cluster repair all`.",
         ));
     }
     if status.metadata.leader.is_none() {
@@ -101,7 +108,12 @@ fn of_groups(status: &ClusterStatus) -> Vec<Problem> {
 /// Returns the most serious problem that other nodes can see in a storage node.
 fn of_storage(status: &ClusterStatus, node: &Node) -> Option<Problem> {
     let id = &node.id;
-    let (what, detail) = if node.store == StoreState::DataLoss || status.data_gone.contains(id) {
+    let (what, detail) = if !status.view.may_have_data(*id) {
+        (
+            "has lost its data",
+            "It was given up, and cannot rejoin. Replace or remove the node.",
+        )
+    } else if node.store == StoreState::DataLoss || status.data_gone.contains(id) {
         let detail = "Check that its data directory is mounted, or replace the node.";
         ("has lost its data", detail)
     } else if !status.alive.contains(id) {

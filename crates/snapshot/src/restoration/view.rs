@@ -22,6 +22,8 @@ pub(super) struct Begun {
     pub(super) manifest: Manifest,
     /// The shard of the requested topic.
     pub(super) only: Option<ShardId>,
+    /// The snapshot that the command would have taken, had a restore of another not begun.
+    pub(super) passed_over: Option<SnapshotId>,
 }
 
 /// Creates the cluster, or finds the one that is being restored.
@@ -42,8 +44,15 @@ pub(super) async fn begin(
         // Shards come from another snapshot than the view only if the operator names it.
         let own = started_at(repository, view_ms).await?;
         let own = own.ok_or(Error::OtherSnapshot(view_ms))?;
-        observer.note(&format!("continuing the restore of snapshot {}", own.id));
-        return offer(own).await;
+        let newest = begun.manifest.id;
+        observer.note(&format!(
+            "continuing the restore of snapshot {}, not of the newest, {newest}",
+            own.id
+        ));
+        return Ok(Begun {
+            passed_over: Some(newest),
+            ..offer(own).await?
+        });
     };
     let manifest = repository.manifest(id).await?;
     let begun = offer(manifest.ok_or(Error::UnknownSnapshot(id))?).await?;
@@ -119,6 +128,7 @@ async fn offer(
         view_ms: restoring.snapshot_ms,
         manifest,
         only,
+        passed_over: None,
     })
 }
 

@@ -39,7 +39,13 @@ pub(super) async fn restore(
     opened: &Opened,
 ) -> Result<bool, Failure> {
     let found = match find_lost_shards(admin).await {
-        Ok(found) if found.lost.is_empty() && found.unavailable.is_empty() => return Ok(false),
+        Ok(found) if found.lost.is_empty() && found.unavailable.is_empty() => {
+            output::note(
+                "the cluster at --grpc is running and lacks no shard, so do not empty its nodes unless all its \
+                 data should go. To get a topic back, restore it onto a spare node with --topic, and import it",
+            );
+            return Ok(false);
+        }
         Ok(found) => found,
         Err(error) => {
             output::note(&format!(
@@ -80,7 +86,8 @@ pub(super) async fn restore(
     }
     output::note(
         "clients are served again, also with messages that were deleted or erased after the snapshot: \
-         run `fanfare audit replay FILE...` now",
+         run `fanfare audit replay FILE...` now. Hooks get no gap for what these shards had stored since \
+         the snapshot, so check their receivers",
     );
     if !found.unavailable.is_empty() {
         output::note(&others);

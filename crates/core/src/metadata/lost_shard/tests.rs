@@ -20,7 +20,8 @@ impl Loss {
     fn with_given_up(count: usize) -> Self {
         let mut view = cluster_at(LOST_SHARDS, 5, 1);
         begin_all(&mut view);
-        let (homes, others) = home_and_away(&view);
+        let (homes, _) = home_and_away(&view);
+        let others: Vec<u64> = (1..=5).filter(|id| !homes.contains(id)).collect();
         let homes: Vec<NodeId> = homes.into_iter().map(NodeId).collect();
         for &node in &homes[..count] {
             done(&mut view, &Command::RecordDataLoss { node });

@@ -163,7 +163,10 @@ impl ClusterState<'_> {
             .replicas
             .iter()
             .filter(|r| self.view.may_have_data(r.node));
-        let what = if status.leader.is_none() && kept.count() * 2 <= row.replicas.len() {
+        let kept = kept.count();
+        let what = if kept == 0 {
+            "no copy of it is left, so run `fanfare snapshot restore` or `fanfare cluster repair --empty` first".to_owned()
+        } else if status.leader.is_none() && kept * 2 <= row.replicas.len() {
             "most of its replicas are lost, so run `fanfare cluster repair all` first".to_owned()
         } else if status.leader.is_none() && !lacking.is_empty() {
             let remedy = self.remedy(&lacking);

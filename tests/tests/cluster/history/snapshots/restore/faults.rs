@@ -150,7 +150,10 @@ fn an_older_snapshot_provides_a_damaged_shard_and_a_newer_one_provides_none() ->
         backups
             .refuses(cluster, &from(&newer), &["a newer one"])
             .await?;
-        ensure!(backups.restore(cluster, &newest()).await?.manifest == older);
+        backups
+            .refuses(cluster, &newest(), &["not from the newest"])
+            .await?;
+        ensure!(backups.restore(cluster, &from(&older)).await?.manifest == older);
         Ok(())
     })
 }
