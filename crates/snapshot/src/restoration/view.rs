@@ -11,6 +11,7 @@ use fanfare_rpc::convert::stored::encode_restore_source;
 use super::{DEFAULT_WAIT, Destination, POLL_INTERVAL, RestoreOptions};
 use crate::choice;
 use crate::error::Error;
+use crate::id::SnapshotId;
 use crate::manifest::{Manifest, ShardCopy};
 use crate::observer::Observer;
 use crate::repository::Repository;
