@@ -28,7 +28,8 @@ export const stories = {
   async "pages: every command in a sentence exists"() {
     const code = [...pages()].flatMap((page) => [...prose(readFileSync(page, "utf8")).matchAll(/`([^`]+)`/g)]);
     const commands = new Set(code.map(([, text]) => text.replace(/\s+/g, " ").replaceAll("…", "1")).filter((text) => /^fanfare [a-z]/.test(text)));
-    await known([...commands].join("\n"), (script) => {
+    const filled = [...commands].join("\n").replaceAll("$REPO", "/backups").replaceAll("--id ID", "--id 1794625200123-5e1f09ac");
+    await known(filled, (script) => {
       const { status, ...said } = spawnSync("bash", ["-ec", script.replace(/^fanfare/gm, process.env.FANFARE_BIN)], { encoding: "utf8" });
       return { code: status, ...said };
     });

@@ -147,10 +147,16 @@ fn flags(help: &str) -> impl Iterator<Item = &str> {
 fn subcommands(help: &str) -> impl Iterator<Item = &str> {
     let part = help.split("\nCommands:\n").nth(1).unwrap_or_default();
     let part = part.split("\n\n").next().unwrap_or_default();
+    let aliases = part.split("[alias:").skip(1);
     let rows = part.lines().filter_map(|line| line.strip_prefix("  "));
     rows.filter(|row| !row.starts_with(' '))
         .filter_map(|row| row.split(' ').next())
         .filter(|name| *name != "help")
+        .chain(
+            aliases
+                .filter_map(|rest| rest.split(']').next())
+                .map(str::trim),
+        )
 }
 
 /// Collects the paths of all members, ignoring array indices.
