@@ -317,7 +317,8 @@ fn continued(mut row: Row, older: Option<Row>) -> Row {
         row.extent.deletions = older.extent.deletions;
         row.extent.last_deletion = older.extent.last_deletion;
         row.extent.values = older.extent.values;
-        // No rule may be left that would trim these messages again.
+        // Keep the older row's cut if the rebuilt row's cut is lower. The rule that made the cut
+        // may have been removed since, and the trimmed messages would then reappear.
         let (cuts, older) = (&mut row.extent.cuts, older.extent.cuts);
         if older.offset > cuts.offset {
             (cuts.offset, cuts.offset_by) = (older.offset.min(row.head.offset), older.offset_by);

@@ -322,7 +322,8 @@ impl Archive {
         }
     }
 
-    /// Returns another replica's response to a request for no records.
+    /// Asks another replica for an empty range of records, to get the status that every response
+    /// carries. Returns `None` if the request fails or the response cannot be decoded.
     async fn ask(other: &OtherReplica) -> Option<RecordsResponse> {
         let no_entries = RecordsRequest {
             first_entry: 1,

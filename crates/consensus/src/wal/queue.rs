@@ -236,7 +236,8 @@ impl Queue {
     }
 }
 
-/// Wakes the writer's thread when it is dropped, so that no wakeup is lost with a runtime.
+/// A guard that wakes the writer's thread when the guard is dropped. The writer therefore wakes
+/// even if the runtime shuts down before running the task that holds the guard.
 struct WakeOnDrop(Arc<Queue>);
 
 impl WakeOnDrop {

@@ -228,7 +228,8 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
             true
         });
         if let Some(cut) = whole.cut {
-            // The marks in the truncated part are gone, so assume that it held durable records.
+            // The segment's file is too short. Any durability marks in the missing part are lost
+            // too, so assume that the missing part held durable records.
             scan.bad((number, cut.min(end)));
         }
         survey.segments.push(SegmentReport {

@@ -196,7 +196,8 @@ impl View {
             next_node: new.next_node,
             next_replica: new.next_replica,
         };
-        // A shard would ignore the repair of a second in which it has already had one.
+        // A shard ignores a repair whose time, in seconds, is not later than the shard's last
+        // repair. Add one second, in case the snapshot has a repair from the current second.
         view.begin_hold(repair_seconds(wall_ms) + 1, Some(source.snapshot_ms));
         if let Some(hold) = &mut view.hold {
             hold.unloaded = hold.missing.keys().copied().collect();

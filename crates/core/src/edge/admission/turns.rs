@@ -54,8 +54,9 @@ impl<T> Default for Turns<T> {
     fn default() -> Self {
         Self {
             classes: Class::ALL.map(|class| ClassQueue {
-                // Behind a proxy all handshakes are one flow. A client that connects after a wave
-                // must not wait for all of it.
+                // Behind a proxy all handshakes are one flow. The queue alternates between the
+                // flow's oldest and newest handshake, so that a client that connects after a burst
+                // does not wait for the whole burst.
                 took_newest: (class == Class::Handshake).then_some(true),
                 tasks: FairQueue::default(),
                 served: Duration::ZERO,
@@ -68,12 +69,14 @@ impl<T> Default for Turns<T> {
 }
 
 impl<T> Turns<T> {
-    /// Returns a thread's budget for a pass, given the time that the node's own tasks took in the last.
+    /// Returns the time that a thread gives client tasks in a pass. `others` is the time that the
+    /// node's own tasks took in the previous pass.
     pub fn budget(&self, others: Duration) -> Duration {
         let equal = others.clamp(BUDGET.0, BUDGET.1);
         let waits = |class| !self.queue(class).is_empty();
-        // Brokers would spend any spare time on many small entries. Twice the budget lets
-        // publishers fill their windows, which makes the entries large.
+        // The time budget doubles while publishes wait and no read or catch-up does. Publishers can
+        // then fill their windows, which makes log entries large. Brokers would otherwise spend the
+        // spare time on many small entries.
         match waits(Class::Publish) && !waits(Class::Read) && !waits(Class::CatchUp) {
             true => 2 * equal,
             false => equal,

@@ -117,8 +117,8 @@ impl<T> Windows<T> {
     pub fn new(target: Duration, publish_bytes: u64) -> Self {
         Self {
             target,
-            // With an eighth for each window, messages wait fairly long before the budget refuses
-            // anybody.
+            // Each window may have an eighth of `publish_bytes` in flight. Messages therefore queue
+            // at a full window well before the node's memory budget refuses publishes.
             max_bytes: (publish_bytes / 8).max(1),
             stages: BTreeMap::new(),
             late: LateFlows::default(),

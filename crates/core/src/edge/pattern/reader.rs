@@ -247,7 +247,9 @@ impl<T: From<Matched>> Reader<T> {
             {
                 *mark = Mark::new(tail.head, mark.inside);
             } else if self.goal.is_none() {
-                // A short poll reads pages instead, which reflect every earlier deletion (C36).
+                // Only a reader without a goal takes matches from the tail. A short poll has a goal
+                // and reads pages from a replica, because pages reflect every earlier deletion
+                // (C36).
                 let next = tail.items.partition_point(|one| mark.has_passed(one.key));
                 pending.push((shard, tail, next));
             }

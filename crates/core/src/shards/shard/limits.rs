@@ -87,7 +87,8 @@ impl Shard {
         }
     }
 
-    /// Returns the protected bytes of a topic's row, if it has not existed before.
+    /// Returns the protected bytes that a new row for the topic would add, or `None` if the shard
+    /// finds an existing row.
     pub(crate) fn new_row_bytes(&self, name: &TopicName) -> Option<u64> {
         self.find(name).is_none().then(|| row_bytes(name))
     }

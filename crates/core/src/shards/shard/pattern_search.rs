@@ -69,7 +69,8 @@ pub struct PatternSearch {
     seek: Option<Seek>,
 }
 
-/// Where the listing continues. Rows only move from memory to files, so this order misses none.
+/// Where the listing of changed topics continues. Memory is listed before the files. Rows only move
+/// from memory to files, so a flush during the listing hides no row.
 #[derive(Debug)]
 enum Listing {
     Memory(Option<TopicName>),

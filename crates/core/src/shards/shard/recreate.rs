@@ -12,7 +12,7 @@ pub struct Recreation {
     pub seconds: u64,
     pub level: u32,
     pub hooks: HookTable,
-    /// Only an empty shard takes it.
+    /// The secret for an empty shard. A shard from a snapshot keeps the snapshot's secret.
     pub secret: Secret,
 }
 
@@ -21,7 +21,8 @@ impl Recreation {
     /// snapshot. None of the commands needs the row of a topic.
     pub fn commands(self, shard: &Shard) -> Vec<Command> {
         vec![
-            // A shard from a snapshot ignores this. The repair raises the counter of an empty one.
+            // A shard from a snapshot has already begun, and ignores `Begin`. An empty shard can
+            // begin with an epoch counter of 0, because `Repair` below raises the counter.
             Command::Begin {
                 epoch_counter: 0,
                 secret: self.secret,

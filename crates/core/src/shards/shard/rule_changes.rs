@@ -112,7 +112,8 @@ impl Shard {
                 let (limits, last) = (Limits::from(&after), table.retain_last(&info.name));
                 reading.excess(&NoFiles, limits, last).unwrap_or(0)
             }
-            // An ephemeral stream has no row that fixes its class, and ends when that changes.
+            // An ephemeral stream has no row that fixes the stream's class. If the new rules give
+            // the topic another class, the stream ends and loses all retained messages.
             None if after.class == Class::Ephemeral
                 && class_in(table) != class_in(&self.header.rules) =>
             {

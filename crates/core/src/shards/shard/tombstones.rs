@@ -8,8 +8,9 @@ use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::ring::Ring;
 
-/// The tombstones of a shard. Each is kept for a day of running time, and there are at most
-/// [`Tombstones::MAX`]. Of dropped tombstones, only the highest counter is remembered.
+/// The tombstones of a shard. Each tombstone is kept for a day of running time, and there are at
+/// most [`Tombstones::MAX`]. A tombstone records the shard's epoch counter at the deletion. The
+/// header remembers the highest epoch counter among the dropped tombstones.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
     order: Ring<Tombstone, 256>,

@@ -156,7 +156,8 @@ impl ValueStore {
         }
     }
 
-    /// Replaces what was loaded of a stream by what the files have now, which is sorted by name.
+    /// Refreshes a stream's loaded values from `filed`, except for values with an unflushed change.
+    /// `filed` has the stream's values from the files, and must be sorted by the values' names.
     pub(super) fn reload(&mut self, topic: &TopicName, stream: Epoch, filed: &[Arc<Message>]) {
         let values = self.streams.get_mut(&(topic.clone(), stream));
         for (name, known) in values.into_iter().flatten() {

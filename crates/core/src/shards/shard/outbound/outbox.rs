@@ -12,7 +12,8 @@ use crate::position::Position;
 use crate::shard::outbound_rows::OutboundRow;
 use crate::shard::{Applying, DraftOutcome, Shard};
 
-/// The number of keys that a shard remembers, which is more than the rows of a round.
+/// The number of outbox keys that a shard remembers to detect duplicates. One round of publishing
+/// the outbox has fewer rows, so a round never evicts its own keys.
 const MAX_KEYS: usize = 4_096;
 
 #[derive(Debug, Default)]

@@ -14,7 +14,8 @@ type ByDevice<T> = ChunkMap<(TopicName, DeviceId), T>;
 
 #[derive(Debug, Default)]
 pub(super) struct PushCursors {
-    /// For each follower that registered during a backlog, the head at that time.
+    /// For each device that began to follow a topic while the topic had messages waiting to be
+    /// pushed, the topic's head at the time. The device receives only later messages.
     since: ByDevice<Position>,
     shared: ChunkMap<TopicName, PushCursor>,
     /// The position of each device that is behind, and whether it is being retried.

@@ -52,11 +52,13 @@ pub(super) struct Bookmark {
     first: Offset,
     previous_entry: u64,
     stamps: VecDeque<Stamp>,
-    /// The messages that belong to the first of `stamps`, and the memory of those messages.
+    /// The messages for the leading elements of `stamps`, in the same order. `message_bytes` is the
+    /// memory that the messages take.
     messages: VecDeque<Stored>,
     message_bytes: u64,
-    /// The row that the files had for the topic, and [`Shard::written`](crate::shard::Shard::written)
-    /// at that time.
+    /// The last flushed entry ([`Shard::written`](crate::shard::Shard::written)) when the topic's
+    /// row was read from the files, and the row. The row is reused only while the last flushed
+    /// entry is the same.
     row: Option<Box<(Option<u64>, Topic)>>,
 }
 

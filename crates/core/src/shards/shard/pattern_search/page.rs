@@ -24,16 +24,20 @@ pub struct PatternPage {
     limit: (usize, u64),
     /// The entry at which the reader wants to stop.
     goal: u64,
-    /// The last entry that the response can have. It falls as earlier items are found.
+    /// The last log entry whose items the response can include. The bound falls when items of
+    /// earlier entries fill the response.
     bound: u64,
     /// The items of each entry and their cost, and the totals of both.
     entries: BTreeMap<u64, (Vec<Matched>, u64)>,
     size: (usize, u64),
     /// The topics that return to the agenda.
     visited: Vec<(u64, TopicName)>,
-    /// The topics of the last visit as the agenda had them, and the length of `visited` before it.
+    /// The topics that the latest visit took from the search's agenda, each with the entry at which
+    /// the topic was due, and the length of `visited` before the visit. [`Self::abandon`] uses both
+    /// to undo the visit.
     visiting: (Vec<(u64, TopicName)>, usize),
-    /// The reasons of the gaps that a gap of the pattern may replace.
+    /// The reason of each topic's gap found so far, except for data losses. Above [`MAX_GAPS`]
+    /// gaps, the response has one gap of the whole pattern instead.
     gaps: Vec<GapReason>,
 }
 
