@@ -56,8 +56,10 @@ pub use windows::{Entry, Request, Windows};
 
 use crate::id::NodeId;
 
-/// Returns the target for a cluster with this election timeout. Several round trips then fit into
-/// the timeout, and an operator who raises it for distant nodes raises the target too.
+/// Returns the target response time for a cluster with this election timeout.
+///
+/// The target is a fraction of the timeout, so that several round trips fit into the timeout. An
+/// operator who raises the timeout for distant nodes thereby raises the target too.
 pub fn target(election: Duration) -> Duration {
     election / 5
 }
@@ -68,11 +70,11 @@ pub enum Class {
     /// New connections, with their TLS handshakes and tokens.
     Handshake,
     Publish,
-    /// Subscribes, joins, states and member lists.
+    /// Requests to subscribe, to join a room, or to read a topic's state or member list.
     Read,
     /// Reading history.
     CatchUp,
-    /// Serving the subscribers that are at the head.
+    /// Delivering new messages to subscribers that have caught up.
     Live,
 }
 
@@ -105,8 +107,8 @@ pub enum Stage {
     Session,
     /// Parsing a large publish request and submitting its messages.
     Bulk,
-    /// Messages whose shards have no leader. They are limited, because new leaders get them all at
-    /// once.
+    /// Messages whose shards have no leader. The number of such messages is limited, because newly
+    /// elected leaders receive all of them at once.
     Leaderless,
     /// Messages on their way to this leader.
     Publish(NodeId),

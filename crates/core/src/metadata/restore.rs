@@ -35,8 +35,8 @@ use crate::placement;
 use crate::shard::repair_seconds;
 use crate::view::{ShardRow, View};
 
-/// A share that is up to 1/N smaller than in the old cluster counts as the same. The default budget
-/// follows from the free space, which differs a little between equal volumes.
+/// A share that is up to 1/N smaller than in the old cluster is still accepted as equal. The default
+/// disk budget depends on the free space, which differs a little between volumes of the same size.
 const SAME_SHARE_DIVISOR: u64 = 32;
 
 /// What the nodes are told about a snapshot before they get its shards.
@@ -51,7 +51,7 @@ pub struct Source {
     pub only: Option<ShardId>,
 }
 
-/// Why a snapshot is not restored. Nothing has changed then.
+/// Why a snapshot is not restored. A refused restore has changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("the description of the snapshot contradicts itself")]
@@ -94,7 +94,8 @@ pub enum Refusal {
 }
 
 impl Source {
-    /// Returns the share of `history.disk` with which each shard keeps its messages, indexed by ID.
+    /// Returns the share of `history.disk` that each shard needs to keep its restored messages, indexed
+    /// by shard ID.
     pub fn needed_shares(&self) -> Vec<u64> {
         let old_shares = assured_disk_shares(&self.view).into_iter();
         let needed = |(old, bytes): (u64, &u64)| (old - old / SAME_SHARE_DIVISOR).min(*bytes);
@@ -110,8 +111,8 @@ impl Source {
     }
 }
 
-/// Reduces a new shard to the replica of its preferred leader. It counts as begun, or that replica
-/// would initialize an empty group.
+/// Reduces a new shard's placement to one replica, on its preferred leader. The shard is marked as
+/// `begun`, because the replica would otherwise initialize an empty raft group.
 fn with_one_replica(mut row: ShardRow) -> ShardRow {
     let preferred = row.preferred;
     row.replicas
@@ -125,7 +126,8 @@ impl View {
     /// the same nodes, with their disk budgets.
     pub fn restored(new: Self, source: &Source, wall_ms: u64) -> Result<Self, Refusal> {
         source.check()?;
-        // Every field is named, so that a new one does not compile until it is kept or reset.
+        // The pattern names every field, so that adding a field to `View` fails to compile until this
+        // function keeps or resets the field.
         let Self {
             version,
             cluster,
@@ -160,7 +162,8 @@ impl View {
             let seconds = (source.snapshot_ms - wall_ms).div_ceil(1_000);
             return Err(Refusal::ClockBehind { seconds });
         }
-        // An older binary would drop them from its copy of the view.
+        // Forget the snapshot repositories if any node's binary is too old to know that field. Such a
+        // node would drop the repositories from its copy of the view, and the copies would differ.
         if new
             .nodes
             .values()
@@ -181,7 +184,8 @@ impl View {
             payload_limit,
             held_at,
             copy_of,
-            // The snapshot's view knows only the one before it, and 0 would silence the alert.
+            // Record the restored snapshot as the latest. The view inside the snapshot has only the
+            // time of the previous snapshot, or 0, and 0 would silence the alert about old snapshots.
             last_snapshot_ms: source.snapshot_ms,
             verified_snapshot_ms: 0,
             repositories,
@@ -203,15 +207,16 @@ impl View {
             hold.unloaded = hold.missing.keys().copied().collect();
             hold.is_scratch = source.only.is_some();
         }
-        // A shard from another snapshot may have versions that this view never had.
+        // Raise the versions of the rules and hooks, so that every shard adopts them. A shard that is
+        // loaded from another snapshot may have versions that this view never had.
         view.rules.version = view.version;
         Arc::make_mut(&mut view.hooks).version = view.version;
         view.check_shares(source)?;
         Ok(view)
     }
 
-    /// Checks that a restore of `source` may continue in this cluster, and returns the start of the
-    /// snapshot that the view is from. No shard may be loaded from a later one.
+    /// Checks that a restore of `source` may continue in this cluster. Returns the start time of the
+    /// snapshot that the view is from. No shard may be loaded from a later snapshot.
     pub fn continue_restore(&self, source: &Source) -> Result<u64, Refusal> {
         source.check()?;
         let snapshot_ms = self.hold.as_ref().and_then(|hold| hold.snapshot_ms);
@@ -226,11 +231,11 @@ impl View {
         Ok(snapshot_ms)
     }
 
-    /// Fails if a shard that is still to be loaded exceeds the share that it will have once all
-    /// replicas are placed. It names the node that is furthest from having enough.
+    /// Fails if an unloaded shard exceeds the share that the shard will have once all replicas are
+    /// placed. The error names the node whose disk budget falls short by the most.
     ///
-    /// The share that a shard had in the old cluster is always enough. Its files may exceed that by
-    /// protected bytes, and by what was about to be trimmed or rewritten.
+    /// The share that a shard had in the old cluster is always accepted, even if the shard's files are
+    /// larger. The excess is protected bytes, or data that was about to be trimmed or reclaimed.
     fn check_shares(&self, source: &Source) -> Result<(), Refusal> {
         let mut rows: BTreeMap<ShardId, Vec<NodeId>> = BTreeMap::new();
         for row in &self.shards {
@@ -238,7 +243,8 @@ impl View {
         }
         let planned = placement::plan(self, &BTreeSet::new()).into_iter();
         rows.extend(planned.map(|next| (next.shard, next.nodes)));
-        // The budget of a held cluster trims nothing, so a single shard may use all of it.
+        // A restore for an export loads only one shard, so ignore the other shards. A held cluster does
+        // not trim, so the loaded shard may use a node's whole disk budget.
         rows.retain(|shard, _| source.only.is_none_or(|only| only == *shard));
         let mut counts: BTreeMap<NodeId, u64> = BTreeMap::new();
         for node in rows.values().flatten() {

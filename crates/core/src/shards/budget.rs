@@ -64,15 +64,17 @@ pub fn share(view: &View, shard: ShardId, default_budget: u64) -> u64 {
     share_of(view, shard, &replica_counts(view), default_budget)
 }
 
-/// Returns the memory that a shard may use while `leader` leads it. Once durable history is on
-/// disk, this share limits only ephemeral messages. Followers have none, so their budgets do not
-/// count.
+/// Returns the memory that a shard may use while `leader` leads the shard.
+///
+/// Once durable history is on disk, this share limits only ephemeral messages. Followers store no
+/// ephemeral messages, so only the leader's budget counts.
 #[must_use]
 pub fn led_share(view: &View, shard: ShardId, leader: NodeId, default_budget: u64) -> u64 {
     led_share_of(view, (shard, leader), &replica_counts(view), default_budget)
 }
 
-/// Returns the smallest share of any shard. A rule that can match topics of any shard must fit it.
+/// Returns the smallest memory share of any shard. A retention rule that can match topics of any shard
+/// must fit in this share.
 #[must_use]
 pub fn smallest_share(view: &View, default_budget: u64) -> u64 {
     let replica_counts = replica_counts(view);
@@ -107,8 +109,8 @@ pub fn smallest_disk_share(view: &View) -> u64 {
     disk_shares(view).into_iter().min().unwrap_or(u64::MAX)
 }
 
-/// Like [`disk_shares`], as if every node had as many replicas as the fullest one. Another placement on
-/// the same nodes may give a shard that little.
+/// Like [`disk_shares`], but assumes that every node has the highest replica count of any node. A
+/// shard's share may fall to this value if the replicas are placed differently on the same nodes.
 pub(crate) fn assured_disk_shares(view: &View) -> Vec<u64> {
     let mut replica_counts = replica_counts(view);
     let most = replica_counts.values().copied().max().unwrap_or(1);
@@ -142,7 +144,7 @@ fn disk_share_of(view: &View, shard: ShardId, replica_counts: &BTreeMap<NodeId, 
     shares.min().unwrap_or(u64::MAX)
 }
 
-/// The bytes of a shard that count against each of its two shares.
+/// The bytes that count against a shard's share of memory, and against its share of the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Usage {
     pub shard: ShardId,
@@ -150,8 +152,8 @@ pub struct Usage {
     pub disk: u64,
 }
 
-/// Returns the bytes and the share of the shard that uses the largest fraction of one of its shares,
-/// among those that `leader` leads.
+/// Among the shards that `leader` leads, finds the share of memory or disk with the largest fraction in
+/// use. Returns the used bytes and the size of that share.
 pub fn fullest(
     view: &View,
     leader: NodeId,

@@ -1,9 +1,10 @@
 //! Shares a pool among the topics that use it, so that the prefix that fills the pool loses
 //! messages or is refused, and its neighbours are not (I1 and I2 in docs/contract.md).
 //!
-//! A grant lets its holder invent any number of topics, so fairness by topic protects nobody. But
-//! all those names are below the grant's first wildcard, so pools are shared along the tree of
-//! names.
+//! A grant with a wildcard lets a client invent any number of topics, so fairness by topic protects
+//! nobody. But all those names share the prefix before the grant's first wildcard, so pools are shared
+//! along the tree of names. A *flood* is the topics below one prefix that fill a pool, and its
+//! *neighbours* are the pool's other topics.
 //!
 //! # Terms
 //!

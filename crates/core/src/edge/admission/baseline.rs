@@ -1,22 +1,24 @@
 //! Finds the time that a commit takes without a queue, which distant replicas and slow disks raise.
 //!
-//! The fastest response is forgotten only while the window is not full. Otherwise a lasting overload
-//! would pass for a slow disk, and the target would keep rising.
+//! The baseline is the fastest recent response. That response ages only while the window is not full.
+//! Otherwise a lasting overload would be mistaken for a slow disk, and the target would keep rising.
 
 use std::time::Duration;
 
-/// The fastest response is remembered for one or two spans of this many periods, so that the
-/// baseline follows a disk that has become slower.
+/// The number of periods in a *span*. The fastest response is forgotten after one or two spans, so that
+/// the baseline rises when a disk becomes slower.
 const PERIODS_PER_SPAN: u32 = 5;
-/// Under load, a message waits for up to three commits before its own.
+/// The number of commits that a response may take. Under load, a message waits for up to three other
+/// commits before its own commit.
 const COMMITS_PER_RESPONSE: u32 = 4;
-/// The baseline raises the target by at most this factor. A response has to arrive well within a
-/// period of ten targets, after which its place may no longer count.
+/// The baseline raises the target by at most this factor. A response has to arrive well within one
+/// period (ten targets), because the window may stop counting the call after a period.
 const MAX_TARGETS: u32 = 7;
 
 #[derive(Debug, Default)]
 pub(super) struct Baseline {
-    /// The fastest responses of the current span and of the previous one.
+    /// The shortest response times in the current and in the previous span of [`PERIODS_PER_SPAN`]
+    /// periods.
     fastest: [Option<Duration>; 2],
     periods: u32,
     pub(super) was_full: bool,
@@ -34,7 +36,8 @@ impl Baseline {
         }
     }
 
-    /// Returns the window's target. It exceeds `usual` once the baseline is over half of `usual`.
+    /// Returns the window's target, given the node's `usual` target. The result exceeds `usual` once
+    /// the baseline is over half of `usual`.
     pub(super) fn target(&self, usual: Duration) -> Duration {
         let fastest = self.fastest.into_iter().flatten().min().unwrap_or_default();
         let needed = (fastest * COMMITS_PER_RESPONSE).saturating_sub(usual);

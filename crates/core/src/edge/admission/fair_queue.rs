@@ -1,7 +1,8 @@
 //! A queue that gives each flow an equal share, by self-clocked fair queueing.
 //!
-//! A flow is due once the queue's virtual time has advanced by the cost of the flow's first item, so
-//! cheap items pass expensive ones of other flows. Within a flow, the oldest item goes first.
+//! The queue's *virtual time* is a counter in units of cost, which advances as items are served. A flow
+//! is *due* once the virtual time has advanced by the cost of the flow's first item, so cheap items
+//! overtake expensive items of other flows. Within a flow, the oldest item goes first.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -27,7 +28,7 @@ struct WaitingFlow {
     flow: Flow,
     count: usize,
     due: Due,
-    /// When the flow was last served, or else began to wait.
+    /// When the flow was last served, or when the flow began to wait if it has not been served yet.
     unserved_since: Duration,
 }
 
@@ -97,7 +98,7 @@ impl<T> FairQueue<T> {
         self.serve(now, self.first_from(flow, None)?.0)
     }
 
-    /// Removes the item that the next flow has queued last.
+    /// Removes the most recently queued item of the flow that is due next.
     pub(super) fn pop_newest(&mut self, now: Duration) -> Option<(Ticket, T)> {
         let (flow, serial) = (*self.order.values().next()?, u64::MAX);
         let last_until = |since| {
@@ -120,7 +121,8 @@ impl<T> FairQueue<T> {
         self.serve(now, own.max_by_key(|ticket| ticket.serial)?)
     }
 
-    /// Removes an item, and moves its flow back by the cost of the flow's next one.
+    /// Removes an item, and reschedules the item's flow. The more the flow's next item costs, the later
+    /// the flow is due again.
     fn serve(&mut self, now: Duration, ticket: Ticket) -> Option<(Ticket, T)> {
         let flow = ticket.flow;
         let due = self.flows.get(&flow)?.due;
@@ -160,7 +162,8 @@ impl<T> FairQueue<T> {
         (ticket.flow == flow).then_some((*ticket, *cost))
     }
 
-    /// Estimates the wait of a flow's next item: one round of all flows, or its own backlog.
+    /// Estimates how long a new item of this flow would wait. The estimate is the time to serve every
+    /// flow once, or the age of the flow's oldest waiting item if that is longer.
     pub(super) fn delay_for(&self, now: Duration, flow: FlowId) -> Duration {
         let oldest = self.first_from(flow, Some(Duration::ZERO));
         let own = oldest.and_then(|(ticket, _)| ticket.since).unwrap_or(now);

@@ -8,8 +8,11 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::injected::bug;
 
-/// The unit of fairness: a subject, or else an address. Publishes are also told apart by a prefix of
-/// their topics. The default is the node's own work.
+/// The client that a piece of work is for, identified by its authenticated subject, or else by its IP
+/// address.
+///
+/// One client's publishes can form several flows, by topic prefix. The default value stands for the
+/// node's own work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flow {
     id: FlowId,
@@ -34,7 +37,8 @@ impl Flow {
             (Some(name), _) => (xxh3_64(name.as_bytes()), Source::Subject(name.clone())),
             (None, Some(IpAddr::V4(one))) => (one.to_bits().into(), Source::Address(one.into())),
             (None, Some(IpAddr::V6(one))) => {
-                // One client usually has a whole /64 network.
+                // All addresses of a /64 network are one flow, because one client usually has the whole
+                // network.
                 let network = Ipv6Addr::from_bits(one.to_bits() >> 64 << 64);
                 (xxh3_64(&network.octets()), Source::Address(one.into()))
             }

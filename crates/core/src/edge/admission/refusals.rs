@@ -1,4 +1,7 @@
-//! Decides how long work may wait, and when a refused client should return.
+//! Decides how long work may wait, and when a refused client should retry.
+//!
+//! A flow's publish requests may be late for a limited time, so that a *burst* succeeds. If the flow
+//! stays late for longer, its requests are refused as soon as they become late.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -7,40 +10,48 @@ use foldhash::fast::FixedState;
 
 use super::flow::FlowId;
 
-/// A burst of publish requests succeeds if the node can work it off in this time.
+/// The longest wait of a publish request. A burst of requests succeeds if the node can process the
+/// whole burst in this time.
 const BURST: Duration = Duration::from_secs(2);
-/// A flow whose requests have been prompt for this long may send another burst.
+/// Once a flow has had no late request for this long, its requests may again wait for the whole of
+/// [`BURST`].
 const PROMPT_FOR: Duration = Duration::from_secs(1);
-/// A flow that was refused may send another burst after this long. The time covers the longest
-/// retry delay, so that the retries do not count as a new burst.
+/// For this long after a refusal, a flow's requests are refused as soon as they become late. The time
+/// covers the longest retry delay, so that the retries do not count as a new burst.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
-/// Flows beyond this many are not remembered, and may always wait for a whole burst.
+/// The most flows with late requests that are tracked. The requests of further flows are not refused
+/// early, and may wait for the whole of [`BURST`].
 const MAX_LATE_FLOWS: usize = 16_384;
-/// How many requests of a flow may become late while they wait for a turn, before any is refused
-/// for that. It is more connections than a modest backend opens during one storm.
+/// How many of a flow's requests are spared from refusal when they became late while waiting for a
+/// turn. The number exceeds the connections that a modest backend opens during one spike of load.
 const FEW_UNREAD: u32 = 64;
-/// A retry before this time would find the same queue.
+/// The shortest retry delay. An earlier retry would find the queue just as full.
 const MIN_RETRY_MS: u64 = 250;
-/// The range of times over which retries are spread. The libraries add their own backoff.
+/// The shortest and the longest interval over which retries are spread at random. The client libraries
+/// add their own backoff.
 const RETRY_SPREAD_MS: (u64, u64) = (750, 9_750);
-/// Refusing a publish costs a third as much as storing it, so a node asks for only one retry in this time.
+/// Retries of publishes are spread so that about one arrives in this many milliseconds. Frequent
+/// retries would add to the overload, because refusing a publish costs a third as much as storing it.
 const MS_PER_PUBLISH_RETRY: u64 = 16;
-/// Other retries may arrive about as fast as one core serves returning users.
+/// Retries of other work than publish requests are spread so that about one arrives in this many
+/// milliseconds. One core serves reconnecting users at about that rate.
 const MS_PER_OTHER_RETRY: u64 = 4;
 
 /// The kinds of work, by how long they may wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// A publish request of which nothing has been submitted.
+    /// A publish request that has not submitted any of its messages yet.
     Request,
-    /// Work whose retry would cost more: a session, a read, or the next message of a stream or of a
-    /// request that has begun.
+    /// Work that is more expensive to retry, and so may wait longer: a session, a read, or the next
+    /// message of a publish stream or of a partly submitted request.
     Long,
 }
 
 impl Wait {
-    /// Returns the longest wait. A refusal must arrive before the client libraries give up: after
-    /// 5 s for a handshake, and after 10 s for a message, of which storing it may take 5 s.
+    /// Returns the longest wait before a refusal.
+    ///
+    /// The refusal must arrive before the client libraries time out. The libraries allow 5 s for a
+    /// handshake, and 10 s for a publish, of which storing the message may take 5 s.
     pub fn limit(self) -> Duration {
         match self {
             Self::Request => BURST,
@@ -49,8 +60,8 @@ impl Wait {
     }
 }
 
-/// The flows whose publish requests keep waiting. A standing queue adds delay but no throughput, so
-/// these flows are refused early.
+/// The flows that have recently had late publish requests. A queue that never drains adds delay but no
+/// throughput, so a flow that stays late is refused before its requests' deadlines.
 #[derive(Debug, Default)]
 pub(super) struct LateFlows(HashMap<FlowId, Late, FixedState>);
 
@@ -58,13 +69,16 @@ pub(super) struct LateFlows(HashMap<FlowId, Late, FixedState>);
 struct Late {
     since: Duration,
     forget_at: Duration,
-    /// The requests that were late before they asked for a place.
+    /// The number of the flow's requests that were due for refusal before they asked for a place,
+    /// because they had waited so long for a turn.
     unread: u32,
 }
 
 impl LateFlows {
-    /// Notes a request that has waited from `since`, and returns true if it must be refused. A flow's
-    /// first request, with none in flight, may wait longer, because it waits only for other flows.
+    /// Records a request that has waited from `since`, and returns true if the request must be refused.
+    ///
+    /// `is_first` is true for the oldest request of a flow that has no work in flight. Such a request
+    /// may wait longer, because only other flows delay it.
     pub(super) fn refuses(
         &mut self,
         now: Duration,
@@ -72,8 +86,8 @@ impl LateFlows {
         (flow, since): (FlowId, Duration),
         is_first: bool,
     ) -> bool {
-        // A full window frees its places within about one target, so a wait of a few targets is
-        // normal.
+        // A request counts as late only after 2.5 targets. A full window takes about one target to free
+        // its places, so a shorter wait is normal.
         let prompt = (target * 5 / 2).max(if is_first { BURST / 2 } else { Duration::ZERO });
         let is_unknown = || self.0.len() >= MAX_LATE_FLOWS && !self.0.contains_key(&flow);
         if now < since + prompt || is_unknown() {
@@ -94,8 +108,8 @@ impl LateFlows {
         refuses
     }
 
-    /// Like [`refuses`](Self::refuses), for a request that has spent its time waiting for a turn. A
-    /// flow with few such requests has waited for other flows, and is not refused.
+    /// Like [`refuses`](Self::refuses), for a request that has so far waited only for a turn. A flow
+    /// with few such late requests is not refused, because other flows have caused the delay.
     pub(super) fn refuses_unread(
         &mut self,
         now: Duration,
@@ -114,25 +128,26 @@ impl LateFlows {
     }
 }
 
-/// The decision to refuse.
+/// The decision to refuse a request, with the interval over which retries are spread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Overloaded {
     spread_ms: u64,
 }
 
 impl Overloaded {
-    /// The refusal with the shortest delays.
+    /// The refusal with the shortest retry delays.
     pub const BRIEFLY: Self = Self {
         spread_ms: RETRY_SPREAD_MS.0,
     };
 
-    /// Returns the client's delay, given a random number.
+    /// Returns how long the client should wait before it retries. `random` is any random number.
     pub fn retry_after_ms(self, random: u64) -> u64 {
         MIN_RETRY_MS + random % self.spread_ms
     }
 }
 
-/// The recent decisions of a stage. Both counts are halved every second.
+/// Counts the requests that a stage has recently admitted and refused. Both counts are halved every
+/// second.
 #[derive(Debug, Default)]
 pub(super) struct Demand {
     second: u64,
@@ -148,7 +163,8 @@ impl Demand {
         self.admitted += 1;
     }
 
-    /// Spreads retries over about the time that the stage needs for all who want a place.
+    /// Records and returns a refusal. Retries are spread over about the time that the stage needs to
+    /// serve all waiting and recently refused requests.
     pub(super) fn refuse(&mut self, now: Duration, wait: Wait, waiting: usize) -> Overloaded {
         self.age(now);
         self.refused += 1;

@@ -1,4 +1,4 @@
-//! Tells an operator which work waits, and whose it is.
+//! Tells an operator which classes of work are waiting, and for which clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::id::NodeId;
 /// The state of the admission queue, and its events since the previous report.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// In the order of [`Class::ALL`].
+    /// One report for each class, in the order of [`Class::ALL`].
     pub classes: [ClassReport; Class::ALL.len()],
     pub target: Duration,
     /// The leaders for which publishes wait, because even the smallest window misses the target.
@@ -39,7 +39,8 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// `longest_wait` is that of the items that have left the queue.
+    /// Adds a queue to the totals. `longest_wait` is the longest wait among the items that have left
+    /// the queue since the previous report.
     pub(super) fn add<T>(&mut self, now: Duration, queue: &FairQueue<T>, longest_wait: Duration) {
         self.delay = self.delay.max(longest_wait).max(queue.round_time(now));
         for (flow, count) in queue.flows() {

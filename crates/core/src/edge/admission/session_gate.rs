@@ -1,14 +1,17 @@
-//! Paces new sessions while the reads of earlier ones are backed up.
+//! Paces new sessions while the reads of earlier sessions are backed up.
 //!
-//! If all users of a storm were let in, they would share the node equally, and all would time out
-//! before any had caught up.
+//! If a crowd of connecting users were all admitted at once, they would share the node equally, and all
+//! would time out before any had caught up.
+//!
+//! A *tick* is one call of `Windows::tick`, every 25 ms. The *quota* is the number of waiting sessions
+//! that may open in a tick.
 
-/// A session opens at least once in this many ticks, so that slow reads cannot lock out all new
-/// clients.
+/// After this many ticks in which no session has opened, one session opens anyway, so that slow reads
+/// cannot lock out all new clients.
 const MAX_CLOSED_TICKS: u32 = 8;
-/// The highest quota, which is more sessions than any node can open in a tick.
+/// The upper bound for the number of sessions that may open in a tick. No node can open that many.
 const MAX_PER_TICK: usize = 4_096;
-/// The first quota, which is slightly fewer sessions than one core serves in a tick.
+/// The number of sessions that may open in the first tick. One core can serve slightly more.
 const INITIAL_PER_TICK: usize = 4;
 
 /// The number of waiting sessions that may open in a tick.
@@ -32,12 +35,13 @@ impl SessionGate {
         self.quota
     }
 
-    /// Returns true if one session must open although its reads will be slow.
+    /// Returns true if no session has opened for so long that one session must open despite slow reads.
     pub(super) fn is_starved(&self) -> bool {
         self.closed_ticks >= MAX_CLOSED_TICKS
     }
 
-    /// Raises the quota by an eighth if it was used up, and otherwise lowers it by a quarter.
+    /// Adapts the number of sessions that may open in the next tick. The number rises by an eighth if
+    /// `opened` has reached it, and otherwise falls by a quarter.
     pub(super) fn on_tick(&mut self, opened: usize) {
         let next = match opened >= self.quota {
             true => self.quota + self.quota.div_ceil(8),

@@ -1,7 +1,8 @@
 //! Orders the client tasks that wait for the CPU.
 //!
-//! A *pass* is one round through the runtime's run queue. Client tasks get a budget of time in each
-//! pass, and those beyond it wait here. A task of raft therefore waits for one budget at most.
+//! A *pass* is one round through the runtime's run queue. Client tasks get a *time budget* in each
+//! pass, and the tasks that do not fit wait in [`Turns`]. Client tasks therefore delay a raft task by
+//! one time budget at most.
 
 use std::time::Duration;
 
@@ -16,12 +17,13 @@ const BUDGET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_m
 const TYPICAL_TURN: Duration = Duration::from_micros(50);
 /// A turn counts as at least this long, which limits the number of tasks in a pass.
 const SHORTEST_TURN: Duration = Duration::from_micros(10);
-/// A turn counts as at most this long, because a longer one was probably interrupted by the kernel.
+/// A turn counts as at most this long, because a longer turn was probably interrupted by the kernel.
 const LONGEST_TURN: Duration = Duration::from_millis(10);
-/// A class's average follows about this many turns, which evens out those that the kernel interrupted.
+/// The moving average of a class's turn length covers about this many turns, so that a turn which the
+/// kernel interrupted has little effect.
 const AVERAGED_TURNS: u32 = 64;
 
-/// The tasks that wait for a turn. `T` wakes one of them.
+/// The tasks that wait for a turn. `T` is the handle that wakes a task.
 #[derive(Debug)]
 pub struct Turns<T> {
     classes: [ClassQueue<T>; Class::ALL.len()],
@@ -32,11 +34,13 @@ pub struct Turns<T> {
 #[derive(Debug)]
 struct ClassQueue<T> {
     tasks: FairQueue<T>,
-    /// The time that the class has received. The class with the least goes next.
+    /// The estimated CPU time that the class has received. The waiting class with the least time goes
+    /// next.
     served: Duration,
     average_turn: Duration,
     longest_wait: Duration,
-    /// Whether the last task was the newest of its flow, in a class that alternates.
+    /// Whether the last dequeued task was the newest of its flow, if the class alternates between a
+    /// flow's newest and oldest task. `None` if the class always takes the oldest task.
     took_newest: Option<bool>,
 }
 
@@ -83,8 +87,8 @@ impl<T> Turns<T> {
         }
     }
 
-    /// Queues a task. An urgent one continues work that has been admitted, and
-    /// goes before the others of its flow.
+    /// Queues a task. An urgent task continues work that has already been admitted, and goes before the
+    /// other tasks of its flow.
     pub fn push(
         &mut self,
         now: Duration,
@@ -93,7 +97,8 @@ impl<T> Turns<T> {
         task: T,
     ) -> Ticket {
         let queue = &mut self.classes[class as usize];
-        // A class does not save up the time in which it was idle.
+        // Advance an idle class to the `served` time of the busy classes. Otherwise the class could
+        // save up its idle time, and then starve the other classes.
         queue.served = queue.served.max(self.virtual_time);
         let since = (!is_urgent).then_some(now);
         queue.tasks.push(now, flow, since, 1, task)

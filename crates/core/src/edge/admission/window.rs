@@ -14,18 +14,19 @@ use crate::injected::bug;
 const BYTES_PER_WEIGHT: u64 = 4 << 10;
 /// The smallest limit. Smaller windows would make the entries of the log too small to be efficient.
 const MIN_LIMIT: u64 = 64;
-/// The smallest limit for publishes while sessions wait. The same brokers serve the reads of those
-/// sessions, which then matter more than large entries.
+/// The smallest limit of a publish window while sessions wait to open. The same brokers serve publishes
+/// and the sessions' reads, and the reads then matter more than large, efficient log entries.
 const CONTENDED_MIN_LIMIT: u64 = 8;
 /// A flow is light while it has at most this weight in a window.
 const LIGHT: u64 = 8;
-/// The first limit. Three nodes have nine windows for publishes, and even on one shared core they
-/// complete that much work in about one target.
+/// The initial limit of a window for calls to one node. A cluster of three nodes has nine publish
+/// windows, and completes nine times this weight in about one target, even on one shared core.
 const INITIAL_LIMIT: u64 = 128;
-/// The highest limit. It is half of the backlog at which a leader stops reading from an edge's
-/// link.
+/// The highest limit of a window. The value is half of the backlog at which a leader stops reading from
+/// an edge's link.
 const MAX_LIMIT: u64 = 4_096;
-/// A stream that has waited may submit this weight in a row, so that it is not woken for each message.
+/// The weight that a client's publish stream may submit in a row after waiting for a place, so that the
+/// stream's task is not woken for each message.
 pub const QUANTUM: u64 = 64;
 /// A period lasts this many targets, which is as long as a leader's lease.
 const TARGETS_PER_PERIOD: u32 = 10;
@@ -33,13 +34,14 @@ const TARGETS_PER_PERIOD: u32 = 10;
 /// The size of a piece of work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// The number of small messages that take as much time.
+    /// The work's cost, as the number of small messages that would take the same time.
     pub weight: u64,
     pub bytes: u64,
 }
 
 impl Load {
-    /// A large request counts as at most this weight, because it submits its messages a window at a time.
+    /// A large publish request counts as at most this weight, because the request submits only as many
+    /// messages at a time as the leaders' windows admit.
     pub const MAX_BULK: u64 = 512;
 
     /// Returns the load of one message or read.
@@ -49,7 +51,7 @@ impl Load {
     }
 }
 
-/// The result of a piece of work, whose duration adapts its window.
+/// Describes a finished piece of work. The window adapts its limit to the time since `sent`.
 #[derive(Clone, Copy, Debug)]
 pub struct Response {
     pub sent: Duration,
@@ -57,7 +59,8 @@ pub struct Response {
     pub needed_majority: bool,
 }
 
-/// The share of a window that a piece of work holds. It must be returned exactly once.
+/// The part of a window that a piece of work holds. A place must be returned to its window exactly
+/// once.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Place {
     pub(super) stage: Stage,
@@ -84,7 +87,8 @@ pub(super) struct Window {
     by_flow: HashMap<FlowId, u64, FixedState>,
     round: Round,
     baseline: Baseline,
-    /// True if the window was full and too slow at its smallest limit, since the last report.
+    /// True if, since the last report, the window was full at [`MIN_LIMIT`] and its responses still
+    /// missed the target.
     pub(super) was_too_slow: bool,
 }
 
@@ -130,7 +134,8 @@ impl Window {
         }
         let length = self.target * TARGETS_PER_PERIOD;
         if now >= self.period_end + length && self.by_flow.is_empty() {
-            // The limit says nothing about the load that follows a pause.
+            // Reset the limit after an idle period. A limit that was adapted to the earlier load says
+            // nothing about the next load.
             (self.limit, self.round) = (initial_limit(self.stage), Round::default());
         }
         self.period_end = now + length;
@@ -145,13 +150,15 @@ impl Window {
         self.held[0].weight + self.held[1].weight
     }
 
-    /// Returns true if the window is below its limit plus `slack`. Work of any size then fits.
+    /// Returns true if the weight in flight is below the limit plus `slack`, and the bytes in flight
+    /// are below `max_bytes`. The window then has room for one more piece of work of any size.
     pub(super) fn has_room(&self, slack: u64) -> bool {
         let bytes = self.held[0].bytes + self.held[1].bytes;
         self.weight() < self.limit + slack && bytes < self.max_bytes
     }
 
-    /// Returns true if the flow has so little in flight that it need not wait for the others.
+    /// Returns true if the flow may take an express place: the flow is light even with `load` added,
+    /// and the window has express places left.
     pub(super) fn has_express_room(&self, flow: FlowId, load: Load) -> bool {
         let (of_flow, of_all) = match self.stage.is_call() {
             true => (LIGHT, 4 * LIGHT),
@@ -213,8 +220,8 @@ impl Window {
         }
         let (mean, peak) = (round.total_time / round.responses, round.peak);
         let target = match self.stage == Stage::Bulk {
-            // A large request may take a few round trips to submit. More of them at a time would only
-            // make each one slower.
+            // Large requests get a longer target, because submitting one request may take a few round
+            // trips. Admitting more requests than meet this target would only slow each request down.
             true => self.target * 4,
             false => self.baseline.target(self.target),
         };
@@ -235,7 +242,8 @@ impl Window {
         };
     }
 
-    /// `fitting` is the limit at which the last round would have met the target.
+    /// Returns the limit for the next round. `fitting` is the limit at which the last round would have
+    /// met the target, and `peak` is the highest weight that was in flight in that round.
     fn next_limit(&self, fitting: u64, peak: u64) -> u64 {
         let limit = self.limit;
         if fitting < limit || peak >= limit {
@@ -243,7 +251,8 @@ impl Window {
             // limit.
             limit.midpoint(fitting).min(limit + limit / 4)
         } else if peak < limit / 2 && limit > initial_limit(self.stage) {
-            // A limit that is not used has not been shown to meet the target.
+            // Lower a limit that is mostly unused, because no response shows that a full window of this
+            // size would meet the target.
             limit - limit / 8
         } else {
             limit

@@ -12,11 +12,12 @@ use super::window::{Load, Place, QUANTUM, Response, Window};
 use super::{Class, Stage, Turns};
 use crate::injected::bug;
 
-/// At this many waiters in a stage, flows that already wait there are refused at once. Other flows
-/// are limited by the number of connections.
+/// Once this many requests wait at a stage, new requests of flows that already wait there are refused
+/// at once. Other flows may still queue a request, because the number of connections bounds their
+/// number.
 const MAX_WAITING: usize = 32_768;
-/// A session's first request may wait at least this long, even if the handshake has used up the 4 s
-/// of [`Wait::Long`]. The sum is below the 5 s that the client libraries allow.
+/// A session's first request may wait at least this long, even if the handshake has used up the 4 s of
+/// [`Wait::Long`]. Both waits together stay below the client libraries' timeout of 5 s.
 const FIRST_REQUEST_WAIT: Duration = Duration::from_millis(750);
 
 /// A request for a place.
@@ -27,7 +28,8 @@ pub struct Request<'a> {
     pub load: Load,
     /// The number of further messages that the same stream of publishes has ready.
     pub backlog: u64,
-    /// True if the request's stream has waited, and has not yet used up its [`QUANTUM`].
+    /// True if the request's publish stream was admitted after a wait, and has submitted less than its
+    /// [`QUANTUM`] since. The request may then go ahead of the waiting requests.
     pub has_quantum: bool,
     pub wait: Wait,
     /// When the work arrived at the node, which decides its order within the flow.
@@ -51,8 +53,8 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Creates the request for the first message of a session that arrived at `since`. The session
-    /// keeps its place in the order, and its earlier wait counts towards the limit.
+    /// Creates the request for the first message of a session that arrived at `since`. The request's
+    /// position in the queue and its deadline both count from the session's arrival.
     pub fn first_of_session(flow: &'a Flow, since: Duration, now: Duration) -> Self {
         let request = Self::new(Stage::Session, flow, Wait::Long, since);
         Self {
@@ -61,7 +63,8 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Returns the weight that the request's stream may submit if it has to wait first.
+    /// Returns the weight that the request is granted after a wait. The weight also covers further
+    /// messages that the same publish stream has ready, up to [`QUANTUM`].
     pub fn quantum(&self) -> u64 {
         let all = self.load.weight.saturating_mul(1 + self.backlog);
         all.min(QUANTUM).max(self.load.weight)
@@ -73,8 +76,8 @@ impl<'a> Request<'a> {
 pub enum Entry {
     Admitted(Place),
     Refused(Overloaded),
-    /// The decision will be among [`Windows::take_decisions`]. Its place has the weight of
-    /// [`Request::quantum`] until [`Windows::reduce`] is called.
+    /// The request is queued, and [`Windows::take_decisions`] will return the decision. A granted place
+    /// has the weight of [`Request::quantum`] until [`Windows::reduce`] is called.
     Waiting(Ticket),
 }
 
@@ -85,7 +88,8 @@ type Decision<T> = (T, Result<Place, Overloaded>);
 pub struct Windows<T> {
     target: Duration,
     max_bytes: u64,
-    /// The stages are never removed, but each node that has been a member adds at most three.
+    /// The window and queue of each stage. Stages are never removed, but the map stays small: each node
+    /// that has ever been in the cluster adds at most three stages.
     stages: BTreeMap<Stage, StageQueue<T>>,
     late: LateFlows,
     gate: SessionGate,
@@ -157,7 +161,8 @@ impl<T> Windows<T> {
             return Entry::Admitted(place);
         }
         let is_crowded = queue.waiters.len() >= MAX_WAITING && queue.waiters.has_flow(flow);
-        // Waiting for a lost shard would hold up the stream's messages for all other shards.
+        // A message for a shard without a leader is refused instead of queued. While the message
+        // waited, its publish stream could not send messages to any other shard.
         if is_late || is_crowded || stage == Stage::Leaderless || deadline <= now {
             return Entry::Refused(queue.demand.refuse(now, wait, queue.waiters.len()));
         }
@@ -174,7 +179,8 @@ impl<T> Windows<T> {
         Entry::Waiting(ticket)
     }
 
-    /// Refuses a read that has timed out, if it may have spent its time in one of the queues.
+    /// Returns a refusal for a read that has timed out, if overload may be the cause. Overload is
+    /// assumed if requests wait at any stage that is not for publishes.
     pub fn refuse_if_queued(&mut self, now: Duration) -> Option<Overloaded> {
         let mut stages = self.stages.iter_mut();
         let (_, queue) = stages
@@ -266,7 +272,7 @@ impl<T> Windows<T> {
         sessions.is_some_and(|queue| !queue.waiters.is_empty())
     }
 
-    /// Gives the free room of a window to those that wait.
+    /// Admits waiting requests for as long as the stage's window has room.
     fn fill(&mut self, now: Duration, stage: Stage) {
         let Some(queue) = self.stages.get_mut(&stage) else {
             return;
@@ -280,7 +286,8 @@ impl<T> Windows<T> {
         }
     }
 
-    /// A session needs several turns and reads in a row, so each may wait for only half a target.
+    /// Returns true if a read of this flow would wait for over half a target, for a turn or for a
+    /// place. The threshold is low because a new session needs several turns and reads in a row.
     fn are_reads_slow<W>(&self, now: Duration, turns: &Turns<W>, flow: FlowId) -> bool {
         let is_read = |(stage, _): &(&Stage, _)| stage.class() == Class::Read;
         let reads = self.stages.iter().filter(is_read);

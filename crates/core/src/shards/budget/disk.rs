@@ -1,7 +1,7 @@
 //! Decides what a shard does when its files exceed its share of the disk budget.
 //!
 //! A trim cannot be undone, so it follows only from a [`Tally`] of every retained message.
-//! [`fair`](crate::fair) decides who loses them.
+//! [`fair`](crate::fair) decides which topics lose messages.
 
 use crate::extent::{Extent, Stamp};
 use crate::fair::{Cut, Piece, Planner, Reach, Tenants};
@@ -15,11 +15,16 @@ use crate::shard::Command;
 mod tests;
 
 /// The headroom of a trim is 1/N of the capacity that is not protected, so that the files are not
-/// counted and rewritten for every new message. I1 limits the headroom: at 7/8 of the share, a
-/// flood still holds 47.5 %, and so remains larger than neighbours that hold 40 %.
+/// counted and rewritten for every new message.
+///
+/// I1 limits the headroom, because a flooding prefix must stay larger than the other topics, which may
+/// hold 40 % of the share. After a trim to 87.5 % of the share, the flood still holds 47.5 %.
 const HEADROOM_DIVISOR: u64 = 8;
-/// Unprotected messages have room in 1/N of the share, so that a flood of protected bytes cannot
-/// push them all out. A trim leaves 7/8 of this quarter, which is above the 20 % that I1 promises.
+/// Unprotected messages always have room in 1/N of the share, so that a flood of protected bytes cannot
+/// displace all of them.
+///
+/// A trim leaves 7/8 of this room, or about 22 % of the share. I1 promises the other topics 20 % during
+/// such a flood.
 const UNPROTECTED_DIVISOR: u64 = 4;
 
 /// A stored message that its topic retains.
@@ -29,11 +34,12 @@ pub struct Kept {
     pub stamp: Stamp,
     /// The bytes that the message takes in its file after a rewrite.
     pub bytes: u64,
-    /// True if the message is deleted. Only its header is stored, so trimming it loses nothing.
+    /// True if the message is deleted. Its content is no longer stored, so readers lose nothing if the
+    /// message is trimmed.
     pub is_deleted: bool,
 }
 
-/// A file of messages, or all files of rows.
+/// The size of one file of messages, or the total size of all files of rows.
 #[derive(Clone, Copy, Debug)]
 pub struct File {
     pub length: u64,
@@ -54,26 +60,27 @@ pub enum Action {
     },
 }
 
-/// A trim, and the number of counted messages that it takes.
+/// A trim, and the number of counted messages that the trim removes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trim {
     pub action: Action,
     pub messages: u64,
 }
 
-/// What brings a shard's files within their [capacity](Contents::capacity).
+/// The decision on how to bring a shard's files within their [capacity](Contents::capacity).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Plan {
     /// All retained messages fit, once the files with these indexes are rewritten.
     Rewrite(Vec<usize>),
     /// The leader makes these trims in order. If they free too little, the next round trims again.
     Trim(Vec<Trim>),
-    /// The protected bytes exceed the share, below the feature level that has a reserve for them. No
-    /// trim would cure that, so all publishes are refused instead.
+    /// The protected bytes alone exceed the share, and the shard's feature level is too low to let the
+    /// capacity exceed the share. No trim could free enough space, so all publishes are refused
+    /// instead.
     Full,
 }
 
-/// What a tally has found.
+/// A summary of what a shard's files contain, according to a count.
 #[derive(Clone, Debug, Default)]
 pub struct Contents {
     /// The bytes of the rows, of the values and of what `retain_last` keeps.
@@ -102,8 +109,8 @@ struct Current {
     stream: Epoch,
     head: Offset,
     kept_from: Offset,
-    /// The total cost of all messages that the topic has had. [`Command::Shrink`] uses the same
-    /// unit.
+    /// The total cost of all messages that the topic has had. [`Command::Shrink`] measures a topic by
+    /// cost too, and not by its bytes on disk.
     cost: u64,
 }
 
@@ -112,7 +119,8 @@ struct Current {
 pub struct Tally {
     share: u64,
     level: u32,
-    /// The counted bytes that `retain_last` does not protect, and the newest entry among them.
+    /// The bytes of the counted messages that `retain_last` does not protect. `newest_entry` is the log
+    /// entry of the newest such message.
     trimmable: u64,
     newest_entry: u64,
     current: Current,
@@ -137,11 +145,12 @@ impl Tally {
         }
     }
 
-    /// Starts the next topic in name order, whether or not it has messages. `extent` has the cuts
-    /// that hold at the checkpoint.
+    /// Starts counting the next topic in name order. Call this for topics without messages too.
+    /// `extent` must include all cuts that are in effect at the checkpoint.
     pub fn begin_topic(&mut self, name: &TopicName, head: Offset, extent: &Extent, row_bytes: u64) {
         self.planner.begin_topic(name);
-        // The cost of the values is near enough to their size in the files to tell who holds them.
+        // The cost of the topic's values stands in for their size on disk. The estimate is close enough
+        // to tell which topics hold the protected bytes.
         self.planner.add_protected(row_bytes + extent.values.bytes);
         self.current = Current {
             stream: extent.stream,
@@ -168,8 +177,8 @@ impl Tally {
             age: kept.stamp.entry,
             bytes: kept.bytes,
             messages: u64::from(!kept.is_deleted),
-            // A topic's newest message gets no mark, so that it goes only when a prefix is trimmed
-            // by age.
+            // A single topic can be cut only at a mark. The topic's newest message gets no mark, so the
+            // message is removed only when a whole prefix is trimmed by age.
             mark: (kept.offset < topic.head).then_some(mark),
         });
     }
@@ -236,8 +245,8 @@ fn to_trim(Cut { reach, messages }: Cut<Mark>, level: u32) -> Trim {
     Trim { action, messages }
 }
 
-/// Returns the files to rewrite so that the total length is within `share`. Those that free the
-/// most for each copied byte come first.
+/// Returns the indexes of the files to rewrite so that the total length is within `share`. The files
+/// that free the most space for each copied byte come first.
 fn to_rewrite(files: &[File], share: u64) -> Vec<usize> {
     let dead = |at: usize| files[at].length.saturating_sub(files[at].live);
     let mut chosen: Vec<usize> = (0..files.len()).filter(|at| dead(*at) > 0).collect();

@@ -1,7 +1,8 @@
 //! Decides whether a node's new budget may enter the view without an operator's confirmation.
 //!
-//! The smallest share of a shard applies to all its replicas. So the view keeps a node's previous
-//! budget for as long as the new one would trim stored messages.
+//! All replicas of a shard use the smallest share among their nodes, so one node's low budget trims
+//! messages on every replica. The view therefore keeps a node's previous budget for as long as the new
+//! budget would trim stored messages.
 
 use crate::id::{Generation, NodeId, ShardId};
 use crate::level::ON_DISK;
@@ -32,7 +33,8 @@ impl Budget {
         }
     }
 
-    /// Returns the bytes that the view has for a node, or 0 if it has reported none.
+    /// Returns the size of this budget that the view records for a node, or 0 if the node has not
+    /// reported the budget.
     pub fn of(self, node: &Node) -> u64 {
         match self {
             Self::Memory => node.history_budget,
@@ -57,14 +59,15 @@ impl Budget {
     }
 }
 
-/// A budget that waits for confirmation.
+/// A node's new budget that would trim messages, and so waits for an operator's confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unconfirmed {
     pub budget: Budget,
     pub bytes: u64,
-    /// The value that applies meanwhile, or 0 if the node limits nothing.
+    /// The budget that applies until the confirmation, or 0 if the view has no budget for the node.
     pub current: u64,
-    /// The number of shards that would exceed their share, and the sum of what they exceed it by.
+    /// The number of shards that would exceed their new share. `excess` is the sum of their bytes above
+    /// that share.
     pub shards: u32,
     pub excess: u64,
 }

@@ -13,15 +13,15 @@ mod tests;
 pub struct Held {
     pub topic: TopicName,
     pub bytes: u64,
-    /// The stream's place in the order by age. The longer a stream has had the same oldest message,
-    /// the lower is its turn.
+    /// The stream's place in the order by age. The longer the stream's oldest message has stayed the
+    /// same, the lower the value.
     pub turn: u64,
 }
 
 /// The result of [`choose_trims`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trims {
-    /// The bytes that each topic drops, the lowest turn first.
+    /// The bytes that each topic must drop, in ascending order of [`Held::turn`].
     pub topics: Vec<(TopicName, u64)>,
     /// The prefix that fills the share, if there is one.
     pub heaviest: Option<String>,

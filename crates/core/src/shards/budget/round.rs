@@ -1,7 +1,8 @@
 //! Decides the steps by which one replica keeps its files within its share of the disk.
 //!
 //! The caller begins a [`Round`], and carries out each [`Next`] until [`Next::Done`]. After an error
-//! it drops the round. The [`Schedule`] has the state that outlasts a round.
+//! the caller drops the round. The [`Schedule`] has the state that outlasts a round, such as the
+//! *pause*: a time after a round in which the files are not read again.
 
 use std::time::Duration;
 
@@ -10,15 +11,20 @@ use super::disk::{Plan, Trim};
 #[cfg(test)]
 mod tests;
 
-/// The shortest pause after a round, so that a small shard is not counted continuously either.
+/// The shortest pause after a round. Without a minimum, a small shard, which is quick to count, would
+/// be counted almost continuously.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
-/// The pause also lasts N times as long as reclaiming and counting took. A count reads every file,
-/// and this keeps a shard that stays full from spending more than a tenth of the time on counts.
+/// The pause after a round is extended by N times the time spent on reclaiming and counting. A count
+/// reads every file, so a shard that stays full should spend at most a tenth of its time on counts.
 const PAUSE_FACTOR: u32 = 10;
-/// The *slack* is 1/N of the share. Files that grow by the slack end a pause, which can last minutes.
-/// A follower counts only above its share plus the slack: below, it usually awaits its leader's trim.
+/// The *slack* is the growth of the files that is tolerated without a count: 1/N of the share.
+///
+/// The pause between rounds can last minutes, so it ends early if the files grow by more than the
+/// slack. A follower counts only above its share plus the slack, because its leader's next trim usually
+/// removes a smaller excess.
 const SLACK_DIVISOR: u64 = 32;
-/// How many counts in a row may be discarded as outdated. Steady deletions must not stop the trims.
+/// How many counts in a row may be discarded because space may have been freed during the count.
+/// Without a limit, steady deletions would prevent every trim.
 const MAX_RECOUNTS: u32 = 2;
 
 /// The state of the replica at the moment of a decision.
@@ -33,12 +39,14 @@ pub struct Status {
     pub is_held: bool,
 }
 
-/// What a leader asks of a round. A follower has the default.
+/// What a leader asks of a round. A follower passes the default value, which asks for nothing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Needs {
-    /// True if the estimate of the protected bytes needs a count, even within the share.
+    /// True if the leader needs a count to correct its estimate of the protected bytes, even if the
+    /// files are within the share.
     pub wants_count: bool,
-    /// True if publishes may be refused until the round has run, so that no pause applies.
+    /// True if publishes may be refused until the round has run. The round then ignores the pause
+    /// between rounds.
     pub is_urgent: bool,
 }
 
@@ -63,11 +71,12 @@ pub enum Next {
     ClearFull,
     /// Count the files. Then call [`Schedule::update_share`] and [`Round::on_count`].
     Count,
-    /// Pass the count to the leader's pools.
+    /// Report the result of the count to the leader's pools, which decide whether to refuse publishes.
     RecordCount {
         /// True if all publishes must be refused, for [`Plan::Full`].
         is_full: bool,
-        /// The size below which the budget will not bring the files.
+        /// The total file size that may remain after reclaiming and trimming, or `u64::MAX` if the size
+        /// is unknown.
         kept: u64,
     },
     /// Rewrite the counted files with these indexes.
@@ -77,7 +86,8 @@ pub enum Next {
     Done,
 }
 
-/// A time in which only urgent rounds read the files. The default has ended.
+/// A time after a round in which only urgent rounds read the files. The default value is a pause that
+/// has already ended.
 #[derive(Debug, Default)]
 struct Pause {
     until: Duration,
@@ -85,7 +95,8 @@ struct Pause {
     max_bytes: u64,
 }
 
-/// A proposed `Floor` without a result. Its entry may be applied even if the proposal has failed.
+/// A `Floor` command that was proposed, but is not known to have succeeded. The command may still be
+/// applied, and trim messages, after the proposal has returned an error.
 #[derive(Debug)]
 struct UncertainFloor {
     floor: u64,
@@ -105,7 +116,8 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Returns the shard's share, and calls `compute` only for a new view. A new share ends the pause.
+    /// Returns the shard's share, and calls `compute` only if the view's version has changed. A changed
+    /// share ends the pause between rounds.
     pub fn update_share(&mut self, view_version: u64, compute: impl FnOnce() -> u64) -> u64 {
         if self.view_version.replace(view_version) != Some(view_version) {
             let share = compute();
@@ -127,14 +139,15 @@ impl Schedule {
         self.uncertain = None;
     }
 
-    /// Returns the messages that a failed proposal has trimmed after all, given the shard's floor.
+    /// Returns the number of messages trimmed by a `Floor` command that was applied although its
+    /// proposal returned an error, or else 0. `floor` is the shard's current floor.
     pub fn take_unreported(&mut self, floor: u64) -> u64 {
         let applied = self.uncertain.take_if(|proposed| proposed.floor <= floor);
         applied.map_or(0, |proposed| proposed.messages)
     }
 }
 
-/// What the caller has done last.
+/// The step of the round that the caller has carried out last.
 #[derive(Debug)]
 enum Phase {
     Began,
@@ -259,7 +272,8 @@ impl Round {
             return self.follow_plan(schedule, status, count);
         }
         let is_full = count.plan == Plan::Full;
-        // A damaged file cannot be rewritten, so nobody knows how small the files can become.
+        // A damaged file cannot be rewritten, so the size to which the files can shrink is unknown.
+        // `u64::MAX` stands for an unknown size.
         let kept = if count.has_damage {
             u64::MAX
         } else if is_full {
@@ -275,7 +289,8 @@ impl Round {
         let Count { plan, capacity, .. } = count;
         match plan {
             Plan::Rewrite(files) => self.enter(Phase::Rewritten, Next::Rewrite(files)),
-            // A restored cluster may have too small a budget. The hold leaves time to raise it.
+            // A held cluster does not trim. The restored nodes may have too small a budget, and the
+            // operator can raise the budget before resuming the cluster.
             Plan::Trim(trims) if self.leads && !status.is_held => {
                 self.enter(Phase::Trimmed { capacity }, Next::Trim(trims))
             }

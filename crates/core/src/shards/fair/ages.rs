@@ -6,8 +6,8 @@
 /// The distance of an age from the oldest is rounded to this many significant bits. The oldest
 /// 2,048 ages thus have a span each, and every doubling of the distance adds about 1,024 spans.
 const DISTANCE_BITS: u32 = 11;
-/// Spans are sorted and joined whenever their number has doubled, which spreads the cost of
-/// sorting. Fewer spans than this are not worth a sort.
+/// Spans are sorted and joined whenever their number has doubled, which spreads the cost of sorting.
+/// Adding a span never starts a sort while there are fewer than this many spans.
 const MIN_UNSORTED: usize = 4_096;
 
 /// The totals of the pieces in a range of ages.
@@ -30,9 +30,11 @@ impl AgeSpan {
         self.messages += other.messages;
     }
 
-    /// Returns true if `other`, which must not begin earlier, overlaps this span or rounds to the
-    /// same age. Rounding is to powers of two, so spans that were built with different `oldest`
-    /// nest.
+    /// Returns true if `other` overlaps this span or rounds to the same age. `other` must not begin
+    /// before this span.
+    ///
+    /// Ages are rounded to multiples of a power of two. The ranges for different values of `oldest`
+    /// therefore contain each other, and never overlap partly.
     pub(super) fn is_near(&self, other: &Self, oldest: u64) -> bool {
         let distance = self.first.saturating_sub(oldest);
         let shift = (u64::BITS - distance.leading_zeros()).saturating_sub(DISTANCE_BITS);
@@ -63,7 +65,8 @@ impl Ages {
     }
 
     pub(super) fn append(&mut self, mut other: Self) {
-        // Moving the shorter list of spans keeps long chains of prefixes cheap.
+        // Move the shorter list of spans into the longer list. Otherwise a long list would be copied
+        // once for every prefix of a deeply nested name.
         if other.spans.len() > self.spans.len() {
             std::mem::swap(self, &mut other);
         }

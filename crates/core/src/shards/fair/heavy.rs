@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::tenants::{Tenants, label};
 
-/// A branch is heavy above 1/N of the limit, so only a few siblings can be heavy at once. The
-/// conditions of I2 and the text of refusals both name this quarter.
+/// A branch is heavy above 1/N of the limit, so only a few siblings can be heavy at once. I2 and the
+/// error message of a refusal both say "a quarter", and must change with this value.
 const HEAVY_DIVISOR: u64 = 4;
-/// Deeper branches are not looked for, so that long names cannot make the search slow.
+/// The search for heavy branches stops at this depth, so that long names cannot make the search slow.
 const MAX_LEVELS: usize = 8;
 
 /// The heavy branches of a pool.
@@ -19,7 +19,8 @@ pub(super) struct Heavy {
 }
 
 impl Heavy {
-    /// `holders` are names with what they hold, in any order. A name may be repeated.
+    /// Finds the heavy branches. `holders` are names with the amounts that they hold, in any order. A
+    /// name may be repeated.
     pub(super) fn find<'a>(
         holders: impl IntoIterator<Item = (&'a str, u64)>,
         limit: u64,
@@ -57,8 +58,8 @@ impl Heavy {
         self.levels.iter().filter(|level| !level.is_empty()).count()
     }
 
-    /// Descends from the root to the heaviest child while there is a heavy one, and names the last
-    /// branch.
+    /// Returns the name of the branch that fills the pool. The search starts at the root, and descends
+    /// to the heaviest child until a branch has no heavy child.
     pub(super) fn heaviest(&self) -> Option<String> {
         let mut found = None;
         for (depth, level) in self.levels.iter().enumerate() {

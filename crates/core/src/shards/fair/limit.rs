@@ -56,8 +56,8 @@ impl PrefixLimit {
         self.reserve.usage(pool, fill)
     }
 
-    /// Chooses the limit so that the prefix which fills the pool is refused from `used` on. The
-    /// limit is at least `least`.
+    /// Chooses the limit so that the prefix which fills the pool is refused once the pool's usage is
+    /// `used` or more. The limit is at least `least`.
     pub(super) fn stop_at<'a, I>(&mut self, used: u64, least: u64, holders: impl FnOnce() -> I)
     where
         I: IntoIterator<Item = (&'a str, u64)>,
@@ -75,7 +75,8 @@ impl PrefixLimit {
         let limit = self.limit;
         let fill = Fill { used, limit };
         if self.reserve.is_outdated(fill) {
-            // A small holder is added to the next one, so a million of them cost little more than a scan.
+            // Sample the holders: skip a small holder, and add its amount to the next holder. A million
+            // small holders then cost little more than one scan.
             let mut carried = 0;
             let sample = holders().into_iter().filter_map(move |(name, held)| {
                 carried += held;

@@ -1,5 +1,5 @@
-//! A pool that the shards of one node share. None of them knows the topics of the others, so the
-//! pool itself records who holds what.
+//! A pool that the shards of one node share. No shard knows the topics of the other shards, so the pool
+//! itself records how much each topic holds.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,8 @@ use crate::name::TopicName;
 #[cfg(test)]
 mod tests;
 
-/// A handle to the pool. Clones share it. No other lock is taken while its lock is held.
+/// A handle to a node's pool. Clones refer to the same pool. No other lock is taken while the pool's
+/// lock is held.
 #[derive(Clone, Debug)]
 pub struct NodePool(Arc<Mutex<State>>);
 
@@ -27,9 +28,9 @@ struct State {
 #[derive(Clone, Copy, Debug, Default)]
 struct Held {
     amount: u64,
-    /// The part of `amount` that was added while the topic would have been refused. Member lists
-    /// grow like that, because they must show whoever joins. An overdraft uses no reserve of other
-    /// topics.
+    /// The part of `amount` that was added although the pool would have refused the topic. For example,
+    /// a member list must grow with every member that joins. Admission does not count the overdraft as
+    /// used, so that the overdraft cannot exhaust the reserve of other topics.
     overdraft: u64,
 }
 
@@ -81,8 +82,8 @@ impl NodePool {
         self.lock().limit.limit = limit;
     }
 
-    /// Sets a limit of at least `least` that stops the prefix which fills the pool where it is now.
-    /// Its neighbours have their reserve from here on.
+    /// Sets the limit so that the prefix which fills the pool cannot grow further, while other names
+    /// can still use the reserve. The limit is at least `least`.
     pub fn stop_growth(&self, least: u64) {
         let state = &mut *self.lock();
         let (used, topics) = (state.total.amount - state.total.overdraft, &state.topics);
@@ -101,7 +102,7 @@ impl NodePool {
         }
     }
 
-    /// Decides whether a topic may use more.
+    /// Decides whether a topic may use more of the pool.
     pub fn check(&self, topic: &TopicName) -> Result<(), Crowded> {
         self.lock().admit(topic, 0)
     }
@@ -115,7 +116,7 @@ impl NodePool {
         }
     }
 
-    /// Makes a topic hold one unit until the result is dropped.
+    /// Charges one unit of the pool to a topic until the returned guard is dropped.
     pub fn hold(&self, topic: &TopicName) -> Holding {
         self.resize(topic, 0, 1);
         Holding {
@@ -136,7 +137,7 @@ impl NodePool {
     }
 }
 
-/// One unit of a [`NodePool`].
+/// A guard that holds one unit of a [`NodePool`] for a topic, and releases the unit when dropped.
 #[derive(Debug)]
 pub struct Holding {
     pool: NodePool,

@@ -1,5 +1,5 @@
-//! Notices users that keep running into a limit of their own. They fill no pool, but they keep the
-//! node busy, so the operator should know.
+//! Detects users that keep reaching a per-user limit. Such users fill no shared pool, but their
+//! requests keep the node busy, so the operator should know.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -22,7 +22,7 @@ pub enum Reach<M> {
     All { below: u64 },
 }
 
-/// What one branch loses in a trim. `messages` excludes those that earlier cuts have removed.
+/// What one branch loses in a trim. `messages` excludes the messages that earlier cuts have removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut<M> {
     pub reach: Reach<M>,
@@ -54,7 +54,8 @@ pub(super) enum Owner {
     Prefix(String),
 }
 
-/// A large branch or the root, with what it holds apart from the large branches below it.
+/// A large branch or the root. Its bytes and steps exclude the bytes and steps that the plan lists for
+/// large branches further down.
 #[derive(Debug)]
 pub(super) struct Branch<M> {
     pub(super) owner: Owner,
@@ -102,7 +103,8 @@ impl<M: Copy> Plan<M> {
         let mut taken: BTreeMap<usize, TrimStep<M>> = BTreeMap::new();
         let mut freed = 0;
         for (at, step) in self.order((0..self.branches.len()).collect(), 0) {
-            // If nothing is trimmed, the next plan begins with the same step.
+            // The first step may exceed `most` even if the step is divisible. Otherwise nothing would
+            // be trimmed, and the next plan would begin with the same step.
             let may_exceed = freed < least && (freed == 0 || !step.is_divisible());
             if freed + step.span.bytes > most && !may_exceed {
                 break;
@@ -125,7 +127,8 @@ impl<M: Copy> Plan<M> {
         Heavy::find(holders, self.share, &self.tenants).heaviest()
     }
 
-    /// Returns the holders of the protected bytes. A small branch counts towards a prefix above it.
+    /// Returns the branches that hold protected bytes, with their amounts. The bytes of a small branch
+    /// are listed under its nearest large ancestor, or under the root.
     pub fn protected(&self) -> impl Iterator<Item = (&str, u64)> {
         let all = self.branches.iter().map(|one| (one.name(), one.protected));
         all.filter(|(_, bytes)| *bytes > 0)
@@ -151,10 +154,11 @@ impl<M: Copy> Plan<M> {
                 size -= step.span.bytes;
             }
         }
-        // Each step has the size of its child just before the step, so the largest child always
-        // pays.
+        // The sort key of a step is the size that its child branch has just before the step. In
+        // descending order, each step therefore trims the child that is largest at that moment.
         by_size.sort_by_key(|(size, _)| Reverse(*size));
-        // A prefix and the presence events of its rooms are two branches with one path.
+        // Merge the steps by age, because several branches can have the same path. For example, the
+        // presence events below `$events.t.` have the path of `t.`.
         own.sort_by_key(|(_, step)| step.span.first);
         let of_children = by_size.into_iter().map(|(_, step)| step);
         of_children.chain(own).collect()

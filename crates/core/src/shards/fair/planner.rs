@@ -1,28 +1,30 @@
 //! Builds a [`Plan`] from one pass over the topics in name order.
 //!
-//! When the pass leaves a large branch, the branch's oldest pieces become steps, until the rest is
-//! no longer large. That rest goes to the parent, where it competes by age. So the memory depends
-//! on the number of large branches, and not on the number of topics or messages.
+//! When the pass leaves a large branch, the branch's oldest pieces become steps, until the rest is no
+//! longer large. The remaining pieces pass to the parent, which orders the pieces of all its children
+//! by age. The planner's memory therefore depends on the number of large branches, and not on the
+//! number of topics or messages.
 
 use super::ages::{AgeSpan, Ages};
 use super::plan::{Branch, Owner, Plan, TrimStep};
 use super::tenants::Tenants;
 use crate::name::TopicName;
 
-/// A branch is large if it holds more than 1/N of the share. Only large branches have steps of
-/// their own, so a full pool has at most N of them at each depth, however many names a flood
-/// invents.
+/// A branch is large if it holds more than 1/N of the share. Only large branches have steps of their
+/// own, and a full pool has at most N large branches at each depth, however many names a flood invents.
 const LARGE_DIVISOR: u64 = 256;
-/// In a pool that holds more than this many shares, the threshold for "large" grows with the pool.
-/// That limits the memory of a plan after a budget has been lowered sharply.
+/// Once a pool holds more than N times its share, the threshold for a large branch grows with the
+/// pool's contents. The higher threshold limits the memory of a plan after a budget has been lowered
+/// sharply.
 const MAX_SHARES: u64 = 16;
 /// A large branch is trimmed in steps of about 1/N of the pool. Smaller steps would be more exact,
 /// but a plan keeps all its steps in memory.
 const STEP_DIVISOR: u64 = 4_096;
-/// A prefix with only one topic is large only above 1/N of the share. Otherwise topics such as
-/// `doc.N.body`, with one big message each, would be trimmed by size, and the newest could go
-/// first. A sixteenth is less than the 7.5 % by which a trimmed flood exceeds its neighbours under
-/// I1.
+/// A prefix with only one topic is large only above 1/N of the share.
+///
+/// Otherwise topics such as `doc.N.body`, with one big message each, would be trimmed by size, and the
+/// newest message could go first. The threshold is below the margin that I1 leaves: after a trim, a
+/// flood holds at least 7.5 % of the share more than all other topics together.
 const LONE_DIVISOR: u64 = 16;
 
 /// A part of a topic that can be trimmed, such as a message.
@@ -34,17 +36,18 @@ pub struct Piece<M> {
     pub bytes: u64,
     /// The number of messages that readers lose if the piece is trimmed.
     pub messages: u64,
-    /// The value that [`Reach::Topic`](super::Reach::Topic) has if a cut ends with this piece. A
-    /// piece without a mark goes only when a prefix or the root is trimmed by age.
+    /// The value of `through` in [`Reach::Topic`](super::Reach::Topic) if a cut ends with this piece. A
+    /// piece without a mark is removed only when a prefix or the root is trimmed by age.
     pub mark: Option<M>,
 }
 
-/// What a branch holds, apart from its steps and those of the branches below it.
+/// The contents of a branch that are not part of any step yet. The contents are added to the parent
+/// branch once all topics of the branch have been counted.
 #[derive(Debug, Default)]
 struct Rest {
     topics: u64,
     protected: u64,
-    /// The part of `protected` that no branch of the plan has yet.
+    /// The part of `protected` that is not yet recorded in any [`Branch`] of the plan.
     unlisted: u64,
     ages: Ages,
 }
@@ -105,8 +108,8 @@ impl<M: Copy> Planner<M> {
         });
     }
 
-    /// Adds bytes of the current topic that no trim can free. They count towards its size, or a
-    /// flood that is mostly protected would look smaller than its neighbours.
+    /// Adds bytes of the current topic that no trim can free. The bytes count towards the topic's size,
+    /// because a flood that is mostly protected would otherwise look smaller than its neighbours.
     pub fn add_protected(&mut self, bytes: u64) {
         if let Some(topic) = &mut self.current {
             topic.protected += bytes;
@@ -152,7 +155,8 @@ impl<M: Copy> Planner<M> {
         }
     }
 
-    /// Ends the current topic, and those of its prefixes that `next` does not have.
+    /// Finishes counting the current topic, and each of its prefixes that is not a prefix of the name
+    /// `next`.
     fn end_branches(&mut self, next: &str) {
         if let Some(topic) = self.current.take() {
             self.end_topic(topic);

@@ -1,8 +1,9 @@
-//! The rule of a pool that refuses (I2).
+//! Decides which names a full pool refuses (I2).
 //!
-//! Below its limit, the pool admits everything. Above it lies a reserve of four eighths of the limit,
-//! and a name gets one eighth less for each heavy branch that it is under. Whatever names a flood
-//! invents below its prefix, it therefore stops an eighth before its neighbours do.
+//! Below its limit, the pool admits everything. Above the limit lies a reserve of four *parts*, each an
+//! eighth of the limit. A name may use one part less for each heavy branch on its path. Whatever names
+//! a flood invents below its prefix, the flood is therefore refused one part earlier than its
+//! neighbours.
 
 use std::fmt;
 
@@ -13,25 +14,30 @@ use super::usage::{Fill, Pool, Usage};
 #[cfg(test)]
 mod tests;
 
-/// The number of parts of the reserve. Each heavy branch on a path costs one part, which is why I2
-/// needs names that differ within their first four segments.
+/// The number of equal parts of the reserve. A name loses one part for each heavy branch on its path,
+/// so only the first four branches matter. I2 therefore covers only names that differ within their
+/// first four segments.
 const PARTS: u64 = 4;
-/// A part is 1/N of the limit: the room that I2 promises the neighbours of a flood. With all parts,
-/// a pool can reach one and a half times its limit.
+/// One part of the reserve is 1/N of the limit, which is the room that I2 promises the neighbours of a
+/// flood. With the whole reserve in use, a pool holds one and a half times its limit.
 const PART_DIVISOR: u64 = 8;
-/// The heavy branches are found again once 1/N of the limit has changed. A search is too slow for
-/// every request, and at this interval its result is off by only a quarter of a part.
+/// The search for heavy branches is repeated once the pool's contents have changed by 1/N of the limit.
+///
+/// A search is too slow to run for every request. At this interval, the amounts are outdated by only a
+/// quarter of the room that I2 promises the neighbours of a flood.
 const REFRESH_DIVISOR: u64 = 32;
 
-/// Why a pool has refused a name. It is displayed as the end of the error's detail.
+/// Why a pool has refused a name. The `Display` text is appended to the detail of the client's error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Crowded {
-    /// The longest heavy prefix of the refused name. It reveals nothing about the names of others.
+    /// The longest heavy prefix of the refused name. The client knows this prefix already, and so
+    /// learns no names of other clients.
     pub prefix: Option<String>,
 }
 
 impl Crowded {
-    /// Returns true if `name` is the prefix or is under it. Every name is under the root.
+    /// Returns true if `name` equals `self.prefix` or is under that prefix. `None` stands for the root,
+    /// which covers every name.
     pub(crate) fn covers(&self, name: &str) -> bool {
         self.prefix.as_deref().is_none_or(|prefix| {
             let rest = name.strip_prefix(prefix);
@@ -62,23 +68,26 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Returns the use from which a pool with this limit admits nothing.
+    /// Returns the usage at which a pool with this limit has exhausted its reserve, and refuses all
+    /// names.
     pub fn ceiling(limit: u64) -> u64 {
         Self::bound(limit, 0)
     }
 
-    /// Returns the use from which the pool refuses a name that is under `depth` heavy branches.
+    /// Returns the usage at which the pool begins to refuse a name that is under `depth` heavy
+    /// branches.
     pub(crate) fn bound(limit: u64, depth: usize) -> u64 {
         limit.saturating_add(limit / PART_DIVISOR * PARTS.saturating_sub(depth as u64))
     }
 
-    /// Returns the limit with which the deepest of the heavy branches is refused from `used` on.
+    /// Returns the limit with which the deepest heavy branch is refused once the pool's usage is
+    /// `used`.
     pub(super) fn limit_that_stops_at(&self, used: u64) -> u64 {
         let parts = PARTS.saturating_sub(self.heavy.depth() as u64);
         used.saturating_mul(PART_DIVISOR) / (PART_DIVISOR + parts)
     }
 
-    /// Returns true if [`Self::refresh`] would ask for the holders.
+    /// Returns true if [`Self::refresh`] would search for the heavy branches again.
     pub fn is_outdated(&self, fill: Fill) -> bool {
         let has_changed = |then: Fill| {
             let change = self.admitted.max(then.used.abs_diff(fill.used));
@@ -87,13 +96,14 @@ impl Reserve {
         fill.is_at_limit() && self.found_at.is_none_or(has_changed)
     }
 
-    /// Makes the next [`Self::refresh`] ask for the holders, because they or the tenants have changed.
+    /// Marks the heavy branches as outdated, so that [`Self::refresh`] searches again. Call this when
+    /// the holders or the tenants have changed.
     pub fn invalidate(&mut self) {
         self.found_at = None;
     }
 
-    /// Finds the heavy branches, if that is due. `holders` returns topics, prefixes or patterns with
-    /// what each holds, in any order. A sample with scaled amounts will do.
+    /// Finds the heavy branches, if the last result is outdated. `holders` returns topics, prefixes or
+    /// patterns with their amounts, in any order. A sample with scaled amounts is sufficient.
     pub fn refresh<'a, I>(&mut self, fill: Fill, tenants: &Tenants, holders: impl FnOnce() -> I)
     where
         I: IntoIterator<Item = (&'a str, u64)>,
@@ -104,7 +114,7 @@ impl Reserve {
         }
     }
 
-    /// Decides whether `name` may add `amount` to the pool. `fill` does not include it yet.
+    /// Decides whether `name` may add `amount` to the pool. `fill` does not include `amount` yet.
     pub fn admit(&mut self, name: &str, amount: u64, fill: Fill) -> Result<(), Crowded> {
         let above = || self.heavy.above(name);
         if fill.is_at_limit() && fill.used >= Self::bound(fill.limit, above().count()) {
@@ -115,8 +125,8 @@ impl Reserve {
         Ok(())
     }
 
-    /// Like [`Self::admit`], but the names under the most heavy branches get no part of the
-    /// reserve. A flood therefore stops at the limit itself.
+    /// Like [`Self::admit`], but the names with the highest number of heavy branches on their path may
+    /// not use the reserve at all. A flood is therefore refused at the limit itself.
     pub(crate) fn admit_lighter(
         &mut self,
         name: &str,

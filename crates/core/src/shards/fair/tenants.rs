@@ -23,7 +23,7 @@ pub struct Tenants {
     is_flat: bool,
 }
 
-/// Patterns by their segments, each with its dot.
+/// A trie of the patterns that declare tenants. Each key is one segment, including its final dot.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Segments {
     next: BTreeMap<String, Self>,

@@ -1,8 +1,8 @@
-//! The rule of the limits on publishes in flight.
+//! Decides which topics may exceed a limit on the publishes in flight.
 //!
-//! Such a pool empties within a second, so the recent traffic shows who fills it. A prefix that
-//! sends most of the traffic stops at the limit, and only the other names get a reserve. Without
-//! such a prefix there is no reserve, because it would only delay the refusals.
+//! A pool of publishes in flight empties within a second, so the recent traffic shows who fills the
+//! pool. A prefix that sends most of the traffic stops at the limit, and only the other names get a
+//! reserve. Without such a prefix no name gets a reserve, which would only delay the refusals.
 
 use std::collections::VecDeque;
 
@@ -14,18 +14,18 @@ use crate::name::TopicName;
 #[cfg(test)]
 mod tests;
 
-/// A topic is sampled whenever this many bytes have been sent, so most small messages cost only a
-/// sum.
+/// One message's topic is sampled each time this many bytes have been sent. Most small messages
+/// therefore only increase a counter.
 const SAMPLE_BYTES: u64 = 32 << 10;
 /// The samples cover the latest 4 MiB, so a flood that has ended is soon forgotten.
 const MAX_SAMPLES: usize = 128;
 /// The heavy branches are found again after this many new samples, and not for every message.
 const REFRESH_SAMPLES: usize = 16;
-/// A branch is heavy here if it has sent more than this many quarters of the bytes. Prefixes that
-/// share the traffic about evenly are thus no flood.
+/// A branch counts as heavy if it has sent more than this many quarters of the sampled bytes. With such
+/// a high threshold, prefixes that share the traffic about evenly are not treated as a flood.
 const HEAVY_QUARTERS: u64 = 3;
 
-/// A sample of the latest messages, by their bytes.
+/// A sample of the topics of the latest messages, weighted by message size.
 #[derive(Debug, Default)]
 pub struct Traffic {
     samples: VecDeque<TopicName>,
@@ -54,16 +54,18 @@ impl Traffic {
         }
     }
 
-    /// Returns how far a message of this topic may take a pool beyond its limit: an eighth for each
-    /// heavy branch, among the first four, that the topic is not under.
+    /// Returns the amount by which a message of this topic may exceed a pool's `limit`.
+    ///
+    /// The topic gets an eighth of the limit for each heavy branch that is not on the topic's path.
+    /// Only the first four levels of the tree of names count.
     pub fn headroom(&mut self, topic: &TopicName, limit: u64) -> u64 {
         self.refresh();
         let depth = self.heavy.above(topic.as_str()).count();
         Reserve::bound(limit, depth) - Reserve::bound(limit, self.heavy.depth())
     }
 
-    /// Returns the branch that tells a topic's publishes apart from others of the same client: its
-    /// longest heavy branch, or else its declared tenant.
+    /// Returns the branch by which a client's publishes are grouped for fair queueing: the topic's
+    /// longest heavy branch, or else the topic's declared tenant.
     pub fn prefix<'a>(&mut self, topic: &'a TopicName) -> Option<&'a str> {
         self.refresh();
         let heavy = self.heavy.above(topic.as_str()).last();

@@ -22,23 +22,24 @@ pub enum Pool {
     OpenTopics,
     /// The bytes of a shard's values.
     Values,
-    /// The topics of a shard that have a feed.
+    /// The topics of a shard that have a feed, which is the leader's state for sending a topic's
+    /// messages to listeners.
     ActiveTopics,
     /// The topics of a shard that have listeners, but do not exist.
     AbsentTopics,
     /// The ephemeral topics that are active on a node.
     EphemeralTopics,
-    /// The topics that one edge follows at a node.
+    /// The topics whose messages one edge receives from a node that leads shards.
     Attachments,
-    /// The bytes of the members that are connected to a node.
+    /// The bytes of the presence members whose clients are connected to a node.
     Joins,
-    /// The bytes of the members in the shards that a node leads.
+    /// The bytes of the presence members in the shards that a node leads.
     Members,
     /// The bytes of the member lists, and of their changes, in the shards that a node leads.
     MemberLists,
     /// The patterns that the subscribers of a node use.
     Patterns,
-    /// The patterns that one user may start on a node.
+    /// The wildcard patterns on a node that one user was the first to subscribe to.
     UserPatterns,
     /// The push devices that one user may have.
     UserDevices,
@@ -73,8 +74,8 @@ impl Pool {
         matches!(self, Self::Disk | Self::Ephemeral)
     }
 
-    /// Returns true if each user has a limit of its own, so that the fill says only whether one of
-    /// them has reached it.
+    /// Returns true if the limit applies to each user separately. The pool's [`Fill`] then says only
+    /// whether any user has reached the limit.
     pub fn is_per_user(self) -> bool {
         matches!(self, Self::UserPatterns | Self::UserDevices)
     }
@@ -99,7 +100,8 @@ pub struct Usage {
     pub pool: Pool,
     pub fill: Fill,
     /// The prefix that fills a pool at its limit, or that filled the pool at its last trim. For
-    /// keys, the prefix is also set while keys arrive fast enough to reach the limit.
+    /// [`Pool::Keys`], the prefix is also set while idempotency keys arrive fast enough to reach the
+    /// limit.
     pub prefix: Option<String>,
     /// The time since the pool's last trim.
     pub trimmed_ago: Option<Duration>,
@@ -120,7 +122,8 @@ impl Usage {
         }
     }
 
-    /// Describes a limit for each user. `names` are those of the users that have reached it, if any.
+    /// Describes a per-user limit. `names` are topics or patterns of the users that have reached the
+    /// limit. An empty list means that there is no such user to report.
     pub(crate) fn of_users(pool: Pool, names: &[&str]) -> Self {
         let used = names.len() as u64;
         let holders = names.iter().map(|name| (*name, 1));

@@ -60,8 +60,11 @@ use crate::shard::{Footprint, Shard, ValueAt};
 
 pub use accounts::{Accounts, Next};
 
-/// The assumed CPU time of one request to a shard, and of one topic that it counts. The real time
-/// is spent on other nodes, and a measurement's duration is mostly that of the network.
+/// The assumed CPU time of a measurement: `STEP_COST` for each request to a shard, and `TOPIC_COST` for
+/// each counted topic.
+///
+/// This node cannot time the work, because other nodes do it, and a measurement's duration is mostly
+/// network delay.
 const STEP_COST: Duration = Duration::from_micros(200);
 const TOPIC_COST: Duration = Duration::from_micros(5);
 
@@ -110,7 +113,7 @@ impl Amount {
     }
 }
 
-/// What a write asks of its tenant's account.
+/// The bytes and topics that a write asks to add to its tenant's usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
     pub amount: Amount,
@@ -127,7 +130,8 @@ impl From<Amount> for Claim {
     }
 }
 
-/// An admitted amount. A measurement may miss it until it is [settled](Accounts::settle).
+/// The amount of an admitted write. A measurement may miss the write until the charge is
+/// [settled](Accounts::settle).
 #[derive(Debug)]
 #[must_use]
 pub struct Charge {
@@ -139,7 +143,8 @@ pub struct Charge {
 #[derive(Debug)]
 pub struct Order {
     pub tenant: Arc<str>,
-    /// True if the last measurement needed exact sizes, so that upper bounds are not worth a try.
+    /// True if the shards should report exact sizes at once. The tenant's last measured usage was so
+    /// high that a cheaper upper bound would probably not be enough.
     pub exact: bool,
     limits: Amount,
     /// The charges that were settled when the measurement began, and that its result therefore
@@ -148,8 +153,8 @@ pub struct Order {
 }
 
 impl Order {
-    /// Returns true if this upper bound of a tenant's bytes must be replaced by the exact sum.
-    /// Exact sizes need reads from the disk, which a tenant far below its limit is not worth.
+    /// Returns true if `bytes`, an upper bound of the tenant's usage, must be replaced by the exact
+    /// sum. Exact sizes need disk reads, so the bound is used for a tenant far below its limit.
     pub fn needs_exact(&self, bytes: u64) -> bool {
         bytes >= self.limits.bytes / 2
     }
@@ -161,7 +166,8 @@ pub struct Finding {
     pub used: Amount,
     /// True if a shard has not responded, and counts as empty.
     pub is_partial: bool,
-    /// The number of requests to shards, and of the topics that those requests counted.
+    /// The number of requests that the measurement sent to shards. `counted` is the number of topics
+    /// that the shards counted.
     pub steps: u64,
     pub counted: u64,
 }
@@ -200,24 +206,26 @@ pub fn charge_draft<C>(
         may_overdraw,
     }) {
         Ok(charged) => return Ok(Some(charged)),
-        // A pending draft may remove or shrink the same value, and then this one would free
-        // nothing.
+        // A draft that frees a value is normally exempt from the quota. But an earlier pending draft
+        // may remove or shrink the same value and leave nothing to free, so the client must retry.
         Err(_) if is_behind && meta.end().is_none() && shard.is_exempt(draft) => {
             refusals::undecided(tenant.name)
         }
         Err(_) if shard.is_exempt(draft) => return Ok(None),
-        // A pending draft may have the same key, and then this one must be acked as a duplicate.
+        // Ask for a retry instead of refusing finally. An earlier pending draft may have the same
+        // idempotency key, and this draft must then be acknowledged as a duplicate.
         Err(_) if is_behind && draft.key.is_some() => refusals::undecided(tenant.name),
         Err(refusal) => refusal,
     };
     Err(refusal.topic(draft.topic.clone()))
 }
 
-/// Returns the claim for announcing the deletion of these messages, or `None` if that is free.
+/// Returns the claim for the announcements that tell subscribers of the deletion of these messages, or
+/// `None` if the announcements are free of charge.
 ///
-/// Announcing the deletion of a stored message or value is free, because it can happen only once.
-/// Trimmed messages and announcements are charged, or a tenant could delete them to write without
-/// end.
+/// Announcing the deletion of a stored message or value is free, because each can be deleted only once.
+/// Announcing the deletion of a trimmed message or of another announcement is charged. Otherwise a
+/// tenant could use such deletions to append announcements without limit.
 pub fn claim_announcements(
     topic: &TopicName,
     messages: impl Iterator<Item = (Offset, Footprint)>,

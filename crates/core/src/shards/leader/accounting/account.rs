@@ -14,18 +14,20 @@ const VALID_FOR: Duration = Duration::from_secs(5);
 /// The time between the measurements of a tenant that is being refused. It is well below
 /// [`VALID_FOR`], so that a tenant which keeps trying gets final refusals.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// The portions of all nodes add up to 1/N of a tenant's room. No node sees what the others admit,
-/// so this is the quarter by which I3 lets a tenant exceed its limit.
+/// The portions of all nodes add up to 1/N of a tenant's room. No node sees what the other nodes admit,
+/// so a tenant can exceed its limit by up to this sum. I3 allows an excess of a quarter.
 const ROOM_DIVISOR: u64 = 4;
-/// The denominator of the fractions of a portion, so that a random `u32` is a random fraction.
+/// The numerator that stands for a whole portion in [`Account::has_used_portion`]. With this scale, a
+/// random `u32` is a random fraction between 0 and 1.
 const WHOLE_PORTION: u32 = u32::MAX;
-/// A tenant's measurement is followed by a pause of N times its cost. One tenant thus gets at most
-/// half of the tenth of a core that a node spends on measurements.
+/// After a measurement, the tenant's next measurement waits for N times the estimated CPU time. One
+/// tenant thus uses at most 5 % of a core, which is half of a node's allowance for measurements.
 const PAUSE_FACTOR: u32 = 20;
-/// The shortest pause, which limits the requests for a tenant that is cheap to measure.
+/// The shortest pause after a tenant's measurement. The minimum limits the rate of requests to shards
+/// for a tenant that is cheap to measure.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
-/// Pauses are postponed until they add up to this time, because a tenant that nears its limit needs
-/// several measurements in quick succession.
+/// The pauses between a tenant's measurements are postponed until they add up to this time, because a
+/// tenant that nears its limit needs several measurements in quick succession.
 const PAUSE_BURST: Duration = Duration::from_secs(8);
 
 /// Why a tenant needs a measurement. If several reasons apply, the last variant counts.
@@ -45,14 +47,17 @@ pub(super) struct Account {
     limits: Amount,
     /// The result of the last measurement, or zero before the first.
     used: Amount,
-    /// When the last measurement ended. It is `None` if the limits have changed since its start.
+    /// When the last measurement ended. The value is `None` before the first measurement, and if the
+    /// tenant's limits have changed since the last measurement began.
     measured_at: Option<Duration>,
     is_partial: bool,
-    /// How often the quotas had changed when the last measurement began. Nothing is charged while a
-    /// tenant has no limits, so after any change the account may have missed writes.
+    /// How many times the quotas had changed when the last measurement began. Any further change
+    /// requires a new measurement, because the tenant may have had no limits for a while, and such a
+    /// tenant's writes are not charged.
     table: Option<u64>,
     started_at: Duration,
-    /// When the tenant's pauses would end if none were postponed.
+    /// When the tenant could be measured again if every pause between its measurements were taken in
+    /// full. A measurement may start up to [`PAUSE_BURST`] earlier.
     paused_until: Duration,
     /// The charges that the last measurement may have missed.
     admitted: Amount,
@@ -82,8 +87,8 @@ impl Account {
         }
     }
 
-    /// Sets the current limits. A measurement for other limits refuses nothing, and only tells how
-    /// urgent the next measurement is.
+    /// Sets the tenant's current limits. If the limits have changed, the last measurement no longer
+    /// justifies a refusal, and only tells how urgent the next measurement is.
     pub(super) fn set_limits(&mut self, limits: Amount) {
         if limits != self.limits {
             (self.limits, self.measured_at, self.table) = (limits, None, None);
@@ -135,8 +140,8 @@ impl Account {
     /// Returns true if this node has stored at least `fraction / WHOLE_PORTION` of its portion, in
     /// bytes or in topics. `nodes` is the number of storage nodes.
     ///
-    /// With a room of 60,000 bytes and three nodes, the whole portion is 5,000 bytes. A limit that
-    /// is already reached has no portion: refusals cause its measurements.
+    /// With a room of 60,000 bytes and three nodes, the whole portion is 5,000 bytes. A resource whose
+    /// limit is already reached is ignored, because refused writes then trigger the measurements.
     pub(super) fn has_used_portion(&self, nodes: u64, fraction: u32) -> bool {
         Amount::RESOURCES.into_iter().any(|resource| {
             let stored = u128::from(self.settled().of(resource));
@@ -148,7 +153,8 @@ impl Account {
         })
     }
 
-    /// Returns why the tenant needs a measurement, apart from a refusal.
+    /// Returns why the tenant needs a measurement, if it does. A refused write is a further reason,
+    /// which the caller adds.
     pub(super) fn need(&self, nodes: u64, table: u64) -> Option<Reason> {
         if self.has_used_portion(nodes, WHOLE_PORTION) {
             Some(Reason::Growth)
@@ -171,7 +177,7 @@ impl Account {
         self.paused_until.saturating_sub(PAUSE_BURST)
     }
 
-    /// Like [`Self::ready_at`], for [`Reason::Repeat`].
+    /// Returns the earliest time of a measurement for [`Reason::Repeat`].
     pub(super) fn repeat_at(&self) -> Duration {
         self.ready_at().max(self.started_at + REPEAT_INTERVAL)
     }
@@ -192,7 +198,8 @@ impl Account {
     pub(super) fn end_measurement(&mut self, now: Duration, order: &Order, finding: &Finding) {
         self.is_being_measured = false;
         (self.used, self.is_partial) = (finding.used, finding.is_partial);
-        // A measurement for a higher limit may be only an upper bound, which must not refuse.
+        // If the limits have changed during the measurement, the result must not justify a refusal.
+        // Under a higher limit, the shards may have reported only an upper bound of the usage.
         self.measured_at = (order.limits == self.limits).then_some(now);
         self.admitted = self.admitted.minus(order.covered);
         if !self.is_partial {

@@ -1,4 +1,4 @@
-//! The accounts of the tenants for which the leaders of one node have recently been asked to store.
+//! The accounts of the tenants that have recently tried to write to the shards that one node leads.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,22 +11,23 @@ use crate::name::TopicName;
 use crate::quota::{QuotaTable, Tenant};
 use crate::receipt::Refusal;
 
-/// An eviction skips at most this many accounts that are worth keeping, because a publish waits for
-/// it.
+/// The search for an account to evict skips at most this many accounts that are worth keeping, because
+/// a publish waits for the search.
 const MAX_SPARED: usize = 32;
-/// A tenant that stops publishing is not measured again, so it is reported as full for only this
-/// long.
+/// How long after its last measurement a tenant is reported as full. The report must expire, because a
+/// tenant that stops publishing is not measured again.
 const FULL_FOR: Duration = Duration::from_secs(60);
 
-/// What to do about measurements.
+/// Tells the caller whether to start a measurement or to wait.
 #[derive(Debug)]
 pub enum Next {
     Measure(Order),
-    /// Ask again at this time, after [`Accounts::record`], or when [`Accounts::take_news`] says so.
+    /// Call [`Accounts::next`] again at this time. Call earlier after [`Accounts::record`], or when
+    /// [`Accounts::take_news`] returns true.
     WaitUntil(Duration),
 }
 
-/// Decides what the tenants may store through one node, and when it measures them.
+/// Decides what the tenants may store through one node, and when the node measures each tenant.
 #[derive(Debug)]
 pub struct Accounts {
     table: Table,
@@ -109,7 +110,7 @@ impl Accounts {
         })
     }
 
-    /// Records that what was admitted has been stored, or has failed.
+    /// Records that the write for which `charge` was admitted has been stored, or has failed.
     pub fn settle(&mut self, charge: &Charge) {
         if let Some(account) = self.table.get_mut(&charge.tenant) {
             account.settle(charge.amount);
@@ -124,7 +125,8 @@ impl Accounts {
         std::mem::take(&mut self.has_news)
     }
 
-    /// Starts the next measurement, if one is due and there is time for it.
+    /// Starts the next measurement, if a tenant is due and the node's limits on measurements allow
+    /// another.
     pub fn next(&mut self, now: Duration) -> Next {
         let name = match self.schedule.take(now, &self.table) {
             Ok(name) => name,
@@ -159,11 +161,11 @@ impl Accounts {
         self.full.len()
     }
 
-    /// Evicts the oldest account that is not needed, if the table is full.
+    /// Evicts the oldest account that is not needed, if the number of accounts has reached `capacity`.
     ///
-    /// An evicted account's charges are forgotten, so a slow writer among millions would never be
-    /// measured. An account that has used a tenth of its portion therefore has a chance of one in
-    /// ten to be measured instead of evicted.
+    /// An evicted account's charges are forgotten, so a tenant that writes slowly among millions of
+    /// tenants would never be measured. An account is therefore measured instead of evicted with a
+    /// probability equal to the used fraction of its portion.
     fn make_room(&mut self, mut random: impl FnMut() -> u32) {
         if self.table.len() < self.capacity {
             return;

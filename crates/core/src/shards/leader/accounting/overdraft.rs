@@ -3,8 +3,8 @@
 //! The overdraft is counted from the tenant's usage and not from its limit, because a burst or a
 //! lowered quota can leave a tenant far above the limit.
 
-/// The overdrafts of all nodes add up to 1/N of the limit. Each such write appends a message, so
-/// without a bound a tenant could evade its quota.
+/// A tenant's overdrafts on all nodes add up to 1/N of its limit. Replacing a value or announcing a
+/// deletion appends a message, so an unlimited overdraft would let a tenant evade its quota.
 const LIMIT_DIVISOR: u64 = 4;
 /// The smallest overdraft on a node, so that even a tiny quota allows about a hundred small
 /// messages.
@@ -12,8 +12,8 @@ const MIN_BYTES: u64 = 16 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Overdraft {
-    /// The tenant's lowest usage since it began to overdraw. It never rises while the tenant is
-    /// full.
+    /// The tenant's lowest usage since the tenant began to overdraw. The overdraft is counted from this
+    /// base, which never rises while the tenant is full.
     base: Option<u64>,
     taken: u64,
 }

@@ -1,4 +1,5 @@
-//! The errors of quotas. Each has a `field`, which tells it from the other uses of its code.
+//! The errors that quotas cause. Each error sets `field`, which distinguishes it from other errors with
+//! the same code.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ const TOPICS: &str = "quota.topics";
 const RATE: &str = "quota.rate";
 const UNDECIDED: &str = "quota";
 
-/// The tenant has been measured at or above its limit of bytes or topics.
+/// Returns the final refusal for a tenant that was measured at or above its limit of bytes or topics.
 pub(super) fn full(tenant: &str, resource: Resource, max: u64) -> Refusal {
     let max = resource.show(QuotaLimit::Max(max));
     let (field, unit, remedy) = if resource == Resource::Bytes {
@@ -31,7 +32,8 @@ pub(super) fn full(tenant: &str, resource: Resource, max: u64) -> Refusal {
     Refusal::for_publish(Code::LimitExceeded, detail).field(field)
 }
 
-/// The tenant was full, but a new measurement or a pending draft may change the result.
+/// Returns a refusal that asks the client to retry. The tenant was full, but a new measurement or a
+/// pending draft may change the decision.
 pub(super) fn undecided(tenant: &str) -> Refusal {
     let detail =
         format!("the tenant `{tenant}` was at its quota, which is being checked: try again");
@@ -40,7 +42,8 @@ pub(super) fn undecided(tenant: &str) -> Refusal {
         .retry_after(100)
 }
 
-/// The tenant exceeds its rate on this node, which has room for the message after `wait`.
+/// Returns the refusal for a tenant that exceeds its message rate on this node. `wait` is the time
+/// until the rate allows the message.
 pub fn too_fast(tenant: &str, max: u64, wait: Duration) -> Refusal {
     let detail = format!(
         "the tenant `{tenant}` exceeds its quota of {max} messages per second, in which every 4 KiB \
@@ -54,7 +57,8 @@ pub fn too_fast(tenant: &str, max: u64, wait: Duration) -> Refusal {
 /// Returns the field of a refusal, if a quota has caused it.
 pub fn quota_field(refusal: &Refusal) -> Option<&'static str> {
     let field = refusal.field.as_deref()?;
-    // A request with an unknown member is refused with that name in `field`.
+    // `InvalidArgument` never comes from a quota. A request with an unknown JSON member is refused with
+    // the member's name in `field`, and the name could happen to be `quota`.
     let is_invalid = refusal.code == Code::InvalidArgument;
     let mut known = [BYTES, TOPICS, RATE, UNDECIDED].into_iter();
     known.find(|known| *known == field && !is_invalid)

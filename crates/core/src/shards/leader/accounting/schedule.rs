@@ -1,7 +1,8 @@
 //! Chooses the tenant that a node measures next, and limits the time that measurements take.
 //!
-//! Each [`Reason`] has a queue, and they take turns, so that no kind of tenant can starve another.
-//! An entry is outdated if its account has been evicted, or waits for another reason by now.
+//! Each [`Reason`] has a queue. The queues are served in rotation, so that no kind of tenant can starve
+//! another. A queued name is skipped if its account has been evicted, or waits for another reason by
+//! now. A *growing* tenant is a tenant of which this node has stored its portion.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -9,25 +10,33 @@ use std::time::Duration;
 
 use super::account::{Account, Reason};
 
-/// The accounts are boxed, because a map whose keys keep changing is mostly empty slots.
+/// The accounts by tenant name. A hash map whose keys keep changing consists mostly of empty slots, so
+/// the accounts are boxed to keep the slots small.
 pub(super) type Table = HashMap<Arc<str>, Box<Account>>;
 
-/// Measurements mostly wait for the network, so several run at once. Their cost is known only
-/// afterwards, so their number needs a limit too.
+/// The most measurements that run at once. Measurements mostly wait for the network, so several may
+/// overlap. The CPU limit alone cannot bound their number, because a measurement's cost is known only
+/// afterwards.
 const MAX_RUNNING: usize = 16;
 /// A node's measurements take 1/N of a core on average, however many tenants there are.
 const CORE_DIVISOR: u32 = 10;
-/// How far measurements may get ahead of that average, so that a few in a row need not wait.
+/// How far measurements may run ahead of the pace that [`CORE_DIVISOR`] allows, so that a few
+/// measurements in a row need not wait.
 const BURST: Duration = Duration::from_secs(2);
-/// The limits of the queues. The queue of growing tenants is short, because each choice scans it. A
-/// tenant that finds its queue full tries again with its next publish.
+/// The maximum lengths of the queue for [`Reason::Growth`], and of each other queue.
+///
+/// The first queue is short, because choosing a tenant scans the whole queue. If a queue is full, the
+/// tenant's next publish tries again to queue the tenant.
 const MAX_GROWING: usize = 1_024;
 const MAX_WAITING: usize = 16_384;
-/// The time between the measurements of unmeasured tenants. A restart or a change of quotas makes
-/// all tenants unmeasured at once.
+/// The interval between measurements for [`Reason::Unmeasured`]. These measurements are paced, because
+/// a restart or a change of quotas makes all tenants unmeasured at once.
 const FIRST_INTERVAL: Duration = Duration::from_millis(20);
-/// With more unmeasured tenants than this, the node would measure at full speed for good, and evict
-/// most results unused. It then uses [`SLOW_FIRST_INTERVAL`], and relies on [`Reason::Growth`].
+/// Above this many unmeasured tenants, the node slows their measurements to [`SLOW_FIRST_INTERVAL`],
+/// and relies on [`Reason::Growth`].
+///
+/// Otherwise the node would measure at full speed indefinitely, and evict most accounts before using
+/// the results.
 const LARGE_BACKLOG: usize = 10_000;
 const SLOW_FIRST_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,12 +44,14 @@ const SLOW_FIRST_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Schedule {
     growing: Vec<Arc<str>>,
     repeats: BTreeSet<(Duration, Arc<str>)>,
-    /// The newest goes first, so that a backlog does not delay the tenant that an operator is watching.
+    /// The tenants that wait for [`Reason::Unmeasured`]. The most recently queued tenant is measured
+    /// first, so that a backlog does not delay a tenant that an operator is watching.
     unmeasured: Vec<Arc<str>>,
     next_first_at: Duration,
     turn: usize,
     running: usize,
-    /// The time at which the measurements so far will average 1/[`CORE_DIVISOR`] of a core.
+    /// The time by which an allowance of 1/[`CORE_DIVISOR`] of a core will have covered the CPU cost of
+    /// all finished measurements.
     spent: Duration,
 }
 
@@ -65,7 +76,8 @@ impl Schedule {
         true
     }
 
-    /// Takes the tenant to measure now. The error is when to ask again, if nothing happens before.
+    /// Dequeues the tenant to measure now. If no measurement may start, `Err` has the time at which to
+    /// call again, unless a tenant is queued or a measurement ends earlier.
     pub(super) fn take(&mut self, now: Duration, table: &Table) -> Result<Arc<str>, Duration> {
         if self.running >= MAX_RUNNING {
             return Err(Duration::MAX);
@@ -93,8 +105,9 @@ impl Schedule {
         self.spent = self.spent.max(now) + cost * CORE_DIVISOR;
     }
 
-    /// Takes the fullest of the growing tenants. Tenants grow while they wait, so the queue is not
-    /// sorted.
+    /// Dequeues the tenant that is closest to its limit, among the tenants that are ready and wait for
+    /// [`Reason::Growth`]. The queue is scanned and not kept sorted, because usage grows while tenants
+    /// wait.
     fn take_growing(&mut self, now: Duration, table: &Table) -> Result<Arc<str>, Duration> {
         let (mut fullest, mut again_at) = (None::<&Account>, Duration::MAX);
         self.growing.retain(|name| {
