@@ -79,7 +79,8 @@ pub use tables::verify_tables;
 use transfer::Staged;
 pub(crate) use values::Summaries;
 
-/// The maximum number of damaged tables that are remembered. Others are found again later.
+/// The number of known damaged tables at which further damage to messages is not recorded. A later
+/// read or audit finds the unrecorded damage again.
 const MAX_DAMAGED: usize = 64;
 
 /// The files of one replica.
@@ -92,11 +93,12 @@ pub(crate) struct Archive {
     tables: RwLock<Arc<Tables>>,
     /// The tables that the last checkpoint lists.
     listed: Mutex<Arc<Tables>>,
-    /// The tables of the checkpoints that are being sent.
+    /// The tables of the checkpoints that are being sent to other replicas.
     pinned: Mutex<Vec<Weak<Tables>>>,
     /// The tables of a checkpoint that is not restored yet.
     staged: Mutex<Option<Staged>>,
-    /// The known damage, by the kind of table and an entry that it covers.
+    /// The known damage. The key is whether the damaged table has rows, and an entry that the table
+    /// covers.
     damage: Mutex<BTreeMap<(bool, u64), Damage>>,
     /// Held while a table of messages is healed.
     pub(crate) healing: tokio::sync::Mutex<()>,
@@ -105,20 +107,22 @@ pub(crate) struct Archive {
     /// Set while the next entry cannot be applied, because it needs damaged rows.
     pub(crate) is_blocked: AtomicBool,
     /// Until this time, another replica's checkpoint that seems too large for the disk is refused
-    /// without counting what it retains.
+    /// without asking the sender for the size of the retained messages.
     count_again_at: Mutex<Duration>,
     /// Held while a checkpoint is written or restored.
     checkpointing: Mutex<()>,
-    /// Shared by all work that changes the directory, so that closing can wait for it.
+    /// All work that changes the directory holds this lock for reading. Closing the archive takes
+    /// the lock for writing, to wait until the work has ended.
     writing: RwLock<()>,
     is_closed: AtomicBool,
     /// Set if the directory may have files that nothing needs.
     has_garbage: AtomicBool,
-    /// Set if another replica is waiting for this one's next checkpoint.
+    /// Set if another replica is waiting for this replica's next checkpoint.
     is_flush_wanted: AtomicBool,
     /// The last applied entry that may have deleted messages or shortened their retention.
     freed_at: AtomicU64,
-    /// Only an injected bug sets this.
+    /// The shard's header in memory, which may be ahead of the checkpoint. Only an injected bug
+    /// sets the field.
     pub(crate) live_header: Mutex<Option<Arc<fanfare_core::shard::Header>>>,
 }
 
@@ -147,7 +151,8 @@ impl Archive {
         }
     }
 
-    /// Returns the current tables. They match the shard's memory while its lock is held.
+    /// Returns the current tables. While the caller holds the shard's lock, the tables are
+    /// consistent with the shard's state in memory.
     pub(crate) fn tables(&self) -> Arc<Tables> {
         Arc::clone(&self.tables.read())
     }
@@ -168,7 +173,8 @@ impl Archive {
         open.ok_or_else(|| io::Error::new(io::ErrorKind::Interrupted, "the replica has stopped"))
     }
 
-    /// Changes the current tables in a way that leaves their contents as they are.
+    /// Applies `change` to a copy of the set of tables, and makes the copy current. The change must
+    /// not alter the shard's state that the tables represent.
     fn update(&self, change: impl FnOnce(&mut Tables)) {
         let mut tables = self.tables.write();
         let mut changed = Tables::clone(&tables);
@@ -176,8 +182,8 @@ impl Archive {
         *tables = Arc::new(changed);
     }
 
-    /// Puts `new` in place of the tables `old`, which cover `entries`, unless those have been
-    /// replaced meanwhile.
+    /// Puts `new` in place of the tables `old`, which cover `entries`. The current tables stay if
+    /// another task has already replaced `old`.
     fn replace(
         &self,
         kind: Kind,
@@ -193,13 +199,16 @@ impl Archive {
         self.update(|tables| tables.scrubbed_wall_ms = wall_ms);
     }
 
-    /// Records damage that a fault reports, so that it is healed.
+    /// If the fault reports a damaged table, records the damage and wakes the task that heals
+    /// tables.
     pub(crate) fn note(&self, fault: &Fault) {
         let Fault::Damaged(damage) = fault else {
             return;
         };
         let tables = self.tables();
-        // The record may have been pruned. Its readers go to another replica either way.
+        // A missing record is not recorded as damage while the checkpoint is behind
+        // `complete_from`, because `prune` may have dropped the record. Readers go to another
+        // replica in either case.
         if damage.keys.is_none() && tables.through.unwrap_or(0) < tables.complete_from {
             return;
         }
@@ -256,8 +265,9 @@ impl Archive {
         self.remove_garbage().await
     }
 
-    /// Like [`Self::collect_garbage`], but always reads the directory. `has_garbage` is also unset
-    /// while another task is still deleting, so it does not prove an erasure.
+    /// Like [`Self::collect_garbage`], but reads the directory even if `has_garbage` is unset. The
+    /// flag is also unset while another task is still deleting files, so it does not prove that the
+    /// files are gone.
     pub(crate) async fn remove_garbage(self: &Arc<Self>) -> Result<bool, Fault> {
         if self.has_unlisted_tables() {
             return Ok(false);

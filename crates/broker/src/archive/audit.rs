@@ -1,5 +1,8 @@
-//! Reads all tables of a checkpoint in one pass, to verify that every retained message is there and
-//! to find the tables that hold something which must be erased.
+//! Reads all tables of a checkpoint in one pass, to verify that every retained message is there and to find
+//! the tables that hold something which must be erased.
+//!
+//! A *hole* is a range of retained messages that no table has. A *removal* is an empty record, which says
+//! that a topic's row was removed. Each message stores a *hash chain* of the topic's earlier payloads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +22,8 @@ use super::read::{Extents, Reader, Stream};
 use super::tables::{bytes_of, undecodable};
 use super::{Archive, Fault, Tables};
 
-/// Checking a row counts as reading this many bytes, so that a step over empty topics ends too.
+/// Checking a row counts as reading this many bytes, so that a step of the audit reaches
+/// `STEP_BYTES` even if its topics have no messages.
 const ROW_COST: u64 = 128;
 
 /// Consecutive retained messages that no table has.
@@ -31,7 +35,7 @@ pub(super) struct Hole {
     pub(super) last: (Offset, Stamp),
 }
 
-/// A table of messages that holds something to erase.
+/// A table that still holds trimmed or deleted messages, which a scrub must erase.
 pub(crate) struct Dirty {
     pub(crate) table: Listing,
     /// The bytes that a rewrite of the table keeps.
@@ -52,13 +56,16 @@ pub(super) struct Audit {
     /// A record that was read ahead, before the audit has reached its topic's row.
     pending: Option<Record>,
     decoder: format::FiledDecoder,
-    /// The key of the current row, and its topic unless the row is a removal.
+    /// The key of the row that is being audited, with the topic's name, head and extent. The second
+    /// part is `None` if the topic was removed.
     row: Option<(Vec<u8>, Option<Stream>)>,
-    /// The topic's last record so far, and the hash chain after it if that is known.
+    /// The offset and stamp of the current topic's last checked message, and the hash chain that
+    /// the next message must store, if known.
     seen: (Offset, Stamp, Option<u128>),
-    /// The holes so far. If this is `None`, the first one ends the audit as damage.
+    /// The ranges of missing messages found so far. If the field is `None`, the first missing
+    /// message instead fails the audit as damage.
     pub(super) holes: Option<Vec<Hole>>,
-    /// The counts so far, by the first entry of their table.
+    /// The findings for each table of messages, keyed by the first entry that the table covers.
     counts: BTreeMap<u64, Count>,
 }
 
@@ -82,7 +89,9 @@ impl Audit {
         Reader(&self.tables, Access::Uncached).missing(topic, entry)
     }
 
-    /// Verifies that a message of the current topic was the last one seen, if it is retained.
+    /// Verifies that the current topic's last checked message is at `offset`, if the topic retains
+    /// that offset. A mismatch means that messages are missing, and either adds to `holes` or fails
+    /// the audit.
     fn expect(&mut self, offset: Offset, stamp: Stamp) -> Result<(), Fault> {
         let Some((_, Some((topic, _, extent)))) = &self.row else {
             return Ok(());
@@ -105,7 +114,8 @@ impl Audit {
         Ok(())
     }
 
-    /// Finishes the current row, and moves to the next. Returns false after the last one.
+    /// Checks that the current topic's newest message is not missing, and moves to the next row.
+    /// Returns false if no row is left.
     fn next_row(&mut self) -> Result<bool, Fault> {
         if let Some((_, Some((_, head, extent)))) = &self.row {
             self.expect(*head, extent.newest)?;
@@ -118,7 +128,8 @@ impl Audit {
         Ok(self.row.is_some())
     }
 
-    /// Checks a record whose topic is the current one, or has no row.
+    /// Checks a stored message, and adds it to the findings for its table. The message belongs
+    /// either to the current row's topic or to a topic without a row.
     fn check(&mut self, Record { key, value }: &Record) -> Result<(), Fault> {
         let (name, stream, offset) = format::split_message_key(key).map_err(undecodable)?;
         let row = self.row.as_ref().filter(|(key, _)| key == name);
@@ -190,18 +201,19 @@ impl Job for Audit {
 }
 
 impl Archive {
-    /// Verifies all tables. Returns the tables of messages that hold anything which was trimmed or
-    /// deleted as of the last checkpoint, beginning with the one whose rewrite needs the least
-    /// room.
+    /// Verifies all tables. Returns the tables that hold messages which were trimmed or deleted as
+    /// of the last checkpoint. The table whose rewrite needs the least disk space comes first.
     pub(crate) async fn audit(self: &Arc<Self>) -> Result<Vec<Dirty>, Fault> {
-        // A merge that began before the checkpoint would keep what is to be erased.
+        // Wait for any running merge before choosing the tables to audit. A merge that began before
+        // the last checkpoint would copy messages that must now be erased into its new table.
         let audited = {
             let _turn = self.storage.merging.lock().await;
             self.tables()
         };
         for table in audited.rows.clone() {
             let tables = Arc::clone(&audited);
-            // A scan does not read the filters.
+            // Verify each table of rows separately, because the audit's scan does not read the
+            // filters that lookups by key use.
             let verify =
                 move |_: &Self, _: &_| table.verify().map_err(|error| tables.fault(&error));
             self.write(verify).await?;
@@ -223,8 +235,8 @@ impl Archive {
         self.has_room_to_free(dirty.live).await
     }
 
-    /// Rewrites a table that an audit has returned, unless a merge has done that meanwhile. The
-    /// replaced file stays until the next checkpoint.
+    /// Rewrites a table that an audit has returned, unless a merge has already replaced the table.
+    /// The replaced file stays until the next checkpoint.
     pub(crate) async fn erase_messages(self: &Arc<Self>, dirty: &Dirty) -> Result<(), Fault> {
         self.erase(|tables| {
             let old = tables
@@ -243,8 +255,9 @@ impl Archive {
             .await
     }
 
-    /// Rewrites the tables that `choose` returns together with their live bytes. The rewrite runs
-    /// at full speed, because it blocks other merges. The scrub pauses afterwards to keep its rate.
+    /// Rewrites the tables that `choose` returns. `choose` also returns the expected size of the
+    /// result. The rewrite blocks other merges, so it runs at full speed, and the scrub pauses
+    /// afterwards to keep its rate.
     async fn erase(
         self: &Arc<Self>,
         choose: impl FnOnce(&Tables) -> (Vec<Arc<Table>>, u64),
@@ -257,7 +270,8 @@ impl Archive {
                 .await?;
             (bytes_of(&inputs), since)
         };
-        // As in any paced job, no pause follows the last step.
+        // Leave one step's bytes out of the pause, because other paced jobs do not pause after
+        // their last step either.
         (self
             .storage
             .pace_scrub(bytes.saturating_sub(STEP_BYTES), since))

@@ -1,6 +1,6 @@
 //! Counts exactly what the tables of a checkpoint retain, for the disk budget.
 //!
-//! What cannot be read is not counted, so damage never causes a trim of other messages.
+//! Unreadable messages are not counted, so damage never causes a trim of other messages.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,13 +32,13 @@ struct Count {
     waiting: Option<Record>,
     /// The size that each table of messages would have after a rewrite.
     live_messages: Vec<Measure>,
-    /// The name and the extent of the last row.
+    /// The name and the extent of the topic whose row was counted last.
     topic: Option<(TopicName, Extent)>,
     tally: Tally,
 }
 
 impl Count {
-    /// Adds the next value, unless all are counted. Returns the bytes that it has read.
+    /// Counts the next value. Returns the number of bytes read, or `None` if no value is left.
     fn add_value(&mut self) -> Result<Option<u64>, Fault> {
         let next = self.values.as_mut().and_then(Iterator::next).transpose();
         let next = next.map_err(|error| self.tables.fault(&error))?;
@@ -53,7 +53,8 @@ impl Count {
         Ok(Some((key.len() + value.len()) as u64))
     }
 
-    /// Adds the next row, unless it follows the topic `through`. Returns the bytes that it has read.
+    /// Counts the next row, and returns the number of bytes read. Returns `None` if no row is left,
+    /// or if the row's name sorts after the topic name `through`.
     fn add_row(&mut self, through: Option<&[u8]>) -> Result<Option<u64>, Fault> {
         let is_due = |row: &&Record| through.is_none_or(|name| row.key[..] <= *name);
         let Some(Record { key, value }) = self.rows.peek_record(&[])?.filter(is_due) else {
@@ -135,7 +136,7 @@ pub(crate) struct Counted {
 }
 
 impl Archive {
-    /// Reads all tables, and decides what brings them within `share`.
+    /// Counts all tables, and returns a plan that brings their size within `share` bytes.
     pub(crate) async fn count(
         self: &Arc<Self>,
         share: u64,
@@ -161,7 +162,8 @@ impl Archive {
         let measures = count.live_messages.into_iter().chain([count.live_rows]);
         let files = lengths.zip(measures).map(|(length, live)| File {
             length,
-            // A table with larger blocks than a rewrite would give it has a smaller index.
+            // Limit the estimate to the file's length. The estimate can be higher if a rewrite
+            // would use smaller blocks than the table has, because more blocks need a larger index.
             live: live.finish().min(length),
         });
         let files: Vec<File> = files.collect();
@@ -176,7 +178,8 @@ impl Archive {
         ))
     }
 
-    /// Takes note of an entry that is being applied, for [`Self::is_outdated`].
+    /// Records the index of an entry that is being applied, if its command may free space.
+    /// [`Self::is_outdated`] compares the index with the counted checkpoint.
     pub(crate) fn note_entry(&self, index: u64, command: &Command) {
         if matches!(
             command,
@@ -213,13 +216,14 @@ impl Archive {
                 Some(table) if tables.messages.iter().any(|own| Arc::ptr_eq(own, table)) => {
                     std::slice::from_ref(table)
                 }
-                // A scrub has rewritten the table meanwhile.
+                // Skip a counted table that a scrub has replaced since the count.
                 Some(_) => continue,
                 None => &tables.rows[..],
             };
             let purpose = Purpose::Reclaim(counted.files[at].live);
             match self.rewrite(&tables, inputs, purpose).await {
-                // Other tables may be intact, or small enough for the space that is left.
+                // Continue after damage or a lack of disk space. The other tables may be intact, or
+                // small enough to rewrite.
                 Ok(()) | Err(Fault::Damaged(_) | Fault::Unavailable(_)) => {}
                 Err(fault) => return Err(fault),
             }

@@ -7,7 +7,7 @@ use fanfare_core::link::ReadError;
 use fanfare_core::receipt::Refusal;
 use fanfare_store::{KeyRange, Kind};
 
-/// An error from a replica's files. None of them means that a topic or a message does not exist.
+/// An error from a replica's files. A fault never means that a topic or a message does not exist.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     /// The read has to be repeated on a thread that may block.
@@ -17,7 +17,7 @@ pub(crate) enum Fault {
     Damaged(Damage),
     #[error("too many reads are waiting for the disk")]
     Busy,
-    /// A later attempt may succeed.
+    /// The operation failed for the given reason, but a later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
     #[error("the history cannot be written: {0}")]

@@ -1,4 +1,5 @@
-//! Writes a shard's changes to new tables with a checkpoint, and adopts the tables of a restored one.
+//! Writes a shard's changes to new tables with a checkpoint, and adopts a restored checkpoint's
+//! tables.
 
 use std::io;
 use std::sync::Arc;
@@ -13,13 +14,13 @@ use super::job::Output;
 use super::tables::Listed;
 use super::{Archive, Tables};
 
-/// Makes the tables current. The caller runs it under the shard's write lock, together with its own
-/// change to the shard.
+/// A callback that makes reads use the new tables. The caller runs the callback under the shard's
+/// write lock, together with the matching change to the shard's memory.
 pub(crate) type Switch<'a> = &'a mut dyn FnMut();
 
 impl Archive {
-    /// Writes the tables of a flush, and then the checkpoint with `write_checkpoint`. Once that is
-    /// durable, it calls `commit`. This blocks.
+    /// Writes the tables of a flush, and then the checkpoint with `write_checkpoint`. Calls
+    /// `commit` once the checkpoint is durable. This blocks.
     pub(crate) fn flush(
         self: &Arc<Self>,
         flush: &Flush,
@@ -59,7 +60,8 @@ impl Archive {
         unlisted.0 = None;
         commit(&mut || {
             let mut tables = self.tables.write();
-            // A merge may have finished while the checkpoint was written.
+            // If a merge has changed the tables while the checkpoint was written, add the flushed
+            // tables to the changed set, so that the merge's result is kept.
             *tables = match Arc::ptr_eq(&tables, &base) {
                 true => Arc::clone(&listed),
                 false => extended(&tables),
@@ -75,8 +77,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Lists the current tables in the checkpoint of entry `through`, and deletes the files that they
-    /// have replaced. The write buffer stays in memory and in the log. This blocks.
+    /// Writes the checkpoint of entry `through` again so that it lists the current tables, and
+    /// deletes the replaced files. The write buffer stays in memory and in the log. This blocks.
     pub(crate) fn relist(
         &self,
         through: u64,
@@ -100,7 +102,8 @@ impl Archive {
         let values = flush.values.iter().filter_map(|(_, value)| value.as_ref());
         let sizes = topics.map(|topic| topic.history().bytes());
         let bytes = sizes.chain(values.map(|value| value.content.cost())).sum();
-        // A flush frees space, because it lets the log shrink.
+        // A flush may use part of the log's reserved disk space, because the log can shrink after
+        // the flush.
         if !self.storage.volume.has_room_to_free(bytes) {
             let why = "the history would use the space that the log reserves";
             return Err(io::Error::new(io::ErrorKind::StorageFull, why));
@@ -128,8 +131,8 @@ impl Archive {
         Ok((rows.finish()?, messages.finish()?))
     }
 
-    /// Adopts the tables of a checkpoint that was opened or fetched, and is durable. It calls
-    /// `commit`, or fails without a change. This blocks.
+    /// Switches to the staged tables of a durable checkpoint, which was opened from the disk or
+    /// fetched from another replica. Either calls `commit`, or fails without a change. This blocks.
     pub(crate) fn restore(
         &self,
         first_block: &Bytes,
@@ -163,10 +166,12 @@ impl Archive {
     }
 }
 
-/// A table of rows and one of messages.
+/// The table of rows and the table of messages that a flush wrote. A table without records is
+/// `None`.
 type NewTables = (Option<Arc<Table>>, Option<Arc<Table>>);
 
-/// Records that a flush which has failed may have left files behind.
+/// A guard that sets `has_garbage` when dropped, because a failed flush may leave files behind. A
+/// flush empties the guard once the checkpoint lists the new tables.
 struct GarbageUnlessListed<'a>(Option<&'a Archive>);
 
 impl Drop for GarbageUnlessListed<'_> {

@@ -1,4 +1,4 @@
-//! Writes a damaged table of messages again, with the unreadable records from other replicas.
+//! Rebuilds a damaged table of messages, fetching its unreadable records from other replicas.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ pub(super) struct CopyIntact {
     tables: Arc<Tables>,
     scan: Scan,
     pub(super) pull: Pull,
-    /// The keys at which the copy has stopped.
+    /// The range of unreadable keys that stopped the copy, or `None` if the copy has found no
+    /// damage.
     pub(super) unreadable: Option<KeyRange>,
 }
 
@@ -64,10 +65,11 @@ pub(crate) struct Healed {
     pub(super) old: Option<Arc<Table>>,
     pub(super) entries: RangeInclusive<u64>,
     pub(super) new: Option<Arc<Table>>,
-    /// The number of ranges that other replicas have sent.
+    /// The number of unreadable key ranges whose records were fetched from other replicas.
     ranges: u64,
-    /// The table may lack what was gone at this entry, so this replica's checkpoint must have
-    /// reached it before the table is used.
+    /// The entry of the sources' latest checkpoint. The new table may lack messages that were
+    /// trimmed or deleted by then, so this replica must not use the table until its own checkpoint
+    /// has reached the entry.
     pub(crate) checkpoint: u64,
 }
 
@@ -83,7 +85,9 @@ impl Archive {
         let entries = tables.entries_around(damage.entry);
         let mut pull = Pull::new(Output::new(self, Kind::Messages, entries.clone()));
         let mut ranges = 0;
-        // Nothing says where a record is missing from intact blocks, so all of them are fetched.
+        // Copy from the local table only if the damaged keys are known. A record that is missing
+        // from intact blocks could be anywhere, so the whole table is then fetched from other
+        // replicas.
         let local = old.as_ref().filter(|_| damage.keys.is_some());
         loop {
             let mut unreadable = Some(KeyRange::default());
@@ -135,7 +139,8 @@ impl Archive {
         };
         let (mut copies, mut checkpoint) = (Vec::new(), 0);
         for source in sources.chunks(1) {
-            // If this times out, the pull fails with the reason.
+            // The result of the wait is ignored. If the source has no checkpoint in time, the pull
+            // below fails and reports why.
             self.wait_for_checkpoint(&source[0], *entries.end()).await;
             let mut pull = Pull::new(Output::new(self, Kind::Messages, entries.clone()));
             self.pull(source, request.clone(), &mut pull).await?;
@@ -170,7 +175,8 @@ impl Archive {
         self.replace(Kind::Messages, (old.as_slice(), entries), new.clone());
         (self.damage.lock()).retain(|(is_rows, entry), _| *is_rows || !entries.contains(entry));
         self.storage.metrics.healed_blocks.add(healed.ranges);
-        // The other replicas may still have records that a scrub has erased here.
+        // Rewrite the healed table to drop trimmed and deleted messages. The other replicas may
+        // have sent records that a scrub had already erased on this replica.
         let purpose = Purpose::Reclaim(bytes_of(new.as_slice()));
         self.rewrite(&self.tables(), new.as_slice(), purpose).await
     }

@@ -14,9 +14,9 @@ use super::{Archive, Fault};
 /// The bytes that one step of a job reads. A replica that stops has to wait for the current step.
 pub(super) const STEP_BYTES: u64 = 1 << 20;
 
-/// Work that takes many steps.
+/// Long work on tables, such as a merge or an audit, which runs in steps of about `STEP_BYTES`.
 pub(super) trait Job: Send + 'static {
-    /// Takes a step, which blocks. Returns false after the last one.
+    /// Does the next step of the job, and returns false if the job is finished. This blocks.
     fn step(&mut self) -> Result<bool, Fault>;
 }
 
@@ -43,7 +43,8 @@ impl Archive {
         done.unwrap_or_else(|error| Err(Fault::Unavailable(error.to_string())))
     }
 
-    /// Returns true if work that frees space afterwards may write `bytes`.
+    /// Returns true if the disk has room to write `bytes` for work that frees space afterwards.
+    /// Such work may use part of the log's reserve.
     pub(super) async fn has_room_to_free(self: &Arc<Self>, bytes: u64) -> Result<bool, Fault> {
         self.write(move |archive, _| {
             Ok(bytes == 0 || archive.storage.volume.has_room_to_free(bytes))
@@ -51,7 +52,8 @@ impl Archive {
         .await
     }
 
-    /// Runs a job to its end. With `is_paced`, it takes no more than the rate of scrubs.
+    /// Runs a job to its end. With `is_paced`, the job pauses between steps to stay within the rate
+    /// limit that all scrubs share.
     pub(super) async fn run<J: Job>(
         self: &Arc<Self>,
         mut job: J,

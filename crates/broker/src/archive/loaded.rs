@@ -1,5 +1,5 @@
-//! Verifies the files that a restore has sent, and gives the tables the names that their checkpoint
-//! lists.
+//! Verifies the tables that were uploaded to restore a snapshot of the cluster, and gives them the
+//! file names that their checkpoint lists.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,8 +12,8 @@ use fanfare_store::Table;
 use super::tables::Listed;
 use super::{Damage, Fault};
 
-/// Returns where the table with this ID, or else the checkpoint, is written as it arrives. The
-/// replica's first snapshot deletes what is left of the files with this extension.
+/// Returns the temporary path for an uploaded table with the given ID, or for the checkpoint if
+/// `table` is `None`. The replica's first raft snapshot deletes any remaining `.new` files.
 pub(crate) fn upload_path(dir: &Path, table: Option<u64>) -> PathBuf {
     match table {
         Some(id) => dir.join(format!("table-{id:016x}.new")),
@@ -21,8 +21,8 @@ pub(crate) fn upload_path(dir: &Path, table: Option<u64>) -> PathBuf {
     }
 }
 
-/// Renames and reads the tables that `first_block` lists, and returns the damage of those that are
-/// wrong or absent. This blocks.
+/// Renames and verifies the uploaded tables that a checkpoint's `first_block` lists. Returns the
+/// damage of each table that is corrupt or missing. This blocks.
 pub(crate) fn adopt_tables(
     disk: &Arc<dyn Disk>,
     dir: &Path,
@@ -39,7 +39,8 @@ pub(crate) fn adopt_tables(
             Ok(()) | Err(_) => {}
         }
         let verified = table.verify();
-        // A shard can have more tables than a process may keep open.
+        // `reopen` closes the table's file until the next read. A shard can have more tables than a
+        // process may keep open.
         table.reopen();
         match verified.map_err(|error| tables.fault(&error)) {
             Ok(()) => {}

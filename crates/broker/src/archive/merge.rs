@@ -1,7 +1,8 @@
 //! Merges and rewrites tables, and leaves out what is trimmed or deleted.
 //!
-//! Only the rows and the header of a durable checkpoint decide that. The state in memory may be
-//! ahead of the one that a restart or another replica begins with.
+//! Only the rows and the header of a durable checkpoint decide what is left out. The state in memory may be
+//! ahead of the state that a restart or another replica begins with. A *removal* is an empty record, which
+//! hides a row or a value in older tables.
 
 use std::sync::Arc;
 
@@ -18,19 +19,21 @@ use super::tables::{bytes_of, entries_of, undecodable};
 use super::values::CurrentStreams;
 use super::{Archive, Fault, Tables};
 
-/// The number of records from which a table's dead part is estimated. A rough estimate is enough,
-/// because it only chooses the tables to rewrite.
+/// The number of records that are sampled to estimate how much of a table is trimmed or deleted. A
+/// rough estimate is enough, because it only chooses the tables to rewrite.
 const SAMPLES: u64 = 32;
 
-/// What becomes of a stored message.
+/// What a merge does with a stored record.
 pub(super) enum Fate {
     Keep,
-    /// The message is deleted, and only this header stays.
+    /// The message is deleted. The merge writes the given record instead, which lacks the message's
+    /// content.
     Erase(bytes::Bytes),
     Drop,
 }
 
-/// Decides the fate of a message, given the extent of its topic.
+/// Decides whether a merge keeps a message, erases its content or drops it. `extent` is `None` if
+/// the message's topic has no row.
 pub(super) fn fate(
     extent: Option<&Extent>,
     (stream, offset): (Epoch, Offset),
@@ -53,7 +56,8 @@ pub(super) fn fate(
     })
 }
 
-/// Returns about the bytes that a record takes in a table, with its lengths.
+/// Estimates the bytes that a record takes in a table, including the length fields of its key and
+/// value.
 pub(super) fn stored_bytes(key: &[u8], value: &[u8]) -> u64 {
     (key.len() + value.len() + 8) as u64
 }
@@ -67,10 +71,11 @@ struct Rewrite {
 }
 
 enum Filter {
-    /// A removal must stay while an older table may have the row or the value.
+    /// A merge of rows that does not include the oldest table. It keeps the records that mark a row
+    /// or a value as removed, because an older table may still have the row or the value.
     NewerRows,
-    /// A merge that includes the oldest table of rows. It drops removals, and the values of streams
-    /// that no longer exist.
+    /// A merge that includes the oldest table of rows. It drops the records that mark a row or a
+    /// value as removed, and the values of streams that no longer exist.
     OldestRows(Box<CurrentStreams>),
     Messages {
         extents: Box<Extents>,
@@ -127,14 +132,14 @@ impl Job for Rewrite {
 /// Why tables are rewritten.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// To have fewer tables.
+    /// The rewrite reduces the number of tables.
     Merge,
-    /// To free space. The result is expected to have this many bytes.
+    /// The rewrite frees disk space. The field is the expected size of the new table, in bytes.
     Reclaim(u64),
 }
 
 impl Archive {
-    /// Does the merge that is due, if any. Returns true if there was one.
+    /// Runs the next merge that is due. Returns false if no tables need merging.
     pub(crate) async fn merge(self: &Arc<Self>) -> Result<bool, Fault> {
         let _turn = self.storage.merging.lock().await;
         let tables = self.tables();
@@ -142,7 +147,8 @@ impl Archive {
             tables.iter().map(|table| table.listing().length).collect()
         };
         let damaged: Vec<_> = self.damage.lock().keys().copied().collect();
-        // Only the tables after a damaged one can be merged.
+        // A merge reads consecutive tables in full, so consider only the tables after the last
+        // damaged table.
         let sound = |is_rows: bool, tables: &[Arc<Table>]| {
             let has =
                 |table: &Arc<Table>| damaged.contains(&(is_rows, *table.listing().entries.start()));
@@ -163,7 +169,8 @@ impl Archive {
     }
 
     /// Rewrites the tables of messages of which at least `min_dead` percent seem to be trimmed or
-    /// deleted, and merges the rows if `with_rows` is set. It skips the tables that do not fit.
+    /// deleted, and merges the rows if `with_rows` is set. Skips a table of messages if the disk
+    /// has no room to rewrite it.
     pub(crate) async fn reclaim(
         self: &Arc<Self>,
         min_dead: u64,
@@ -192,7 +199,8 @@ impl Archive {
                 .rewrite(&tables, &[table], Purpose::Reclaim(live))
                 .await
             {
-                // Other tables may be intact, or small enough for the space that is left.
+                // Continue after damage or a lack of disk space. The other tables may be intact, or
+                // small enough to rewrite.
                 Ok(()) | Err(Fault::Damaged(_) | Fault::Unavailable(_)) => {}
                 Err(fault) => return Err(fault),
             }
@@ -206,7 +214,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Replaces consecutive tables of `tables` by one. The caller holds the node's turn to merge.
+    /// Merges `inputs`, which are consecutive tables of `tables`, into one table that replaces
+    /// them. The caller holds the node's turn to merge.
     pub(super) async fn rewrite(
         self: &Arc<Self>,
         tables: &Arc<Tables>,

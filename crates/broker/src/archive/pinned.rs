@@ -49,7 +49,8 @@ impl PinnedFiles {
         self.checkpoint.length()
     }
 
-    /// Returns true if the replica has replaced one of the tables.
+    /// Returns true if the replica has replaced a pinned table, whose disk space cannot be freed
+    /// while it is pinned.
     pub(crate) fn keeps_space(&self) -> bool {
         let current = self.archive.tables();
         let current: BTreeSet<u64> = current.all().map(|table| table.listing().id).collect();
@@ -57,14 +58,16 @@ impl PinnedFiles {
         pinned.any(|table| !current.contains(&table.listing().id))
     }
 
-    /// Reads a part of the table with this ID, or else of the checkpoint, at the rate of snapshots.
+    /// Reads a part of the table with the given ID, or of the checkpoint if `table` is `None`. The
+    /// read is slowed down to the rate limit for snapshots of the cluster.
     pub(crate) async fn read(
         &self,
         table: Option<u64>,
         offset: u64,
         max_bytes: u64,
     ) -> Result<Bytes, Fault> {
-        // A replica that starts again deletes what it does not list, and may reuse the names.
+        // Fail if the replica has stopped. A restarted replica deletes the files that its
+        // checkpoint does not list, and may reuse their names for other tables.
         (self.archive.directory()).map_err(|error| Fault::Unavailable(error.to_string()))?;
         if max_bytes == 0 {
             return Ok(Bytes::new());
@@ -93,7 +96,7 @@ impl PinnedFiles {
             return;
         };
         let verify = move |_: &Archive, _: &_| table.verify().map_err(|error| tables.fault(&error));
-        // Damage is recorded and logged, and nobody waits for the result.
+        // The result can be dropped, because `write` records and logs any damage.
         drop(self.archive.write(verify).await);
     }
 }

@@ -1,7 +1,8 @@
 //! Frees the space of messages that another replica knows to be gone.
 //!
-//! A replica whose disk is full falls behind, and so never applies the deletions and rules that would
-//! free its files. It instead replaces a table by what a replica that is ahead retains of it.
+//! A replica whose disk is full falls behind, and so never applies the deletions and rules that
+//! would free its files. The replica instead *prunes* a table: it replaces the table by the
+//! messages that a replica further ahead still retains from the same entries.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,20 +17,21 @@ use super::tables::undecodable;
 use super::transfer::{Pull, retained_in};
 use super::{Archive, Fault};
 
-/// A table is replaced only if that frees at least 1/N of it, because the rest has to cross the
-/// network.
+/// A table is pruned only if it shrinks by more than its length divided by this number, because all
+/// its remaining messages have to be fetched over the network.
 const MIN_GAIN_DIVISOR: u64 = 16;
 
-/// What another replica retains of some entries.
+/// The size of the messages that another replica retains from a range of entries.
 pub(super) struct Retained {
-    /// The bytes that those messages take in a table.
+    /// The bytes that the retained messages take in a table.
     pub(super) bytes: u64,
-    /// The latest checkpoint that they were counted at.
+    /// The entry of the other replica's checkpoint when the count ended.
     checkpoint: u64,
 }
 
 impl Archive {
-    /// Counts what `source` would send for a request. Returns `None` if its release cannot count.
+    /// Asks `source` how many bytes of records it would send for a request. Returns `None` if the
+    /// source runs an older release that does not support counting.
     pub(super) async fn count_at(
         &self,
         source: &OtherReplica,
@@ -59,8 +61,9 @@ impl Archive {
         }
     }
 
-    /// Replaces the table of messages that covers `entry` by what `source` retains of it, if that frees
-    /// space and fits on the disk. Returns true if so. The file stays until the next checkpoint.
+    /// Replaces the table of messages that covers `entry` by the messages that `source` still
+    /// retains, if the new table is smaller and fits on the disk. Returns true if the table was
+    /// replaced. The old file stays until the next checkpoint.
     pub(crate) async fn prune(
         self: &Arc<Self>,
         entry: u64,
@@ -86,7 +89,8 @@ impl Archive {
                 .await?;
         }
         let new = self.finish(&mut pull).await?;
-        // Small tables consist mostly of their index, so the count may have promised too much.
+        // Check the new table's real size. The source counted only records, but a small table
+        // consists mostly of its index.
         let is_smaller = new.as_ref().is_none_or(|new| new.listing().length < length);
         if is_smaller {
             self.update(|tables| {

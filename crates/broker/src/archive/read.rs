@@ -14,7 +14,8 @@ use fanfare_store::{Access, Kind, Merge, Record};
 use super::tables::undecodable;
 use super::{Damage, Fault, Tables};
 
-/// The number of keys that one step of a scan passes at most, whether or not they match.
+/// The number of keys after which one call of `Reader::rows` stops, even if no key matched the
+/// pattern.
 const MAX_SCANNED: usize = 16_384;
 
 /// A set of tables, and whether reads of them may block.
@@ -30,7 +31,8 @@ impl Reader<'_> {
         format::decode_row(&record.unwrap_or_default()).map_err(undecodable)
     }
 
-    /// Returns the record of a key in the newest table of rows that has one. A removal is empty.
+    /// Returns the record of a key from the newest table of rows that has the key. An empty record
+    /// means that the row or the value was removed.
     pub(super) fn newest(
         &self,
         key: &[u8],
@@ -115,7 +117,8 @@ impl Files for Reader<'_> {
     }
 }
 
-/// Reads all rows in name order, each with the cuts that held at its checkpoint.
+/// Reads the rows of a checkpoint in name order, and computes each topic's extent as of the
+/// checkpoint.
 pub(super) struct Extents {
     tables: Arc<Tables>,
     rows: Option<Merge>,
@@ -135,7 +138,8 @@ impl Extents {
         }
     }
 
-    /// Returns the key of the next row. The first call skips those below `from`.
+    /// Returns the key of the next row without consuming the row. The first call skips the keys
+    /// below `from`.
     pub(super) fn peek(&mut self, from: &[u8]) -> Result<Option<&[u8]>, Fault> {
         Ok(self.peek_record(from)?.map(|record| &record.key[..]))
     }
@@ -151,7 +155,8 @@ impl Extents {
         Ok(self.next.as_ref())
     }
 
-    /// Takes the row that [`Self::peek`] has found. Returns `None` if it is a removal.
+    /// Consumes the row that [`Self::peek`] has found. Returns `None` if the record marks a removed
+    /// topic.
     pub(super) fn take(&mut self) -> Result<Option<Stream>, Fault> {
         let Some(Record { key, value }) = self.next.take() else {
             return Ok(None);
@@ -164,7 +169,8 @@ impl Extents {
         }))
     }
 
-    /// Returns the topic with this key. Keys must be asked for in ascending order, each once.
+    /// Returns the name, head and extent of the topic whose row has `key`. Each call must pass a
+    /// higher key than the previous call, because the scan only moves forward.
     pub(super) fn find(&mut self, key: &[u8]) -> Result<Option<Stream>, Fault> {
         match self.seek(key)? {
             Some(_) => self.take(),
@@ -172,7 +178,7 @@ impl Extents {
         }
     }
 
-    /// Like [`Self::find`], but returns the record, and does not take it.
+    /// Like [`Self::find`], but returns the row's undecoded record, and does not consume the row.
     pub(super) fn seek(&mut self, key: &[u8]) -> Result<Option<&Record>, Fault> {
         while self.peek(key)?.is_some_and(|next| next < key) {
             self.next = None;

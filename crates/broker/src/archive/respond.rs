@@ -16,10 +16,12 @@ use super::{Archive, Fault, Tables};
 
 /// A response ends after this many bytes of records.
 const RESPONSE_BYTES: usize = 1 << 20;
-/// A response also ends after this many bytes have been read, because most records may be left out.
+/// A response also ends after this many bytes have been read from tables, because the request may
+/// filter out most records.
 pub(super) const MAX_READ_BYTES: usize = 8 * RESPONSE_BYTES;
 
-/// Looks up the extents of the topics whose messages pass by in key order.
+/// Filters out trimmed and deleted messages. Messages arrive in key order, so each topic's extent
+/// is looked up only once.
 struct Retention<'a> {
     tables: &'a Tables,
     /// The key and the extent of the previous record's topic.
@@ -101,7 +103,9 @@ impl Archive {
                 Ok(record) => record,
                 Err(fault) => {
                     self.note(&fault);
-                    // The next request fails, and another replica continues from there.
+                    // Send the records before the unreadable record, if there are any. The
+                    // requester's next request then fails, and the requester continues from the
+                    // same key with another source.
                     return response
                         .resume_after
                         .is_some()

@@ -1,5 +1,8 @@
-//! Makes damaged tables usable again when no replica has a sound copy. It gives up data, so it runs
-//! only after an operator has accepted that.
+//! Makes damaged tables usable again when no replica has an intact copy. Salvaging gives up data,
+//! so it runs only after an operator has accepted the loss.
+//!
+//! A *hole* is a range of retained messages that no table has. Each such message gets a
+//! *placeholder*, a record without content, which the code calls a header.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +27,8 @@ use super::transfer::Pull;
 use super::{Archive, Fault, Tables};
 
 impl Archive {
-    /// Replaces the messages that no replica can read by headers, which readers get as `data_loss`
-    /// gaps. Returns the number of topics that have lost messages.
+    /// Replaces the messages that no replica can read by placeholder records, which readers get as
+    /// `data_loss` gaps. Returns the number of topics that have lost messages.
     ///
     /// The caller holds the node's turn to merge. `reach` returns once this replica's checkpoint has
     /// reached an entry.
@@ -34,7 +37,9 @@ impl Archive {
         sources: &[OtherReplica],
         reach: impl Fn(u64) -> F,
     ) -> Result<u64, Fault> {
-        // Until the holes are filled, readers of them get an error, as they did before.
+        // First rebuild the damaged tables from their readable records, and find the messages that
+        // are still missing. Reads of the missing messages keep failing until `fill` has written
+        // their placeholders.
         let holes = loop {
             while let Some(damage) = self.damage().filter(|one| one.kind == Kind::Messages) {
                 let healed = self.heal_partly(&damage, sources).await?;
@@ -63,7 +68,8 @@ impl Archive {
         Ok(topics.len() as u64)
     }
 
-    /// Adds a header for each message of `holes` to the table that covers `entry`. This blocks.
+    /// Adds a placeholder record for each missing message in `holes` to the table that covers
+    /// `entry`. This blocks.
     fn fill(self: &Arc<Self>, entry: u64, holes: &[Hole]) -> Result<(), Fault> {
         let tables = self.tables();
         let (old, entries) = (
@@ -72,8 +78,9 @@ impl Archive {
         );
         let mut headers = Output::new(self, Kind::Messages, entries.clone());
         for hole in holes {
-            // Only the stamp of the hole's last message is known. With that stamp, the earlier
-            // headers are retained for at least as long as their messages would have been.
+            // All placeholders get the stamp of the last missing message, because the earlier
+            // stamps are unknown. Each placeholder is thus retained for at least as long as its
+            // message would have been.
             let (mut previous, stamp) = (hole.before.1, hole.last.1);
             for offset in (hole.before.0.next().0..=hole.last.0.0).map(Offset) {
                 let header = Filed {
@@ -97,8 +104,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Replaces the rows that cannot be read by what their topics' messages or values say.
-    /// Returns the number of rebuilt rows. This blocks.
+    /// Rebuilds the unreadable rows from their topics' stored messages or values. Returns the
+    /// number of rebuilt rows. This blocks.
     ///
     /// A rebuilt row has no rules of its own and no deletions, and its head may be too low, so the
     /// caller must apply a `Repair` afterwards. It must also count the values again, of which some may
@@ -159,7 +166,8 @@ impl Archive {
         Ok(count)
     }
 
-    /// Copies the readable records of a table, and adds the keys of the others to `lost`.
+    /// Copies the readable records of a table to a new table, and adds the unreadable key ranges to
+    /// `lost`.
     fn copy_readable(
         self: &Arc<Self>,
         tables: &Arc<Tables>,
@@ -274,7 +282,9 @@ fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
         ),
         Body::Deleted | Body::Lost => (0, 0, None),
     };
-    // Messages before one that is missing were trimmed, or cannot be reached any more.
+    // Continue the earlier row's extent only if this message directly follows that row's head.
+    // Otherwise the extent begins here, because the messages before a missing offset were trimmed
+    // or are unreachable.
     let extent = earlier.filter(|row| row.head == head.before());
     let extent = extent.map(|row| row.extent).unwrap_or_else(|| Extent {
         stream,
@@ -309,7 +319,8 @@ fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
     }
 }
 
-/// Adds to a rebuilt row what an older row of the same stream says.
+/// Completes a rebuilt row with the rules, deletions and other state of `older`, if `older` is a
+/// row of the same stream.
 fn continued(mut row: Row, older: Option<Row>) -> Row {
     if let Some(older) = older.filter(|older| older.extent.stream == row.extent.stream) {
         (row.own, row.head.epoch, row.continues) = (older.own, older.head.epoch, older.continues);

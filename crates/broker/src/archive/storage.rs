@@ -15,12 +15,13 @@ use super::Fault;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 
-/// The number of readers that may wait for the disk at once.
+/// The maximum number of disk reads that run at once on a node, apart from urgent reads.
 const MAX_READS: usize = 16;
-/// A reader that has not had its turn after this long is refused. An edge drops its request for a
-/// page after 2 s, so a later read would be wasted, and the edge would take this node for unreachable.
+/// A read that has waited this long to start is refused. An edge abandons a request for history
+/// after 2 s, so a later read would be wasted, and the edge would consider this node unreachable.
 const READ_QUEUE_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// The least room above the flush limit, so that a small budget still takes a few large batches.
+/// The write buffers may exceed their flush limit by at least this many bytes before the node
+/// counts as overloaded, so that a node with a small budget still accepts a few large batches.
 const MIN_HEADROOM: u64 = 16 << 20;
 /// The largest chunk that a snapshot of the cluster reads at once.
 const MAX_SNAPSHOT_CHUNK: u64 = 1 << 20;
@@ -46,10 +47,11 @@ pub(crate) struct Storage {
     pub(crate) damaged: Notify,
     /// Set while the disk is full.
     pub(crate) is_full: AtomicBool,
-    /// Set when a transfer does not fit on the disk.
+    /// Set when the records that a replica pulls from another replica do not fit on the disk.
     pub(crate) wants_room: AtomicBool,
-    /// Held during a merge, so that one runs at a time. Nothing that is paced holds it, because the
-    /// disk budget of all shards would wait.
+    /// Held during a merge, so that the node runs one merge at a time. Paced work never holds the
+    /// lock, because every shard would have to wait for the slow work before enforcing its disk
+    /// budget.
     pub(crate) merging: tokio::sync::Mutex<()>,
     pub(super) transfers: Rate,
     scrubs: Rate,
@@ -59,12 +61,13 @@ pub(crate) struct Storage {
 /// A limit on bytes per second, which several tasks share.
 pub(super) struct Rate {
     bytes_per_second: u64,
-    /// The time at which the bytes so far will be within the rate.
+    /// The time at which all work so far would end if it ran at exactly `bytes_per_second`.
     busy_until: Mutex<Duration>,
 }
 
 impl Rate {
-    /// Waits until work on `bytes`, which began at `since`, is within the rate.
+    /// Records work on `bytes` that began at `since`, and sleeps long enough to keep all tasks
+    /// together within the rate.
     pub(super) async fn pace(&self, clock: &dyn Clock, bytes: u64, since: Duration) {
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64);
         let until = {
@@ -90,7 +93,8 @@ impl Storage {
         let budget = options.history_budget;
         Self {
             volume,
-            // Blocks get 3/16 of the budget and unchanged rows 1/16, so the caches take a quarter.
+            // The cache of table blocks gets 3/16 of the memory budget. Unchanged rows get another
+            // 1/16 (see `max_rows`), so the two caches together take a quarter.
             cache: Arc::new(Cache::new(budget / 16 * 3)),
             rng,
             clock,
@@ -115,21 +119,23 @@ impl Storage {
         &*self.volume.disk
     }
 
-    /// Waits for as long as a scrub may take for `bytes`, which it began at `since`. It does not wait
-    /// on a full disk, because a scrub keeps the files that it reads from being deleted.
+    /// Sleeps to keep scrubs within their rate, after a scrub has processed `bytes` since the time
+    /// `since`. Does not sleep on a full disk, because the files that a scrub reads cannot be
+    /// deleted meanwhile.
     pub(super) async fn pace_scrub(&self, bytes: u64, since: Duration) {
         if !self.is_full.load(Ordering::Relaxed) {
             self.scrubs.pace(&*self.clock, bytes, since).await;
         }
     }
 
-    /// Returns the bytes that a snapshot of the cluster may read at once. At a low rate they are fewer,
-    /// so that the wait for them ends before the request times out.
+    /// Returns the bytes that a snapshot of the cluster may read at once. The chunk is smaller at a
+    /// low copy rate, so that the pause after the read ends before the request times out.
     pub(super) fn snapshot_chunk(&self) -> u64 {
         (self.snapshots.bytes_per_second / 4).clamp(1, MAX_SNAPSHOT_CHUNK)
     }
 
-    /// Waits for as long as snapshots of the cluster may take for `bytes`, begun at `since`.
+    /// Sleeps to keep snapshots of the cluster within their rate, after a read of `bytes` that
+    /// began at `since`.
     pub(super) async fn pace_snapshot(&self, bytes: u64, since: Duration) {
         self.snapshots.pace(&*self.clock, bytes, since).await;
     }
@@ -139,7 +145,7 @@ impl Storage {
         self.budget / 16 / ROW_BYTES / u64::from(shards.max(1))
     }
 
-    /// Returns the bytes in all write buffers at which the largest is flushed.
+    /// Returns the total size of the node's write buffers at which the largest buffer is flushed.
     pub(crate) fn buffer_limit(&self) -> u64 {
         self.budget / 8
     }
@@ -190,7 +196,8 @@ impl Storage {
                 Some(turn.and_then(Result::ok).ok_or(Fault::Busy)?)
             }
         };
-        // The read owns the permit, because its caller may be cancelled.
+        // Move the permit into the closure, so that the read still counts towards `MAX_READS` if
+        // the caller is cancelled while the read runs.
         let read = move || (read(), permit).0;
         let Volume { disk, dir, .. } = &self.volume;
         let done = run_blocking_for(&**disk, Operation::Read, dir, read).await;

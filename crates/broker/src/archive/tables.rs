@@ -1,4 +1,5 @@
-//! The set of tables that holds a shard as of one checkpoint, and the block that lists it.
+//! The set of tables that holds a shard as of one checkpoint, and their list in the checkpoint's
+//! first block.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -13,20 +14,22 @@ use fanfare_store::{Error, KeyRange, Kind, Listing, Table};
 
 use super::{Damage, Fault};
 
-/// The tables of a replica. Those of each kind are ordered by their entries, which do not overlap.
+/// The tables of a replica. Both `rows` and `messages` are sorted by the entries that their tables
+/// cover, and the ranges within each list do not overlap.
 #[derive(Clone, Default)]
 pub(crate) struct Tables {
     /// The last entry whose results the tables hold, or `None` before the first checkpoint.
     pub(crate) through: Option<u64>,
-    /// The shard's header at the entry `through`. Together with the rows, it says what may be
-    /// erased.
+    /// The shard's header at the entry `through`. The header and the rows together determine which
+    /// messages a merge may drop.
     pub(crate) header: Arc<Header>,
     pub(crate) rows: Vec<Arc<Table>>,
     pub(crate) messages: Vec<Arc<Table>>,
     /// When the last complete scrub began, or else when the first table was written.
     pub(crate) scrubbed_wall_ms: u64,
-    /// The tables may lack the messages that are gone as of this entry. After pruning, the replica
-    /// may not have applied that entry yet.
+    /// The tables may lack the messages that were trimmed or deleted up to this entry. The replica
+    /// may not have applied the entry yet, because `prune` copies from a replica that is further
+    /// ahead.
     pub(crate) complete_from: u64,
 }
 
@@ -52,7 +55,7 @@ impl Tables {
         bytes_of(&self.rows)
     }
 
-    /// Returns only the tables that have the rows which were changed after an entry.
+    /// Returns a set with only the tables of rows that cover entries after `entry`.
     pub(crate) fn rows_after(&self, entry: u64) -> Self {
         let older = (self.rows).partition_point(|table| *table.listing().entries.end() <= entry);
         Self {
@@ -74,7 +77,8 @@ impl Tables {
         table.listing().entries.contains(&entry).then_some(table)
     }
 
-    /// Returns the entries of the table of messages that covers an entry, or that is missing there.
+    /// Returns the entry range of the table of messages that covers `entry`. If no table covers the
+    /// entry, returns the uncovered range between the neighbouring tables.
     pub(super) fn entries_around(&self, entry: u64) -> RangeInclusive<u64> {
         if let Some(table) = self.covering(entry) {
             return table.listing().entries.clone();
@@ -106,7 +110,8 @@ impl Tables {
         }
     }
 
-    /// Converts an error from one of these tables.
+    /// Converts an error from reading a table into a fault. Only a table of this set is reported as
+    /// damaged.
     pub(super) fn fault(&self, error: &Error) -> Fault {
         if let Error::NotCached = error {
             return Fault::NotCached;
@@ -153,15 +158,16 @@ fn damaged(table: &Table, keys: KeyRange, why: String) -> Fault {
     })
 }
 
-/// Returns the fault for a record that has a valid checksum, but cannot be decoded. Only a bug or a
-/// newer release writes one, so another replica's copy would be no better.
+/// Returns the fault for a record that has a valid checksum, but cannot be decoded. The fault is
+/// not damage: only a bug or a newer release writes such a record, so another replica's copy would
+/// be no better.
 pub(super) fn undecodable(error: impl std::fmt::Display) -> Fault {
     Fault::Unavailable(format!(
         "a record of the history cannot be decoded: {error}"
     ))
 }
 
-/// What the first block of a checkpoint says.
+/// The decoded first block of a checkpoint, which lists the checkpoint's tables.
 pub(super) struct Listed {
     pub(super) through: u64,
     pub(super) tables: Vec<Listing>,
@@ -196,7 +202,8 @@ impl Listed {
         }))
     }
 
-    /// Returns the set of `tables`, which are the listed ones. It has no header yet.
+    /// Builds the checkpoint's set of tables from `tables`, which must be the tables that it lists.
+    /// The set has a default header, because the shard's header is restored later.
     pub(super) fn with(&self, tables: Vec<Arc<Table>>) -> Tables {
         let is_rows = |table: &Arc<Table>| table.listing().kind == Kind::Rows;
         let (rows, messages) = tables.into_iter().partition(is_rows);

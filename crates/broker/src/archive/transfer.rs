@@ -1,7 +1,8 @@
 //! Copies records between replicas, for a checkpoint that is being received and for healing.
 //!
-//! The replica that needs them asks for ranges of entries and keys, and writes tables of its own.
-//! Its existing tables of messages are committed history, so it only asks for later entries.
+//! The receiving replica asks for ranges of entries and keys, and writes tables of its own. The
+//! receiver's existing tables of messages are committed history, so it only asks for the messages
+//! of later entries.
 
 use std::any::Any;
 use std::io;
@@ -23,13 +24,17 @@ use super::job::Output;
 use super::tables::{Listed, undecodable};
 use super::{Archive, Fault, Tables};
 
-/// The pause after a checkpoint that does not fit on the disk, in addition to the time of its count.
+/// After refusing a checkpoint that does not fit on the disk, a replica waits before it asks the
+/// sender to count the retained bytes again. The wait is this delay plus the duration of the last
+/// count.
 const NO_ROOM_DELAY: Duration = Duration::from_secs(3);
 /// The tables of an interrupted transfer are kept for this long.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(600);
-/// The number of failed requests after which a transfer ends.
+/// A pull gives up after this many consecutive failed requests, but not before it has tried every
+/// source.
 const MAX_FAILURES: usize = 3;
-/// How often a receiver asks whether the sender has a later checkpoint, and the pause in between.
+/// How many times a receiver asks whether the sender has a later checkpoint, and the pause between
+/// requests.
 const CHECKPOINT_POLLS: (u32, Duration) = (40, Duration::from_millis(250));
 
 /// The tables for a checkpoint that is not restored yet.
@@ -37,7 +42,8 @@ const CHECKPOINT_POLLS: (u32, Duration) = (40, Duration::from_millis(250));
 pub(super) struct Staged {
     /// These tables have all messages up to the entry `tables.through`.
     tables: Tables,
-    /// The last entry of the checkpoint. The tables may lack what was gone by then.
+    /// The last entry of the checkpoint. The staged tables may lack the messages that were trimmed
+    /// or deleted up to this entry.
     checkpoint: u64,
     used_at: Duration,
 }
@@ -49,7 +55,8 @@ pub(super) struct Pull {
     pub(super) after: Vec<u8>,
     /// The latest checkpoint from which a source has sent records.
     pub(super) checkpoint: u64,
-    /// Whether the caller has found room for all records.
+    /// True if the caller has already checked that all records fit on the disk. Otherwise the pull
+    /// checks the free space for each response.
     pub(super) has_room: bool,
 }
 
@@ -98,7 +105,8 @@ impl Archive {
         }
     }
 
-    /// Drops the staged tables, if the replica has reached their checkpoint with entry `through`.
+    /// Drops the staged tables if their checkpoint is at or before `through`, an entry that the
+    /// replica has reached.
     pub(super) fn drop_transfer_through(&self, through: u64) {
         self.drop_transfer_if(|staged| staged.checkpoint <= through);
     }
@@ -108,8 +116,9 @@ impl Archive {
         self.drop_transfer_if(|staged| now.saturating_sub(staged.used_at) > RESUME_TIMEOUT);
     }
 
-    /// Adds the records after `pull.after` that `request` describes to the output. Whenever a
-    /// source fails, the next one continues.
+    /// Fetches the records that `request` describes, starting after the key `pull.after`, and
+    /// writes them to `pull.output`. Whenever a source fails, the pull continues with the next
+    /// source.
     pub(super) async fn pull(
         self: &Arc<Self>,
         sources: &[OtherReplica],
@@ -183,8 +192,9 @@ impl Archive {
         Ok(self.write(finish).await?.flatten())
     }
 
-    /// Fails unless the disk has room for what the checkpoint `listed` has after entry `through`.
-    /// Returns true if it has room only for the messages that are retained.
+    /// Fails unless the disk has room for the rows of the checkpoint `listed`, and for its messages
+    /// after entry `through`. Returns true if the messages fit only when the sender leaves out what
+    /// is trimmed or deleted.
     async fn check_room(
         self: &Arc<Self>,
         (listed, through): (&Listed, Option<u64>),
@@ -210,12 +220,14 @@ impl Archive {
             if has_room(rows + retained.map_or(0, |retained| retained.bytes), true).await? {
                 return Ok(true);
             }
-            // The staged tables keep files that could otherwise be freed.
+            // The checkpoint does not fit, so drop the staged tables. They keep files on the disk
+            // that could otherwise be deleted.
             self.drop_transfer_through(u64::MAX);
             self.storage.wants_room.store(true, Ordering::Relaxed);
             let now = self.storage.clock.now();
             *self.count_again_at.lock() = now + NO_ROOM_DELAY + now.saturating_sub(began);
-            // The sender's next checkpoint may retain less.
+            // Ask the sender for a new checkpoint, which may retain fewer messages and fit on the
+            // disk.
             if let Some(applied) = Self::applied_at(sender).await {
                 self.wait_for_checkpoint(sender, applied).await;
             }
@@ -233,7 +245,9 @@ impl Archive {
         let own = self.tables();
         let staged = self.staged.lock().clone();
         let staged = staged.filter(|staged| staged.tables.through > own.through);
-        // The staged tables are of no use for an earlier checkpoint, which a new leader may have.
+        // A new leader may send an earlier checkpoint than the tables were staged for. The staged
+        // tables cannot be used with an earlier checkpoint, so ask for a later checkpoint before
+        // giving them up.
         if let Some(Staged { checkpoint, .. }) = staged
             && checkpoint > listed.through
             && self.wait_for_checkpoint(&sender, checkpoint).await
@@ -290,8 +304,8 @@ impl Archive {
         Ok(tables)
     }
 
-    /// Asks another replica for a checkpoint that has the entry `index`. Returns false if it has not
-    /// written one in time.
+    /// Asks another replica to write a checkpoint that includes the entry `index`, and waits.
+    /// Returns false if the replica has no such checkpoint in time.
     pub(crate) async fn wait_for_checkpoint(&self, other: &OtherReplica, index: u64) -> bool {
         let no_entries = format::encode(&RecordsRequest {
             first_entry: index + 1,
@@ -312,7 +326,7 @@ impl Archive {
         Some(Self::ask(other).await?.applied)
     }
 
-    /// Returns the state of another replica's rows.
+    /// Asks another replica whether its tables of rows are damaged.
     pub(crate) async fn rows_at(other: &OtherReplica) -> Rows {
         match Self::ask(other).await {
             Some(response) if response.is_blocked => Rows::Blocking,
@@ -358,7 +372,8 @@ impl StateFiles for Archive {
     fn copy_to(&self, dir: &Path) -> io::Result<()> {
         let (directory, _) = self.open_directory(dir, None)?;
         let mut tables = Tables::clone(&self.tables());
-        // The new group has a log of its own, which does not trim what this copy lacks.
+        // Reset `complete_from`, which is an index in the old raft group's log. The new group has a
+        // log of its own, whose entries will not trim the messages that this copy lacks.
         tables.complete_from = 0;
         for table in tables.rows.iter_mut().chain(&mut tables.messages) {
             *table = directory.import(table)?;
@@ -383,8 +398,9 @@ impl StateFiles for Archive {
     ) -> BoxFuture<'static, Result<Option<Bytes>, String>> {
         Box::pin(async move {
             let listed = Listed::decode(&first_block).map_err(|error| error.to_string())?;
-            // A checkpoint that this replica has passed is never installed. One at the same entry
-            // replaces damaged rows.
+            // Fetch nothing for a checkpoint that is older than this replica's tables, because it
+            // is never installed. A checkpoint at the same entry is fetched, because it replaces
+            // damaged rows.
             let Some(listed) = listed.filter(|new| Some(new.through) >= self.tables().through)
             else {
                 return Ok(None);
@@ -408,7 +424,8 @@ impl StateFiles for Archive {
         self.is_closed.store(true, Ordering::SeqCst);
         Box::pin(async move {
             let disk = Arc::clone(&self.storage.volume.disk);
-            // An error means that the runtime is shutting down, which ends all writes too.
+            // Take the lock to wait for running writes. An error can be ignored: it means that the
+            // runtime is shutting down, which ends all writes too.
             drop(run_blocking(&*disk, move || drop(self.writing.write())).await);
         })
     }

@@ -1,4 +1,5 @@
-//! Reads the values of topics, which the tables of rows have before their first row.
+//! Reads the values of topics. Values are stored in the tables of rows, where their keys sort
+//! before all rows.
 
 use std::sync::Arc;
 
@@ -20,7 +21,8 @@ impl Reader<'_> {
         format::decode_value(stream, &record).map_err(undecodable)
     }
 
-    /// Returns the values that the tables have for a reading, in name order.
+    /// Returns the stored values that have the name or the prefix which `reading` requests, in name
+    /// order.
     pub(crate) fn values(&self, reading: &ValueReading) -> Result<Vec<Arc<Message>>, Fault> {
         let (request, stream) = (&reading.request, reading.stream);
         if let Some(name) = &request.name {
@@ -47,12 +49,13 @@ impl Reader<'_> {
     }
 }
 
-/// Looks up the values that entries are about to change.
+/// Looks up summaries of the stored values that log entries are about to change.
 pub(crate) struct Summaries {
     tables: Arc<Tables>,
     decoder: format::ValueDecoder,
-    /// A buffer for reads that bypass the cache, if the tables exceed their replica's share of it.
-    /// A changed value moves to a newer table, so its old block would rarely be read again.
+    /// A buffer for reads that bypass the block cache. The buffer exists only if the tables of rows
+    /// exceed the replica's share of the cache. A changed value moves to a newer table, so its old
+    /// block would rarely be read again.
     buffer: Option<Vec<u8>>,
 }
 
@@ -82,7 +85,8 @@ impl Summaries {
 /// Tells which values belong to the current stream of their topic, as of a checkpoint.
 pub(super) struct CurrentStreams {
     rows: Extents,
-    /// The key of the previous value's topic, and its stream if it has a row.
+    /// The name of the topic that was looked up last. `stream` is the topic's current stream, if
+    /// any.
     topic: Vec<u8>,
     stream: Option<Epoch>,
 }
@@ -96,7 +100,8 @@ impl CurrentStreams {
         }
     }
 
-    /// Keys must be asked for in ascending order.
+    /// Returns true if the value with `key` belongs to its topic's current stream, and has not
+    /// expired. Calls must pass keys in ascending order.
     pub(super) fn has_value(&mut self, key: &[u8]) -> Result<bool, Fault> {
         let (topic, stream) = format::split_value_key(key).map_err(undecodable)?;
         if self.topic != topic {
@@ -105,7 +110,8 @@ impl CurrentStreams {
                 Some(record) => format::decode_row(&record.value).map_err(undecodable)?,
                 None => None,
             };
-            // Final values expire without removals (S3).
+            // Treat all values of an ended topic as gone if its row counts no values. Such values
+            // expire together, and no record marks each of them as removed (S3).
             let row = row.filter(|row| row.end.is_none() || row.extent.values.count > 0);
             self.stream = row.map(|row| row.extent.stream);
         }

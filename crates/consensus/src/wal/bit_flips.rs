@@ -53,8 +53,8 @@ pub(super) fn corrected(bytes: &[u8], salt: u32) -> Option<Vec<u8>> {
     Some(right)
 }
 
-/// Returns the offset and correct value of one byte in each record of `bytes`, or `None` if any
-/// record cannot be corrected.
+/// Finds the flipped bit in each record of `bytes`, and returns the offset and correct value of
+/// each affected byte. Returns `None` if any record cannot be corrected.
 fn flips(bytes: &[u8], salt: u32) -> Option<Vec<(usize, u8)>> {
     let mut found = Vec::new();
     let mut at = 0;

@@ -1,20 +1,22 @@
 //! A map for mostly consecutive indexes.
 //!
-//! Values are stored in short rows, so the overhead for each value is small, and adding or removing
-//! many never copies the rest.
+//! Values are stored in *rows*, which here are short arrays of values with consecutive indexes. The
+//! overhead for each value is therefore small, and adding or removing many values never copies the
+//! whole map.
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// The maximum number of values in a row.
+/// The maximum number of consecutive values in one of the map's arrays, which are called rows.
 const ROW: usize = 256;
-/// The memory overhead of a row: its header, in a B-tree whose nodes are half full.
+/// The memory overhead of each array of values: its `VecDeque` and key, in a B-tree whose nodes are
+/// half full.
 const HEAD: usize = 96;
 
 /// A map from indexes to values.
 pub(super) struct ByIndex<T> {
-    /// The rows, keyed by the index of their first value.
+    /// The arrays of consecutive values, keyed by the index of their first value.
     rows: BTreeMap<u64, VecDeque<T>>,
-    /// The total capacity of all rows.
+    /// The number of values for which the arrays in `rows` have allocated memory.
     room: usize,
 }
 

@@ -1,6 +1,8 @@
-//! An in-memory cache of the newest entries of all replicas, which serves the state machines and
-//! up-to-date followers. It is bounded by its actual memory use, and evicts the oldest entries
-//! first. It only grows to its limit while a follower or a state machine lags.
+//! An in-memory cache of the newest entries of all replicas, for state machines and up-to-date followers.
+//!
+//! It is bounded by its actual memory use, and evicts the oldest entries first. It only grows to its limit
+//! while a follower or a state machine lags. A *serial* is the sequence number that a record gets when it is
+//! staged. Serials order the entries of all replicas by age.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +16,11 @@ use super::record::Parsed;
 const SHARED: usize = 64;
 /// The overhead of a parsed command, in addition to its own copy of the payload.
 const PARSED: usize = 512;
-/// The cache always keeps 1/N of its limit, because a new leader must send the latest entries.
+/// Eviction stops at the cache's limit divided by this number, even if no reader needs the
+/// remaining entries. A replica that becomes leader must send the latest entries to its followers.
 const KEPT_DIVISOR: usize = 8;
-/// The maximum number of entries that one call evicts below the limit, because it blocks all replicas.
+/// Once the cache is within its limit, a call of `evict` stops after this many evictions. Eviction
+/// holds the index's lock, which blocks all replicas.
 const MAX_EARLY_EVICTIONS: usize = 64;
 
 /// A cached entry.
@@ -43,15 +47,18 @@ impl Cached {
 #[derive(Default)]
 struct ReplicaCache {
     entries: ByIndex<Cached>,
-    /// This replica's key in `Cache::oldest`.
+    /// The sequence number of the replica's oldest cached entry, which is the replica's key in
+    /// `Cache::oldest`.
     known: Option<u64>,
 }
 
 pub(super) struct Cache {
     replicas: BTreeMap<u64, ReplicaCache>,
-    /// The replicas, keyed by the serial of their oldest cached entry.
+    /// The replicas, keyed by the sequence number of their oldest cached entry. Eviction follows
+    /// this order.
     oldest: BTreeMap<u64, u64>,
-    /// A replica that has not started is missing here, and needs all its entries.
+    /// The readers of each replica's log. A replica that has not started is not in the map, and all
+    /// its entries count as needed.
     readers: BTreeMap<u64, Readers>,
     bytes: usize,
     limit: usize,
@@ -68,7 +75,8 @@ impl Cache {
         }
     }
 
-    /// Inserts an entry that was staged as `serial`, which must exceed all earlier serials.
+    /// Inserts an entry. `serial` is the sequence number that the entry was staged with, and must
+    /// rise with each call.
     pub(super) fn insert(
         &mut self,
         replica: u64,
@@ -116,7 +124,8 @@ impl Cache {
         self.replicas.get(&replica)?.entries.get(index)
     }
 
-    /// Takes an entry's parsed command in order to apply it. Nothing needs it afterwards.
+    /// Moves an entry's parsed command out of the cache, because the command is not needed after it
+    /// is applied.
     pub(super) fn take_parsed(&mut self, replica: u64, index: u64) -> Option<Parsed> {
         let cached = self.replicas.get_mut(&replica)?.entries.get_mut(index)?;
         let before = cached.size();
@@ -144,8 +153,9 @@ impl Cache {
         self.readers.insert(replica, readers);
     }
 
-    /// Evicts the oldest entries until the cache is within its limit, and then while no reader needs
-    /// them. Stops at the first entry that `is_written` reports is not on disk yet.
+    /// Evicts the oldest entries until the cache is within its limit, and continues while no reader
+    /// needs the oldest entry. Stops at the first entry that is not on disk yet, according to
+    /// `is_written`.
     pub(super) fn evict(&mut self, is_written: impl Fn(u64, u64) -> bool) {
         let mut evicted = 0;
         while self.bytes > self.limit / KEPT_DIVISOR

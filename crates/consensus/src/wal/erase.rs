@@ -1,30 +1,34 @@
-//! Removes purged entries from the disk at once, instead of when their segment happens to go.
+//! Removes purged entries from the disk on request. They would otherwise stay until their segment
+//! is reclaimed.
 
 use std::io;
 
 use super::queue::Erase;
 use super::{Job, Log};
 
-/// How often erasing one segment is tried. A purge or truncation that is queued behind an attempt
-/// keeps the segment alive until it is committed, although its entries are no longer copied.
+/// The number of attempts to erase one segment. An attempt can fail while a purge or truncation is
+/// staged but not committed: the removed entries are no longer copied, but still count as live in
+/// the segment.
 const ATTEMPTS: u32 = 3;
 
 impl Log {
-    /// Ends the current segment. Returns the number of the next, for [`Self::erase_below`].
+    /// Ends the current segment. Returns the number of the new segment, to pass to
+    /// [`Self::erase_below`].
     pub async fn roll(&self) -> io::Result<u64> {
         self.erase(Erase::Roll).await?;
         Ok(self.segment_numbers().1)
     }
 
-    /// Deletes the segments below `number`, after copying the records that are still needed. Returns
-    /// false if one remains because such a record cannot be read.
+    /// Deletes the segments below `number`, after copying their live records to the end of the log.
+    /// Returns false if a segment remains because one of its live records cannot be read.
     pub async fn erase_below(&self, number: u64) -> io::Result<bool> {
         loop {
             let (oldest, _) = self.segment_numbers();
             if oldest >= number {
                 return Ok(true);
             }
-            // One segment at a time, so that the appends of other replicas get their turn.
+            // Erase one segment in each job, so that the writer can commit the replicas' appends in
+            // between.
             if !self.erase_segment(oldest).await? {
                 return Ok(false);
             }

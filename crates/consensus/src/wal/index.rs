@@ -59,14 +59,14 @@ pub struct Extent {
 pub(super) struct Index {
     pub(super) replicas: BTreeMap<u64, ReplicaLog>,
     pub(super) segments: BTreeMap<u64, SegmentUsage>,
-    /// The live bytes in each segment, by replica.
+    /// The size of the live records, keyed by segment number and then by replica.
     holders: BTreeMap<u64, BTreeMap<u64, u64>>,
-    /// The last entry of each replica that is known to be corrupt on disk.
+    /// For each replica, the highest index of an entry that is known to be corrupt on disk.
     bad: BTreeMap<u64, u64>,
     /// The lost replicas, whose records are kept but never read.
     pub(super) lost: BTreeSet<u64>,
     serial: u64,
-    /// The memory used by the slots of all entries.
+    /// The memory used by `ReplicaLog::slots` of all replicas, in bytes.
     slots: usize,
     pub(super) cache: Cache,
 }
@@ -207,7 +207,8 @@ impl Index {
         }
     }
 
-    /// Drops the records of lost replicas, for when the log is over budget.
+    /// Drops the records of lost replicas, so that their segments can be deleted when the log is
+    /// over budget.
     pub(super) fn drop_lost(&mut self) {
         for replica in std::mem::take(&mut self.lost) {
             let removal = Record::new(RecordKind::Removal, 0, 0);
@@ -224,8 +225,8 @@ impl Index {
         self.segments.insert(used.segment.number, used);
     }
 
-    /// Removes a deleted segment from the index, and returns it. Closing its file is slow, so that
-    /// must not happen under the index's lock.
+    /// Removes a deleted segment from the index. Returns the segment so that the caller can close
+    /// its file, which is slow, after releasing the index's lock.
     pub(super) fn forget(&mut self, segment: u64) -> Option<Segment> {
         self.holders.remove(&segment);
         self.segments.remove(&segment).map(|used| used.segment)
@@ -271,7 +272,8 @@ impl Index {
         let mut ends = Vec::new();
         let mut at = from;
         while let Some(of) = term(at).filter(|_| at <= to) {
-            // Invariant: all of `at..above` has this term, and `below` is past its end.
+            // Invariant: the entries in `at..above` have the term `of`, and the entries in
+            // `below..=to` do not.
             let (mut above, mut below) = (at + 1, to.saturating_add(1));
             while above < below {
                 let middle = above + (below - above) / 2;
@@ -333,8 +335,8 @@ impl Index {
         log.slots.get(last).is_some().then_some(last)
     }
 
-    /// Rebuilds the unreadable record at `place` from memory. If it is an entry that is not cached,
-    /// marks it as corrupt and returns `None`.
+    /// Rebuilds the unreadable record at `place` from memory. If the record is an entry that is not
+    /// cached, notes that the entry is corrupt and returns `None`.
     pub(super) fn rebuild_from_memory(&mut self, replica: u64, place: Place) -> Option<Record> {
         let log = self.replicas.get(&replica)?;
         if let Some((kind, _)) = log.state.iter().find(|(_, at)| **at == place) {
@@ -365,8 +367,8 @@ impl Index {
         entry
     }
 
-    /// Returns the replica and location of each live record in `segment`, so that it can be
-    /// rewritten.
+    /// Returns the replica and location of each live record in `segment`, so that the records can
+    /// be copied to the end of the log.
     pub(super) fn live_in(&self, segment: u64) -> Vec<(u64, Place)> {
         let held = self.holders.get(&segment);
         let needs = |replica: &u64| held.is_some_and(|held| held.get(replica) > Some(&0));

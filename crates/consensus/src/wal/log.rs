@@ -27,17 +27,17 @@ use crate::disk::{create_dir, is_bad_data};
 /// The size limits of a log.
 #[derive(Clone)]
 pub struct WalOptions {
-    /// Generates the segment salts.
+    /// Generates each segment's salt, the random initial value of its records' checksums.
     pub rng: Arc<dyn Rng>,
     /// The size of a segment. A record must fit in one segment.
     pub segment_bytes: u64,
     /// The maximum size of the in-memory cache of recent entries.
     pub cache_bytes: usize,
-    /// If the oldest segment has at most this many live bytes, they are rewritten so that it can be
-    /// deleted.
+    /// If the oldest segment has at most this many bytes of live records, the records are copied to
+    /// the end of the log so that the segment can be deleted.
     pub carry_bytes: u64,
-    /// When all segments together exceed this size, the rewrite limit becomes a quarter of a
-    /// segment.
+    /// When all segments together exceed this size, a quarter of a segment replaces `carry_bytes`
+    /// as the limit for copying live records out of the oldest segment.
     pub budget: Arc<AtomicU64>,
     /// Whether to create segments in advance, and free deleted ones, on a separate thread.
     pub ahead: bool,
@@ -71,7 +71,8 @@ pub struct Wal {
     current: Segment,
     /// The offset of the next write in the current segment.
     at: u64,
-    /// The bytes of large records written to the current segment since the log was opened.
+    /// The bytes written to the current segment since the log was opened, counting only records of
+    /// at least `Preallocator::LARGE_RECORD` bytes.
     large_bytes: u64,
     /// The segment and offset up to which the log is durable.
     durable: (u64, u64),
@@ -79,8 +80,8 @@ pub struct Wal {
     roster: Roster,
     quiet: bool,
     failed: bool,
-    /// The number and live bytes of the oldest segment, if some of its records could not be
-    /// rewritten.
+    /// The number and live bytes of the oldest segment, if some of its live records could not be
+    /// read for copying. `reclaim` does not try again until the segment's live bytes change.
     stuck: Option<(u64, u64)>,
 }
 
@@ -154,7 +155,8 @@ impl Wal {
     }
 
     /// Makes the records of staged jobs durable, with one write and one sync for each segment that
-    /// they touch. After an error, their state is unknown and the log accepts no more writes.
+    /// they touch. After an error, the records may or may not be on disk, and the log accepts no
+    /// more writes.
     pub fn commit(&mut self, jobs: &[Job]) -> io::Result<()> {
         let records = jobs
             .iter()
@@ -180,7 +182,8 @@ impl Wal {
     /// Deletes unneeded segments, oldest first, and rewrites the oldest segment's live records if
     /// there are few. Call this after completing the jobs of a commit.
     ///
-    /// Each deletion takes a sync, so this returns early if `has_time` is false after one.
+    /// Each deletion takes a sync, so the function returns early if `has_time` returns false after
+    /// a deletion.
     pub fn reclaim(&mut self, has_time: impl Fn() -> bool) -> io::Result<()> {
         let mut carried = false;
         loop {
@@ -203,9 +206,10 @@ impl Wal {
                 self.options.carry_bytes
             };
             if live == 0 {
-                // The records that supersede this segment may be in the last commit. Without a mark
-                // after it, corruption there would look like a torn write, and both copies would be
-                // lost.
+                // Write a mark before deleting the segment, because the records that replace the
+                // segment's records may be in the last commit. Without a mark, corruption in that
+                // commit would look like a torn write, and both the old and the new records would
+                // be lost.
                 self.mark_durable()?;
                 self.factory
                     .disk
@@ -250,7 +254,7 @@ impl Wal {
     }
 
     /// Rewrites the live records of `segment` at the end of the log. A record that is neither
-    /// readable nor in memory stays there until its replica writes a snapshot.
+    /// readable nor in memory stays in the old segment until its replica writes a snapshot.
     fn rewrite_live(&mut self, segment: u64) -> io::Result<()> {
         let (live, from) = {
             let index = self.index.lock();
@@ -316,8 +320,8 @@ impl Wal {
                 continue;
             }
             // A replica that is catching up writes one large batch, so rosters are needed within a
-            // batch too. Writing the roster before a record ensures that a record follows it, which
-            // triggers another roster when the log becomes idle.
+            // batch too. The roster goes before the record, so that the batch ends with a record
+            // that no roster counts yet. The log then writes another roster when it becomes idle.
             if !written.is_empty() && self.roster.is_due() {
                 self.list_writers();
             }
@@ -408,8 +412,8 @@ impl Wal {
         let named = name_segment("creating", &self.factory.dir, number);
         let next = match &self.preallocator {
             Some(preallocator) => match preallocator.take() {
-                // The preallocator may have failed long ago, and deleted segments may have made
-                // room since.
+                // Try once more to create the segment. The preallocator may have found the disk
+                // full long ago, and deleted segments may have made room since.
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                     preallocator.request(number);
                     preallocator.take()
@@ -469,8 +473,9 @@ impl Wal {
     }
 }
 
-/// Returns a function that adds the operation and the segment's path to an error. It leaves a
-/// simulated power loss unchanged, so that callers can tell it from a failing disk.
+/// Returns a function that adds the operation and the segment's path to an error. The error of a
+/// simulated power loss stays unchanged, so that callers can distinguish a power loss from a
+/// failing disk.
 fn name_segment(doing: &str, dir: &Path, number: u64) -> impl FnOnce(io::Error) -> io::Error {
     move |error| {
         if PowerLost::is_cause_of(&error) {

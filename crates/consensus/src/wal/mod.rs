@@ -102,7 +102,8 @@ pub enum OpenError {
         found: u32,
         known: u32,
     },
-    /// The node's marker shows that a log existed, but it is missing.
+    /// The identity marker in the node's data directory shows that a log existed, but the log is
+    /// missing.
     #[error(transparent)]
     StoreMismatch(#[from] crate::StoreMismatch),
     #[error("the disk failed at {path}")]

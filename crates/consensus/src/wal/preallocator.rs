@@ -16,12 +16,13 @@ enum Task {
     Free(Segment),
 }
 
-/// Runs its tasks in order, on a thread that stops when this value is dropped.
+/// Creates segments and frees their space on a background thread. The thread runs its tasks in
+/// order, and stops when the preallocator is dropped.
 pub(super) struct Preallocator {
     tasks: Option<mpsc::SyncSender<Task>>,
     made: mpsc::Receiver<io::Result<Segment>>,
-    /// True while the writer waits for a task. Otherwise tasks work in small steps, which leave the
-    /// disk to the writer.
+    /// True while the log's writer waits for the preallocator. At other times the preallocator
+    /// works in small steps, so that it does not delay the writer's syncs.
     is_awaited: Arc<AtomicBool>,
     thread: Option<thread::JoinHandle<()>>,
 }
@@ -39,7 +40,8 @@ impl Preallocator {
         let run = move || {
             for task in queued {
                 match task {
-                    // The receiver outlives this thread.
+                    // Sending the new segment cannot fail, because the channel's receiver outlives
+                    // this thread.
                     Task::Make(number) => {
                         drop(make.send(factory.make_gradually(number, &has_time)))
                     }
@@ -69,8 +71,9 @@ impl Preallocator {
     }
 
     /// Drops a finished segment from the page cache if large records fill nearly all of it, so that
-    /// the next one reuses its memory. Small records stay cached, because the writer would wait for a
-    /// disk read for each one that it rewrites.
+    /// the next segment reuses the memory. A segment of small records stays cached, because the
+    /// writer would otherwise wait for one disk read for each live record that it copies out of the
+    /// segment.
     pub(super) fn retire(&self, segment: Segment, large_bytes: u64) {
         if large_bytes >= segment.bytes - segment.bytes / 32 {
             self.queue(Task::Uncache(segment));
@@ -83,7 +86,8 @@ impl Preallocator {
     }
 
     fn queue(&self, task: Task) {
-        // If the thread has ended, `take` reports it.
+        // A failure to send is ignored. It means that the thread has ended, which the next `take`
+        // reports.
         if let Some(tasks) = &self.tasks
             && let Err(mpsc::TrySendError::Full(task)) = tasks.try_send(task)
         {
@@ -105,7 +109,8 @@ fn uncache(segment: &Segment) {
     }
 }
 
-/// If a read still uses the file, or if this fails, closing the file frees it instead.
+/// Frees a deleted segment's disk space in small steps. If a read still uses the file, or if a step
+/// fails, the space is freed when the file is closed.
 fn free(mut segment: Segment, has_time: &dyn Fn() -> bool) {
     if let Some(file) = Arc::get_mut(&mut segment.file)
         && let Err(error) = file.free_gradually(has_time)

@@ -43,7 +43,8 @@ pub(crate) fn set_aside(
     Ok(moved)
 }
 
-/// Durably writes the cleaned copy next to the segment.
+/// Durably writes a copy of a segment in which filler records cover the corrupt ranges. Returns the
+/// copy's path, which is in the segment's directory.
 fn copy<'a>(
     disk: &dyn Disk,
     path: &Path,
@@ -75,7 +76,8 @@ fn copy<'a>(
     Ok(clean)
 }
 
-/// Completes or rolls back a replacement that a crash interrupted.
+/// Completes or rolls back the replacement of a corrupt segment by its cleaned copy, if a crash
+/// interrupted it.
 pub(super) fn finish(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let paths = disk.list(dir)?;
     for clean in &paths {
@@ -84,7 +86,8 @@ pub(super) fn finish(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
             continue;
         }
         let path = clean.with_extension("");
-        // If the original is still in place, the copy may be incomplete.
+        // If the original segment is still in place, delete the cleaned copy, which may be
+        // incomplete.
         if paths.contains(&path) {
             disk.remove(clean)?;
         } else {

@@ -1,7 +1,8 @@
 //! The queue of jobs for the log's writer.
 //!
-//! Each wakeup costs a context switch, so the writer is only woken if it is asleep. A non-urgent
-//! job only wakes it from a sleep that has no timeout.
+//! An *urgent* job starts a group commit as soon as the writer is free. Each wakeup costs a context
+//! switch, so the writer is only woken if it is asleep. A non-urgent job only wakes the writer from
+//! a sleep that has no timeout.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,22 +15,25 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use super::record::{Record, RecordKind};
 
-/// After this long without urgent work, the writer appends a durability mark. The mark costs a
-/// sync, but until then, corruption of the last commit would pass for a torn write.
+/// After this long without an urgent job, the writer appends a durability mark. The mark costs a
+/// sync, but until the mark is written, recovery would mistake corruption of the last commit for a
+/// torn write.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(50);
-/// The maximum number of bytes in one group commit, unless a single job is larger. Every job waits
-/// for its whole commit.
+/// The maximum number of bytes in one group commit, unless a single job is larger. The limit bounds
+/// latency, because no job completes until the whole commit is synced.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// A callback that runs once, when a job is durable or has failed.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// A step that the writer takes after it has committed a job.
+/// A step in erasing old segments, which the writer takes after committing the job that carries the
+/// step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Erase {
-    /// Continues in a new segment.
+    /// Ends the current segment, and continues the log in a new segment.
     Roll,
-    /// Rewrites the live records of the segments below this one, and deletes those segments.
+    /// If the oldest segment's number is below the given number, copies the segment's live records
+    /// to the end of the log and deletes the segment.
     Below(u64),
 }
 
@@ -87,7 +91,8 @@ impl Drop for Job {
 /// Work for the writer.
 pub(super) enum Work {
     Jobs(Vec<Job>),
-    /// No urgent job arrived for a while. This holds the non-urgent ones.
+    /// No urgent job arrived within `IDLE_TIMEOUT`. The field has the non-urgent jobs that were
+    /// waiting.
     Idle(Vec<Job>),
     /// The log is closing. This holds the remaining jobs.
     End(Vec<Job>),
@@ -111,9 +116,10 @@ struct QueueState {
     urgent_jobs: usize,
     closed: bool,
     writer_state: WriterState,
-    /// Counts the urgent jobs of each sync.
+    /// Tracks whether recent group commits had several urgent jobs. If so, waking the writer is
+    /// delayed so that more jobs can join the commit.
     coalescing: Coalescing,
-    /// The kind and message of the first failure.
+    /// The kind and message of the I/O error that poisoned the log.
     poison: Option<(io::ErrorKind, String)>,
 }
 
@@ -134,8 +140,8 @@ impl Queue {
         }
     }
 
-    /// Queues a job. If the log is closed or poisoned, returns an error and also completes the job
-    /// with it.
+    /// Queues a job. If the log is closed or poisoned, returns an error and passes the same error
+    /// to the job's callback.
     pub(super) fn push(self: &Arc<Self>, job: Job) -> io::Result<()> {
         let mut waiting = self.waiting.lock();
         let error = || match &waiting.poison {
@@ -241,8 +247,9 @@ impl Queue {
 struct WakeOnDrop(Arc<Queue>);
 
 impl WakeOnDrop {
-    /// Lets the tasks that are ready run first. They include the other replicas of a proposal round,
-    /// whose jobs would otherwise have to wait for a second sync.
+    /// Wakes the writer after the runtime's ready tasks have run. Those tasks include other
+    /// replicas that are about to append entries, whose jobs would otherwise have to wait for a
+    /// second sync.
     fn after_ready_tasks(self) {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {

@@ -16,8 +16,8 @@ pub struct Read {
     pub index: u64,
     pub form: u8,
     pub payload: Bytes,
-    /// The parsed command, if it is cached. It is returned only once, to the reader that applies
-    /// it.
+    /// The parsed command, if cached. Only the read that applies the entry gets the command, and
+    /// only once.
     pub parsed: Option<Parsed>,
 }
 
@@ -55,13 +55,13 @@ pub(super) fn read(
     fetch_all(find(index, replica, from, to, limit, why)?)
 }
 
-/// Reads the entries that are not cached from disk. This blocks.
+/// Returns the entries of `found`, reading from disk each entry that is not cached. This blocks.
 pub(super) fn fetch_all(found: Vec<Found>) -> io::Result<Vec<Read>> {
     found.into_iter().map(Found::fetch).collect()
 }
 
-/// Like [`fetch_all`], but stops before the first unreadable entry. It only fails if that is the
-/// very first entry.
+/// Like [`fetch_all`], but stops before the first unreadable entry. Fails only if the first entry
+/// of `found` is unreadable.
 pub(super) fn fetch_some(found: Vec<Found>) -> io::Result<Vec<Read>> {
     let mut all = Vec::with_capacity(found.len());
     for found in found {

@@ -15,7 +15,7 @@ pub(crate) struct Readers(Arc<Mutex<Vec<Weak<AtomicU64>>>>);
 pub(crate) struct ReadProgress(Arc<AtomicU64>);
 
 impl Readers {
-    /// Adds a reader, which counts until it is dropped.
+    /// Registers a reader. Its unread entries count as needed until its `ReadProgress` is dropped.
     pub(crate) fn add(&self, reader: &ReadProgress) {
         let mut all = self.0.lock();
         all.retain(|other| other.strong_count() > 0);

@@ -1,7 +1,8 @@
 //! The format of log records.
 //!
-//! A record is a fixed-size header and a payload. Its checksum is salted for each segment, so that
-//! no payload can imitate a record.
+//! A record is a fixed-size header and a payload. The checksum starts from the segment's *salt*, a
+//! random number, so that no payload can imitate a record. The header's *form* is a byte whose
+//! meaning depends on the record's kind.
 
 use fanfare_core::injected::bug;
 use std::any::Any;
@@ -36,8 +37,8 @@ pub enum RecordKind {
     /// If `form` is 0, a list of the replicas that wrote recently. Otherwise, filler that covers a
     /// corrupt range.
     ///
-    /// It is stored as a truncation of replica 0, which does not exist, so that older versions
-    /// ignore it.
+    /// A roster is stored as a truncation of replica 0, which does not exist, so that older
+    /// versions ignore the record.
     Roster,
 }
 
@@ -85,7 +86,8 @@ pub struct Record {
     pub(super) serial: u64,
     /// If this record is a rewritten copy, the location of the original.
     pub(super) copies: Option<Place>,
-    /// The space that this record makes obsolete once it is durable.
+    /// The disk space of the earlier records that this record replaces or removes. The space is
+    /// released once this record is durable.
     pub(super) freed: Freed,
 }
 
@@ -156,7 +158,8 @@ impl Record {
         }
     }
 
-    /// Creates a filler record of `size` bytes, which must be at least the header size.
+    /// Creates a record that only fills `size` bytes, to cover a corrupt range. `size` must be at
+    /// least the header size.
     pub(super) fn filler(size: usize) -> Self {
         Self {
             form: 1,

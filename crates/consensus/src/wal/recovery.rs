@@ -23,11 +23,11 @@ const CHUNK: usize = 64 << 10;
 /// The result of scanning a segment.
 struct Scanned {
     segment: Segment,
-    /// The offset at which its records end.
+    /// The offset at which the segment's readable records end.
     end: u64,
     /// Whether there are nonzero bytes after `end`.
     dirty: bool,
-    /// The bytes of its last commit.
+    /// The bytes of the segment's last group commit.
     buffer: Vec<u8>,
 }
 
@@ -88,7 +88,8 @@ pub(super) fn recover(
     for path in unfinished {
         disk.remove(&path).map_err(OpenError::at(&path))?;
     }
-    // Segments after the last record were only preallocated, and will be created again.
+    // Delete the segments after the last record. They were only preallocated, and will be created
+    // again.
     let tail = scans.iter().rposition(|scan| scan.end > BODY).unwrap_or(0);
     for scan in scans.drain(scans.len().min(tail + 1)..) {
         let path = segment::path(dir, scan.segment.number);

@@ -16,8 +16,8 @@ use crate::context::StoreContext;
 
 /// The interval between free space checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The space is also checked whenever the log has grown by 1/N of the reserve, because a burst can
-/// write more than the reserve within one interval.
+/// The free space is also checked whenever the log has grown by the reserve divided by this number,
+/// because a burst can write more than the reserve within one `CHECK_INTERVAL`.
 const CHECKS_PER_RESERVE: u64 = 16;
 
 pub(super) struct SpaceMonitor {
@@ -30,7 +30,7 @@ pub(super) struct SpaceMonitor {
 
 #[derive(Clone, Copy)]
 struct Sample {
-    /// The time at which the last check finished, or the running check started.
+    /// The time at which the last check of the free space finished, or the running check started.
     at: Duration,
     checking: bool,
     store: Store,
@@ -69,12 +69,14 @@ impl SpaceMonitor {
         Ok(room)
     }
 
-    /// Returns false if the latest check found that nothing should be written.
+    /// Returns false if the latest check found that the disk is full or the log's directory is
+    /// gone.
     pub(super) fn is_enough(self: &Arc<Self>) -> bool {
         self.store() == Store::Takes
     }
 
-    /// Returns true if entries that free space may be written.
+    /// Returns true if the log accepts the entries that free space, which may use the reserve on a
+    /// full disk.
     pub(super) fn has_reserve(self: &Arc<Self>) -> bool {
         self.is_enough() || self.known.lock().has_reserve
     }
@@ -83,7 +85,8 @@ impl SpaceMonitor {
         self.known.lock().volume
     }
 
-    /// Returns how long the current check has been running.
+    /// Returns how long the current check of the free space has been running, or zero if no check
+    /// is running.
     pub(super) fn check_elapsed(&self) -> Duration {
         let known = *self.known.lock();
         match known.checking {
@@ -92,7 +95,7 @@ impl SpaceMonitor {
         }
     }
 
-    /// Records that the log has accepted `bytes`, and starts a check if one is due.
+    /// Records that the log has accepted `bytes`, and checks the free space if a check is due.
     pub(super) fn add(self: &Arc<Self>, bytes: u64) {
         self.known.lock().added += bytes;
         self.store();
@@ -104,8 +107,8 @@ impl SpaceMonitor {
             || (reserve > 0 && sample.added > reserve / CHECKS_PER_RESERVE)
     }
 
-    /// Returns the result of the latest check, and starts a new one if that is outdated. A volume
-    /// that does not report its free space counts as having room.
+    /// Returns the result of the latest check of the disk, and starts a new check if the result is
+    /// outdated. A volume that does not report its free space counts as having room.
     pub(super) fn store(self: &Arc<Self>) -> Store {
         let now = self.context.clock.now();
         let before = {
@@ -167,8 +170,8 @@ impl SpaceMonitor {
             .set(u64::from(known.store == Store::Full));
     }
 
-    /// Returns true if the log's open files are no longer at its path, so that a restart would not
-    /// find them. An error means that this could not be determined.
+    /// Returns true if the log's open files are no longer in its directory's path, so that a
+    /// restart would not find them. An error means that the directory could not be examined.
     fn is_gone(&self) -> io::Result<bool> {
         let Some(held) = &self.held else {
             return Ok(false);
@@ -195,7 +198,8 @@ impl SpaceMonitor {
 
     fn has_enough_space(&self, space: Space, before: bool) -> bool {
         let (free, reserve) = (space.free, self.context.reserve.of(space.total));
-        // Require a little extra space before leaving the full state, so that it does not flap.
+        // Require a little extra space before leaving the full state, so that the log does not keep
+        // switching between accepting and refusing messages.
         let wanted = match before {
             true => reserve,
             false => reserve + reserve / 16,
@@ -219,9 +223,9 @@ impl SpaceMonitor {
 
     /// Returns true if a follower may append `bytes` of entries.
     ///
-    /// A full disk still accepts some from its reserve, for the entries already in flight and a new
-    /// leader's first entry. Without that entry, the shard would have no leader to serve reads or
-    /// to reject publishes definitively.
+    /// On a full disk, a follower may still use part of the reserve, for the entries already in
+    /// flight and a new leader's first entry. Without that first entry, the shard would have no
+    /// leader to serve reads or to reject publishes definitively.
     pub(super) fn takes(self: &Arc<Self>, bytes: u64) -> bool {
         if self.is_enough() {
             return true;

@@ -11,10 +11,11 @@ use super::record::{Found, Record, RecordKind};
 
 /// The minimum number of record bytes between two periodic rosters.
 const MIN_INTERVAL: u64 = 16 << 10;
-/// The interval is also at least this multiple of the roster's own size, which bounds the overhead.
+/// The distance between periodic rosters is at least this multiple of the last roster's size, which
+/// bounds the part of the log that rosters take.
 const SIZE_FACTOR: u64 = 16;
-/// A roster lists the replicas that wrote within this many bytes before it, and at least all that
-/// wrote since the previous roster.
+/// A roster lists each replica that wrote within this many bytes before the roster, and also each
+/// replica that wrote since the previous roster.
 const WINDOW: u64 = 1 << 20;
 
 /// A location in the log: segment number and byte offset.
@@ -23,9 +24,9 @@ pub(super) type LogOffset = (u64, u64);
 /// The roster's data for one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Row {
-    /// The number of records so far.
+    /// The number of records that the replica has written so far.
     pub(super) count: u64,
-    /// The location of the last record.
+    /// The location of the replica's last record.
     pub(super) last: LogOffset,
 }
 
@@ -80,8 +81,8 @@ impl Roster {
             Some(offset) => (at.0, offset),
             None => (at.0.saturating_sub(1), segment.saturating_sub(WINDOW)),
         };
-        // Always reach back to the previous roster, because one record can be longer than the
-        // window.
+        // List the replicas that wrote since the previous roster even if that roster is more than
+        // `WINDOW` bytes back, because a single record can be longer than `WINDOW`.
         let horizon = self.before.min(window);
         let mut payload = Vec::new();
         for (replica, row) in self.rows.iter().filter(|(_, row)| row.last >= horizon) {
@@ -105,7 +106,8 @@ impl Roster {
 }
 
 impl StoredRoster {
-    /// Decodes a roster found in segment `at`. Returns `None` for filler or any other record.
+    /// Decodes a roster found in segment `at`. Returns `None` for any other record, including the
+    /// filler that covers a corrupt range.
     pub(super) fn read(found: &Found<'_>, at: u64) -> Option<Self> {
         if found.kind != RecordKind::Roster || found.form != 0 {
             return None;

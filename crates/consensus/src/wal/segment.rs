@@ -16,11 +16,12 @@ pub(super) const BODY: u64 = 64;
 
 const MAGIC: &[u8; 8] = b"FANFWAL\0";
 const FORMAT: u32 = 1;
-/// The size of each write that fills a segment with zeros. Linux caches a write as one unit, all of
-/// which it examines at every later sync of a few bytes in it.
+/// The size of each write that fills a segment with zeros. The writes are small because Linux
+/// caches each write as one unit, and examines the whole unit whenever a few of its bytes are later
+/// synced.
 const FILL: usize = 64 << 10;
-/// The number of zeros that are written between syncs. Syncing a whole segment at once would keep
-/// the disk busy for so long that it delays acks.
+/// The number of zero bytes that are written to a new segment between syncs. Syncing a whole
+/// segment at once would keep the disk busy for long enough to delay acknowledgements.
 const FILL_SYNC: u64 = 2 << 20;
 /// The size of a segment header.
 const HEAD: usize = 36;
@@ -91,7 +92,8 @@ pub(super) struct SegmentContents {
     pub(super) cut: Option<u64>,
 }
 
-/// Reads a whole segment for inspection. The inner error explains why none of it is readable.
+/// Reads a whole segment for inspection. The inner error explains why no record of the segment can
+/// be read.
 pub(super) fn read(
     disk: &dyn Disk,
     path: &Path,

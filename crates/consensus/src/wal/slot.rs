@@ -7,7 +7,8 @@ use super::segment::Place;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Slot {
     pub(super) term: u64,
-    /// The segment number or, until the entry is written, its staging serial.
+    /// The segment number or, until the entry is written, the sequence number that the entry was
+    /// staged with.
     segment_or_serial: u64,
     offset: u32,
     /// The record's size, or 0 until it is written.

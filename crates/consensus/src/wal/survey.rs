@@ -40,7 +40,7 @@ pub struct Survey {
     /// The replicas that may have had records in the corrupt ranges, or `None` if they cannot be
     /// identified.
     pub suspects: Option<BTreeSet<u64>>,
-    /// The extent of each replica that has records.
+    /// The log bounds, commit position and vote of each replica that has records.
     pub replicas: BTreeMap<u64, Extent>,
     /// The live bytes of each replica.
     pub live: BTreeMap<u64, u64>,
@@ -55,7 +55,8 @@ enum SegmentPart<'a> {
     End(usize),
 }
 
-/// Calls `see` for each item in a segment, skipping corrupt ranges, until it returns false.
+/// Calls `see` for each record and each unreadable range of a segment, and for its end. Stops early
+/// if `see` returns false.
 fn walk<'a>(bytes: &'a [u8], salt: u32, mut see: impl FnMut(SegmentPart<'a>) -> bool) {
     let mut at = usize::try_from(BODY).unwrap_or(0);
     loop {
@@ -76,8 +77,9 @@ fn walk<'a>(bytes: &'a [u8], salt: u32, mut see: impl FnMut(SegmentPart<'a>) -> 
     }
 }
 
-/// Finds the next record after a corrupt one. It tries the length field, then every nearby offset,
-/// then the next durability mark. The salt stops a payload from looking like a record.
+/// Returns the offset of the next record after the corrupt record that begins `bytes`. Tries the
+/// corrupt record's length field, then every nearby offset, then the next durability mark. A
+/// payload cannot pass for a record, because checksums start from the segment's random salt.
 fn resume(bytes: &[u8], salt: u32) -> Option<usize> {
     let end = used(bytes);
     let next = usize::try_from(segment::u32_at(bytes, 4)?).ok()?;
@@ -99,7 +101,8 @@ fn resume(bytes: &[u8], salt: u32) -> Option<usize> {
 /// rosters.
 #[derive(Default)]
 struct CorruptionScan {
-    /// The expected record count so far of each replica for which it is known.
+    /// Each replica's count in the last roster that listed it, plus the replica's records read
+    /// since. A replica whose count is unknown is not in the map.
     counts: BTreeMap<u64, u64>,
     /// Whether a replica that is missing from `counts` is known to have no records.
     complete: bool,
@@ -125,7 +128,8 @@ impl CorruptionScan {
 
     fn roster(&mut self, roster: &StoredRoster) {
         if let Some(open) = self.open.take() {
-            // A roster that does not reach back to the corruption may omit affected replicas.
+            // A roster lists only the replicas that wrote since its `horizon`. If the corruption
+            // begins before the horizon, the affected replicas cannot be identified.
             self.unknown |= roster.horizon > open;
             for (replica, row) in roster.rows.iter().filter(|(_, row)| row.last >= open) {
                 let none = self.complete.then_some(&0);
@@ -168,7 +172,8 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
 
     let mut survey = Survey::default();
     let mut scan = CorruptionScan {
-        // If the first segment still exists, every count starts at 0.
+        // If segment 1 still exists, the scan sees the whole log, so each replica's record count
+        // starts at 0.
         complete: numbers.first() == Some(&1),
         ..CorruptionScan::default()
     };
@@ -278,7 +283,8 @@ fn take(
         RecordKind::Roster => {
             match StoredRoster::read(found, at.0) {
                 Some(roster) => scan.roster(&roster),
-                // This is filler, so records were lost here earlier.
+                // The record is filler that an earlier quarantine wrote over a corrupt range, so
+                // records are missing here.
                 None => scan.bad(at),
             }
         }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use fanfare_host::Clock;
 use parking_lot::Mutex;
 
-/// The newest sample has a weight of 1/N, so one slow sync fades quickly.
+/// The newest sync has a weight of `1 / SMOOTHING` in the average latency, so one slow sync fades
+/// quickly.
 const SMOOTHING: u32 = 8;
 /// The average expires after this long without a sync.
 const MAX_AGE: Duration = Duration::from_secs(60);
@@ -24,7 +25,7 @@ struct Timings {
     /// The start time of the writer's current work, which also includes creating and removing
     /// segments.
     works: Option<Duration>,
-    /// The average, and the time of its last sample.
+    /// The average sync latency, and the time at which the last sync ended.
     mean: Option<(Duration, Duration)>,
 }
 
@@ -58,12 +59,12 @@ impl SyncTime {
         })
     }
 
-    /// Cancels the current sample, because there was nothing to sync.
+    /// Stops timing a sync without changing the average, because there was nothing to sync.
     pub(super) fn cancel(&self) {
         self.known.lock().began = None;
     }
 
-    /// Finishes the current sample, and returns its duration.
+    /// Stops timing the current sync, adds its duration to the average, and returns the duration.
     pub(super) fn end(&self) -> Duration {
         let now = self.clock.now();
         let mut known = self.known.lock();
@@ -75,7 +76,7 @@ impl SyncTime {
         took
     }
 
-    /// Returns the average, unless it has expired.
+    /// Returns the average sync latency, or `None` if no sync has ended within `MAX_AGE`.
     pub(super) fn average(&self) -> Option<Duration> {
         self.known.lock().average(self.clock.now())
     }

@@ -81,8 +81,9 @@ impl Log {
             let run = move || {
                 let _watch = watch;
                 while writer.step(writer.queue.take(writer.wal.is_quiet())) {}
-                // This also joins the thread that creates segments, so neither is running when the
-                // log is reopened.
+                // Dropping the writer joins the thread that creates segments. Do so before
+                // reporting the end, so that neither thread uses the files when the log is
+                // reopened.
                 drop(writer);
                 end.send_replace(true);
             };
@@ -114,9 +115,9 @@ impl Log {
         }
         let bytes = u32::try_from(job.bytes()).unwrap_or(u32::MAX);
         self.0.room.add(bytes.into());
-        // Only entries wait for room, because a waiting replica responds to no vote or heartbeat.
-        // Other records need no limit: a replica queues one vote at a time, and the rest follow
-        // from entries.
+        // Only jobs with entries wait for room in the queue, because a waiting replica responds to
+        // no vote request or heartbeat. Other records need no limit: a replica queues one vote at a
+        // time, and writes the remaining kinds of record only as a result of entries.
         if job.has_entries() {
             let bytes = bytes.min(self.0.permit_limit);
             let permits = Arc::clone(&self.0.permits);
@@ -148,7 +149,8 @@ impl Log {
         self.0.index.lock().extent(replica)
     }
 
-    /// Returns the extent of each replica that has records and is not lost.
+    /// Returns the log bounds, commit position and vote of each replica that has records and is not
+    /// lost.
     pub(crate) fn extents(&self) -> BTreeMap<u64, Extent> {
         let index = self.0.index.lock();
         let ids = index.replicas.keys().filter(|id| !index.lost.contains(id));
@@ -166,8 +168,8 @@ impl Log {
     /// Reads the entries in `from..to`, up to `limit` bytes of payload but at least one entry if
     /// there is any.
     ///
-    /// If there is a limit, the result also stops before an unreadable entry. Disk reads run off
-    /// the async runtime.
+    /// Unless `limit` is `usize::MAX`, the result also stops before an unreadable entry. Disk reads
+    /// run off the async runtime.
     pub(crate) async fn read(
         &self,
         replica: u64,
@@ -229,7 +231,8 @@ impl Log {
         self.0.room.context.clock.sleep(time).await;
     }
 
-    /// Returns the maximum size of a record's payload. A replica that writes a larger one stops.
+    /// Returns the maximum size of a record's payload. A replica that submits a larger payload
+    /// stops.
     pub(crate) fn largest_payload(&self) -> usize {
         self.0.largest_payload
     }
@@ -283,7 +286,8 @@ impl Log {
         self.0.room.is_enough()
     }
 
-    /// Returns true if the log accepts the small entries that free space, even if it is full.
+    /// Returns true if the log accepts the small entries that free space, which may use the reserve
+    /// on a full disk.
     #[must_use]
     pub fn has_reserve(&self) -> bool {
         self.0.room.has_reserve()
@@ -434,7 +438,8 @@ impl Writer {
             return false;
         }
         jobs.into_iter().for_each(|job| job.complete(Ok(())));
-        // An urgent job causes another step at once, which deletes the remaining segments.
+        // Stop deleting segments when an urgent job waits. The job causes another call of `step` at
+        // once, which continues with the remaining segments.
         if let Err(error) = wal.reclaim(|| !queue.has_urgent_jobs()) {
             poison(queue, on_poison, &error, Vec::new());
             return false;
@@ -462,7 +467,8 @@ fn poison(queue: &Queue, on_poison: &OnPoison, error: &io::Error, jobs: Vec<Job>
         true => tracing::debug!("the log stops as if power was lost"),
         false => tracing::error!(%error, "the log failed and accepts nothing more"),
     }
-    // A node reports only its first fatal error, and a replica whose job fails would raise another.
+    // Report the log's error before failing the jobs. A node reports only its first fatal error,
+    // and a replica whose job fails would raise an error of its own.
     on_poison(error);
     let waiting = queue.poison(error);
     for job in jobs.into_iter().chain(waiting) {

@@ -1,6 +1,7 @@
 //! The patterns that an edge follows: one head for each shard, and a tail for each pattern.
 //!
-//! A run moves the head of all patterns at once, so it costs nothing for those that it does not name.
+//! A run moves the shard's head for all patterns at once, so a pattern without matches in the run
+//! costs nothing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -12,14 +13,16 @@ use crate::link::{ReadError, Redirect};
 use crate::name::TopicPattern;
 use crate::pattern_link::{Follow, FollowUpdate, Followed, Matched, PatternRun, ShardPlace};
 
-/// The memory of a cached match, apart from its message and one encoding of it.
+/// The bytes that a cached match is assumed to take in addition to its message and one encoded copy
+/// of the message.
 const ITEM_OVERHEAD: u64 = 512;
 /// The maximum size of one pattern's tail.
 const MAX_TAIL_BYTES: u64 = 8 << 20;
-/// The time that connected subscribers have to take a message whose topic is deleted right after it.
+/// How long a deleted message stays in a tail. The delay lets connected subscribers receive a
+/// message whose topic is deleted right after the publish.
 const DELETION_DELAY: Duration = Duration::from_millis(200);
 
-/// How far a shard's leaders have reported.
+/// The place in a shard's log up to which the shard's leaders have reported matches.
 #[derive(Clone, Copy, Default)]
 struct Head {
     place: Option<ShardPlace>,
@@ -27,22 +30,26 @@ struct Head {
     newest: u64,
 }
 
-/// The state that all subscribers of patterns on one edge share. `T` is a match in the form in which
-/// it is delivered. Methods that take a node ignore what a former leader still sends.
+/// The state that all subscribers of patterns on one edge share.
+///
+/// `T` is a match in the form in which it is delivered. Runs from a node are ignored once the shard
+/// is no longer assigned to the node.
 pub struct FollowedPatterns<T> {
     links: Links,
     heads: Vec<Head>,
-    /// How often any head has moved.
+    /// The number of times that any shard's head has moved. Readers compare the number to detect
+    /// progress.
     moves: u64,
     tails: BTreeMap<u64, Tail<T>>,
     /// The patterns whose tails have matches, and the total size of those tails.
     cached: BTreeSet<u64>,
     bytes: u64,
     budget: u64,
-    /// The patterns whose readers have something new to do.
+    /// The patterns whose readers must be woken, because the tail has new matches or has restarted
+    /// at a new floor.
     woken: BTreeSet<u64>,
     serial: u64,
-    /// Stands in for the matches of a tail that has none.
+    /// An empty queue, which `tails` lends out for a tail that has no matches and so has no queues.
     no_items: VecDeque<Cached<T>>,
 }
 
@@ -63,8 +70,8 @@ impl<T> FollowedPatterns<T> {
         }
     }
 
-    /// Starts to follow a pattern, whose number must be higher than any before. The pattern may be
-    /// read once [`Self::current_through`] has reached its number.
+    /// Starts to follow a pattern. `number` must be higher than the number of every earlier
+    /// pattern. The pattern may be read once [`Self::current_through`] has reached its number.
     pub fn add(&mut self, number: u64, pattern: TopicPattern) {
         self.links.add(number, pattern);
         self.tails.insert(number, Tail::new(self.heads.len()));
@@ -103,14 +110,15 @@ impl<T> FollowedPatterns<T> {
         self.cached.contains(&number)
     }
 
-    /// Returns the number up to which the leader of every shard follows the patterns, or 0 unless all
-    /// have reported recently.
+    /// Returns the highest pattern number that the leaders of all shards include in their runs.
+    /// Returns 0 if any shard's leader has not reported recently.
     pub fn current_through(&self, now: Duration) -> u64 {
         let newest = self.heads.iter().map(|head| head.newest).min();
         newest.filter(|_| self.links.are_live(now)).unwrap_or(0)
     }
 
-    /// Assigns a shard that has no leader to a node, which is presumed to lead it in `term`.
+    /// Asks `node`, which is presumed to lead the shard in `term`, for the shard's runs. The shard
+    /// must not be assigned to a node already.
     pub fn follow(&mut self, shard: ShardId, node: NodeId, term: Term, now: Duration) {
         let after = self.heads[shard.0 as usize].place;
         self.links.follow(Follow { shard, after }, node, term, now);
@@ -135,7 +143,8 @@ impl<T> FollowedPatterns<T> {
     fn end(&mut self, node: NodeId, shard: ShardId) -> bool {
         let had_started = self.links.end(node, shard);
         if had_started == Some(true) {
-            // Without a leader, nothing would report that a cached message was deleted (C36).
+            // Drop the shard's matches from all tails. Without a link to the leader, the edge would
+            // not learn that a cached message was deleted (C36).
             self.edit_cached(|tail| tail.drop_through(shard.0 as usize, u64::MAX));
         }
         had_started.is_some()
@@ -165,7 +174,8 @@ impl<T> FollowedPatterns<T> {
         self.edit(number, |tail| tail.apply_deletions(Duration::MAX));
     }
 
-    /// Drops all matches. Readers that have not received them read pages.
+    /// Drops the matches of all tails. A reader that has not received a dropped match gets it from
+    /// a replica.
     pub fn clear(&mut self) {
         for shard in 0..self.heads.len() {
             self.edit_cached(|tail| tail.drop_through(shard, u64::MAX));
@@ -208,7 +218,8 @@ impl<T> FollowedPatterns<T> {
         });
     }
 
-    /// Makes a pattern continue after `at` in a shard. Readers below that must read pages.
+    /// Drops a pattern's matches in one shard, and moves the tail's floor to `at`. Readers below
+    /// the new floor must read pages.
     fn restart(&mut self, number: u64, shard: usize, at: ShardPlace) {
         self.edit(number, |tail| tail.restart(shard, at));
         self.woken.insert(number);
@@ -216,7 +227,8 @@ impl<T> FollowedPatterns<T> {
 }
 
 impl<T: From<Matched> + Clone> FollowedPatterns<T> {
-    /// Takes an event of the link to `node`. Returns a shard that needs another leader, and why.
+    /// Handles an event from the link to `node`. If the node has stopped serving a shard, returns
+    /// the shard and the reason, so that the caller can find another leader.
     pub fn receive(
         &mut self,
         node: NodeId,
@@ -271,7 +283,8 @@ impl<T: From<Matched> + Clone> FollowedPatterns<T> {
         };
         let items = Vec::from_iter(run.items.into_iter().map(cache));
         for (&number, indexes) in run.matches.range(..=included) {
-            // Trimming comes first, so that readers can take even a batch that exceeds the budget.
+            // Trim the tail before adding the matches, and only once for each wakeup of its
+            // readers. The readers can then take even a batch that exceeds the budget.
             if self.woken.insert(number) {
                 self.trim(number, now);
             }

@@ -1,5 +1,8 @@
 //! Decides which patterns a node follows. The node's limit is divided among its users, so that no
 //! user can lock out the others. An unused pattern is kept for a while.
+//!
+//! A *user* is a token's subject or an anonymous client's address. A pattern is *in use* while it
+//! has a lease, and the user who takes the first lease *starts* the pattern.
 
 #[cfg(test)]
 mod tests;
@@ -14,17 +17,22 @@ use crate::name::TopicPattern;
 use crate::receipt::Refusal;
 use crate::relay::LINGER;
 
-/// The number of patterns that one user may start, however many others are in use.
+/// The number of patterns that one user may put into use before the lower limit `Leases::plentiful`
+/// applies to the user.
 const SHARE: usize = 8;
 
-/// The user whose subscription put a pattern into use. The pattern counts against that user until
-/// its last subscriber leaves, because otherwise two identities could pass any number to each other.
+/// The user whose subscription put a pattern into use.
+///
+/// The pattern counts against this user until the pattern's last subscriber leaves. Otherwise two
+/// users could hold any number of patterns, by each joining the patterns that the other starts and
+/// leaves.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Starter {
     Subject(Arc<str>),
     /// An anonymous client, identified by [`crate::network::host`].
     Address(u128),
-    /// Any API key. Keys have no share, and may use a reserve.
+    /// Any API key. The limit for each user does not apply to keys, and keys may start some
+    /// patterns beyond the node's limit.
     Key,
 }
 
@@ -48,15 +56,17 @@ struct Entry {
     released: Duration,
 }
 
-/// The patterns of a node, and who uses them. No call visits all patterns unless a limit is
-/// reached.
+/// The patterns that a node follows, and who uses them. No method iterates over all patterns unless
+/// a limit is reached.
 #[derive(Debug, Default)]
 pub struct Leases {
     max: usize,
     limit: PrefixLimit,
-    /// The lower limit for users that have started more than their share.
+    /// Half of the node's limit on patterns. It applies to users that have already put `SHARE`
+    /// patterns into use.
     plentiful: PrefixLimit,
-    /// The user with the most patterns among those that `plentiful` has refused.
+    /// Of the users that the limit `plentiful` has refused, the user with the most patterns.
+    /// `usage` reports this user's patterns to the operator.
     greediest: Option<Starter>,
     patterns: BTreeMap<TopicPattern, Entry>,
     /// The patterns without a lease, by the time at which their last lease ended.
@@ -92,8 +102,8 @@ impl Leases {
         self.patterns.len()
     }
 
-    /// Leases a pattern for one subscriber. Joining one that is in use takes nothing from other users,
-    /// and so is always allowed.
+    /// Leases a pattern for one subscriber. A pattern that already has a subscriber is never
+    /// refused, because another lease takes nothing from other users.
     pub fn lease(
         &mut self,
         pattern: &TopicPattern,
@@ -140,8 +150,8 @@ impl Leases {
             Some(Starter::Address(_)) => Some("address"),
             Some(Starter::Key) | None => None,
         };
-        // One subject or address may stand for many people, so it may exceed its share while the
-        // node has plenty of room.
+        // One token subject or address may stand for many people, so a user may start more than
+        // `SHARE` patterns while the node is within `plentiful`, which is half of its limit.
         let patterns = &self.patterns;
         if let Some(user) = user.filter(|_| own >= SHARE)
             && (self.plentiful.admit(name, 1, in_use, || holders(patterns))).is_err()
@@ -176,7 +186,8 @@ impl Leases {
         self.patterns.len() - self.unused.len()
     }
 
-    /// Returns the number of patterns that API keys have beyond the limit, so that users cannot take them.
+    /// Returns the number of patterns that API keys may start outside the node's limit, so that
+    /// other clients cannot lock the keys out.
     fn for_keys(&self) -> usize {
         self.max.div_ceil(4)
     }
@@ -187,8 +198,9 @@ impl Leases {
         (self.in_use() - exempt) as u64
     }
 
-    /// Describes the limit for the operator, and the patterns of a user that was refused for having
-    /// too many. That user is reported for as long as the reason lasts.
+    /// Reports to the operator the use of the node's pattern limit, and the patterns of a user that
+    /// was refused for having too many. The user is reported while it has at least `SHARE` patterns
+    /// and at least half of the node's limit is in use.
     pub fn usage(&mut self) -> [Usage; 2] {
         if self.started_by(self.greediest.as_ref()) < SHARE || self.in_use() < self.max / 2 {
             self.greediest = None;

@@ -1,4 +1,7 @@
-//! An edge's pattern links: which node is asked for each shard, and what each has yet to be told.
+//! An edge's links for patterns: which node serves each shard, and which changes each node has yet
+//! to be sent.
+//!
+//! A shard's *route* names the node that the edge has asked for the shard's runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,17 +13,18 @@ use crate::pattern_link::{Follow, FollowUpdate};
 
 /// A leader reports on each shard every second, and is considered lost after this much silence.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a link without shards stays open. A new one would have to be sent all patterns again.
+/// How long a link stays open while it serves no shard. Keeping the link saves sending all patterns
+/// to the node again.
 const LINK_LINGER: Duration = Duration::from_secs(10);
-/// The maximum number of patterns that one update adds.
+/// The maximum number of new patterns in one `FollowUpdate` that is sent to a leader.
 const MAX_ADDED: usize = 1_024;
 
 #[derive(Clone)]
 struct Route {
     node: NodeId,
     term: Term,
-    /// False until the leader has responded. Events before the response belong to an earlier
-    /// request.
+    /// False until the leader has responded to the request to follow the shard. Runs that arrive
+    /// before the response belong to an earlier request.
     started: bool,
     heard: Duration,
 }
@@ -92,14 +96,17 @@ impl Links {
             update.added.insert(*number, pattern.clone());
             link.sent = *number;
         }
-        // A leader catches up only the patterns that it has when it is asked for the shard.
+        // Ask for shards only after all patterns have been sent. A leader sends missed matches only
+        // for the patterns that it knows when it is asked for the shard.
         if unsent.next().is_none() {
             update.shards = std::mem::take(&mut link.shards);
         }
         update
     }
 
-    /// Records a report from `node`. Returns false if it does not apply to the shard's route.
+    /// Records that `node` has reported on a shard. `starts` is true for the response to the
+    /// request to follow the shard. Returns false if the shard is not assigned to the node, or if
+    /// the report precedes that response.
     pub(super) fn on_report(
         &mut self,
         node: NodeId,
@@ -118,7 +125,8 @@ impl Links {
         applies
     }
 
-    /// Ends a shard's route if it leads to `node`, and returns whether that node had responded.
+    /// Ends a shard's assignment to `node`, and returns whether the node had responded. Returns
+    /// `None` if the shard is not assigned to the node.
     pub(super) fn end(&mut self, node: NodeId, shard: ShardId) -> Option<bool> {
         let route = self.routes.get_mut(shard.0 as usize)?;
         Some(route.take_if(|route| route.node == node)?.started)
@@ -134,8 +142,9 @@ impl Links {
         (self.routes.iter()).all(|route| route.as_ref().is_some_and(is_live))
     }
 
-    /// Returns the links to close: those without a use, and those to nodes that are silent about a
-    /// shard or have not noticed that another node leads it in a newer term.
+    /// Returns the nodes whose links must be closed. Such a node has served no shard for
+    /// `LINK_LINGER`, has stopped reporting on a shard, or still serves a shard that another node
+    /// leads in a newer term.
     pub(super) fn stale(
         &mut self,
         now: Duration,

@@ -1,5 +1,8 @@
-//! One subscriber of a pattern. In each shard it continues from the shared tail if that reaches back
-//! to its cursor, and otherwise with pages from a replica.
+//! One subscriber of a pattern. In each shard, the reader continues from the shared tail if the tail reaches
+//! back to the cursor, and otherwise with pages from a replica.
+//!
+//! A *repair* or a restore gives a shard a new log, which reuses indexes. A *short poll* returns the existing
+//! matches without waiting. A *sink* is the callback that passes items to the session.
 
 use std::collections::VecDeque;
 
@@ -13,9 +16,11 @@ use crate::link::Run;
 use crate::name::TopicPattern;
 use crate::pattern_link::{MatchRequest, Matched, Matches, ShardPlace};
 
-/// A reader stays with one shard for this many pages, because replicas remember only a few searches.
+/// A reader requests this many pages from one shard before it moves to the next shard. Consecutive
+/// pages continue one search for matches, and a replica remembers only a few searches.
 const PAGES_PER_TURN: u64 = 16;
-/// While other shards need pages too, a shard that has failed is retried once in this many pages.
+/// While other shards need pages too, only one in this many requests retries a shard whose last
+/// read failed.
 const PAGES_PER_RETRY: u64 = 256;
 
 /// What a reader passes to its client.
@@ -23,11 +28,12 @@ const PAGES_PER_RETRY: u64 = 256;
 pub enum Output<T> {
     /// A message or a gap of one topic.
     Match(T),
-    /// Messages may be missing in any topic that matches.
+    /// A gap for the whole pattern: messages may be missing in any topic that the pattern matches.
     Gap(GapReason),
 }
 
-/// The rest of a page: each output with the mark after it, and the mark after the page.
+/// The undelivered part of a page. Each output is paired with the mark that the cursor gets on its
+/// delivery, and `end` is the mark after the whole page.
 struct Page<T> {
     shard: usize,
     outputs: VecDeque<(Output<T>, Mark)>,
@@ -36,13 +42,16 @@ struct Page<T> {
 
 #[derive(Clone, Default)]
 struct ShardState {
-    /// True once the shard's log is known to reach the cursor, which came from the client.
+    /// True once the cursor's mark is known not to be ahead of the shard's log. A client can send
+    /// any cursor.
     verified: bool,
     /// True if the last read failed or made no progress.
     failed: bool,
-    /// The last pattern gap, and the shard's head when it was sent, if no match has followed.
+    /// The reason of the last gap that was sent for the whole pattern, and the shard's head at the
+    /// time. It suppresses duplicate gaps, and is cleared when a match of the shard is delivered.
     reported: Option<(GapReason, u64)>,
-    /// Where the reader continues in the log of a repair, once the client has received the gap.
+    /// If the shard was repaired, the mark in its new log at which the reader continues once the
+    /// client has received the `data_loss` gap.
     after_repair: Option<Mark>,
 }
 
@@ -52,18 +61,20 @@ pub struct Reader<T> {
     /// The pattern's number in [`FollowedPatterns`].
     number: u64,
     shards: Vec<ShardState>,
-    /// For a short poll, the heads that it must reach.
+    /// For a short poll, the head of each shard that the reader must reach. Other subscriptions
+    /// have no goal.
     goal: Option<Vec<ShardPlace>>,
-    /// The start of this cluster's logs, until the client's cursor is known to belong to them.
+    /// The start of this cluster's logs, where a cursor from another cluster restarts. It is `None`
+    /// once the client's cursor has been checked.
     origin: Option<PatternPlace>,
     /// The shard whose page is being read.
     reading: Option<usize>,
     page: Option<Box<Page<T>>>,
-    /// The shard that is first in line for a page.
+    /// The shard at which the round-robin choice of the next page's shard begins.
     turn: usize,
     /// The number of pages requested.
     pages: u64,
-    /// How often the heads had moved at the last [`Self::skip_unmatched`].
+    /// The value of `FollowedPatterns::moves` at the last [`Self::skip_unmatched`].
     seen_moves: u64,
 }
 
@@ -91,7 +102,8 @@ impl<T: From<Matched>> Reader<T> {
         }
     }
 
-    /// Records that the cursor comes from the leaders, and so cannot be ahead of them.
+    /// Records that the cursor was built from the leaders' heads and not sent by the client. The
+    /// reader then need not check whether the cursor is ahead of the shards' logs.
     pub fn trust_cursor(&mut self) {
         self.shards
             .iter_mut()
@@ -102,13 +114,13 @@ impl<T: From<Matched>> Reader<T> {
         &self.pattern
     }
 
-    /// Drops the rest of the last page, so that it is read again.
+    /// Drops the undelivered items of the last page, so that the reader requests them again.
     pub fn drop_page(&mut self) {
         self.page = None;
     }
 
-    /// Offers `sink` each available item, with the cursor after it. Returns false if the sink has
-    /// refused an item. The cursor never moves past a refused item.
+    /// Offers `sink` each available item, with the cursor that resumes after the item. Returns
+    /// false if the sink has refused an item. The cursor never moves past a refused item.
     pub fn drain(
         &mut self,
         cursor: &mut Cursor,
@@ -119,7 +131,9 @@ impl<T: From<Matched>> Reader<T> {
             return false;
         }
         if self.has_unreported_repair() {
-            // A restore repairs all shards, but the client needs to reload only once.
+            // Delay the gap until the reader knows where to continue in every repaired shard that
+            // responds. A restore repairs all shards, and a single gap makes the client reload its
+            // state only once.
             let is_pending = |(shard, mark): (usize, Mark)| self.awaits_seam(shard, mark, followed);
             if self.behind(cursor, followed).any(is_pending) {
                 return true;
@@ -135,12 +149,14 @@ impl<T: From<Matched>> Reader<T> {
         self.shards.iter().any(|state| state.after_repair.is_some())
     }
 
-    /// Returns true if a shard was repaired after `mark`, and can be asked where its log continues.
+    /// Returns true if the reader must ask a shard where to continue, because the shard was
+    /// repaired after `mark`. Returns false if the shard's last read failed.
     fn awaits_seam(&self, shard: usize, mark: Mark, followed: &FollowedPatterns<T>) -> bool {
         !self.shards[shard].failed && mark.place.repaired < self.head(shard, followed).repaired
     }
 
-    /// Sends one gap, whose cursor is past the repairs of all shards that have reported one.
+    /// Sends one `data_loss` gap for all shards that have reported a repair, and moves their marks
+    /// into their new logs. Returns false if the sink refuses the gap.
     fn report_repairs(
         &mut self,
         cursor: &mut Cursor,
@@ -165,8 +181,8 @@ impl<T: From<Matched>> Reader<T> {
         (self.goal.as_ref()).map_or(followed.head(shard), |goal| goal[shard])
     }
 
-    /// Moves the cursor past entries without matches. Every session calls this each second, so it
-    /// visits the shards only if a head has moved.
+    /// Moves the cursor past entries without matches. Every session calls this method each second,
+    /// so the method does nothing unless a shard's head has moved.
     pub fn skip_unmatched(&mut self, cursor: &mut Cursor, followed: &FollowedPatterns<T>) {
         if self.seen_moves != followed.moves() {
             self.seen_moves = followed.moves();
@@ -174,7 +190,8 @@ impl<T: From<Matched>> Reader<T> {
         }
     }
 
-    /// Restarts a cursor of another cluster, after a gap.
+    /// If the cursor is from another cluster, sends a gap and moves the cursor to the start of this
+    /// cluster's logs. Returns false if the sink refuses the gap.
     fn check_origin(
         &mut self,
         cursor: &mut Cursor,
@@ -232,7 +249,8 @@ impl<T: From<Matched>> Reader<T> {
         followed: &FollowedPatterns<T>,
         sink: &mut impl FnMut(&mut Cursor, Output<&T>) -> bool,
     ) -> bool {
-        // The shards that have matches, each with the index of its next one.
+        // Collect the shards with undelivered matches, each with its tail and the index of its next
+        // match in the tail.
         let mut pending = Vec::new();
         let marks = cursor.marks_mut(&self.pattern).iter_mut();
         for (shard, (mark, tail)) in marks.zip(followed.tails(self.number)).enumerate() {
@@ -277,7 +295,8 @@ impl<T: From<Matched>> Reader<T> {
         }
     }
 
-    /// Moves a shard's mark to `after`, unless `send` then returns false.
+    /// Moves a shard's mark to `after`, and calls `send` with the moved cursor. Restores the old
+    /// mark if `send` returns false.
     fn advance(
         &mut self,
         cursor: &mut Cursor,
@@ -331,7 +350,8 @@ impl<T: From<Matched>> Reader<T> {
         !is_busy && !self.has_unreported_repair() && self.behind(cursor, followed).next().is_none()
     }
 
-    /// Returns true if the reader needs pages, and has failed to read each of them.
+    /// Returns true if the reader needs pages, and the last read failed in every shard that needs a
+    /// page.
     pub fn is_stalled(&self, cursor: &Cursor, followed: &FollowedPatterns<T>) -> bool {
         let mut behind = self.behind(cursor, followed).peekable();
         behind.peek().is_some() && behind.all(|(shard, _)| self.shards[shard].failed)
@@ -339,7 +359,8 @@ impl<T: From<Matched>> Reader<T> {
 
     /// Returns the number of matches in the tail that the reader has not received.
     pub fn lag(&self, cursor: &Cursor, followed: &FollowedPatterns<T>) -> u64 {
-        // Every session is asked each second, and most patterns are idle.
+        // Return early for an empty tail, because every session's lag is computed each second and
+        // most patterns are idle.
         if !followed.has_items(self.number) {
             return 0;
         }
@@ -353,8 +374,8 @@ impl<T: From<Matched>> Reader<T> {
         lags.sum::<usize>() as u64
     }
 
-    /// Returns the page to read next, and whether that is a retry. The caller must pass the result
-    /// to [`on_page`](Self::on_page).
+    /// Returns the request for the next page, and whether the request retries a failed read. The
+    /// caller must pass the response to [`on_page`](Self::on_page).
     pub fn next_request(
         &mut self,
         cursor: &Cursor,
@@ -366,7 +387,8 @@ impl<T: From<Matched>> Reader<T> {
         let count = self.shards.len();
         let is_retry_due = (self.pages + 1).is_multiple_of(PAGES_PER_RETRY);
         let (shard, mark) = self.behind(cursor, followed).min_by_key(|(shard, mark)| {
-            // Finishing an entry first keeps the cursor short.
+            // Prefer a shard whose mark is inside an entry. Such a mark also stores the last item
+            // received, so finishing the entry shortens the cursor.
             let is_urgent = mark.inside.is_some() && !self.shards[*shard].failed;
             let must_wait = self.shards[*shard].failed != is_retry_due;
             (
@@ -384,7 +406,8 @@ impl<T: From<Matched>> Reader<T> {
             pattern: self.pattern.clone(),
             after: mark.place,
             until: None,
-            // A replica that is behind the head may still have a deleted message (C36).
+            // Require the replica to have applied the head's entry, because a replica that is
+            // behind may still have a deleted message (C36).
             min_index: if head.repaired == mark.place.repaired {
                 head.index
             } else {
@@ -399,7 +422,8 @@ impl<T: From<Matched>> Reader<T> {
         Some((request, self.shards[shard].failed))
     }
 
-    /// Takes the response to the last request, or `None` if no replica could serve it.
+    /// Handles the response to the last request for a page. `matches` is `None` if no replica could
+    /// serve the request.
     pub fn on_page(&mut self, cursor: &Cursor, matches: Option<Matches>) {
         let (Some(shard), Some(place)) = (self.reading.take(), cursor.pattern(&self.pattern))
         else {
@@ -416,18 +440,21 @@ impl<T: From<Matched>> Reader<T> {
         if matches.more && (is_searching || !self.pages.is_multiple_of(PAGES_PER_TURN)) {
             self.turn = shard;
         }
-        // A damaged record is also reported as `data_loss`, but leaves the log as it is.
+        // A `data_loss` gap means a repair only if `repaired` has changed too. A damaged record
+        // causes the same gap, but the shard keeps its log.
         let is_other_log = matches.through.repaired != mark.place.repaired;
         if is_other_log && matches.gap == Some(GapReason::DataLoss) {
             state.after_repair = Some(mark.after_repair(matches.through));
             return;
         }
-        // After a reset, the entry inside which the reader had stopped does not exist.
+        // If the shard has a new log or the cursor was ahead of the log, forget `mark.inside`. The
+        // entry inside which the reader had stopped does not exist.
         let is_reset = is_other_log || matches.gap == Some(GapReason::PositionAhead);
         let (replay, read_at) = (place.replay_of(shard), matches.read_at);
         let restrict = |at| replay.map_or(at, |replay| replay.baseline.restrict(at, read_at));
         let end = Mark::new(restrict(matches.through), mark.inside.filter(|_| !is_reset));
-        // After a long absence every shard has a gap, but the client needs to reload only once.
+        // Skip a gap that the last gap sent already covers. After a client's long absence every
+        // shard reports a gap, but the client needs to reload its state only once.
         let is_new = |reason: &GapReason| {
             state
                 .reported
@@ -458,7 +485,8 @@ impl<T: From<Matched>> Reader<T> {
     }
 }
 
-/// Returns the mark after an item, given the place before the entry of the following one.
+/// Returns the mark after the item `key`. `next` is the place just before the entry of the
+/// following item.
 fn mark_after(key: ItemKey, mut next: ShardPlace) -> Mark {
     // Injected: the cursor passes an entry before all of its items are sent.
     if bug("B28") {

@@ -35,19 +35,20 @@ impl<T> ShardTail<'_, T> {
     }
 }
 
-/// A deletion that a tail does not reflect yet.
+/// A reported deletion, for which the tail must drop the matches of `shard` up to the entry
+/// `through` at the time `due`.
 struct Deletion {
     due: Duration,
     shard: usize,
     through: u64,
 }
 
-/// One pattern's matches. While there are none, it has only a floor for each shard, which never has
-/// to move: all patterns share the heads.
+/// One pattern's recent matches. An empty tail stores only a floor for each shard, and needs no
+/// update as the logs grow, because all patterns share the heads.
 pub(super) struct Tail<T> {
     /// For each shard, the entry after which the tail has every match.
     pub(super) floors: Box<[u64]>,
-    /// The matches of each shard. It is empty while there are none.
+    /// One queue of matches for each shard. The vector is empty while the tail has no matches.
     pub(super) items: Vec<VecDeque<Cached<T>>>,
     pub(super) bytes: u64,
     deletions: Vec<Deletion>,
@@ -87,7 +88,7 @@ impl<T> Tail<T> {
         }
     }
 
-    /// Drops a shard's matches, and continues after `at`.
+    /// Drops a shard's matches, and moves the shard's floor to `at`.
     pub(super) fn restart(&mut self, shard: usize, at: ShardPlace) {
         self.drop_through(shard, u64::MAX);
         self.floors[shard] = at.index;
