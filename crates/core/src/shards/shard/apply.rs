@@ -29,7 +29,7 @@ pub(super) struct Applying {
     /// The entry's log index, or 0 below the feature level that records indexes.
     pub(super) index: u64,
     pub(super) effects: Effects,
-    /// True if nobody reads the effects, so that they need not list the new messages.
+    /// True if the caller discards `effects`, so that new messages and backlogs need not be recorded.
     pub(super) is_unwatched: bool,
     /// A hash of the entry's changes to topics.
     pub(super) digest: Digest,
@@ -56,8 +56,8 @@ impl Shard {
     ///
     /// # Panics
     ///
-    /// Panics if one of [`Command::topics`] or [`Command::values`] is not loaded, because it would
-    /// seem not to exist.
+    /// Panics if one of [`Command::topics`] or [`Command::values`] is not loaded, because the topic
+    /// or value would seem not to exist.
     pub fn apply(&mut self, at: At, entry: &Entry) -> (Outcome, Effects) {
         self.apply_entry(at, entry, false)
     }
@@ -74,7 +74,8 @@ impl Shard {
             ..Applying::default()
         };
         self.advance(entry.running_ms);
-        // Drafts are checked when their row turns out to be missing, which saves a lookup for each.
+        // `Place` skips this check to save a lookup for each draft. `restore_forgotten` makes the
+        // check later, for a draft whose topic has no row in memory.
         if !matches!(entry.command, Command::Place(_)) {
             (entry.command.topics()).for_each(|name| self.assert_loaded(name));
         }
@@ -283,7 +284,8 @@ impl Shard {
                 if class == Class::Durable && self.class_of(name) == Class::Ephemeral {
                     self.add_tombstone(name, 0);
                 }
-                // The topic becomes ephemeral, so its forgotten durable stream ends here.
+                // A remnant is only left here if the new topic is ephemeral. Drop the remnant,
+                // because the forgotten durable stream cannot continue.
                 self.remnants.take(&self.header.secret, name);
                 let epoch = self.next_epoch();
                 applying.digest.layer(own);
@@ -308,8 +310,9 @@ impl Shard {
         self.restore_forgotten(name, applying);
         match self.topics.get(name) {
             None if self.class_of(name) == Class::Durable => {
-                // Devices can follow a topic that has no row. A deletion with an epoch leaves them
-                // alone, because it is meant for a stream that has already ended.
+                // Devices can follow a topic that has no row, so their registrations end even here.
+                // A deletion that names an epoch keeps the registrations, because it is meant for a
+                // stream that has already ended.
                 if epoch.is_none() {
                     self.end_registrations(name, applying);
                 }
@@ -350,8 +353,8 @@ impl Shard {
         deleted
     }
 
-    /// Adds a tombstone for a name, with the log index of its last message. Returns the epoch that
-    /// marks the end of its streams.
+    /// Adds a tombstone for a topic whose last message was in entry `newest_index`. Returns a new
+    /// epoch, which is above the epochs of all the topic's streams.
     fn add_tombstone(&mut self, name: &TopicName, newest_index: u64) -> Epoch {
         let counter = self.next_epoch();
         self.tombstones.push(Tombstone {
@@ -383,8 +386,8 @@ impl Shard {
         applying.effects.block_ended = true;
     }
 
-    /// Reserves a block of epochs. The counter moves one past the block, so that no stream in it
-    /// shares an epoch with the head reported for a nonexistent topic (C27).
+    /// Reserves a block of epochs. The counter moves one past the block, so that no stream with a
+    /// reserved epoch shares an epoch with the head reported for a nonexistent topic (C27).
     fn reserve(&mut self, count: u32) -> EpochBlock {
         let first = self.header.counter.0.saturating_add(1);
         let last = first.saturating_add(u64::from(count.max(1)) - 1);
@@ -404,7 +407,8 @@ pub(super) fn note_topic(digest: &mut Digest, name: &TopicName, topic: &Topic) {
     let history = topic.history();
     digest.text(name.as_str());
     match topic.extent() {
-        // Which messages are in memory differs between replicas.
+        // Hash the cuts of a paged topic instead of its first message in memory, because replicas
+        // keep different messages in memory.
         Some(extent) => digest.cuts(&extent.cuts),
         None => digest.position(history.start()),
     }

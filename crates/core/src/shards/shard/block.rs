@@ -19,9 +19,9 @@ pub enum Block {
     Header(Box<Header>),
     /// Topic rows, sorted by name across all blocks.
     Topics(Vec<TopicRow>),
-    /// Further records of the preceding topic.
+    /// Further messages of the last topic in the preceding `Topics` block.
     History(Vec<Record>),
-    /// Rows of the dedup table that share one window, oldest first.
+    /// Idempotency keys that are all remembered for `window_ms`, oldest first.
     Keys {
         window_ms: u64,
         rows: Vec<KeyRow>,
@@ -59,23 +59,29 @@ pub struct Header {
     pub rules: RuleTable,
     /// The hash chain over all entries.
     pub chain: u128,
-    /// The highest counter of any dropped tombstone. A reader that has waited since before it may
-    /// have missed a stream.
+    /// The highest epoch counter of any dropped tombstone. A reader that has waited for a
+    /// nonexistent topic since a lower epoch may have missed a whole stream.
     ///
-    /// It is also raised to the current counter by `Begin`, and by rules that may have ended
+    /// `Begin` also raises this field to the current counter, as do rules that may have ended
     /// ephemeral streams.
     pub forgotten: Epoch,
-    /// Epochs below this predate an accepted data loss. It is 0 if there was none.
+    /// The epoch counter that the last repair set, or 0 if the shard was never repaired. Lower
+    /// epochs predate the repair's data loss.
     pub repaired: Epoch,
-    /// The last log index that appended a message to a topic that is now forgotten, and the index
-    /// of the last accepted data loss. Like all indexes here, they are 0 below feature level 7.
+    /// `forgotten_index` is the last entry that appended a message to a topic that is now
+    /// forgotten, or whose tombstone was dropped.
+    ///
+    /// `repaired_index` is the entry of the last repair. Both are 0 below feature level 7.
     pub forgotten_index: u64,
     pub repaired_index: u64,
-    /// Topics from this name on have not been checked since the rules changed.
+    /// The next topic to check against changed rules, in name order, or `None` if no sweep is under
+    /// way. Only a shard that is not paged uses this field.
     pub sweep: Option<TopicName>,
-    /// Set from feature level 9. The snapshot then has no topics, because files have them.
+    /// The state of a paged shard, or `None` below feature level 9. A paged shard's snapshot has no
+    /// topics, because the topics are in files.
     pub paging: Option<Paging>,
-    /// Set from the first repair that has a time, which requires feature level 11.
+    /// The recent repairs, or `None` until the first `Repair` with nonzero `seconds`, which
+    /// requires feature level 11.
     pub repairs: Option<Repairs>,
 }
 
@@ -84,14 +90,15 @@ pub struct Header {
 pub struct Repairs {
     /// The highest `seconds` of any `Repair` command so far.
     pub seconds: u64,
-    /// The number of the current log. Each repair starts a new log, and the cursors of patterns
-    /// name it.
+    /// The number of the current log. Each repair starts a new log, which may reuse the indexes of
+    /// lost entries, so the cursors of wildcard subscriptions include this number.
     pub log: u32,
-    /// The seam of each recent repair, oldest first. A topic keeps the same number of seams.
+    /// The seam of each recent repair, oldest first. The list has the same maximum length as a
+    /// topic's list of seams.
     pub seams: Vec<LogSeam>,
 }
 
-/// The end of a log that a repair has continued.
+/// The point at which a repair ended one log of the shard and began the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogSeam {
     /// The number of the log that has ended.
@@ -107,16 +114,16 @@ pub struct LogSeam {
 pub struct Paging {
     /// The number of topics that have a row.
     pub topics: u64,
-    /// Messages of lower entries are trimmed for the disk budget.
+    /// In all topics, the messages of entries below this index are trimmed for the disk budget.
     pub floor: u64,
-    /// The rules that some rows have not been settled with yet, oldest first.
+    /// The replaced rule tables whose cuts may not be stored in all rows yet, oldest first.
     pub earlier_rules: Vec<EarlierRules>,
     /// Element `n` is the running time until which the shard needs a tick every 2^n seconds, so
     /// that its messages expire on time.
     pub aging: [u64; Self::TICK_CLASSES],
     /// The value of `Header::repaired` before the last repair.
     pub repaired_before: Epoch,
-    /// True once a `Cut` has been applied. Like a floor, it shows that the shard is short of space.
+    /// True once a `Cut` has been applied. Like a floor, a `Cut` shows that the shard is short of space.
     pub has_cut: bool,
     /// The bytes of the values of all topics. Requires feature level 11.
     pub value_bytes: u64,
@@ -141,16 +148,16 @@ pub struct TopicRow {
     /// The topic's own rules.
     pub own: RuleLayer,
     pub epoch: Epoch,
-    /// The offset of the next message. The start is this minus `retained`.
+    /// The offset of the next message. The first retained offset is `next - retained`.
     pub next: Offset,
-    /// The hash chain before the start, and at the head.
+    /// The topic's hash chain before its first retained message, and after its newest message.
     pub start_chain: u128,
     pub head_chain: u128,
-    /// The limit that trimmed last.
+    /// The retention limit that most recently trimmed a message of the topic.
     pub trimmed_by: Option<TrimmedBy>,
     /// The log index of the newest trimmed message.
     pub trimmed_index: u64,
-    /// The stream that this one continues after an accepted data loss.
+    /// The epoch that the topic had before the last repair gave it a new epoch.
     pub continues: Option<Epoch>,
     /// The running time of the topic's next expiry check, or 0 if none is needed.
     pub due_ms: u64,

@@ -22,7 +22,7 @@ fn stage(block: &Block) -> Stage {
     }
 }
 
-/// The check of one snapshot. Its memory does not depend on the size of the shard.
+/// Verifies the blocks of one snapshot as they arrive, using a constant amount of memory.
 #[derive(Debug)]
 pub struct BlockCheck {
     stage: Stage,

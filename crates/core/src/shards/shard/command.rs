@@ -21,7 +21,7 @@ use crate::secret::Secret;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The shard's running time at the leader when it proposed the entry, in milliseconds. Applying
-    /// it never moves the shard's time backwards.
+    /// an entry never moves the shard's time backwards.
     pub running_ms: u64,
     pub command: Command,
 }
@@ -29,10 +29,10 @@ pub struct Entry {
 /// The operation of an entry. Its effect depends only on the command and the shard's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Initializes the shard. The first leader proposes it, and a second one has no effect.
+    /// Initializes the shard. The first leader proposes `Begin`, and any later `Begin` has no effect.
     Begin {
-        /// Milliseconds from 2026-01-01 to the bootstrap, so that no epoch of an earlier cluster is
-        /// reused.
+        /// The first value of the epoch counter: the milliseconds from 2026-01-01 to the cluster's
+        /// bootstrap, so that no epoch of an earlier cluster is reused.
         epoch_counter: u64,
         secret: Secret,
         level: u32,
@@ -49,13 +49,13 @@ pub enum Command {
         /// values.
         whole: bool,
     },
-    /// Deletes a topic. With `epoch`, it does so only if that is the current stream.
+    /// Deletes a topic. If `epoch` is set, a durable topic is deleted only if it has that epoch.
     Delete {
         topic: TopicName,
         epoch: Option<Epoch>,
     },
-    /// Installs the metadata group's rules, unless they are not newer than the shard's version,
-    /// which starts at 0.
+    /// Installs the cluster's rules, if their version is higher than the version of the shard's
+    /// rules, which starts at 0.
     SetRules(RuleTable),
     /// Raises the feature level. It is never lowered.
     SetLevel(u32),
@@ -77,32 +77,34 @@ pub enum Command {
     /// Moves every stream to a new epoch, because the shard continues from a copy that may lack its
     /// latest entries.
     Repair {
-        /// The seconds since 2026-01-01, from which the new epochs follow. Unless they exceed
-        /// [`Shard::repaired_at`](super::Shard::repaired_at), the command changes nothing.
+        /// The repair's time in seconds since 2026-01-01, from which the new epochs are computed. The
+        /// command is ignored unless the time exceeds [`Shard::repaired_at`](super::Shard::repaired_at).
         ///
-        /// With 0 it always takes effect, but records seams only if an earlier repair has. Any other
-        /// value requires feature level 11.
+        /// As an exception, a repair with 0 always takes effect, but records seams only if an
+        /// earlier repair has recorded seams. Any other value requires feature level 11.
         seconds: u64,
     },
-    /// Stores the effect of earlier rules in these rows, and forgets the topics that are due. The
-    /// earlier rules are then dropped, unless some were replaced after entry `settled`. This and the
-    /// next three commands require feature level 9.
+    /// Stores the cuts of earlier rules in the rows of `topics`, and forgets those topics that have
+    /// been unused long enough. The earlier rules are then dropped, unless some were replaced after
+    /// entry `settled`. `Sweep`, `Shrink`, `Floor` and `DeleteMessages` require feature level 9.
     Sweep {
         topics: Vec<TopicName>,
         settled: u64,
     },
     /// Trims each of these topics to this many bytes, for the disk budget.
     Shrink { topics: Vec<TopicName>, bytes: u64 },
-    /// Trims the messages of all entries below this one, for the disk budget.
+    /// Trims, in all topics, the messages of entries below the given index, for the disk budget.
     Floor(u64),
-    /// Hides messages of the stream `epoch`, or of an earlier epoch up to its seam. With `announce`,
-    /// it also appends a message for each, at the time `wall_ms`, unless the topic has ended.
+    /// Hides the messages at `offsets`. `epoch` is the topic's epoch, or an epoch from before a
+    /// repair if no offset is beyond the seam. With `announce`, a message with the time `wall_ms`
+    /// is appended to report each deletion, unless the topic has ended.
     DeleteMessages {
         topic: TopicName,
         epoch: Epoch,
         offsets: Vec<Offset>,
-        /// The cost of each message, which then counts towards no quota. Applying reads no message,
-        /// so the leader looks them up. It may be empty, and requires feature level 12.
+        /// The cost of each deleted message, which stops counting towards quotas. Applying reads no
+        /// message, so the leader looks the costs up. The list may be empty, and is ignored below
+        /// feature level 12.
         costs: Vec<u64>,
         announce: bool,
         wall_ms: u64,
@@ -111,8 +113,8 @@ pub enum Command {
         /// 11.
         values: Vec<ValueAt>,
     },
-    /// Installs the patterns of the hooks, unless they are not newer than the shard's. This and the
-    /// following commands require feature level 10.
+    /// Installs the topic patterns of the webhooks, if the table is newer than the shard's table.
+    /// `SetHooks`, `Advance`, `SetDevices` and `Announce` require feature level 10.
     SetHooks(HookTable),
     /// Records the progress of webhooks and pushes.
     Advance(Vec<Advance>),
@@ -126,35 +128,34 @@ pub enum Command {
     /// Trims a durable topic up to and including a position, whatever its rules retain. Requires
     /// feature level 11.
     TrimThrough { topic: TopicName, through: Position },
-    /// Trims one stream of a topic up to and including an offset, for the disk budget. What
-    /// `retain_last` protects stays. Requires feature level 11.
+    /// Trims one stream of a topic up to and including an offset, for the disk budget. The messages
+    /// that `retain_last` protects stay. Requires feature level 11.
     ShrinkThrough {
         topic: TopicName,
         /// The value of [`Extent::stream`](crate::extent::Extent::stream).
         stream: Epoch,
         through: Offset,
     },
-    /// Trims these topics' messages of all entries below this one, for the disk budget. Requires
-    /// feature level 11.
+    /// Trims, in each of `topics`, the messages of entries below `entry`, for the disk budget.
+    /// Requires feature level 11.
     Cut { topics: Vec<TopicName>, entry: u64 },
-    /// Deletes those of these topics that exist, as `Delete` does without an epoch. Requires
-    /// feature level 11.
+    /// Deletes each of `topics` that exists, as `Delete` does without an epoch. Requires feature level 11.
     DeleteTopics { topics: Vec<TopicName> },
-    /// Ends as abandoned those of these topics whose deadline has passed and that still have the rule
-    /// `end_after`, at the time `wall_ms` (E2). Requires feature level 11.
+    /// Ends each of `topics` as abandoned, if its deadline has passed and it still has the rule
+    /// `end_after` (E2). The final message gets the time `wall_ms`. Requires feature level 11.
     EndIdle {
         topics: Vec<TopicName>,
         wall_ms: u64,
     },
-    /// Suspends the deadlines of all open topics, or restarts the suspended ones with their whole
-    /// `end_after`. Requires feature level 11.
+    /// Suspends the deadlines at which idle topics end. If `is_paused` is false, each suspended
+    /// deadline restarts with the topic's whole `end_after`. Requires feature level 11.
     PauseDeadlines { is_paused: bool },
     /// Deletes the forgotten topics of a pattern whose only wildcard is its last segment. Requires
     /// feature level 12.
     DeleteForgotten { pattern: TopicPattern },
 }
 
-/// A value, and the offset of its message.
+/// The name of a value, and the offset of the message that set the value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValueAt {
     pub name: ValueName,
@@ -171,59 +172,62 @@ pub(super) struct Deletion<'a> {
     pub(super) wall_ms: u64,
 }
 
-/// The owner of a cursor that a message creates.
+/// A consumer whose progress the shard stores in cursors: one webhook, or push notifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reader {
     Hook(HookId),
     Push,
 }
 
-/// Progress of a delivery. A cursor never moves backwards, so a repeated or late step is harmless.
+/// An update to the stored progress of a webhook or of push notifications. A cursor never moves
+/// backwards, so a repeated or late update is harmless.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Advance {
-    /// Moves a hook's cursor, and removes it at the head.
+    /// Moves a hook's cursor to `to`. A cursor that reaches the topic's head is removed.
     Hook {
         hook: HookId,
         topic: TopicName,
         to: Position,
         /// The number of messages that were reported in gaps since the stored position.
         missed: u64,
-        /// The time of the next message if it is known, or of the last delivered one, or 0.
+        /// The wall-clock time of the next message to deliver, if known. Otherwise the time of the
+        /// last delivered message, or 0.
         wall_ms: u64,
     },
-    /// Records that a hook has accepted the gaps for this value of [`lost`](super::HookBacklog::lost).
+    /// Records that a hook's endpoint has accepted gaps for `losses`, which the leader took from
+    /// [`lost`](super::HookBacklog::lost).
     Reported { hook: HookId, losses: Losses },
-    /// Moves a topic's push cursor, and removes it at the head.
+    /// Moves a topic's push cursor to `to`. A cursor that reaches the topic's head is removed.
     Push {
         topic: TopicName,
         to: Position,
         served: Option<DeviceId>,
     },
-    /// Creates or moves the cursor of a device that is behind the others. It must be created
-    /// before the cursor of the topic moves past it.
+    /// Creates or moves the cursor of a device that is behind the topic's other devices. The
+    /// device's cursor must be created before the topic's push cursor moves past `to`.
     Device {
         topic: TopicName,
         device: DeviceId,
         to: Position,
-        /// A request has failed since the device fell behind (P2).
+        /// True if a push request to the device has failed since the device fell behind (P2).
         is_retried: bool,
     },
     /// Removes the cursor of a device that has caught up.
     Rejoin { topic: TopicName, device: DeviceId },
 }
 
-/// Changes to one room, in order.
+/// Changes to the members of one presence room, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Announcement {
     /// The topic `$events.ROOM`.
     pub events: TopicName,
     pub changes: Vec<RoomChange>,
-    /// True if the leader has no room for the topic `events`. Unless it exists, the events count as
-    /// lost.
+    /// True if the leader's limits do not allow creating the topic `events`. Unless that topic
+    /// already exists, the presence events count as lost.
     pub is_refused: bool,
 }
 
-/// A change to a room. One that is already in effect is ignored.
+/// A change to a presence room. A change that is already in effect is ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoomChange {
     Occupied,
@@ -276,7 +280,8 @@ impl Command {
             .chain(announced.iter().map(|room| &room.events))
     }
 
-    /// Returns the values that must be loaded before the command is applied, after their topics.
+    /// Returns the values that must be loaded before the command is applied. The rows of their
+    /// topics must be loaded first.
     pub fn values(&self) -> impl Iterator<Item = (&TopicName, &ValueName)> {
         let (mut drafts, mut deleted): (&[Draft], _) = (&[], None);
         if let Self::Place(batch) = self {
@@ -313,19 +318,19 @@ pub enum Outcome {
     /// The value of the epoch counter that marks the topic's end, or the epoch that `TrimThrough`
     /// has trimmed.
     Deleted(Result<Epoch, Refused>),
-    /// The number of messages that were not deleted before.
+    /// The number of messages that `DeleteMessages` deleted, not counting any that were already deleted.
     MessagesDeleted(Result<u64, Refused>),
-    /// The number of durable topics that `DeleteTopics` deleted, without those of presence events.
+    /// The number of durable topics that `DeleteTopics` deleted, not counting topics of presence events.
     TopicsDeleted(u64),
     Reserved(EpochBlock),
 }
 
-/// The result of one draft. Except for the first two variants, no replica stored the draft.
+/// The result of one draft. Unless the result is `Placed` or `Duplicate`, no replica stored the draft.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DraftOutcome {
     Placed {
         position: Position,
-        /// The running time for which its key is remembered, or `None` without a key.
+        /// The running time for which the draft's idempotency key is remembered, or `None` without a key.
         dedup_remaining_ms: Option<u64>,
     },
     /// A message with the same key is already stored at this position (C10).
@@ -350,12 +355,13 @@ pub struct Refused {
     pub cause: Option<Cause>,
 }
 
-/// The reason for a refusal whose code has several.
+/// The exact reason for a refusal, where the error code alone could have several reasons.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The topic has ended.
     Ended(EndReason),
-    /// The value has this position instead of the expected one, or [`Position::NONE`] if there is none.
+    /// The draft's `expect_value` failed. Holds the value's actual position, or [`Position::NONE`]
+    /// if the value does not exist.
     Value(Position),
     /// The message at this position has the draft's key, but other content.
     KeyTaken(Position),
@@ -365,7 +371,7 @@ pub enum Cause {
     NoStateRule,
     /// The draft has `unset`, but the topic is ephemeral.
     NoValues,
-    /// The shard has reached its limit of open topics.
+    /// The shard has reached its limit of open topics, which have an `end_after` deadline.
     OpenTopics,
     /// The topic's values would exceed their limit.
     TopicValues,
@@ -419,7 +425,7 @@ pub struct TopicInfo {
     pub forgotten: Option<Duration>,
     /// Set if the topic has ended.
     pub end: Option<EndReason>,
-    /// The number of the topic's values, and the bytes that they count against its limit.
+    /// The number of the topic's values, and the bytes that they count against the topic's limit.
     pub values: u64,
     pub value_bytes: u64,
 }
@@ -444,22 +450,22 @@ pub struct EpochBlock {
 pub struct Effects {
     /// The new messages of each durable topic, contiguous and in order.
     pub placed: BTreeMap<TopicName, Vec<Arc<Message>>>,
-    /// Topics created by `Create` or by a first publish. This takes effect before `placed`, and
-    /// ends any ephemeral stream of the same name.
+    /// Topics created by `Create` or by a first publish. A creation takes effect before `placed`,
+    /// and ends any ephemeral stream of the same name.
     pub created: Vec<TopicName>,
-    /// Deleted topics, each with the epoch that marks its end. Their attachments end.
+    /// Deleted topics, each with the epoch that marks its end. Edges are detached from these topics.
     pub deleted: Vec<(TopicName, Epoch)>,
-    /// Topics that have lost messages to a deletion. Edges must drop what they have cached of them.
+    /// Topics that have lost messages to a deletion. Edges must drop their cached messages of these topics.
     pub erased: Vec<TopicName>,
-    /// The rules changed, so policies may have changed too.
+    /// True if rules changed, so that the delivery policies of topics may have changed too.
     pub rules_changed: bool,
-    /// Every stream has a new epoch, so all attachments end.
+    /// True if a repair gave every stream a new epoch, so that edges are detached from all topics.
     pub repaired: bool,
     /// The leader must stop using its block of reserved epochs.
     pub block_ended: bool,
     /// A new block of epochs. Only the leader that proposed the entry may use it.
     pub reserved: Option<EpochBlock>,
-    /// The stored cursors whose backlog has begun or grown.
+    /// The webhook and push cursors that have new messages to deliver.
     pub backlogged: BTreeSet<(Reader, TopicName)>,
     /// A hook was created or deleted.
     pub hooks_changed: bool,

@@ -66,7 +66,8 @@ impl Digest {
     }
 
     pub(super) fn cuts(&mut self, cuts: &Cuts) {
-        // One update is much cheaper than six, and this runs for every message.
+        // Hash all six numbers in one update, which is much cheaper than six updates. This function
+        // runs for every message.
         let numbers = [
             cuts.offset.0,
             cuts.bytes,
@@ -127,7 +128,8 @@ impl Digest {
                 self.age(configured.forget_after);
             }
         }
-        // Later levels added the rest. Only what is set is hashed, so older digests stay valid.
+        // The remaining rules belong to later feature levels. Each rule is hashed only if it is
+        // set, so that the digests of older tables stay valid.
         for (pattern, configured) in table.rows() {
             if configured.retain_last.is_some() || configured.max_payload.is_some() {
                 self.text(pattern.as_str());
@@ -305,7 +307,8 @@ impl Digest {
                 parts.iter().for_each(|part| self.bytes(part));
                 (device.topics.iter()).for_each(|topic| self.text(topic.as_str()));
                 since.iter().for_each(|since| self.position(*since));
-                // A device of feature level 10 has no time, and keeps its hash.
+                // A device that registered at feature level 10 has no `registered_ms`. Skipping the
+                // 0 keeps the hash of such a device unchanged.
                 if device.registered_ms > 0 {
                     self.number(device.registered_ms);
                 }

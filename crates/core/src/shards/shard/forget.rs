@@ -21,15 +21,14 @@ use crate::rule::{Class, CreatePolicy, RuleLayer};
 use crate::topic::Topic;
 
 impl Header {
-    /// Returns true if the topic may be forgotten, because the next use would create an identical
-    /// one.
+    /// Returns true if the topic may be forgotten, because the next use would create an identical topic.
     pub(super) fn forgets(&self, topic: &Topic) -> bool {
         let on_use = self.rules.create == CreatePolicy::OnUse;
         self.level >= FORGETS && on_use && topic.is_auto_created()
     }
 
-    /// Returns the running time at which an idle topic is forgotten, which is after all its keys
-    /// have expired. Returns `None` if it cannot be forgotten or still retains messages.
+    /// Returns the running time at which an idle topic is forgotten, which is after all its idempotency
+    /// keys have expired. Returns `None` if the topic cannot be forgotten or still retains messages.
     fn forgets_at(&self, name: &TopicName, topic: &Topic) -> Option<u64> {
         if !topic.history().is_empty() || !self.forgets(topic) {
             return None;
@@ -54,7 +53,7 @@ impl Header {
     /// Schedules an empty topic to be forgotten.
     pub(super) fn settle_idle(&self, name: &TopicName, topic: &mut Topic) {
         if self.level >= FORGETS && topic.used_ms == 0 {
-            // The topic predates this feature level, so its last use is unknown.
+            // The topic predates the level `FORGETS`, so its last use is unknown. Count from now.
             topic.used_ms = self.running_ms.max(1);
         }
         if let Some(at) = self.forgets_at(name, topic) {
@@ -62,8 +61,8 @@ impl Header {
         }
     }
 
-    /// Reconstructs a forgotten topic. It keeps no seams of repairs before it was forgotten, because
-    /// every message up to those is gone.
+    /// Reconstructs a forgotten topic from its remnant. Seams from before the topic was forgotten
+    /// are not restored, because every message up to those seams is gone.
     fn topic_of(&self, remnant: &Remnant) -> Topic {
         let mut topic = Topic::from_remnant(remnant);
         self.adopt_repair(&mut topic);
@@ -77,7 +76,8 @@ impl Header {
         }
         topic.used_ms = self.running_ms.max(1);
         if topic.history().is_empty() {
-            // `due_ms` was the time to forget the topic, which does not apply to the new message.
+            // In an empty topic, `due_ms` is the time to forget the topic. Clear the time, because
+            // the topic is in use again.
             topic.due_ms = 0;
         }
     }
@@ -99,7 +99,8 @@ impl Shard {
             return;
         };
         let (rank, remnant) = (topic.rank(), topic.remnant());
-        // A remnant has no name, so a query by pattern could not find it.
+        // A remnant has no name, so a wildcard search cannot find the topic. Record the entry of
+        // the topic's newest message, so that wildcard readers before that entry get a gap.
         let index = topic.newest_index();
         self.header.forgotten_index = self.header.forgotten_index.max(index);
         self.removals.note(applying.index, name, index);
@@ -113,7 +114,8 @@ impl Shard {
 
     /// Applies [`Command::DeleteForgotten`](super::Command::DeleteForgotten).
     pub(super) fn delete_forgotten(&mut self, pattern: &TopicPattern, applying: &mut Applying) {
-        // The head of a topic that does not exist must be above its deleted streams.
+        // Advance the epoch counter, which is reported as the head of a nonexistent topic and must
+        // be above the epochs of the deleted streams.
         self.next_epoch();
         applying.digest.text(pattern.as_str());
         let lost = self
@@ -124,7 +126,8 @@ impl Shard {
 
     fn note_lost_remnants(&mut self, highest: Option<Epoch>) {
         if let Some(Epoch(lost)) = highest {
-            // Readers that have waited since before the evicted streams may have missed one (C27).
+            // The shard no longer knows the streams of the dropped remnants. Raise `forgotten`, so that a
+            // reader that has waited for a topic since before those streams gets a gap (C27).
             let after = Epoch(lost.saturating_add(1));
             self.header.counter = self.header.counter.max(after);
             self.header.forgotten = self.header.forgotten.max(after);
@@ -149,7 +152,7 @@ impl Shard {
     }
 
     /// Restores a forgotten topic for a `Create`, so that its stream continues under the new rules.
-    /// It does nothing if those make the topic ephemeral.
+    /// Does nothing if the new rules make the topic ephemeral.
     pub(super) fn restore_for_create(
         &mut self,
         name: &TopicName,
@@ -173,7 +176,7 @@ impl Shard {
         }
         self.order.change(name, rank, topic.rank());
         applying.digest.layer(own);
-        // The topic's listeners may need a different policy now.
+        // The topic's new rules may give its subscribers a different delivery policy.
         applying.effects.rules_changed = true;
     }
 

@@ -1,7 +1,7 @@
 //! How entries are applied below feature level 9, where a shard keeps all its history in memory.
 //!
-//! Released logs are replayed with this code, so its results must never change. It has no effect on
-//! a paged shard, whose counterpart is `paged_apply`.
+//! Released logs are replayed with this code, so its results must never change. The code has no
+//! effect on a paged shard, whose counterpart is `paged_apply`.
 
 mod retain;
 mod streams;

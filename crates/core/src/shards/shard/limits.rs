@@ -1,7 +1,8 @@
-//! The limits of a shard's topics and keys, and what a draft would add to its pools.
+//! The limits of a shard's topics and idempotency keys, and what a draft would add to the shard's pools.
 //!
-//! Applying enforces only the end of each reserve. Who may use a reserve depends on samples, which
-//! differ between replicas, so the leader decides that before it proposes a draft.
+//! Above its limit, a pool has extra room, called the *reserve*. Applying an entry refuses only
+//! when the whole reserve is used up. Which topics may use a reserve depends on samples that differ
+//! between replicas, so the leader decides before it proposes a draft.
 
 use super::Shard;
 use super::command::{Cause, Refused};
@@ -14,14 +15,14 @@ use crate::name::TopicName;
 use crate::rule::{Class, CreatePolicy};
 use crate::state::value_cost;
 
-/// About the bytes that a row takes in a file, without its name.
+/// The approximate size of a row in a file, without the topic's name.
 const FILED_ROW_BYTES: u64 = 96;
-/// The cost of the largest end or `unset` that is exempt from limits of bytes. A message with no
-/// payload and the longest author fits.
+/// The highest cost at which a draft with `end` or `unset` is exempt from byte limits. The cost is
+/// enough for a message with no payload and the longest author.
 const MAX_EXEMPT_COST: u64 = 512;
 
 /// Returns the factor by which a shard's limits of keys and of topics in use are raised, so that a
-/// cluster of few shards has the capacity of one with 16.
+/// cluster of few shards has the capacity of a cluster with 16 shards.
 pub fn capacity_factor(shards: u32) -> u32 {
     16_u32.div_ceil(shards.max(1))
 }
@@ -70,14 +71,17 @@ impl Shard {
         }
     }
 
-    /// Returns true if applying may add one more to a pool.
+    /// Returns true if a pool has room for one more topic or key. From the level `FAIR_POOLS`, the
+    /// room includes the pool's reserve.
     pub(super) fn may_hold(&self, fill: Fill) -> bool {
         !fill.is_at_limit()
             || (self.header.level >= FAIR_POOLS && fill.used < Reserve::ceiling(fill.limit))
     }
 
-    /// Returns true if applying may create a topic for presence events. Clients choose the names of
-    /// rooms, perhaps under no common prefix, so the last part of the pool is kept for publishers.
+    /// Returns true if the shard has room for a new topic of presence events.
+    ///
+    /// Clients choose the names of presence rooms, perhaps under no common prefix that could be limited.
+    /// Such topics therefore stop short of filling the pool, which leaves space for publishers' topics.
     pub(super) fn may_hold_events(&self) -> bool {
         let Fill { used, limit } = self.topic_fill();
         if self.header.level >= FAIR_POOLS {
@@ -93,12 +97,13 @@ impl Shard {
         self.find(name).is_none().then(|| row_bytes(name))
     }
 
-    /// Returns a sample of the topics that have keys, with the number of keys that each stands for.
+    /// Returns a sample of the topics that have idempotency keys, with the number of keys that each
+    /// sampled topic represents.
     pub(crate) fn key_holders(&self) -> impl Iterator<Item = (&str, u64)> {
         self.dedup.holders()
     }
 
-    /// Returns true if keys arrive fast enough to reach their limit before they expire.
+    /// Returns true if idempotency keys arrive fast enough to reach the shard's limit before they expire.
     pub(crate) fn keys_are_filling(&self) -> bool {
         self.dedup
             .is_filling(self.key_limit(), self.header.running_ms)
@@ -129,9 +134,8 @@ impl Shard {
         Some(Refused::because(cause, head.unwrap_or_default()))
     }
 
-    /// Returns true if limits of bytes do not refuse a draft. That holds for a small end of an
-    /// existing topic, a small `unset` of an existing value, and a `set` that frees as much as it
-    /// adds.
+    /// Returns true if a draft is exempt from byte limits. The exempt drafts are a small `end` of an
+    /// existing topic, a small `unset` of an existing value, and a `set` that frees as much as it adds.
     pub(crate) fn is_exempt(&self, draft: &Draft) -> bool {
         let (name, cost) = (&draft.topic, draft.content.cost());
         let is_small = cost <= MAX_EXEMPT_COST;
@@ -151,7 +155,8 @@ impl Shard {
         self.header.rules.create != CreatePolicy::Explicit && self.find(name).is_none()
     }
 
-    /// Returns true if creating this durable topic would add one to those that a quota counts.
+    /// Returns true if creating this durable topic would raise the topic count of a quota. Quotas
+    /// do not count a topic that has no row or is due to be forgotten.
     pub fn create_adds_topic(&self, name: &TopicName) -> bool {
         self.topics.get(name).is_none_or(|topic| {
             let is_due = |at: u64| at <= self.header.running_ms;
@@ -160,13 +165,13 @@ impl Shard {
         })
     }
 
-    /// Like [`Self::create_adds_topic`], for a publish, which may not be allowed to create it.
+    /// Like [`Self::create_adds_topic`], for a publish, which may not be allowed to create the topic.
     pub(crate) fn publish_adds_topic(&self, name: &TopicName) -> bool {
         self.create_adds_topic(name) && self.usable_as(name).is_some()
     }
 
-    /// Estimates the protected bytes that a draft adds after `pending` others of its topic. Returns
-    /// `None` if it adds none for certain.
+    /// Estimates the protected bytes that a draft adds, if `pending` other drafts of its topic are
+    /// applied first. Returns `None` if the draft certainly adds no protected bytes.
     pub(crate) fn protected_growth(&self, draft: &Draft, pending: u64) -> Option<u64> {
         let (name, topic) = (&draft.topic, self.topics.get(&draft.topic));
         let adds_row = topic.is_none() && pending == 0 && self.would_create(name);
@@ -196,7 +201,8 @@ impl Shard {
         if kept < retain_last {
             return Some(row.unwrap_or(0) + cost);
         }
-        // The draft releases the oldest protected message, but the row knows only the newest's size.
+        // The draft replaces the oldest message that `retain_last` protects. The row does not know
+        // that message's cost, so the newest message's cost serves as an estimate.
         (retain_last > 1 || cost > newest_cost).then(|| cost.saturating_sub(newest_cost))
     }
 }

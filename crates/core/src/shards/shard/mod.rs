@@ -133,7 +133,8 @@ pub struct Shard {
     shards: u32,
     header: Header,
     topics: BTreeMap<TopicName, Arc<Topic>>,
-    /// The order of expiry checks and of evictions for the budget. It is derived from the topics.
+    /// The order in which topics are checked for expiry, and trimmed for the memory budget. The
+    /// order is derived from `topics`, and is empty in a paged shard.
     order: Order<TopicName>,
     dedup: Dedup,
     tombstones: Tombstones,
@@ -156,7 +157,7 @@ impl Shard {
         }
     }
 
-    /// Sets the limit of the key table. All replicas of a shard must use the same value.
+    /// Sets how many idempotency keys the shard may store. All replicas of a shard must use the same limit.
     #[must_use]
     pub fn with_keys(self, limit: usize) -> Self {
         Self {
@@ -181,8 +182,8 @@ impl Shard {
         self.begun() && (self.rules_version() > 0 || !cluster_has_rules)
     }
 
-    /// Returns the epoch below which streams ended in an accepted data loss, or 0 if there was
-    /// none.
+    /// Returns the epoch counter that the last repair set, or 0 if the shard was never repaired.
+    /// Lower epochs predate the repair's data loss.
     pub fn repaired(&self) -> Epoch {
         self.header.repaired
     }
@@ -193,7 +194,7 @@ impl Shard {
     }
 
     /// Returns the feature level that governs how entries are applied. A binary that does not
-    /// support it must not start.
+    /// support the level must not start.
     pub fn level(&self) -> u32 {
         self.header.level
     }

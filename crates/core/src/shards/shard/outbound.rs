@@ -1,8 +1,11 @@
-//! The state of subscribers that are not connected, of the outbox (docs/adr/024-stored-cursors.md),
-//! and of writers that may have gone.
+//! The replicated state of webhooks, push devices, presence events, the outbox, and the deadlines
+//! of topics that end when idle (docs/adr/024-stored-cursors.md).
 //!
-//! It exists from feature level 10. All of it is in memory and in every checkpoint, and reading it
-//! needs no topic row.
+//! A *cursor* records how far a webhook or the push devices have received a topic. The messages
+//! after a cursor are its *backlog*. A *row* here is one record of this state in a snapshot.
+//!
+//! The state exists from feature level 10. The whole state is in memory and in every checkpoint,
+//! and can be read without loading a topic.
 
 mod devices;
 mod ends;
@@ -40,7 +43,7 @@ pub(super) struct Outbound {
 pub(super) type FrozenRows = Box<dyn Iterator<Item = OutboundRow> + Send + Sync>;
 
 impl Outbound {
-    /// Returns all rows, in an order in which each depends only on earlier ones.
+    /// Returns the state as snapshot rows, ordered so that restoring a row needs only earlier rows.
     pub(super) fn freeze(&self) -> FrozenRows {
         let silence = self.devices.silence().map(|silence| OutboundRow::Silence {
             through_ms: silence.through_ms,
@@ -57,7 +60,7 @@ impl Outbound {
         Box::new(rows.filter(|row| !(bug("B29") && row.is_cursor())))
     }
 
-    /// Adds a row of a snapshot. Returns false if it contradicts the earlier ones.
+    /// Restores one row of a snapshot. Returns false if the row contradicts earlier rows.
     pub(super) fn restore(&mut self, row: &OutboundRow) -> bool {
         match row {
             OutboundRow::Hooks(_)
@@ -112,7 +115,8 @@ impl Outbound {
         self.open.remove(topic);
     }
 
-    /// Moves all heads to the epoch of a repair. Cursors keep theirs, so their readers get a gap.
+    /// Moves each cursor's copy of its topic's head to the epoch of a repair. The delivered
+    /// positions keep their old epoch, so that webhooks and devices get a gap.
     pub(super) fn repair(&mut self, epoch: Epoch) {
         self.hooks.repair(epoch);
         self.push.repair(epoch);
@@ -120,18 +124,18 @@ impl Outbound {
 }
 
 impl Shard {
-    /// Adapts the state of a snapshot to the cluster that it is restored in. This is no entry, so it
-    /// is only for the first replica of a new group.
+    /// Adapts a shard from a snapshot to the cluster that it is restored in. The change bypasses
+    /// the log, so only the first replica of a new raft group may make it.
     ///
-    /// Pending pushes are dropped, because the old cluster has sent most of them. The outbox's fence
-    /// is a term of the old shard 0, which the restored one may not reach if it is from an older
-    /// snapshot.
+    /// Pending pushes are dropped, because the old cluster has sent most of them. The outbox's
+    /// fence is reset, because it holds a raft term of the old shard 0. A shard 0 that is restored
+    /// from an older snapshot may not reach that term.
     pub fn leave_old_cluster(&mut self) {
         self.outbound.push = push::PushCursors::default();
         self.outbound.outbox.fence = Fence::default();
     }
 
-    /// Creates or extends the backlog of each reader of a new message.
+    /// Adds a new message to the backlogs of the webhooks and push devices that follow its topic.
     pub(super) fn note_message(
         &mut self,
         topic: &TopicName,
@@ -154,7 +158,8 @@ impl Shard {
         if table.version <= self.hooks().version {
             return;
         }
-        // A hook that replaces a room's only watcher must not begin in the middle of its events.
+        // Forget the announced members of rooms that only deleted hooks watched. A new hook for
+        // such a room would otherwise get `$left` events without the matching `$joined`.
         let mut kept = table.clone();
         kept.rows.retain(|id, _| self.hooks().rows.contains_key(id));
         if kept.rows.len() < self.hooks().rows.len() {
@@ -202,7 +207,7 @@ impl Shard {
         }
     }
 
-    /// Drops the push cursors of topics that no longer have the rule. Their devices stay.
+    /// Drops the push cursors of topics whose rules no longer enable push. The devices stay registered.
     pub(super) fn apply_push_rules(&mut self) {
         let has_rule = |topic: &TopicName| self.header.rules.push_after(topic).is_some();
         self.outbound.push.retain(has_rule);

@@ -1,4 +1,4 @@
-//! Stored cursors, and the rows in which a snapshot has them and the related state.
+//! The cursors of webhooks and push notifications, and the snapshot records of the state in `outbound`.
 
 use crate::fence::Fence;
 use crate::hook::{HookId, HookTable};
@@ -7,45 +7,49 @@ use crate::position::Position;
 use crate::presence::MemberId;
 use crate::push::device::{Device, DeviceId};
 
-/// The backlog of one hook in one topic.
+/// The range of one topic's messages that a webhook has yet to receive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HookCursor {
-    /// The hook has everything up to and including this position.
+    /// The hook has received all messages, or their gaps, up to and including this position.
     pub after: Position,
-    /// A copy of the topic's head, whose row may be on disk.
+    /// A copy of the topic's head, so that using the cursor does not require loading the topic's row.
     pub head: Position,
-    /// The wall-clock time of the first message of the backlog, or of an earlier one.
+    /// The wall-clock time of the first undelivered message, or of an earlier message.
     pub oldest_wall_ms: u64,
 }
 
 impl HookCursor {
-    /// Returns the number of messages in the backlog. Offsets continue across a repair.
+    /// Returns the number of undelivered messages. Epochs are ignored, because offsets continue
+    /// across a repair.
     pub fn lag(&self) -> u64 {
         self.head.offset.0.saturating_sub(self.after.offset.0)
     }
 }
 
-/// The backlog of a topic's devices, except for those that have their own cursors.
+/// The range of a topic's messages that has yet to be pushed to its devices. Devices that have
+/// fallen further behind have their own cursors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PushCursor {
     /// The devices have everything up to and including this position.
     pub after: Position,
     pub head: Position,
-    /// The devices up to and including this one also have the next message.
+    /// The devices with IDs up to and including this ID have also been sent the message that
+    /// follows `after`.
     pub served: Option<DeviceId>,
 }
 
-/// The numbers of messages that a hook has lost without a cursor, since it was created.
+/// Counts the undelivered messages for which a hook has no cursor, by cause, since the hook was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
     /// The messages whose topic was deleted or forgotten.
     pub ended: u64,
-    /// The hook had too many cursors, or the shard had no room for a topic of presence events.
+    /// The messages that were lost because the hook had too many cursors, or because the shard had
+    /// no room for a topic of presence events.
     pub over_limit: u64,
 }
 
 impl Losses {
-    /// Returns the sum of both kinds.
+    /// Returns the number of lost messages, whatever the cause.
     pub fn total(self) -> u64 {
         self.ended.saturating_add(self.over_limit)
     }
@@ -68,9 +72,9 @@ pub enum OutboundRow {
     },
     Device {
         device: Device,
-        /// The running time of its last registration.
+        /// The running time of the device's last registration.
         renewed_ms: u64,
-        /// For each of its topics, the position up to which messages predate the registration.
+        /// For each of the device's topics, the position up to which messages predate the registration.
         since: Vec<Position>,
     },
     PushCursor {
@@ -89,19 +93,22 @@ pub enum OutboundRow {
         member: Option<MemberId>,
     },
     Fence(Fence),
-    /// The key of a published row of the outbox. The oldest comes first.
+    /// The key of an outbox row that was published, and its message's position. Keys are written
+    /// oldest first.
     OutboxKey {
         key: [u8; 16],
         position: Position,
     },
-    /// An address that its provider no longer knows. The oldest comes first.
+    /// A device address that its push provider has reported as invalid. Addresses are written oldest first.
     GoneAddress(DeviceId),
-    /// A topic that is abandoned from this running time on, unless it gets a message.
+    /// A topic that is ended as abandoned at the running time `deadline_ms`, unless it gets a
+    /// message first.
     OpenTopic {
         topic: TopicName,
         deadline_ms: u64,
     },
-    /// The devices that were last renewed up to a running time are from a copy of a wall-clock time.
+    /// Devices last renewed at or before the running time `through_ms` get no notifications. They
+    /// were restored from a copy that may lack logouts after the wall-clock time `copied_ms`.
     Silence {
         through_ms: u64,
         copied_ms: u64,

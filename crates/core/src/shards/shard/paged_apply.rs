@@ -1,5 +1,5 @@
-//! Applies entries to topics that are kept in files. It reads no message, and changes only the rows
-//! that an entry names.
+//! Applies entries to topics that are kept in files. Applying reads no message, and changes only
+//! the rows that an entry names.
 
 use std::sync::Arc;
 
@@ -56,7 +56,8 @@ impl Shard {
         self.residence.converted_bytes = self.buffer_bytes();
     }
 
-    /// Adds the row of a topic that has no messages.
+    /// Counts a new row that has no messages, and marks the row for the next flush. Does nothing
+    /// unless the shard is paged.
     pub(super) fn insert_paged(&mut self, name: &TopicName, topic: &mut Topic, entry: u64) {
         if let Some(paging) = &mut self.header.paging {
             paging.topics += 1;
@@ -66,7 +67,8 @@ impl Shard {
         }
     }
 
-    /// Records that a topic's row has been taken out of the map.
+    /// Records that the caller has removed a row from `self.topics`, so that the next flush writes
+    /// the removal. Also drops the topic's cursors and deadline.
     pub(super) fn remove_paged(&mut self, name: &TopicName, topic: &Topic, entry: u64) {
         if let Some(paging) = &mut self.header.paging {
             paging.topics = paging.topics.saturating_sub(1);
@@ -75,7 +77,8 @@ impl Shard {
         }
     }
 
-    /// Brings the cuts of a row up to date, calls `edit` on it, and records the change.
+    /// Brings the cuts of a row up to date, calls `edit` on the row, and marks the row for the next
+    /// flush. Returns `None` if the topic has no paged row.
     pub(super) fn edit<T>(
         &mut self,
         name: &TopicName,
@@ -132,7 +135,8 @@ impl Shard {
         Some(message)
     }
 
-    /// Remembers the current rules, which `next` is about to replace.
+    /// Adds the current rules to the earlier rules before `next` replaces them, so that the
+    /// messages that they have trimmed stay trimmed.
     pub(super) fn retire_rules(&mut self, next: &RuleTable, entry: u64) {
         let (now, protects_existing) = (self.header.running_ms, self.header.protects_existing());
         let Some(paging) = self.header.paging.as_mut().filter(|all| all.topics > 0) else {
@@ -174,7 +178,7 @@ impl Shard {
         }
     }
 
-    /// Stores a row's current cuts, and forgets the topic if it is due.
+    /// Stores a row's current cuts, and forgets the topic if it is empty and has been unused long enough.
     pub(super) fn settle_row(&mut self, name: &TopicName, applying: &mut Applying) {
         let is_empty = self.edit(name, applying, |topic, _| {
             let head = topic.history.head().offset;
@@ -190,8 +194,11 @@ impl Shard {
         }
     }
 
-    /// Returns true if unused topics are forgotten now. A remnant needs memory and a row does not,
-    /// so beyond a few remnants that happens only if the shard is short of topics or of disk space.
+    /// Returns true if the shard currently forgets unused topics.
+    ///
+    /// A remnant needs memory, and a row in a file does not. Beyond its part of `USUAL_REMNANTS`,
+    /// the shard therefore forgets topics only if it has used half of its topic limit, or has
+    /// trimmed for the disk budget.
     pub fn may_forget(&self) -> bool {
         self.remnants.len() < (USUAL_REMNANTS / self.shards.max(1)) as usize
             || self.topic_count() > self.max_topics() / 2
@@ -244,7 +251,7 @@ impl Shard {
         }
     }
 
-    /// Returns false if a `Cut` below `entry` would take nothing from a topic that a scan has visited.
+    /// Returns false if a `Cut` below `entry` would trim no message of `topic`, which need not be loaded.
     pub fn may_lose_below(&self, name: &TopicName, topic: &Topic, entry: u64) -> bool {
         let extent = self.header.current_extent(name, topic);
         extent.is_some_and(|extent| extent.may_lose_below(topic.history().head().offset, entry))
@@ -275,7 +282,8 @@ impl Shard {
         self.restore_forgotten(name, applying);
         let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
         let head = topic.history().head();
-        // The head of a topic that did not exist yet has another epoch, and precedes all messages.
+        // Offset 0 precedes all messages, so there is nothing to trim. Accept any epoch, because a
+        // head that was reported before the topic existed has a different epoch.
         if through.offset == Offset(0) {
             return Ok(head.epoch);
         }
@@ -296,7 +304,8 @@ impl Shard {
         Ok(head.epoch)
     }
 
-    /// Checks that a topic has had these messages, and returns its head. It must be loaded.
+    /// Checks that a topic has had messages at `offsets` in `epoch`, and returns the topic's head.
+    /// The topic must be loaded.
     pub fn check_deletion(
         &self,
         name: &TopicName,
@@ -345,7 +354,8 @@ impl Shard {
         let entry = applying.index;
         let is_marked = self.edit(name, applying, |topic, _| {
             let extent = &mut topic.paged.as_mut()?.extent;
-            // An edge may still cache a message that is trimmed, so that counts as a deletion too.
+            // Update `last_deletion` even if the messages were already trimmed, because an edge may
+            // still cache them.
             extent.delete(&new).then(|| extent.last_deletion = entry)
         });
         is_marked.flatten().ok_or(Code::LimitExceeded)?;
@@ -354,7 +364,8 @@ impl Shard {
         let mut announced = Vec::new();
         for &(offset, _) in &new {
             applying.digest.number(offset.0);
-            // Only the announcement tells a reader of the state that its value is gone.
+            // The deletion of a value is announced even without `announce`, because readers of the
+            // topic's state have no other way to learn that the value is gone.
             if has_ended || !(deletion.announce || values.contains(&offset)) {
                 continue;
             }

@@ -1,7 +1,8 @@
-//! The rules that follow from the replicated state of a shard that keeps its topics in files.
+//! Computes what the topics of a paged shard retain, and when they are forgotten.
 //!
-//! A change of rules touches no row. Its effect on a row is computed whenever that row is used,
-//! and a [`Sweep`](super::Command::Sweep) stores it only where it matters.
+//! A change of rules touches no row. The change's effect on a row is computed whenever the row is
+//! used. A [`Sweep`](super::Command::Sweep) stores the effect only in rows for which the current
+//! rules alone would give a different result.
 
 use super::block::{Header, Paging};
 use crate::extent::{Extent, Retention};
@@ -12,7 +13,7 @@ use crate::name::TopicName;
 use crate::rule::RuleTable;
 use crate::topic::Topic;
 
-/// Returns how many of a topic's existing messages come under a new `retain_last`.
+/// Returns how many of a topic's existing messages are protected by a new `retain_last`.
 pub(super) fn newly_protected(retain_last: u64, protects_existing: bool) -> u64 {
     if protects_existing {
         retain_last
@@ -24,11 +25,12 @@ pub(super) fn newly_protected(retain_last: u64, protects_existing: bool) -> u64 
 impl Paging {
     /// The number of intervals at which a shard can tick: 1, 2, 4, 8, 16 and 32 seconds.
     pub const TICK_CLASSES: usize = 6;
-    /// With this many earlier rules, the leader sweeps before it proposes new ones.
+    /// Once this many replaced rule tables are kept, the leader finishes a sweep before it proposes
+    /// new rules.
     pub(crate) const MAX_EARLIER_RULES: usize = 8;
 
-    /// Records that a message with this age limit may be retained now. The shard then ticks at
-    /// least 100 times before it expires, but at most once a second.
+    /// Schedules ticks for a message that may be retained for `age_ms` from now. The shard ticks at
+    /// least 100 times before the message expires, but at most once a second.
     pub(super) fn note_age(&mut self, age_ms: u64, now_ms: u64) {
         let class = (age_ms / 100_000).max(1).ilog2() as usize;
         let until = &mut self.aging[class.min(Self::TICK_CLASSES - 1)];
@@ -47,7 +49,8 @@ impl Paging {
 /// What a sweep has to do for a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Review {
-    /// True if earlier rules have trimmed more than the row says.
+    /// True if earlier rules have had an effect that the row does not store yet, so that a sweep
+    /// must settle the row.
     pub is_unsettled: bool,
     /// The running time at which the topic is forgotten, unless it is used again.
     pub forget_at: Option<u64>,
@@ -67,7 +70,8 @@ impl Header {
         }
     }
 
-    /// Applies the rule changes since a topic was last settled to `extent`.
+    /// Updates `extent` with the cuts of each rule table that was replaced since the topic was last
+    /// settled.
     pub(super) fn catch_up(&self, name: &TopicName, topic: &Topic, extent: &mut Extent) {
         let all = self.paging.iter().flat_map(|paging| &paging.earlier_rules);
         let next = all.clone().skip(1).map(|next| &next.table);
@@ -99,16 +103,17 @@ impl Header {
         extent.raise(topic.history().head().offset, &self.retention(name, limits));
     }
 
-    /// Returns the extent of a stored row as of this header. What it does not retain may be erased,
-    /// if the row and the header are of the same durable checkpoint.
+    /// Returns the extent of a stored row as of this header. Messages outside the extent may be
+    /// erased, if the row and the header are from the same durable checkpoint.
     pub fn extent_of(&self, name: &TopicName, row: crate::topic::Row) -> Extent {
         let extent = self.current_extent(name, &row.into_topic());
         extent.unwrap_or_default()
     }
 
-    /// Returns true if a topic has something that does not expire, so that it is never forgotten.
+    /// Returns true if a topic is never forgotten, because it has lasting values or the rule `retain_last`.
     pub(super) fn keeps_for_ever(&self, name: &TopicName, topic: &Topic) -> bool {
-        // Values that outlast their rules stay, so an upgrade or a deleted rule drops none.
+        // Values expire only if the topic has ended and still has the rules `state` and
+        // `end_after`. An upgrade or a deleted rule therefore drops no value.
         let are_final = || topic.end().is_some() && self.rules.has_final_values(name);
         (topic.values().count > 0 && !are_final()) || self.rules.retain_last(name) > 0
     }

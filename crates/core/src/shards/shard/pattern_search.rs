@@ -1,8 +1,18 @@
-//! Finds what matches a pattern after a log entry, in the order of the log.
+//! Finds the messages and gaps that match a pattern after a log entry, in the order of the log.
 //!
-//! Messages are stored by topic. A search lists the topics that have changed, and merges them by
-//! entry. It works in steps, between which entries are applied, and no step reads a file while it
+//! Messages are stored by topic. A search lists the topics that have changed, and merges their messages by
+//! entry. The search works in steps, between which entries are applied, and no step reads a file while it
 //! borrows the shard. docs/adr/022-wildcards-by-log-index.md explains where gaps appear.
+//!
+//! # Terms
+//!
+//! - An *item* is a message or a gap of a matching topic. A *page* is the items of one response.
+//! - The *goal* is the entry at which the reader wants to stop.
+//! - The *agenda* has the topics to read, ordered by the earliest entry at which each may have an item.
+//! - A *visit* reads the next few topics of the agenda.
+//! - A *bookmark* has the messages of one topic that were read ahead for later pages.
+//! - A reader is *owed* a gap if it may have passed trimmed messages whose gap belongs to a later entry.
+//! - A gap of the whole pattern names no topic. It *excuses*, or replaces, topics' gaps up to some entry.
 
 mod bookmark;
 mod bookmarks;
@@ -26,46 +36,48 @@ use crate::topic::Row;
 use bookmarks::Bookmarks;
 use replay::Seek;
 
-/// The number of rows in memory that one step lists.
+/// The maximum number of rows that one call of `list_memory` examines while it borrows the shard.
 const LIST_STEP: usize = 1_024;
 
-/// What a replica can do with a request.
+/// How a replica handles a request for the messages that match a pattern.
 #[derive(Debug)]
 pub enum MatchPlan {
     /// The shard is below the feature level for patterns.
     NeedsUpgrade,
     /// The replica has not applied an entry that the request depends on.
     Behind,
-    /// The replica has not reached the reader's place. If it is the confirmed leader, this is the
-    /// response.
+    /// The reader's place is beyond the replica's last entry. The replica may send the enclosed
+    /// response only if it is the confirmed leader.
     ReaderAhead(Matches),
     Done(Matches),
     /// A search up to this entry is needed.
     Search(u64),
 }
 
-/// The topics that have items between two entries. Keeping it for the next page saves listing and
-/// reading all of them again, but is not required.
+/// A search through the matching topics that have messages or gaps between two entries.
+///
+/// Keeping the search for the next page saves listing and reading the topics again, but is not required.
 #[derive(Debug)]
 pub struct PatternSearch {
     pattern: TopicPattern,
-    /// The place of the last request, and the last entry for which the topics are listed.
+    /// `after` is the reader's place in the latest request. `horizon` is the last entry that the
+    /// search covers.
     after: ShardPlace,
     horizon: u64,
     listing: Listing,
-    /// The topics that were found in memory, while those of the files are being listed.
+    /// The topics that were listed from memory. The listing of the files skips these topics.
     resident: BTreeSet<TopicName>,
-    /// Each topic, with an entry before which it has no item after `after`.
+    /// The topics to read, each with a lower bound on the entry of its first message or gap after `after`.
     agenda: BTreeSet<(u64, TopicName)>,
     bookmarks: Bookmarks,
     /// The number of items in the last response.
     last_items: usize,
-    /// The entry and the reason of the latest gap that was seen.
+    /// The entry and the reason of the gap with the highest entry that the search has found.
     last_loss: Option<(u64, GapReason)>,
     /// The value of [`Matches::read_at`] in the last response.
     read_at: u64,
     replay: Option<ShardReplay>,
-    /// Set if the search finds only where a replay starts, and no items.
+    /// Set if the search only looks for the entry at which a replay from a given time starts.
     seek: Option<Seek>,
 }
 
@@ -174,8 +186,9 @@ impl PatternSearch {
             && Seek::of(request, self.horizon).is_some() == self.seek.is_some()
             && after.repaired == self.after.repaired
             && (self.after.index..self.horizon).contains(&after.index)
-            // Another search may have seen a gap that this one does not know of.
-            // The last request is repeated if it was cancelled, or its response was lost.
+            // A reader that is owed a gap must come from this search's last response, because
+            // another search may have seen a gap that this search has not. The reader may also
+            // repeat its last request, after a cancellation or a lost response.
             && (after.owed_since().is_none_or(|since| since == self.read_at) || *after == self.after)
     }
 
@@ -189,8 +202,8 @@ impl PatternSearch {
         self.agenda.len() + self.resident.len()
     }
 
-    /// Sets the memory that the search may use for bookmarks, which is 0 at first. If the bookmarks
-    /// already take more than twice as much, all are dropped.
+    /// Sets the memory that the search may use for reading ahead, which is 0 at first. If the
+    /// bookmarks already take more than twice `max_bytes`, all bookmarks are dropped.
     pub fn set_read_ahead(&mut self, max_bytes: u64) {
         self.bookmarks.max_bytes = max_bytes;
         if self.bookmarks.bytes() / 2 > max_bytes {
@@ -198,7 +211,7 @@ impl PatternSearch {
         }
     }
 
-    /// Returns the memory that the bookmarks use.
+    /// Returns the memory of the messages and rows that the search keeps for later pages.
     pub fn read_ahead_bytes(&self) -> u64 {
         self.bookmarks.bytes()
     }
@@ -208,15 +221,17 @@ impl PatternSearch {
         !matches!(self.listing, Listing::Done)
     }
 
-    /// Takes the topics that were listed so far, for a caller that wants only their names. The search
-    /// cannot serve a page after that.
+    /// Takes the topics that were listed so far, for a caller that wants only their names. The
+    /// search cannot serve a page afterwards.
     pub fn take_topics(&mut self) -> Vec<TopicName> {
         let agenda = std::mem::take(&mut self.agenda);
         agenda.into_iter().map(|(_, name)| name).collect()
     }
 
-    /// Keeps only the first `topics` topics, by ending at an earlier entry. A new search continues
-    /// from there. Returns false if that frees nothing, or if the order of the topics is not known yet.
+    /// Saves memory by ending the search at an earlier entry, so that at most `topics` topics
+    /// remain. A new search must continue from that entry.
+    ///
+    /// Returns false if no topic can be dropped, or if the order of the topics is not known yet.
     pub fn narrow(&mut self, topics: usize) -> bool {
         let next = self.after.index + 1;
         let is_ordered = (self.agenda.first()).is_some_and(|(entry, _)| *entry >= next);
@@ -233,7 +248,7 @@ impl PatternSearch {
         true
     }
 
-    /// Lists the next rows in memory. Returns true if more remain.
+    /// Examines the next batch of rows in memory for matching topics. Returns true if more rows may remain.
     pub fn list_memory(&mut self, shard: &Shard) -> bool {
         let Listing::Memory(after) = &self.listing else {
             return false;
@@ -256,7 +271,8 @@ impl PatternSearch {
         false
     }
 
-    /// Returns the name after which the listing continues in the files, if it needs their rows now.
+    /// Returns the name after which the caller must read rows from the files for [`Self::list_filed`].
+    /// `Some(None)` means from the first row, and `None` means that no rows are needed now.
     pub fn wanted_rows(&self) -> Option<Option<TopicName>> {
         match &self.listing {
             Listing::Files(after) => Some(after.clone()),
@@ -264,7 +280,8 @@ impl PatternSearch {
         }
     }
 
-    /// Lists the rows that the files have up to `through`, or up to their end.
+    /// Examines `rows` from the files for matching topics. `through` is the last name that `rows`
+    /// covers, or `None` if the files have no more rows.
     pub fn list_filed(&mut self, rows: Vec<(TopicName, Row)>, through: Option<TopicName>) {
         for (name, row) in rows {
             if !self.resident.contains(&name) {
@@ -277,7 +294,8 @@ impl PatternSearch {
         self.listing = through.map_or(Listing::Done, |name| Listing::Files(Some(name)));
     }
 
-    /// Adds a topic to the agenda if it may have items, and returns true then.
+    /// Adds a matching topic to the topics to read, if it may have messages or gaps in the searched
+    /// entries. Returns true if the topic was added.
     fn list(&mut self, name: &TopicName, extent: &Extent) -> bool {
         let first = match extent.oldest_offset {
             Offset(1) => extent.oldest.entry,

@@ -19,7 +19,7 @@ use crate::position::{Epoch, Position};
 use crate::rule::{Class, CreatePolicy, RuleLayer, StateRule};
 use crate::topic::Topic;
 
-/// The key of an accepted draft, and the window of its dedup row.
+/// The hash of an accepted draft's idempotency key, and how long the key will be remembered.
 #[derive(Clone, Copy)]
 struct Keyed {
     hash: KeyHash,
@@ -53,8 +53,8 @@ impl Shard {
         }
     }
 
-    /// Removes the draft's author and options below their feature levels, because older binaries
-    /// ignore them.
+    /// Removes the draft's author and options if the shard's feature level does not support them.
+    /// Older binaries ignore these fields, and all replicas must store the same message.
     fn at_feature_level<'a>(&self, draft: &'a Draft) -> Cow<'a, Draft> {
         let mut draft = Cow::Borrowed(draft);
         if self.header.level < AUTHORS && draft.content.meta.by().is_some() {
@@ -68,8 +68,8 @@ impl Shard {
 
     /// Checks a draft, and creates its topic if the draft is otherwise acceptable.
     ///
-    /// The key is checked first, so that the retry of a stored conditional publish, or of a topic's
-    /// last message, is reported as a duplicate.
+    /// The idempotency key is checked first, so that the retry of a stored conditional publish, or
+    /// of a topic's last message, is reported as a duplicate.
     fn admit(
         &mut self,
         draft: &Draft,
@@ -159,8 +159,10 @@ impl Shard {
         Ok(keyed)
     }
 
-    /// Checks a draft against its topic's end and rules, its own expectations, and the limits that
-    /// its action concerns. A topic without a row has the head [`Position::NONE`].
+    /// Checks that the topic has not ended and has the rules that the draft needs, that the draft's
+    /// expectations hold, and that the limits on values and open topics allow the draft.
+    ///
+    /// For a topic without a row, `head` is [`Position::NONE`].
     fn check_conditions(
         &self,
         draft: &Draft,
@@ -194,7 +196,8 @@ impl Shard {
         match draft.content.meta.action()? {
             Action::End(_) => rules.end_after(name).is_none().then_some(Cause::NoEndRule),
             Action::Set(_) => (rules.state(name) == StateRule::Off).then_some(Cause::NoStateRule),
-            // Values outlast their rule, and must still be removable.
+            // `unset` needs no rule, because values stay after the rule `state` is removed and must
+            // still be removable.
             Action::Unset(_) => None,
         }
     }
@@ -236,8 +239,8 @@ impl Shard {
     }
 }
 
-/// Checks a draft's idempotency key. Fails if the stream already has the key (C10), has it with
-/// different content (C11), or may have had it before it expired.
+/// Checks a draft's idempotency key. Fails if the stream already has the key, with the same content
+/// (C10) or different content (C11), or if the key is old enough to have been stored and expired.
 pub(crate) fn check_key(
     keys: &Dedup,
     window: &Window,

@@ -22,19 +22,19 @@ use crate::topic::Topic;
 /// Why the shard cannot serve a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
-    /// The leader's topic actor has the messages.
+    /// The topic is ephemeral, so only the shard's leader has its messages, outside the replicated state.
     #[error("the topic is ephemeral, so the shard does not store its messages")]
     Ephemeral,
-    /// The client receives `topic_not_found`.
+    /// The topic does not exist, and the rules do not create it. The client receives `topic_not_found`.
     #[error("there is no such topic, and topics are not created automatically")]
     TopicNotFound,
-    /// The client receives `not_ready`.
+    /// The shard has not applied `Begin`. The client receives `not_ready`.
     #[error("the shard has not started")]
     NotBegun,
-    /// The caller loads the row and tries again.
+    /// The caller must load the topic's row and try again.
     #[error("the topic's row is not in memory")]
     NotLoaded,
-    /// The caller continues with [`Shard::reading`].
+    /// The messages are in files, so the caller must read them with [`Shard::reading`].
     #[error("the messages are not in memory")]
     OnDisk,
 }
@@ -99,8 +99,8 @@ impl Shard {
     /// Returns up to `limit` messages of a durable topic after `after`, as far as this replica has
     /// applied them. They total at most `bytes`, except that the first message is always included.
     ///
-    /// A position that this replica has not reached gives an empty page with a lower head. It never
-    /// gives a `position_ahead` gap, which only the leader may report.
+    /// A position that this replica has not reached gives an empty page with a lower head. A page
+    /// never has a `position_ahead` gap, which only the leader may report.
     pub fn page(
         &self,
         name: &TopicName,
@@ -158,8 +158,10 @@ impl Shard {
         extent.map_or(0, |extent| extent.last_deletion)
     }
 
-    /// Describes a topic that has a row or was forgotten. Automatically created ephemeral topics
-    /// have no row. If the start is in a file, this is a [`Reading::estimate`](super::Reading::estimate).
+    /// Describes a topic that has a row or was forgotten.
+    ///
+    /// Automatically created ephemeral topics have no row. If finding the first retained message
+    /// needs a file, the result is a [`Reading::estimate`](super::Reading::estimate).
     pub fn get(&self, name: &TopicName) -> Option<TopicInfo> {
         let topic = self.find(name)?;
         let unused_ms = self.header.running_ms.saturating_sub(topic.used_ms);
@@ -175,8 +177,8 @@ impl Shard {
         self.find(name).map(|topic| topic.history().epoch())
     }
 
-    /// Returns the epoch up to which streams of this name have ended, as far as the shard
-    /// remembers.
+    /// Returns the epoch that marks the last deletion of this topic name, or 0 if the shard
+    /// remembers no deletion.
     pub fn ended(&self, name: &TopicName) -> Epoch {
         let by_pattern = self.remnants.ended(&self.header.secret, name);
         self.tombstones.of(name).max(by_pattern).unwrap_or_default()
@@ -218,8 +220,10 @@ impl Shard {
         }
     }
 
-    /// Returns true if `wanted` is newer than the shard's rules, and would create the topic or store
-    /// its messages differently. A topic that stays ephemeral stores nothing.
+    /// Returns true if `wanted` is newer than the shard's rules, and would create the topic or
+    /// store its messages differently.
+    ///
+    /// A topic that stays ephemeral stores nothing, so the result for such a topic is false.
     pub fn lacks_rules_for(&self, name: &TopicName, wanted: &RuleTable) -> bool {
         let current = &self.header.rules;
         if current.version >= wanted.version {
@@ -255,15 +259,14 @@ impl Shard {
         }
     }
 
-    /// Returns true if a key of this age, including its time at the leader, is outside the dedup
-    /// window. The leader then refuses the draft with `idempotency_expired` instead of proposing
-    /// it.
+    /// Returns true if an idempotency key of this age, including its time at the leader, is outside the
+    /// dedup window. The leader then refuses the draft with `idempotency_expired` instead of proposing it.
     pub fn key_has_expired(&self, name: &TopicName, age_ms: u64) -> bool {
         age_ms >= window_ms(&self.rules_of(name))
     }
 
-    /// Returns true if an entry at this running time would drop something, or open topics need the
-    /// time recorded. The leader then proposes a `Tick`, at most once a second.
+    /// Returns true if an entry at `running_ms` would drop expired data, or if `end_after` deadlines need
+    /// the running time to be recorded. The leader then proposes a `Tick`, at most once a second.
     pub fn needs_tick(&self, running_ms: u64) -> bool {
         let aging = self
             .paging()
@@ -280,8 +283,8 @@ impl Shard {
         self.header.sweep.is_some() || next.iter().flatten().any(|end| *end <= running_ms)
     }
 
-    /// Returns the command that trims the shard towards `max_bytes` bytes when its `share` is used up,
-    /// or `None` if it does not retain more than that.
+    /// Returns the command that trims the shard towards `max_bytes` when its `share` is used up, or
+    /// `None` if the shard retains at most `max_bytes`.
     pub fn trim_for(&self, max_bytes: u64, share: u64) -> Option<Command> {
         let excess = self
             .bytes
@@ -290,7 +293,8 @@ impl Shard {
         if self.header.level >= TRIMS_TO {
             return Some(Command::TrimTo(max_bytes));
         }
-        // Older binaries can only trim one topic at a time. Up to half of it is dropped at once.
+        // Below the level `TRIMS_TO`, an entry can trim only one topic. Drop up to half of that
+        // topic's bytes.
         let name = self.order.first(share)?;
         let history = self.topics.get(name)?.history();
         let through = history.cut_point_for(excess.min(history.bytes() / 2).max(1))?;
@@ -301,14 +305,16 @@ impl Shard {
         })
     }
 
-    /// Returns the size class of the largest topics and the total retained bytes. When `share` is
-    /// used up, this is compared with the share's other users to decide which one is trimmed.
+    /// Returns the size class (a power of two) of the largest topics, and the total retained bytes.
+    ///
+    /// When `share` is used up, the weights of everything that uses the share are compared to
+    /// decide what is trimmed.
     pub fn weight(&self, share: u64) -> (u32, u64) {
         (self.order.large(share), self.bytes)
     }
 
-    /// Returns a durable topic, even if it was forgotten, or `None` if its first use would create
-    /// it.
+    /// Returns a durable topic, even if it was forgotten. Returns `None` for a nonexistent topic
+    /// that a publish would create.
     fn row_of(&self, name: &TopicName) -> Result<Option<Cow<'_, Topic>>, Unreadable> {
         if !self.header.begun {
             return Err(Unreadable::NotBegun);
@@ -398,21 +404,23 @@ impl Shard {
         Some(Gap::new(reason, from, to))
     }
 
-    /// Returns true if `from` is ahead of any head that a nonexistent topic can have had. A
-    /// deletion advances the counter, so only an existing stream can have its current value.
+    /// Returns true if `from` is ahead of any head that a nonexistent topic can have had. A deletion
+    /// advances the epoch counter, so a deleted stream's epoch is always below the counter.
     fn is_beyond_counter(&self, from: Position) -> bool {
         from > self.counter_head()
     }
 
-    /// Returns true if `from` is a head (c, 0) that was reported while the topic did not exist, and
-    /// the shard knows that no topic of this name has ended since (C27).
+    /// Returns true if `from` is a head with offset 0 that was reported while the topic did not
+    /// exist, and the shard knows that no topic of this name has ended since (C27).
     fn waits_since(&self, name: &TopicName, from: Position) -> bool {
         let least = self.header.forgotten.max(self.ended(name));
         from.offset == Offset(0) && from.epoch >= least
     }
 
-    /// Returns the head to report for a nonexistent topic to a reader at `from`. It is above `from`
-    /// if a gap leads there, and high enough that the next request does not get a gap again.
+    /// Returns the head to report for a nonexistent topic to a reader at `from`.
+    ///
+    /// If the reader has missed a stream, the head is above `from`. The head is also high enough
+    /// that a request from the head gets no further gap.
     fn absent_head(&self, name: &TopicName, from: Option<Position>, poll: bool) -> Position {
         let present = self.counter_head();
         if !poll || from.is_some_and(|from| self.is_beyond_counter(from)) {

@@ -18,12 +18,12 @@ use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
 use crate::topic::{Filed, Topic};
 
-/// A paged topic with its current cuts.
+/// A copy of a paged topic with its current cuts, which can be read without borrowing the shard.
 #[derive(Clone, Debug)]
 pub struct Reading {
-    /// The description, with bounds in place of the exact start and size.
+    /// The topic's description, with a lower bound for `start` and an upper bound for `bytes`.
     info: TopicInfo,
-    /// The topic, which has no trimmed messages in memory.
+    /// A copy of the topic, from whose messages in memory the trimmed messages have been removed.
     topic: Topic,
     extent: Extent,
     /// The newest message that is not in memory.
@@ -31,7 +31,8 @@ pub struct Reading {
     retention: Retention,
     protects_existing: bool,
     repaired: Epoch,
-    /// A reader that has waited for the topic since this epoch has missed no earlier stream (C27).
+    /// A reader that began to wait for the topic's creation at this epoch or later has missed no
+    /// earlier stream of the same name (C27).
     waiting_from: Epoch,
 }
 
@@ -53,7 +54,8 @@ impl Footprint {
     }
 }
 
-/// The first retained offset from a wanted one on, and the limit that removed the one before, if any.
+/// Where a read begins: the first retained offset at or after the wanted offset, and the limit that
+/// trimmed the preceding message, if any.
 type Begin = (Offset, Option<TrimmedBy>);
 
 impl Shard {
@@ -62,7 +64,8 @@ impl Shard {
         self.reading_of(name, self.topics.get(name)?)
     }
 
-    /// Starts to read a topic that a scan has visited.
+    /// Like [`Self::reading`], for a topic that the caller already has, such as a topic from
+    /// [`Self::scan`].
     pub fn reading_of(&self, name: &TopicName, topic: &Topic) -> Option<Reading> {
         let extent = self.header.current_extent(name, topic)?;
         let mut info = self.info(name, topic);
@@ -88,7 +91,7 @@ impl Shard {
 }
 
 impl Reading {
-    /// Describes the topic without a read. The start is a lower bound, and the size an upper bound.
+    /// Describes the topic without reading a file. `start` is a lower bound, and `bytes` is an upper bound.
     pub fn estimate(&self) -> &TopicInfo {
         &self.info
     }
@@ -142,7 +145,8 @@ impl Reading {
         })
     }
 
-    /// Returns the exact start if `first` proves it, and otherwise a lower bound.
+    /// Returns the topic's first retained position, or a lower bound for it. `first` is the first retained
+    /// offset from `wanted` on, and is the exact start if no earlier message can be retained.
     fn start(&self, wanted: Offset, first: Offset) -> Position {
         match first > wanted || wanted == Offset(1) {
             true => self.at(first),
@@ -183,8 +187,8 @@ impl Reading {
         }))
     }
 
-    /// Like [`Shard::page`]. A page ends before a deleted or lost message, unless it starts with
-    /// the gap for it.
+    /// Like [`Shard::page`]. A page ends before a deleted or lost message. If such a message comes
+    /// first, the page reports the message as its gap.
     pub fn page<F: Files>(
         &self,
         files: &F,
@@ -274,7 +278,7 @@ impl Reading {
         Ok(bytes.saturating_sub(self.extent.freed_bytes(start.offset)))
     }
 
-    /// Looks up the message at each of these ascending offsets.
+    /// Returns the [`Footprint`] of the message at each of `offsets`, which must be in ascending order.
     pub fn footprints<F: Files>(
         &self,
         files: &F,
@@ -299,7 +303,7 @@ impl Reading {
         offsets.iter().map(footprint).collect()
     }
 
-    /// Returns how many retained messages other limits would trim now.
+    /// Returns how many retained messages would be trimmed if the topic had `limits` and `retain_last` now.
     pub fn excess<F: Files>(
         &self,
         files: &F,
@@ -353,8 +357,10 @@ fn begin<F: Files>(walk: &Walk<'_, F>, wanted: Offset) -> Begin {
     (walk.before.0.next().max(wanted), walk.trimmed_by())
 }
 
-/// Makes a message that cannot be delivered the page's gap, if it is the first item. Returns false
-/// if the page has to end before it.
+/// Reports the deleted or lost message at `at` in the page's gap.
+///
+/// Returns false if the page must end before `at`, because the page already has messages or a gap
+/// that cannot be extended.
 fn skip(page: &mut Page, after: Position, at: Position, reason: GapReason) -> bool {
     match &mut page.gap {
         _ if !page.messages.is_empty() => return false,

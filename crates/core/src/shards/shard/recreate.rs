@@ -8,7 +8,7 @@ use crate::secret::Secret;
 /// What a recreated shard takes from its cluster.
 #[derive(Clone, Debug)]
 pub struct Recreation {
-    /// The time since 2026 that the view has recorded.
+    /// The time of the recreation as the view has recorded it, in seconds since 2026-01-01.
     pub seconds: u64,
     pub level: u32,
     pub hooks: HookTable,
@@ -29,7 +29,8 @@ impl Recreation {
                 level: self.level,
             },
             Command::SetLevel(self.level),
-            // Publishers are waiting, and a hook gets no message from before the shard knew of it.
+            // Install the hooks before the shard has a leader. Publishers are already waiting, and
+            // a hook gets no message that was stored before the shard knew of the hook.
             Command::SetHooks(self.hooks),
             Command::Repair {
                 seconds: self.seconds.max(shard.repaired_at().saturating_add(1)),

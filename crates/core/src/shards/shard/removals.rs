@@ -1,32 +1,34 @@
-//! The topics that a replica has recently trimmed, deleted or forgotten. A row does not say when
-//! that happened, but a replay must know whether it was after its baseline. This is not replicated.
+//! The topics that a replica has recently trimmed, deleted or forgotten.
+//!
+//! A wildcard replay reports a gap for messages that were removed after the replay began, but a row
+//! does not say when its messages were removed. This record is not replicated.
 
 use std::collections::VecDeque;
 
 use super::Command;
 use crate::name::{TopicName, TopicPattern};
 
-/// The number of removals that a shard remembers. A replay that outlasts so many may get a needless
-/// gap.
+/// The number of removals that a replica remembers. If more removals happen during a wildcard
+/// replay, the reader may get a needless gap.
 const MAX_REMOVALS: usize = 1_024;
 
 #[derive(Debug)]
 struct Removal {
     entry: u64,
     topic: TopicName,
-    /// The entry of the topic's newest message if it was forgotten, and otherwise 0.
+    /// The entry of the topic's newest message if the topic was forgotten, and otherwise 0.
     forgotten_index: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     recent: VecDeque<Removal>,
-    /// The removals up to this entry are not known.
+    /// `recent` has all removals after this entry. Earlier removals may be missing.
     known_after: u64,
 }
 
 impl Removals {
-    /// Starts the record of a replica that has loaded its state as of `entry`.
+    /// Creates an empty list of removals for a replica that has loaded its state as of `entry`.
     pub(super) fn after(entry: u64) -> Self {
         Self {
             recent: VecDeque::new(),
@@ -62,13 +64,14 @@ impl Removals {
         });
     }
 
-    /// Returns whether a command may have trimmed or deleted a topic after `entry`, if that is known.
+    /// Returns whether a command may have trimmed or deleted a topic after `entry`, or `None` if
+    /// the remembered removals do not reach back far enough to tell.
     pub(super) fn has_trimmed(&self, entry: u64, topic: &TopicName) -> Option<bool> {
         self.any_after(entry, |one| one.topic == *topic)
     }
 
-    /// Returns whether a matching topic with messages beyond `passed` was forgotten after `entry`, if
-    /// that is known.
+    /// Returns whether a matching topic with messages after the entry `passed` was forgotten after
+    /// `entry`, or `None` if the remembered removals do not reach back far enough to tell.
     pub(super) fn has_forgotten(
         &self,
         entry: u64,

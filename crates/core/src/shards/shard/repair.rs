@@ -1,8 +1,8 @@
 //! Continues a shard from a copy that may lack its latest entries (R2).
 //!
-//! Offsets stay and every stream gets a new epoch, so no position names a second message. A *seam*
-//! is where the copy ended: a position in each topic, and an entry in the log. What a reader had up
-//! to there is still valid, and everything after it is new to that reader.
+//! Offsets stay and every stream gets a new epoch, so no position names a second message. A *seam* is where
+//! the copy ended: a position in each topic, and an entry in the log. The messages that a reader had up to
+//! the seam are still valid, and all messages after the seam are new to that reader.
 
 use std::sync::Arc;
 
@@ -20,13 +20,14 @@ use crate::topic::Topic;
 
 /// 2026-01-01 in milliseconds since 1970, which is the origin of epoch counters.
 pub const EPOCH_ORIGIN_MS: u64 = 1_767_225_600_000;
-/// More epochs than a shard uses in a second. With this factor, epochs stay below 2^53.
+/// The factor that turns a repair's time in seconds into an epoch. The factor exceeds the epochs
+/// that a shard uses in a second, and keeps epochs below 2^53.
 const EPOCHS_PER_SECOND: u64 = 1 << 20;
-/// How much a repair raises the epoch counter if the time does not. It exceeds what the lost copies
-/// can have used.
+/// How much a repair raises the epoch counter if the repair's time gives no higher epoch. The step
+/// exceeds the number of epochs that the lost replicas can have used.
 const REPAIR_STEP: u64 = 1 << 32;
 
-/// Returns the `seconds` of a [`Command::Repair`] at a wall-clock time. They are never 0.
+/// Returns the `seconds` of a [`Command::Repair`] at a wall-clock time. The result is never 0.
 pub fn repair_seconds(wall_ms: u64) -> u64 {
     (wall_ms.saturating_sub(EPOCH_ORIGIN_MS) / 1_000).max(1)
 }
@@ -42,7 +43,8 @@ impl Shard {
         (self.header.repairs.as_ref()).map_or(0, |repairs| repairs.seconds)
     }
 
-    /// Returns a repair that takes effect if it is applied next, whatever the clock says.
+    /// Returns a `Repair` command that the shard will not ignore if it is applied next, even if
+    /// `wall_ms` is not after the last repair.
     pub fn next_repair(&self, wall_ms: u64) -> Command {
         let seconds = repair_seconds(wall_ms);
         let is_timed = self.header.level >= SEAMS && seconds > self.repaired_at();
@@ -51,8 +53,10 @@ impl Shard {
         }
     }
 
-    /// Returns the position in the current epoch for one from before a repair, and fails if that is
-    /// beyond its seam. Any other position is returned as it is. The topic must be loaded.
+    /// Translates a position from before a repair into the topic's current epoch. Fails if the
+    /// position is beyond the repair's seam.
+    ///
+    /// A position whose epoch has no seam is returned unchanged. The topic must be loaded.
     pub fn across_seam(&self, name: &TopicName, at: Position) -> Result<Position, Refused> {
         let Some(topic) = self.find(name) else {
             return Ok(at);
@@ -76,8 +80,8 @@ impl Shard {
         } else {
             self.repair_in_memory(applying);
         }
-        // A forgotten topic gets its seam when it is used again. Without one, its position would
-        // pass for a current one.
+        // Remnants are kept only if a forgotten topic can get its seam when it is used again. Without a
+        // seam, a position from before the repair would be mistaken for a current position.
         if self.header.repairs.is_none() || !self.is_paged() {
             self.remnants.clear();
         }
@@ -86,12 +90,13 @@ impl Shard {
         applying.effects.block_ended = true;
     }
 
-    /// Gives all streams the next epoch. Rows that are not in memory get it when they are loaded.
+    /// Gives all streams the next epoch. Rows that are not in memory get the epoch when they are loaded.
     fn repair_paged(&mut self, repaired_before: Epoch) {
         if let Some(paging) = &mut self.header.paging {
             paging.repaired_before = repaired_before;
         }
-        // The head of a nonexistent topic must differ from the epoch of every stream (C27).
+        // Streams get the epoch `repaired + 1`. The counter goes one higher, because it is reported
+        // as the head of nonexistent topics and must differ from the epoch of every stream (C27).
         self.header.counter = Epoch(self.header.repaired.0.saturating_add(2));
         self.outbound.repair(epoch_after(self.header.repaired));
         for topic in self.topics.values_mut() {
@@ -103,16 +108,19 @@ impl Shard {
 impl Header {
     /// Returns the value of [`ShardPlace::repaired`] for the entries since the last repair.
     pub(super) fn log_number(&self) -> u32 {
-        // Each repair without a seam adds at least 2^32 to the epoch.
+        // A repair that records no seam adds at least 2^32 to the epoch, so the epoch's upper half
+        // can serve as the log's number.
         let without_seams = (self.repaired.0 >> 32) as u32;
         (self.repairs.as_ref()).map_or(without_seams, |repairs| repairs.log)
     }
 
     /// Raises the epoch counter for the repair at entry `index`, and records the seam of the log.
     fn record_repair(&mut self, seconds: u64, index: u64) {
-        // A time that does not fit is from a wrong clock, and would use up all later numbers.
+        // Ignore a time that exceeds 32 bits. Such a time comes from a wrong clock, and would leave
+        // no log numbers for later repairs.
         let time = u32::try_from(seconds).unwrap_or(0);
-        // Rows get their seams from this list, so once it exists, every repair must be in it.
+        // Rows get their seams from `self.repairs`. Once that list exists, every repair must be
+        // recorded, even a repair with `seconds` of 0.
         if seconds != 0 || self.repairs.is_some() {
             let seam = LogSeam {
                 log: self.log_number(),
@@ -127,7 +135,8 @@ impl Header {
             }
             repairs.seams.push(seam);
         }
-        // Only the time tells two repairs of the same copy apart.
+        // Derive the epoch from the time if possible, so that two separate repairs of the same copy
+        // of a shard get different epochs.
         let by_time = Epoch(u64::from(time) * EPOCHS_PER_SECOND);
         self.counter = if by_time > self.counter {
             by_time
@@ -137,18 +146,19 @@ impl Header {
         (self.repaired, self.repaired_index) = (self.counter, index);
     }
 
-    /// Returns the entry after which a reader continues whose place is from before a repair.
+    /// Returns the entry after which a wildcard reader continues, if its `place` is from before a repair.
     pub(super) fn shared_index(&self, place: ShardPlace) -> u64 {
         let Some(repairs) = &self.repairs else {
             return place.index.min(self.repaired_index.saturating_sub(1));
         };
-        // An unknown log may have parted from this one at any entry.
+        // If no seam is known for the reader's log, restart from entry 0, because that log may have
+        // diverged from the current log at any entry.
         let seam = repairs.seams.iter().find(|seam| seam.log == place.repaired);
         seam.map_or(0, |seam| place.index.min(seam.index))
     }
 
-    /// Moves a stream that predates the last repair to the epoch that the repair gave to all. The
-    /// result is the same whether this follows each repair, or only the last of several.
+    /// Moves a stream that predates the last repair to the repair's epoch, and adds the stream's
+    /// seams. One call after several repairs has the same result as a call after each repair.
     pub(super) fn adopt_repair(&self, topic: &mut Topic) {
         let (head, newest) = (topic.history().head(), topic.newest_index());
         let Some(paging) = self.paging.as_ref().filter(|_| head.epoch < self.repaired) else {
@@ -164,8 +174,8 @@ impl Header {
         if let Some(Repairs { seams, .. }) = &self.repairs {
             let raised = seams.iter().skip(1).map(|next| next.repaired);
             for (seam, raised) in seams.iter().zip(raised.chain([self.repaired])) {
-                // A row that was rebuilt from its messages has an old epoch, but may have newer
-                // messages. Where its stream ended is then unknown.
+                // A row that was rebuilt from its messages has an old epoch, but may have messages from
+                // after the repair. Such a row gets no seam, because its head at the repair is unknown.
                 if head.epoch < raised && newest <= seam.index {
                     let epoch = epoch_since(seam.repaired);
                     topic.add_seam(Position { epoch, ..head });
@@ -178,8 +188,10 @@ impl Header {
         topic.history.change_epoch(epoch_after(self.repaired));
     }
 
-    /// Returns the hash under which `keys` has an idempotency key from before a seam, and otherwise
-    /// its hash in the topic's current epoch.
+    /// Returns the hash under which to look up or store an idempotency key.
+    ///
+    /// Hashes depend on the epoch. If `keys` has the key for a message from before a repair, the
+    /// hash uses that message's epoch, and otherwise the topic's current epoch.
     pub(super) fn key_hash(
         &self,
         keys: &Dedup,
@@ -191,7 +203,8 @@ impl Header {
         let earlier = topic.seams().iter().find_map(|seam| {
             let hash = hash_in(seam.epoch);
             let (row, _) = keys.find(hash, self.running_ms)?;
-            // Damaged files can lose a message whose key is still known.
+            // Ignore a key whose message is beyond the seam. Damaged files can lose a message while
+            // its key is still known.
             (row.offset <= seam.offset).then_some(hash)
         });
         earlier.unwrap_or_else(|| hash_in(topic.history().epoch()))

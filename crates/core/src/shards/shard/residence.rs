@@ -1,7 +1,8 @@
-//! Which rows of a paged shard are in memory: loading them, writing the changed ones, and evicting.
+//! Which rows of a paged shard are in memory: loading rows, flushing changed rows, and evicting rows.
 //!
-//! None of this is replicated, and none of it changes the result of an entry or a read. The caller
-//! does the I/O: it loads the rows that [`Shard::is_loaded`] lacks before it uses them.
+//! The set of loaded rows is not replicated, and does not change the result of an entry or a read.
+//! The caller does the I/O: it loads a topic's row before use, unless [`Shard::is_loaded`] is true.
+//! A *pinned* row is a row that the caller does not allow to be evicted.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -20,15 +21,17 @@ pub const ROW_BYTES: u64 = 640;
 
 #[derive(Debug, Default)]
 pub(super) struct Residence {
-    /// The last entry whose results are in files. Without files, all rows are in memory.
+    /// The last entry whose results are in files, or `None` before the first flush, when all rows
+    /// are in memory.
     pub(super) written: Option<u64>,
-    /// Names that are known to have no row, with the entry that removed it if files still have it.
+    /// The topics that are known to have no row. If a row's removal is not flushed yet, the value
+    /// is the entry that removed the row.
     absent: BTreeMap<TopicName, Option<u64>>,
-    /// The number of rows and removals that are not written yet.
+    /// The number of changed or removed rows that are not flushed yet.
     changed: u64,
     /// The part of the write buffer that was in memory before the shard was paged.
     pub(super) converted_bytes: u64,
-    /// The number of unchanged rows that the last eviction had to keep.
+    /// The number of unchanged rows that the last eviction kept because the caller had pinned them.
     pinned: u64,
     /// The memory of the deletion marks in the rows that were loaded or written since the last
     /// eviction.
@@ -60,7 +63,7 @@ fn is_changed(topic: &Topic) -> bool {
 /// The changes that the files of a shard lack, as of one entry.
 pub struct Flush {
     pub header: Header,
-    /// The changed rows in name order, each with its new messages. `None` is a removal.
+    /// The changed rows in name order, each with its new messages. `None` means that the row was removed.
     pub rows: Vec<(TopicName, Option<Arc<Topic>>)>,
     /// The changed values, in the order of their keys.
     pub values: Vec<(ValueKey, NewValue)>,
@@ -82,8 +85,8 @@ impl Shard {
         self.header.clone()
     }
 
-    /// Returns the last entry whose results are in files. Rows that were read from the files of
-    /// another entry may be out of date.
+    /// Returns the last entry whose results are in files. A row that was read from the files before
+    /// this value changed may be out of date.
     pub fn written(&self) -> Option<u64> {
         self.residence.written
     }
@@ -96,7 +99,8 @@ impl Shard {
             || self.residence.absent.contains_key(name)
     }
 
-    /// Takes what the files of [`Self::written`] have for a topic.
+    /// Loads a topic's row, or records that the topic has no row. The caller must have read `row`
+    /// from the files as of [`Self::written`].
     pub fn load(&mut self, name: TopicName, row: Option<Row>) {
         match row {
             _ if self.is_loaded(&name) => {}
@@ -108,8 +112,10 @@ impl Shard {
         }
     }
 
-    /// Makes these topics stay loaded when the shard gets its first files. Until then, a topic
-    /// without a row counts as loaded although nothing records that.
+    /// Keeps `names` loaded across the shard's first flush.
+    ///
+    /// Before that flush every topic counts as loaded. Afterwards, a topic without a row counts as
+    /// loaded only if its absence was recorded.
     pub fn keep_loaded<'a>(&mut self, names: impl Iterator<Item = &'a TopicName>) {
         if self.is_paged() && self.residence.written.is_none() {
             for name in names.filter(|name| !self.topics.contains_key(*name)) {
@@ -132,7 +138,8 @@ impl Shard {
             let all = shard.topics.len() + shard.residence.absent.len();
             (all as u64).saturating_sub(shard.residence.changed)
         };
-        // Waiting for a quarter more keeps the cost of passing over pinned rows low.
+        // An eviction examines all pinned rows without freeing any. Raising the threshold by a
+        // quarter of their number spreads that cost over many loads.
         let pinned = self.residence.pinned;
         let rows = unchanged(self) + self.residence.mark_bytes / ROW_BYTES;
         if !self.is_paged() || rows <= max_rows + pinned + pinned / 4 {
@@ -197,8 +204,8 @@ impl Shard {
     /// Visits up to `limit` topics after `after` in name order, and returns the name after which to
     /// continue, or `None` at the end.
     ///
-    /// `filed` has the rows that the files of [`Self::written`] have after `after` and up to
-    /// `through`, or up to their end.
+    /// `filed` has the rows with names after `after` and up to `through`, read from the files as of
+    /// [`Self::written`]. If `through` is `None`, the range has no upper bound.
     pub fn scan(
         &self,
         (after, through): (Option<&TopicName>, Option<&TopicName>),
@@ -233,7 +240,8 @@ impl Shard {
     /// Returns what a sweep has to do for a topic that a scan has visited.
     pub fn review(&self, name: &TopicName, topic: &Topic) -> Review {
         let mut review = self.header.review(name, topic);
-        // A remnant may be evicted before the deadline, and nobody would then learn of the end.
+        // A topic with an `end_after` deadline is not forgotten. Its remnant might be evicted
+        // before the deadline, and no reader would then learn that the topic has ended.
         review.forget_at.take_if(|_| self.is_open(name));
         review
     }

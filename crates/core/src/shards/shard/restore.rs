@@ -15,7 +15,7 @@ use crate::topic::Topic;
 pub struct Restore {
     shard: Shard,
     check: BlockCheck,
-    /// The last topic, for which more records may follow.
+    /// The topic that is being restored, whose messages may continue in the next block.
     open: Option<Open>,
 }
 
@@ -23,7 +23,8 @@ pub struct Restore {
 struct Open {
     name: TopicName,
     topic: Topic,
-    /// The values that the topic must have once all its records have arrived.
+    /// The next offset, message count and hash chain that the topic must have once all its messages
+    /// have arrived.
     next: Offset,
     retained: u64,
     head_chain: u128,

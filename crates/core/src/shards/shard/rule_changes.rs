@@ -27,7 +27,8 @@ fn changed(before: &RuleLayer, own: &RuleLayer, whole: bool) -> RuleLayer {
     }
 }
 
-/// Returns how long a durable topic's values outlast its end.
+/// Returns how long a durable topic's values are kept after the topic ends, or `Duration::MAX` if
+/// they never expire.
 fn life_of_values(table: &RuleTable, name: &TopicName, own: &RuleLayer) -> Duration {
     let is_forgettable = table.create == CreatePolicy::OnUse
         && *own == RuleLayer::default()
@@ -59,7 +60,8 @@ impl Shard {
             return Err(Code::NotReady.into());
         }
         self.restore_forgotten(name, applying);
-        // What the old rules have trimmed must stay trimmed.
+        // An empty edit stores the cuts of the old rules in the row, so that trimmed messages stay
+        // trimmed under the new rules.
         self.edit(name, applying, |_, _| ());
         let Some(topic) = self.topics.get_mut(name) else {
             return Err(Code::TopicNotFound.into());
@@ -72,8 +74,8 @@ impl Shard {
             true => self.settle_row(name, applying),
             false => drop(self.enforce_retention(name, usize::MAX, applying)),
         }
-        // The topic's listeners may need a different policy, and an ephemeral stream must adopt the
-        // new rules.
+        // The topic's subscribers may need a different delivery policy, and an ephemeral stream
+        // must adopt the new rules.
         applying.effects.rules_changed = true;
         self.get(name).ok_or(Refused::from(Code::Internal))
     }
@@ -82,7 +84,8 @@ impl Shard {
     pub fn table_after(&self, change: &RuleChange) -> RuleTable {
         let mut table = self.header.rules.clone();
         match change {
-            // A full table would refuse the change, so it stays as it is.
+            // Ignore a failure of `put`. A full rule table would refuse the real change too, so the
+            // unchanged table is the right preview.
             RuleChange::Pattern(pattern, Some(rules)) => {
                 let _taken = table.put(pattern.clone(), rules.clone());
             }
@@ -94,8 +97,11 @@ impl Shard {
         table
     }
 
-    /// Returns the impact of a change on one topic that it concerns. `table` is the rule table
-    /// after the change. Messages that only files have are counted with a [`Reading`](super::Reading).
+    /// Returns the impact of a rule change on one affected topic. `table` is the rule table after
+    /// the change.
+    ///
+    /// If counting the trimmed messages needs files, the count is 0, and the caller must use a
+    /// [`Reading`](super::Reading).
     pub fn rule_impact(
         &self,
         change: &RuleChange,
@@ -124,7 +130,8 @@ impl Shard {
         RuleImpact::of_topic(holds, messages)
     }
 
-    /// Like [`Self::rule_impact`], for the other permanent effects. The topic need not be loaded.
+    /// Returns the effects of a rule change on a topic's end, values and pending pushes.
+    /// [`Self::rule_impact`] covers trimmed messages. The topic need not be loaded.
     pub fn rule_effects(
         &self,
         change: &RuleChange,
@@ -162,7 +169,8 @@ impl Shard {
         .collect()
     }
 
-    /// Returns a topic's rules after a change, and whether the change is what determines them.
+    /// Returns a topic's rules after a change, and whether the change applies to the topic without
+    /// being overridden by the topic's class or other rules.
     pub fn rules_after(
         &self,
         change: &RuleChange,

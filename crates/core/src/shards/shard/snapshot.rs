@@ -30,7 +30,7 @@ pub struct Frozen {
     written: usize,
     keys: FrozenKeys,
     tombstones: Ring<Tombstone, 256>,
-    /// The remnants. Those up to and including `last_remnant` are written.
+    /// All remnants of the shard. The remnants up to and including `last_remnant` are already in blocks.
     remnants: Remnants,
     last_remnant: Option<RemnantKey>,
     outbound: FrozenRows,
@@ -38,7 +38,7 @@ pub struct Frozen {
     end: Option<End>,
 }
 
-/// The contents of one topic, for the checker's `final` observation.
+/// The contents of one topic, which the tests' contract checker records as the topic's `final` state.
 #[derive(Clone, Debug)]
 pub struct TopicDump {
     pub name: TopicName,
@@ -53,8 +53,8 @@ pub struct TopicDump {
 }
 
 impl Shard {
-    /// Returns a copy that later entries do not change. The topics of a paged shard are not part of
-    /// it: see [`Self::flush`].
+    /// Returns a copy of the shard that later entries do not change. The copy omits the topics of a
+    /// paged shard, which are written through [`Self::flush`].
     pub fn freeze(&self) -> Frozen {
         let row = |(name, topic): (&TopicName, &Arc<Topic>)| (name.clone(), Arc::clone(topic));
         let in_snapshot = self.topics.iter().take_while(|_| !self.is_paged());
@@ -197,8 +197,8 @@ impl Frozen {
     }
 }
 
-/// Returns the records after the first `skip`, until `room` is used up. The last record may exceed
-/// it, so at least one is returned if there is any room.
+/// Returns the records after the first `skip`, and subtracts their cost from `room` until none is
+/// left. The last record may exceed `room`, so that even a large record is written.
 fn fill(history: &History, skip: usize, room: &mut u64) -> Vec<Record> {
     let fits = |record: &&Record| {
         let some = *room > 0;

@@ -1,4 +1,4 @@
-//! Sums the rows that one step of a scan visits, by tenant.
+//! Sums the usage of each tenant over one batch of rows from a scan of the shard.
 
 use super::Shard;
 use super::reading::Reading;
@@ -13,12 +13,15 @@ use crate::usage::{Usage, UsageRequest, UsageStep};
 #[derive(Debug)]
 pub struct Tally {
     request: UsageRequest,
-    /// The leader's running time, which is ahead of that of an idle shard.
+    /// The leader's running time. The time in an idle shard's header lags behind, because only
+    /// entries advance it.
     now_ms: u64,
     tenants: Vec<(TopicName, Usage)>,
-    /// The topics whose size may need files, each with the index of its tenant.
+    /// The topics whose exact size may have to be read from files, each with its tenant's index in
+    /// `tenants`.
     unread: Vec<(usize, Reading)>,
-    /// The start of the first tenant for which the step had no room.
+    /// The name prefix of the first tenant beyond the request's `max_tenants`. The next request
+    /// continues from this prefix.
     cut_off: Option<String>,
 }
 
@@ -68,7 +71,8 @@ impl Tally {
         };
     }
 
-    /// Returns the index of a tenant, unless it is new and the step has enough of them.
+    /// Returns a tenant's index in `tenants`, adding the tenant if it is new. Returns `None` if a
+    /// new tenant would exceed the request's `max_tenants`.
     fn index_of(&mut self, tenant: &str) -> Option<usize> {
         if let Some((last, _)) = self.tenants.last() {
             if last.as_str() == tenant {
@@ -83,7 +87,8 @@ impl Tally {
         Some(self.tenants.len() - 1)
     }
 
-    /// Reads the sizes that are missing. `scanned` is the name after which the scan would continue.
+    /// Reads the remaining topics' sizes from `files`, and returns the usage of each tenant.
+    /// `scanned` is the name after which the scan would continue.
     pub fn finish<F: Files>(
         &self,
         files: &F,
@@ -93,7 +98,8 @@ impl Tally {
         for (at, reading) in &self.unread {
             tenants[*at].1.bytes += reading.used_bytes(files)?;
         }
-        // A scan goes on to the end of the rows in memory, whether or not they can match.
+        // Stop once the scan has left the pattern's prefix. The scan itself would continue through
+        // all rows in memory, although no further row can match.
         let prefix = self.request.pattern.topics().prefix();
         let scanned = scanned.filter(|name| name.as_str().starts_with(prefix));
         let cut_off = self.cut_off.clone();

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use super::Shard;
 
-/// Schedules a leader's `Tick` entries in rounds. A round takes as many entries as needed, because
-/// the work of one entry is bounded.
+/// Schedules a leader's `Tick` entries in rounds. A *round* drops all data that has expired by its
+/// start, which may take several entries because the work of one entry is bounded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Ticks {
-    /// When the next round may begin, on the leader's clock.
+    /// When the next round of ticks may begin, on the leader's clock.
     next: Duration,
-    /// The running time up to which the last round expires data.
+    /// The running time at which the latest round of ticks began. The round drops the data that had
+    /// expired by then.
     round_ms: u64,
 }
 

@@ -15,7 +15,7 @@ use crate::ring::Ring;
 pub(super) struct Tombstones {
     order: Ring<Tombstone, 256>,
     latest: BTreeMap<TopicName, Epoch>,
-    /// No tombstone has a higher `newest_index`.
+    /// An upper bound on the `newest_index` of all tombstones, which lets [`Self::after`] skip its scan.
     newest_index: u64,
 }
 
@@ -31,15 +31,15 @@ impl Tombstones {
         self.order.push(stone);
     }
 
-    /// Returns the counter of the last deletion of this name.
+    /// Returns the epoch counter at the last deletion of this name.
     pub(super) fn of(&self, topic: &TopicName) -> Option<Epoch> {
         self.latest.get(topic).copied()
     }
 
     /// Drops expired and excess tombstones.
     ///
-    /// Returns the highest counter dropped (0 if none), ignoring names that still have a later
-    /// tombstone, and the highest log index of a message of the dropped topics.
+    /// Returns the highest epoch counter dropped (0 if none), ignoring names that still have a
+    /// later tombstone, and the highest log index of a message of the dropped topics.
     pub(super) fn drop_old(&mut self, now_ms: u64) -> (Epoch, u64) {
         let (mut highest, mut index) = (Epoch(0), 0);
         while self.order.len() > Self::MAX || self.next_expiry().is_some_and(|end| end <= now_ms) {
@@ -66,7 +66,7 @@ impl Tombstones {
             || (self.order.len() < Self::MAX && now_ms.saturating_sub(time_ms) < Self::KEPT_MS)
     }
 
-    /// Iterates over the topics that had messages after a log entry. Recent entries need no scan.
+    /// Iterates over the tombstones of topics that had messages after the entry `index`.
     pub(super) fn after(&self, index: u64) -> impl Iterator<Item = &Tombstone> {
         let all = (self.newest_index > index).then(|| self.order.iter());
         let all = all.into_iter().flatten();

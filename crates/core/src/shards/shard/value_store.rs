@@ -1,5 +1,8 @@
-//! The values that a replica has in memory: the changed ones, and the size of those that entries are
-//! about to change. Like the rows in memory, none of this is replicated.
+//! The values of topics that a replica has in memory.
+//!
+//! A *change* is a `set` or a removal of a value that is not flushed yet. For a value that an entry
+//! is about to change, only the offset and the cost are *loaded* from the files. Which values are
+//! in memory differs between replicas.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,10 +15,10 @@ use crate::name::{TopicName, ValueName};
 use crate::position::{Epoch, Offset};
 use crate::state::{StateRequest, value_cost};
 
-/// The memory that a change needs besides its message.
+/// The memory that an unflushed change of a value needs, in addition to the value's message.
 const CHANGE_BYTES: u64 = 256;
 
-/// Identifies a value in the files, which have their values in this order.
+/// Identifies a value in the files. The files are sorted by this key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ValueKey {
     pub topic: TopicName,
@@ -34,7 +37,7 @@ impl ValueKey {
     }
 }
 
-/// What applying an entry has to know of a value.
+/// The offset and the cost of a value, which are all that applying an entry needs to know about the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ValueSummary {
     pub offset: Offset,
@@ -54,14 +57,14 @@ impl ValueSummary {
 /// A new value, or `None` for a removal.
 pub type NewValue = Option<Arc<Message>>;
 
-/// A change that the files lack.
+/// A change to a value that is not flushed yet.
 #[derive(Debug)]
 struct Change {
     entry: u64,
     value: NewValue,
 }
 
-/// A value that needs no file.
+/// What memory holds about one value, so that applying an entry needs no file.
 #[derive(Debug, Default)]
 struct Known {
     /// `None` if the value is known not to exist.
@@ -69,7 +72,7 @@ struct Known {
     change: Option<Change>,
 }
 
-/// The number of changes, and the cost of their messages.
+/// The number of values with an unflushed change, and the total cost of those values.
 #[derive(Debug, Default)]
 struct Changed {
     count: u64,
@@ -82,7 +85,7 @@ impl Changed {
         self.bytes += Self::bytes_of(known);
     }
 
-    /// Takes the change out of a value, if it has one.
+    /// Clears a value's unflushed change, if any, and subtracts the change from the totals.
     fn remove(&mut self, known: &mut Known) {
         if known.change.take().is_some() {
             self.count -= 1;
@@ -95,7 +98,8 @@ impl Changed {
     }
 }
 
-/// Users choose the names, so the hasher has a random seed. No result depends on its order.
+/// A hash map with a random seed, because users choose the names in its keys. No result may depend
+/// on the map's iteration order.
 type Map<K, V> = HashMap<K, V, RandomState>;
 
 /// A topic and its stream.
@@ -103,25 +107,28 @@ pub(super) type Stream<'a> = (&'a TopicName, Epoch);
 
 #[derive(Debug, Default)]
 pub(super) struct ValueStore {
-    /// The values of each stream. They are not part of the row, because a forgotten topic's
-    /// removals must still be written. Otherwise the older values in the files would return if the
-    /// stream continued.
+    /// The values of each stream.
+    ///
+    /// They are kept outside the topic's row, because removals of values must be flushed even if the topic
+    /// is forgotten. Otherwise the older values in the files would return if the stream continued.
     streams: Map<(TopicName, Epoch), Map<ValueName, Known>>,
     /// The number of values in all streams.
     len: u64,
     changed: Changed,
-    /// A change shares its message with the topic's log until that is trimmed. This is an upper bound
-    /// on the messages that only changes hold. [`CHANGE_BYTES`] covers their names.
+    /// An upper bound on the bytes of messages that are in memory only as changed values.
+    ///
+    /// A value shares its message with the topic's history until the message is trimmed.
+    /// [`CHANGE_BYTES`] covers the values' names.
     trimmed_bytes: u64,
 }
 
 impl ValueStore {
-    /// Returns the memory that the changes need in addition to the unwritten messages of the logs.
+    /// Returns the memory that changed values need in addition to the topics' unflushed messages.
     pub(super) fn changed_bytes(&self) -> u64 {
         self.changed.count * CHANGE_BYTES + self.changed.bytes.min(self.trimmed_bytes)
     }
 
-    /// Records that a log has dropped unwritten messages, which may be values.
+    /// Records that a topic has trimmed unflushed messages, which may stay in memory as values.
     pub(super) fn note_trimmed(&mut self, bytes: u64) {
         self.trimmed_bytes = self.trimmed_bytes.saturating_add(bytes);
     }
@@ -148,7 +155,8 @@ impl ValueStore {
         (known, &mut self.changed)
     }
 
-    /// Records what the files have for a value, unless memory has a newer change.
+    /// Records the summary of a value that was read from the files, unless the value has an
+    /// unflushed change.
     pub(super) fn load(&mut self, key: ValueKey, value: Option<ValueSummary>) {
         let (known, _) = self.find_or_add(key);
         if known.change.is_none() {
@@ -168,7 +176,7 @@ impl ValueStore {
         }
     }
 
-    /// Drops what was loaded, if that is more than `limit` values.
+    /// Drops all values that have no unflushed change, if there are more than `limit` such values.
     pub(super) fn evict(&mut self, limit: u64) {
         if self.len - self.changed.count > limit {
             self.streams.retain(|_, values| {
@@ -200,7 +208,7 @@ impl ValueStore {
         }
     }
 
-    /// Returns the changes to the values that a request selects.
+    /// Returns the unflushed changes to the values that a request selects.
     pub(super) fn selected(
         &self,
         request: &StateRequest,
@@ -212,7 +220,7 @@ impl ValueStore {
         (selected.map(|(name, value)| (name.clone(), value.clone()))).collect()
     }
 
-    /// Returns all changes, in the order of their keys.
+    /// Returns all unflushed changes of values, in the order of their keys.
     pub(super) fn unwritten(&self) -> Vec<(ValueKey, NewValue)> {
         let mut streams = Vec::from_iter(&self.streams);
         streams.sort_unstable_by_key(|(key, _)| *key);
@@ -228,8 +236,8 @@ impl ValueStore {
         all
     }
 
-    /// Records that the files have the changes of the entries up to `through`. Those values stay
-    /// loaded, because the next entry may already have been prepared.
+    /// Marks the changes of the entries up to `through` as flushed. The values stay loaded, because
+    /// the caller may already have checked that the next entry's values are loaded.
     pub(super) fn written(&mut self, through: u64) {
         for known in self.streams.values_mut().flat_map(Map::values_mut) {
             if (known.change.as_ref()).is_some_and(|change| change.entry <= through) {

@@ -1,7 +1,8 @@
 //! The state of a topic: how entries change its values, and how they are read (S1 to S3).
 //!
-//! A row has only their totals. The caller does the I/O: before an entry is applied, it loads what
-//! [`Shard::missing_value`] names (docs/adr/027-values-beside-rows.md).
+//! A *value* is the latest message that has `set` a name in a topic. A row has only the *totals* of
+//! its values: their number and their bytes. The caller does the I/O: before an entry is applied,
+//! it loads what [`Shard::missing_value`] names (docs/adr/027-values-beside-rows.md).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,30 +21,33 @@ use crate::position::{Epoch, Offset, Position};
 use crate::state::{MAX_TOPIC_BYTES, StateRequest, value_cost};
 use crate::topic::Topic;
 
-/// Some values of a topic as of one entry. It does not borrow its shard, and must be finished with
-/// the files of that moment.
+/// A read of some values of a topic, as of one entry. The read does not borrow its shard, and must
+/// be finished with the files that the shard had at that entry.
 #[derive(Clone, Debug)]
 pub struct ValueReading {
     pub request: StateRequest,
     /// The stream under which the files have the topic's values.
     pub stream: Epoch,
-    /// The totals of all the topic's values, selected or not.
+    /// The number and the bytes of all the topic's values, including values that the request does
+    /// not select.
     pub totals: ValueTotals,
     epoch: Epoch,
     changes: BTreeMap<ValueName, NewValue>,
 }
 
 impl ValueReading {
-    /// Returns the values in name order. `filed` has those that the request selects in the files.
+    /// Merges the unflushed changes into `filed`, and returns the values in name order. `filed` has
+    /// the requested values as they are in the files.
     pub fn finish(&self, mut filed: Vec<Arc<Message>>) -> Vec<Arc<Message>> {
         let is_changed = |name: &ValueName| self.changes.contains_key(name);
         filed.retain(|message| !message.content.meta.set().is_some_and(is_changed));
         let mut values = filed;
         values.extend(self.changes.values().flatten().cloned());
-        // Both parts are sorted, so this only merges them.
+        // The values from the files and the changed values are each sorted already, so the sort is
+        // a cheap merge.
         values.sort_by(|one, other| one.content.meta.set().cmp(&other.content.meta.set()));
         for message in &mut values {
-            // A repair changes the epoch, but touches no value.
+            // Give each value the topic's current epoch, because a repair does not rewrite stored values.
             if message.position.epoch != self.epoch {
                 Arc::make_mut(message).position.epoch = self.epoch;
             }
@@ -53,18 +57,18 @@ impl ValueReading {
 }
 
 impl Shard {
-    /// Returns the bytes that all values of the shard count against its limit.
+    /// Returns the bytes that all values of the shard count against the shard's limit.
     pub fn value_bytes(&self) -> u64 {
         self.paging().map_or(0, |paging| paging.value_bytes)
     }
 
-    /// Starts to read the values of a topic that is loaded. Returns `None` if it has none.
+    /// Starts to read the values of a topic that is loaded. Returns `None` if the topic has no values.
     pub fn value_reading(&self, request: &StateRequest) -> Option<ValueReading> {
         let reading = self.stored_values(request);
         reading.filter(|reading| reading.totals.count > 0)
     }
 
-    /// Like [`Self::value_reading`], but does not trust the totals of the row.
+    /// Like [`Self::value_reading`], but also reads a topic whose row says that it has no values.
     pub fn stored_values(&self, request: &StateRequest) -> Option<ValueReading> {
         let topic = self.topics.get(&request.topic)?;
         let extent = topic.extent()?;
@@ -83,15 +87,16 @@ impl Shard {
         (extent.values.count > 0).then_some((topic, extent.stream))
     }
 
-    /// Returns the key under which to look in the files of [`Self::written`], if the shard does not
-    /// know a value yet. The topic must be loaded.
+    /// Returns the key of a value that the caller must load from the files as of [`Self::written`],
+    /// or `None` if the shard needs no file for the value. The topic must be loaded.
     pub fn missing_value(&self, topic: &TopicName, name: &ValueName) -> Option<ValueKey> {
         self.residence.written?;
         let stream = self.value_stream(topic)?;
         (!self.residence.values.knows(stream, name)).then(|| ValueKey::new(stream, name))
     }
 
-    /// Takes what the files of [`Self::written`] have for a key.
+    /// Loads a value, or records that the value does not exist. The caller must have read `value`
+    /// from the files as of [`Self::written`].
     pub fn load_value(&mut self, key: ValueKey, value: Option<ValueSummary>) {
         self.residence.values.load(key, value);
     }
@@ -116,7 +121,7 @@ impl Shard {
         self.residence.values.evict(limit);
     }
 
-    /// Returns a value that is loaded, if there is one.
+    /// Returns the offset and the cost of a value, or `None` if the value does not exist or is not loaded.
     pub(super) fn value(&self, topic: &TopicName, name: &ValueName) -> Option<ValueSummary> {
         self.residence.values.get(self.value_stream(topic)?, name)
     }
@@ -130,7 +135,9 @@ impl Shard {
     }
 
     /// Returns the cause for refusing a draft because of its `expect_value` (S2), or because its
-    /// topic's values would exceed their limit. `epoch` is the topic's, and `used` its bytes of values.
+    /// topic's values would exceed their limit.
+    ///
+    /// `epoch` is the topic's epoch, and `used` is the size of the topic's values.
     pub(super) fn value_conflict(&self, draft: &Draft, epoch: Epoch, used: u64) -> Option<Cause> {
         let name = draft.content.meta.action()?.name()?;
         // Injected bug: the expectation is ignored.
@@ -161,7 +168,8 @@ impl Shard {
         let filled = extent.filter(|extent| extent.values.count > 0);
         let old = filled.and_then(|extent| self.residence.values.get((topic, extent.stream), name));
         let new = (value.as_deref()).map(|message| ValueSummary::of(name, message));
-        // A replica whose files differ in this value then has another chain.
+        // Hash the old value as well as the new value, so that the hash chain reveals a replica
+        // whose files had a different old value.
         applying.digest.text(name.as_str());
         for summary in [old, new] {
             applying
@@ -193,7 +201,8 @@ impl Shard {
         self.residence.values.change(key, value, applying.index);
     }
 
-    /// Removes those of the values that are still at their offsets, and returns these offsets.
+    /// Removes each of `values` that no later message has replaced. Returns the offsets of the
+    /// removed values.
     pub(super) fn delete_values(
         &mut self,
         topic: &TopicName,
@@ -210,7 +219,8 @@ impl Shard {
         removed
     }
 
-    /// Gives up the values of a deleted topic. A merge drops them from the files.
+    /// Drops a deleted topic's values from memory and from the shard's total. A later merge drops
+    /// the values from the files.
     pub(super) fn drop_values(&mut self, name: &TopicName, topic: &Topic) {
         if let Some((extent, paging)) = topic.extent().zip(self.header.paging.as_mut()) {
             paging.value_bytes = paging.value_bytes.saturating_sub(extent.values.bytes);
@@ -218,8 +228,8 @@ impl Shard {
         }
     }
 
-    /// Gives up the final values of a topic that is due to be forgotten, even if its row has to stay.
-    /// The files need no removals, because a topic that has ended never gets another value.
+    /// Drops the values of an ended topic that is due to be forgotten, even if its row has to stay. No
+    /// removals are written to the files, because a topic that has ended never gets another value.
     pub(super) fn expire_values(&mut self, name: &TopicName, applying: &mut Applying) {
         let Some((_, stream)) = self.value_stream(name) else {
             return;
@@ -237,9 +247,10 @@ impl Shard {
         applying.effects.erased.push(name.clone());
     }
 
-    /// Makes a topic's totals agree with the values that are left after an accepted loss of rows, and
-    /// returns them. `reading` selects all values. This is no entry, so it is only for a shard's only
-    /// replica.
+    /// Recounts a topic's values after an accepted data loss, stores the totals in the row, and
+    /// returns the totals. `reading` must select all values.
+    ///
+    /// The change bypasses the log, so the shard must have no other replica.
     pub fn recount_values(
         &mut self,
         reading: &ValueReading,
@@ -247,8 +258,8 @@ impl Shard {
     ) -> ValueTotals {
         let (topic, stream) = (&reading.request.topic, reading.stream);
         let head = self.head(topic).unwrap_or_default().offset;
-        // A flush of the last applied entry may be under way, and must not mark these changes as
-        // written.
+        // Attribute the changes to the next entry. A flush of the last applied entry may be under
+        // way, and must not mark the changes as written.
         let entry = self.header.applied.index + 1;
         let mut totals = ValueTotals::default();
         for message in reading.finish(filed.to_vec()) {
@@ -259,7 +270,8 @@ impl Shard {
                 totals.count += 1;
                 totals.bytes += value_cost(name, &message.content);
             } else {
-                // The value's message is lost, and another message will get its offset.
+                // Remove a value beyond the topic's head. The value's message is lost, and another
+                // message will get its offset.
                 let key = ValueKey::new((topic, stream), name);
                 self.residence.values.change(key, None, entry);
             }
@@ -272,7 +284,8 @@ impl Shard {
         totals
     }
 
-    /// Ends a recount with the sum of all topics, because the bytes of lost rows are unknown.
+    /// Sets the shard's total bytes of values, after [`Self::recount_values`] has counted every
+    /// topic. The old total cannot be adjusted instead, because the bytes of lost rows are unknown.
     pub fn set_value_bytes(&mut self, bytes: u64) {
         if let Some(paging) = &mut self.header.paging {
             paging.value_bytes = bytes;

@@ -13,10 +13,11 @@ use crate::topic::Topic;
 pub struct Sample(Vec<(TopicName, Arc<Topic>)>);
 
 impl Shard {
-    /// Returns the next topics after `after`, until they retain `bytes` bytes. The sample is empty
-    /// after the last topic.
+    /// Returns the next topics after `after`, adding topics until their messages total `bytes`. The
+    /// sample is empty if no topic follows `after`.
     pub fn sample(&self, after: Option<&TopicName>, bytes: u64) -> Sample {
-        /// Limits the number of topics, because most of them may retain nothing.
+        /// The maximum number of topics in a sample. `bytes` alone is no bound, because most topics
+        /// may be empty.
         const TOPICS: usize = 10_000;
         let lower = after.map_or(Unbounded, Excluded);
         let mut left = bytes;

@@ -1,7 +1,8 @@
 //! Finds a stream's retained messages in its files.
 //!
-//! The row names the entry of the newest message, an entry names a file, and the stream's first
-//! record there names the entry before. So a walk touches only files that hold the stream.
+//! Each file covers a range of log entries. The topic's row has the entry of the newest message,
+//! and the stream's first record in a file has the entry of the preceding message. A *walk* follows
+//! these entries backwards, and so touches only files that hold the stream.
 
 use crate::extent::{Extent, Stamp};
 use crate::gap::TrimmedBy;
@@ -58,24 +59,26 @@ struct FileSpan {
     last: Offset,
 }
 
-/// The retained messages from a wanted offset on.
+/// The locations in files of a stream's retained messages, from a wanted offset on.
 pub(super) struct Walk<'a, F> {
     files: &'a F,
     name: &'a TopicName,
     extent: &'a Extent,
-    /// Messages of earlier entries or wall times are not wanted.
+    /// The walk excludes messages with an entry below `min_entry`, or a wall-clock time before
+    /// `min_wall_ms`.
     min_entry: u64,
     min_wall_ms: u64,
-    /// The spans in files, newest first.
+    /// The range of wanted offsets in each file, newest first.
     spans: Vec<FileSpan>,
-    /// The message before the first retained one that is wanted.
+    /// The offset and the stamp of the message that precedes the walk's oldest message.
     pub(super) before: (Offset, Stamp),
-    /// The first retained message that is wanted, if it is in a file.
+    /// The oldest retained message in the wanted range, or `None` if the files have no such message.
     pub(super) first: Option<Filed>,
 }
 
 impl<'a, F: Files> Walk<'a, F> {
-    /// Walks from the newest message that is not in memory down to `wanted`, or to the start.
+    /// Locates messages backwards from `newest`, the newest message that is not in memory, to the
+    /// offset `wanted` or the oldest retained message.
     pub(super) fn new(
         files: &'a F,
         topic: (&'a TopicName, &'a Extent),
@@ -95,7 +98,7 @@ impl<'a, F: Files> Walk<'a, F> {
         Self::down_to(files, topic, newest, (Offset(1), entry + 1, 0))
     }
 
-    /// Like [`Self::new`], for the messages of a wall time or later.
+    /// Like [`Self::new`], for the messages that were published at or after `wall_ms`.
     pub(super) fn since_time(
         files: &'a F,
         topic: (&'a TopicName, &'a Extent),
@@ -149,7 +152,8 @@ impl<'a, F: Files> Walk<'a, F> {
             && self.extent.retains(offset, stamp)
     }
 
-    /// Returns a file's first retained record in `lowest..=last`. The one at `last` is retained.
+    /// Returns the first retained record in `lowest..=last`, in the file that covers `entry`. The
+    /// message at `last` must be retained.
     fn first_retained(
         &self,
         entry: u64,
@@ -169,8 +173,9 @@ impl<'a, F: Files> Walk<'a, F> {
         let mut retained = last;
         while trimmed.next() < retained {
             let middle = Offset(trimmed.0 + (retained.0 - trimmed.0) / 2);
-            // Messages that were trimmed in memory are never written. So a file that was healed from
-            // several others may lack some between the trimmed ones that it has and the retained.
+            // The file may have no record at `middle`. Messages that were trimmed in memory are
+            // never written, so a file that was rebuilt from several files may have holes before
+            // its first retained message.
             match at_least(middle)? {
                 Some(record) if !retains(&record) => trimmed = record.offset,
                 Some(record) if !self.includes(record.offset.before(), &record.previous) => {
@@ -183,7 +188,7 @@ impl<'a, F: Files> Walk<'a, F> {
         at_least(retained)
     }
 
-    /// Returns the limit that removed the message before the first one, if a limit did.
+    /// Returns the retention limit that trimmed the message at `self.before`, if any.
     pub(super) fn trimmed_by(&self) -> Option<TrimmedBy> {
         self.extent.trimmed_by(self.before.0, &self.before.1)
     }
@@ -209,8 +214,8 @@ impl<'a, F: Files> Walk<'a, F> {
         }
     }
 
-    /// Calls `visit` for each record in the files, in order, until it returns false. Returns true
-    /// if it has seen them all.
+    /// Calls `visit` for each record of the walk, oldest first, until `visit` returns false.
+    /// Returns true if `visit` has accepted every record.
     pub(super) fn read(&self, mut visit: impl FnMut(Filed) -> bool) -> Result<bool, F::Error> {
         for span in self.spans.iter().rev() {
             let stream = (self.name, self.extent.stream);

@@ -14,8 +14,8 @@ use crate::topic::Topic;
 
 /// The number of topics that one tick or one sweep step checks, which bounds the time of an entry.
 const MAX_TOPICS_PER_ENTRY: usize = 1_024;
-/// The number of messages that one entry drops for age or for the budget. It is more than can be
-/// appended between two such entries, so trimming keeps up.
+/// The maximum number of messages that one entry drops for age or for the budget. Fewer messages
+/// can be appended between two such entries, so trimming keeps up.
 const MAX_DROPS_PER_ENTRY: usize = 4_096;
 
 impl Shard {
@@ -56,9 +56,10 @@ impl Shard {
         dropped as u64
     }
 
-    /// Drops up to `drops` of a topic's oldest messages, while it is among the largest and the
-    /// shard retains more than `limit` bytes. If the topic's rank was stale, only the rank is
-    /// updated.
+    /// Drops up to `drops` of a topic's oldest messages, while the topic is among the largest and
+    /// the shard retains more than `limit` bytes. Returns the number dropped.
+    ///
+    /// If the topic's rank in the eviction order was stale, the rank is updated instead.
     fn evict(
         &mut self,
         name: &TopicName,
@@ -76,7 +77,8 @@ impl Shard {
         let mut dropped = 0;
         if freed == 0 && topic.ages_out_at(limits) == Some(topic.due_ms) {
             let held = topic.history.bytes();
-            // A small topic drops one message and then waits for its next turn.
+            // A large topic shrinks to the next smaller size class. A small topic drops one
+            // message, and then waits until it is first in the eviction order again.
             let enough = stage(held, limit).map_or(1, |stage| held - stage);
             let enough = enough.min(self.bytes - limit);
             while freed < enough && dropped < drops {
@@ -98,7 +100,8 @@ impl Shard {
         let due = self.order.by_turn().take(MAX_TOPICS_PER_ENTRY);
         let due = due.take_while(|(due, _)| *due <= now);
         let names: Vec<TopicName> = due.map(|(_, name)| name.clone()).collect();
-        // Older binaries drop all of a topic's expired messages at once.
+        // Below `BOUNDED_TICKS`, all expired messages of a topic are dropped at once, so that the
+        // result is the same as on older binaries.
         let mut room = match self.header.level >= BOUNDED_TICKS {
             true => MAX_DROPS_PER_ENTRY,
             false => usize::MAX,
@@ -111,7 +114,8 @@ impl Shard {
         }
     }
 
-    /// Applies new rules to idle topics. Each entry checks some of them, until all are done.
+    /// Applies changed rules to the next batch of topics. Every entry does one batch until all
+    /// topics are done, so that the rules also reach idle topics.
     pub(in crate::shards::shard) fn sweep_in_memory(&mut self, applying: &mut Applying) {
         let Some(from) = self.header.sweep.take() else {
             return;
@@ -130,8 +134,8 @@ impl Shard {
         }
     }
 
-    /// Trims up to `limit` messages from a topic under its current rules, and schedules its next
-    /// check, or forgets it if it is unused. Returns the number of messages dropped.
+    /// Trims up to `limit` messages from a topic under its current rules. Then schedules the topic's next
+    /// expiry check, or forgets an unused topic. Returns the number of messages dropped.
     pub(in crate::shards::shard) fn enforce_retention(
         &mut self,
         name: &TopicName,
@@ -156,7 +160,7 @@ impl Shard {
         dropped
     }
 
-    /// Forgets a topic if it is due. Its next check must just have been scheduled.
+    /// Forgets an empty topic whose `due_ms` has passed. The caller must just have updated `due_ms`.
     fn forget_if_due(&mut self, name: &TopicName, applying: &mut Applying) {
         let now = self.header.running_ms;
         let due = |topic: &&Arc<Topic>| {

@@ -1,4 +1,7 @@
 //! The devices that follow a shard's topics: registration, limits, expiry, search and removal.
+//!
+//! A *device* is an address for push notifications. Its *subject* is the user who registered it.
+//! Registering a device again *renews* it.
 
 mod silence;
 
@@ -11,10 +14,10 @@ use crate::shard::{Applying, Shard};
 
 /// Maximum number of devices of one subject in one shard.
 const MAX_PER_SUBJECT: usize = 20;
-/// The age from which an unchanged registration is written again.
+/// The age from which an unchanged registration is written to the log again, to postpone its expiry.
 const RENEW_MS: u64 = 86_400_000;
-/// The running time without a renewal after which a device is removed. A wall clock that is set
-/// wrong therefore removes none.
+/// How long a device is kept without a renewal. The time is running time, so a wrong wall clock
+/// removes no device.
 const EXPIRY_MS: u64 = 270 * RENEW_MS;
 /// Maximum number of devices that one tick removes.
 const MAX_EXPIRED_PER_ENTRY: usize = 256;
@@ -44,7 +47,7 @@ impl Shard {
         self.outbound.devices.get(id)?.unpack()
     }
 
-    /// Returns the owner of a device, without copying it.
+    /// Returns the subject that registered a device, without copying the device.
     pub fn device_subject(&self, id: DeviceId) -> Option<&str> {
         str::from_utf8(self.outbound.devices.get(id)?.subject()).ok()
     }
@@ -54,7 +57,7 @@ impl Shard {
         self.outbound.devices.of_subject(subject)
     }
 
-    /// Returns true if a further device of this subject would replace its oldest.
+    /// Returns true if registering another device would evict the subject's least recently renewed device.
     pub fn has_max_devices(&self, subject: &str) -> bool {
         self.devices_of(subject).len() >= MAX_PER_SUBJECT
     }
@@ -75,13 +78,13 @@ impl Shard {
         devices.filter_map(|id| Some(self.device(id)?.cost())).sum()
     }
 
-    /// Returns true if the provider has reported that the address will never be valid again.
+    /// Returns true if the push provider has reported that the device's address will never be valid again.
     pub fn is_gone(&self, id: DeviceId) -> bool {
         self.outbound.gone.contains(id)
     }
 
-    /// Returns a page of the devices after `after`, each with only its selected topics. If there
-    /// may be more, it also returns the last ID that the page covers.
+    /// Returns a page of the devices after `after`, each with only the topics that `filter`
+    /// selects. If more devices may follow, also returns the last ID that the page covers.
     pub fn find_devices(
         &self,
         filter: &DeviceFilter,
@@ -101,7 +104,8 @@ impl Shard {
         (found, None)
     }
 
-    /// Iterates in ID order over the devices after `after` that the best index for a filter has.
+    /// Iterates in ID order over the devices after `after` that may match `filter`, using the most
+    /// selective index. The caller must still apply the filter.
     fn candidates(
         &self,
         filter: &DeviceFilter,
@@ -122,7 +126,8 @@ impl Shard {
         ids.skip_while(move |id| Some(*id) <= after)
     }
 
-    /// Returns the topics of a device that a filter selects, if any, and the device without them.
+    /// Returns the device's topics that `filter` selects, and a copy of the device with only its
+    /// other topics. Returns `None` if no topic is selected.
     fn split(&self, filter: &DeviceFilter, id: DeviceId) -> Option<(Vec<TopicName>, Device)> {
         let mut device = self.device(id)?;
         let topics = filter.take_topics(id, &mut device);
@@ -204,7 +209,8 @@ impl Shard {
         }
     }
 
-    /// Returns the devices in a range of IDs of which a filter selects a topic.
+    /// Returns the devices that follow a topic selected by `filter`, among the IDs above `after`
+    /// and up to `through`.
     fn selected(
         &self,
         filter: &DeviceFilter,
@@ -231,7 +237,8 @@ impl Shard {
         }
     }
 
-    /// Removes a deleted topic from its devices, because its name may be given to other users.
+    /// Makes all devices stop following a deleted topic, because the topic's name may be given to
+    /// other users.
     pub(in crate::shards::shard) fn end_registrations(
         &mut self,
         topic: &TopicName,
@@ -251,7 +258,8 @@ impl Shard {
 
     fn register(&mut self, device: &Device, applying: &mut Applying) {
         let id = device.address.id();
-        // A new owner must not receive the backlog of the previous one.
+        // If the device changes owner, remove the old registration first, so that the new owner
+        // does not receive the previous owner's backlog.
         if self.device_subject(id) != Some(&*device.subject) {
             self.remove_device(id, applying);
         }
@@ -266,7 +274,7 @@ impl Shard {
         }
     }
 
-    /// Replaces a device. It keeps its progress in the topics that it still follows.
+    /// Adds or replaces a device. A replaced device keeps its progress in the topics that it still follows.
     fn put_device(&mut self, id: DeviceId, new: &Device, renewed_ms: u64, applying: &mut Applying) {
         if new.topics.is_empty() {
             return self.remove_device(id, applying);

@@ -1,7 +1,8 @@
-//! Topics that end (E1), and the deadlines of the open ones (E2).
+//! Topics that end (E1), and the deadlines at which idle topics are ended (E2).
 //!
-//! A topic is *open* from a message under the rule `end_after` until its end. The deadlines are in
-//! memory, so that the leader finds the idle topics without reading a row.
+//! A topic is *open* from a message under the rule `end_after` until its end. Each message moves
+//! the topic's *deadline*, at which the topic is ended as *abandoned*. The deadlines are in memory,
+//! so that the leader finds the idle topics without reading a row.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,21 +19,24 @@ use crate::rule::RuleTable;
 use crate::shard::outbound_rows::OutboundRow;
 use crate::shard::{Applying, Shard};
 
-/// The shortest and the longest time between entries while a topic is open.
+/// The shortest and the longest interval between `Tick` entries while a topic has a deadline.
 const MIN_TICK_MS: u64 = 1_000;
 const MAX_TICK_MS: u64 = 32_000;
-/// Within those bounds, the time between entries is 1/N of the time until the next deadline. A
-/// failover thus delays a deadline by about one percent.
+/// The interval between ticks is the time until the next deadline divided by this number, within
+/// [`MIN_TICK_MS`] and [`MAX_TICK_MS`].
+///
+/// A failover loses the running time since the last entry, and thus delays a deadline by about one percent.
 const TICK_DIVISOR: u64 = 100;
-/// The deadline of every open topic while the cluster is held, because no writer can publish then.
+/// A deadline that never passes. Every open topic has this deadline while the cluster is held,
+/// because no writer can publish then.
 const PAUSED: u64 = u64::MAX;
-/// How long a topic stays open without its rule. That is enough to correct a mistake, and then frees
-/// its place among the open topics.
+/// How long a topic stays open after losing the rule `end_after`. An hour is enough to correct a
+/// mistake in the rules. Afterwards the topic stops counting towards the limit of open topics.
 const WITHOUT_RULE_MS: u64 = 3_600_000;
 
 #[derive(Debug, Default)]
 pub(super) struct OpenTopics {
-    /// The running time from which each open topic is abandoned.
+    /// The running time at which each open topic is ended as abandoned, unless it gets another message.
     deadlines: ChunkMap<TopicName, u64>,
     /// An index of `deadlines`, the earliest first.
     order: BTreeSet<(u64, TopicName)>,
@@ -55,7 +59,8 @@ impl OpenTopics {
         }
     }
 
-    /// Iterates over the topics that are paused, or over those that are not.
+    /// Iterates over the topics with a paused deadline if `is_paused`, and otherwise over the
+    /// topics with a running deadline.
     fn with_pause(&self, is_paused: bool) -> impl Iterator<Item = &TopicName> {
         let running = self.order.iter();
         let running = running.take_while(move |(at, _)| !is_paused && *at != PAUSED);
@@ -79,7 +84,8 @@ impl Shard {
         }
     }
 
-    /// Returns about `count` of the open topics, with the number of topics that each stands for.
+    /// Returns a sample of about `count` open topics, with the number of topics that each sampled
+    /// topic represents.
     pub(crate) fn open_holders(&self, count: u64) -> impl Iterator<Item = (&str, u64)> {
         let interval = (self.open_fill().used / count).max(1);
         let sample = self
@@ -106,7 +112,7 @@ impl Shard {
         self.outbound.open.deadlines.get(name).is_some()
     }
 
-    /// Returns why a topic has ended, even if it was forgotten since. It must be loaded.
+    /// Returns why a topic has ended, even if it was forgotten since. The topic must be loaded.
     pub(in crate::shards::shard) fn end_of(&self, name: &TopicName) -> Option<EndReason> {
         self.find(name)?.end()
     }
@@ -120,8 +126,10 @@ impl Shard {
             && self.end_of(name).is_none()
     }
 
-    /// Returns when the log should next record the running time. A new leader continues from the last
-    /// entry, so without ticks a failover would give a silent topic its whole time again.
+    /// Returns the running time at which the open topics need the next `Tick`.
+    ///
+    /// A new leader's clock continues from the last entry, so without ticks a failover would give
+    /// an idle topic its whole `end_after` again.
     pub(in crate::shards::shard) fn next_open_tick(&self) -> Option<u64> {
         let (deadline_ms, _) = self.outbound.open.order.first()?;
         let now = self.header.running_ms;
@@ -129,7 +137,7 @@ impl Shard {
         Some(now.saturating_add(interval.clamp(MIN_TICK_MS, MAX_TICK_MS)))
     }
 
-    /// Moves the deadline of a topic that has got a message, if it has the rule.
+    /// Sets a topic's deadline to `end_after` from now. Does nothing if the topic lacks that rule.
     pub(in crate::shards::shard) fn extend_deadline(
         &mut self,
         name: &TopicName,
@@ -138,7 +146,8 @@ impl Shard {
         let Some(after) = self.header.rules.end_after(name) else {
             return;
         };
-        // A draft is refused at the limit, but the announcement of a deletion is not.
+        // Check the limit of open topics here too. Drafts have already passed the check, but a
+        // message that announces a deletion has not.
         if self.may_hold(self.open_fill()) || self.is_open(name) {
             let deadline_ms = self.header.running_ms.saturating_add(millis(after));
             self.outbound.open.set(name, deadline_ms);
@@ -176,7 +185,8 @@ impl Shard {
                 continue;
             }
             self.outbound.open.remove(name);
-            // After an accepted loss of rows, the deadline may be all that is left of a topic.
+            // Appending the final message can fail: after an accepted data loss, a topic may have a
+            // deadline but no row.
             if self.header.rules.end_after(name).is_some()
                 && self.end_of(name).is_none()
                 && let Some(message) = self.append_paged(name, &last, wall_ms, applying)
@@ -186,7 +196,7 @@ impl Shard {
         }
     }
 
-    /// Returns true if the deadlines of all open topics are paused, or if none is.
+    /// Returns true if every open topic's deadline is in the state that `is_paused` asks for.
     pub(crate) fn has_deadlines_paused(&self, is_paused: bool) -> bool {
         self.outbound.open.with_pause(!is_paused).next().is_none()
     }
@@ -210,7 +220,8 @@ impl Shard {
         }
     }
 
-    /// Gives an open topic its whole time, or the time for which it waits for its rule to return.
+    /// Sets an open topic's deadline to `end_after` from now, or to [`WITHOUT_RULE_MS`] from now if
+    /// the topic has lost that rule.
     fn restart_deadline(&mut self, name: &TopicName) {
         let after_ms = self
             .header
@@ -222,8 +233,8 @@ impl Shard {
             .set(name, self.header.running_ms.saturating_add(after_ms));
     }
 
-    /// Restarts the deadlines of the topics that have lost or regained the rule. A writer sends no
-    /// keepalives without it, so the time before does not count.
+    /// Restarts the deadlines of the topics that have lost or regained the rule `end_after`. A writer sends
+    /// no keepalives without the rule, so the idle time before the change does not count.
     pub(in crate::shards::shard) fn apply_end_rules(&mut self, previous: &RuleTable) {
         if self.header.level < LASTING_DEADLINES {
             return self.cancel_deadlines();
@@ -236,7 +247,7 @@ impl Shard {
         changed.iter().for_each(|name| self.restart_deadline(name));
     }
 
-    /// Cancels the deadlines of the topics that no longer have the rule.
+    /// Cancels the deadlines of the topics that no longer have the rule `end_after`.
     fn cancel_deadlines(&mut self) {
         let (rules, open) = (&self.header.rules, &mut self.outbound.open);
         (open.deadlines).retain(|topic| rules.end_after(topic).is_some());

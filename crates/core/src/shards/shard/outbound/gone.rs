@@ -1,18 +1,22 @@
-//! The addresses that their providers no longer know. A client may still have such an address, and
-//! only a refused registration tells it to get a new one.
+//! The device addresses that push providers have reported as invalid.
+//!
+//! A client may still have such an address, and only a refused registration tells the client to get
+//! a new address.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::push::device::DeviceId;
 use crate::shard::outbound_rows::OutboundRow;
 
-/// The number of addresses that a shard remembers, in about 400 kB. One that is forgotten costs its
-/// device another notification, after which it is remembered again.
+/// The number of invalid addresses that a shard remembers, in about 400 kB.
+///
+/// An address that was dropped can be registered again. Its device then loses another notification,
+/// after which the address is remembered again.
 const MAX_ADDRESSES: usize = 8_192;
 
 #[derive(Debug, Default)]
 pub(super) struct GoneAddresses {
-    /// The oldest comes first.
+    /// The members of `ids` in the order of insertion, so that the oldest can be dropped.
     order: VecDeque<DeviceId>,
     ids: BTreeSet<DeviceId>,
 }
@@ -22,7 +26,7 @@ impl GoneAddresses {
         self.ids.contains(&id)
     }
 
-    /// Returns false if the address is already known.
+    /// Remembers an invalid address. Returns false if the address is already known.
     pub(super) fn insert(&mut self, id: DeviceId) -> bool {
         if !self.ids.insert(id) {
             return false;

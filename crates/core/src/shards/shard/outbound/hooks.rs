@@ -1,4 +1,4 @@
-//! The cursors of webhooks. A hook has one for each topic in which it has a backlog.
+//! The cursors of webhooks. A hook has a cursor for each topic in which it has undelivered messages.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use crate::position::{Epoch, Position};
 use crate::shard::outbound_rows::{HookCursor, Losses, OutboundRow};
 use crate::shard::{Applying, Reader, Shard};
 
-/// Maximum number of cursors of one hook, which is divided among the shards.
+/// Maximum number of cursors of one hook in the cluster. Each shard gets an equal part.
 const MAX_CURSORS: u32 = 1_000_000;
 
-/// The totals of one hook in one shard.
+/// The numbers of pending and lost messages of one webhook in one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HookBacklog {
     /// The number of topics with a backlog.
@@ -23,7 +23,8 @@ pub struct HookBacklog {
     pub oldest_wall_ms: Option<u64>,
     /// The number of messages that were reported in gaps.
     pub missed: u64,
-    /// While `lost` and `reported` differ, the hook is owed a gap that names no topic.
+    /// `lost` counts the undelivered messages that no cursor covers, and `reported` counts how many of them
+    /// the hook was told of. While the two differ, the hook must be sent a gap that names no topic.
     pub lost: Losses,
     pub reported: Losses,
 }
@@ -66,7 +67,8 @@ impl Backlog {
         Some(old)
     }
 
-    /// Adds a message. Returns false if it would need more than `max_cursors`.
+    /// Adds a message to the hook's backlog. If the hook would need more than `max_cursors`
+    /// cursors, counts the message as lost and returns false.
     fn extend(&mut self, topic: &TopicName, message: &Message, max_cursors: usize) -> bool {
         if let Some(cursor) = self.cursors.get_mut(topic) {
             let others = self.lag.saturating_sub(cursor.lag());
@@ -151,7 +153,7 @@ impl HookCursors {
         }
     }
 
-    /// Counts a message that could not be stored as lost for all its readers.
+    /// Counts a message that could not be stored as lost, for every hook that reads `topic`.
     pub(super) fn note_dropped(&mut self, topic: &TopicName) {
         for id in self.table.readers(topic) {
             self.hooks.entry(id).or_default().lost.over_limit += 1;
@@ -254,7 +256,7 @@ impl Shard {
         }
     }
 
-    /// Returns a hook's cursor in a topic, or `None` if it has no backlog there.
+    /// Returns a hook's cursor in a topic, or `None` if the hook has no undelivered messages in the topic.
     pub fn hook_cursor(&self, hook: HookId, topic: &TopicName) -> Option<HookCursor> {
         let backlog = self.outbound.hooks.hooks.get(&hook)?;
         backlog.cursors.get(topic).copied()

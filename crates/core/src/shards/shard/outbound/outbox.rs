@@ -1,7 +1,11 @@
-//! Publishes each row of the outbox once (O1).
+//! Publishes each row of a database's outbox table once (O1).
 //!
-//! Keys expire by count and not by time, because an outage may last longer than any dedup window.
-//! A key is only dropped for those of later rounds, and by then the fence refuses its own round.
+//! A relay publishes the rows in *rounds*, and each row has a key that reveals duplicates. The
+//! *fence* is the latest round that the shard has seen. Drafts of earlier rounds are refused.
+//!
+//! Keys expire by count and not by time, because an outage may last longer than any dedup window. A
+//! key is dropped only to make room for keys of later rounds, and by then the fence refuses the
+//! dropped key's round.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,7 +23,7 @@ const MAX_KEYS: usize = 4_096;
 #[derive(Debug, Default)]
 pub(super) struct OutboxKeys {
     pub(super) fence: Fence,
-    /// The oldest comes first.
+    /// The contents of `positions` in the order of insertion, so that the oldest key can be dropped.
     order: VecDeque<([u8; 16], Position)>,
     positions: BTreeMap<[u8; 16], Position>,
 }

@@ -4,12 +4,15 @@ use triomphe::ThinArc;
 
 use crate::push::device::{Device, DeviceId, PushAddress};
 
-/// The ID, the running time and the wall-clock time of the last renewal, and the kind of address,
-/// followed by fields with a length prefix: the subject, the four parts of the address, and the topics.
+/// A device in one allocation, whose header has the ID, and the running time and wall-clock time of
+/// the last renewal.
+///
+/// The bytes begin with the kind of address. Fields with a length prefix follow: the subject, the
+/// four parts of the address, and the topics.
 #[derive(Clone)]
 pub(super) struct PackedDevice(ThinArc<(DeviceId, u64, u64), u8>);
 
-/// The place of a field's length prefix in its device.
+/// The byte offset of a field's length prefix in a [`PackedDevice`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FieldOffset(usize);
 

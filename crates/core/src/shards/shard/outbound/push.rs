@@ -1,4 +1,7 @@
-//! How far the devices that follow each topic have been served.
+//! The progress of push notifications in each topic.
+//!
+//! The devices that follow a topic share one cursor. A device that falls *behind* the shared cursor
+//! has its own cursor until it has caught up.
 
 use std::time::Duration;
 
@@ -18,11 +21,12 @@ pub(super) struct PushCursors {
     /// pushed, the topic's head at the time. The device receives only later messages.
     since: ByDevice<Position>,
     shared: ChunkMap<TopicName, PushCursor>,
-    /// The position of each device that is behind, and whether it is being retried.
+    /// The cursor of each device that is behind its topic's shared cursor, and whether a request to
+    /// the device has failed since.
     own: ByDevice<(Position, bool)>,
 }
 
-/// Returns the rows of one topic.
+/// Returns the devices that `map` has for one topic, each with its value.
 fn of_topic<T: Copy>(map: &ByDevice<T>, topic: &TopicName) -> Vec<(DeviceId, T)> {
     (map.iter_skipping(|(other, _)| other < topic))
         .map_while(|((other, id), row)| (other == topic).then_some((*id, *row)))
@@ -34,9 +38,11 @@ fn since_of(since: &ByDevice<Position>, topic: &TopicName, device: DeviceId) -> 
 }
 
 impl PushCursors {
-    /// Excludes a new follower from the topic's backlog.
+    /// Records that a device has begun to follow a topic, so that the device skips the messages
+    /// that are already waiting to be pushed.
     pub(super) fn follow(&mut self, topic: &TopicName, device: DeviceId) {
-        // A cursor that is created later covers only later messages, so no head is needed then.
+        // If the topic has no cursor, there is nothing to skip, because a cursor that is created
+        // later covers only later messages.
         if let Some(cursor) = self.shared.get(topic) {
             self.follow_since(topic, device, cursor.head);
         }
@@ -48,7 +54,8 @@ impl PushCursors {
         }
     }
 
-    /// Drops the progress of a device that no longer follows the topic in `devices`.
+    /// Drops a device's progress in a topic, and the topic's cursor if no follower is left.
+    /// `devices` must already reflect that the device has stopped following.
     pub(super) fn unfollow(&mut self, topic: &TopicName, device: DeviceId, devices: &Registry) {
         self.since.remove(&(topic.clone(), device));
         self.rejoin(topic, device);
@@ -94,7 +101,8 @@ impl PushCursors {
         true
     }
 
-    /// Returns false for a position in a backlog that was dropped, so a late step cannot revive it.
+    /// Returns true if the device has its own cursor, or the topic's cursor exists and has not
+    /// passed `at`. The check keeps a late `Advance::Device` from reviving a dropped backlog.
     pub(super) fn is_in_backlog(&self, topic: &TopicName, device: DeviceId, at: Position) -> bool {
         self.own.get(&(topic.clone(), device)).is_some()
             || self
@@ -136,7 +144,8 @@ impl PushCursors {
 
     pub(super) fn repair(&mut self, epoch: Epoch) {
         for (topic, mut cursor) in self.shared.freeze() {
-            // In the new epoch, the whole backlog would seem newer than every registration.
+            // Move the positions at which devices began to follow into the new epoch too. Otherwise
+            // the whole backlog would seem newer than every registration.
             let late = of_topic(&self.since, &topic).into_iter();
             for (device, since) in late.filter(|row| row.1.epoch == cursor.head.epoch) {
                 self.follow_since(&topic, device, Position { epoch, ..since });
@@ -146,7 +155,7 @@ impl PushCursors {
         }
     }
 
-    /// Returns the devices, and then their cursors.
+    /// Returns the snapshot rows of all devices, followed by the rows of their cursors.
     pub(super) fn freeze(&self, devices: &Registry) -> impl Iterator<Item = OutboundRow> + use<> {
         let since = self.since.clone();
         let devices = devices.freeze().filter_map(move |packed| {
@@ -176,12 +185,12 @@ impl PushCursors {
 }
 
 impl Shard {
-    /// Returns the delay of a topic's notifications, or `None` if they are not pushed.
+    /// Returns the delay of a topic's notifications, or `None` if the topic's rules do not enable push.
     pub fn push_after(&self, topic: &TopicName) -> Option<Duration> {
         self.header.rules.push_after(topic)
     }
 
-    /// Returns the cursor that a topic's devices share, or `None` if it has no backlog.
+    /// Returns the cursor that a topic's devices share, or `None` if the topic has no backlog.
     pub fn push_cursor(&self, topic: &TopicName) -> Option<PushCursor> {
         self.outbound.push.shared.get(topic).copied()
     }
@@ -209,7 +218,7 @@ impl Shard {
     }
 
     /// Returns the position above which a device receives the messages of a backlog, or `None` if
-    /// it does not follow the topic.
+    /// the device does not follow the topic.
     pub fn follows_since(&self, topic: &TopicName, device: DeviceId) -> Option<Position> {
         let follows = self.outbound.devices.follows(topic, device);
         follows.then(|| since_of(&self.outbound.push.since, topic, device))
@@ -227,7 +236,7 @@ impl Shard {
         row.is_some_and(|(_, is_retried)| *is_retried)
     }
 
-    /// Iterates over all devices that are behind.
+    /// Iterates over the cursors of all devices that are behind their topic's shared cursor.
     pub fn device_cursors(&self) -> impl Iterator<Item = (&TopicName, DeviceId, Position)> {
         let rows = self.outbound.push.own.iter();
         rows.map(|((topic, device), (after, _))| (topic, *device, *after))

@@ -8,7 +8,7 @@ use crate::chunk_map::ChunkMap;
 use crate::name::TopicName;
 use crate::push::device::{Device, DeviceId};
 
-/// Orders the entries of an index by a key that may borrow from them.
+/// Implements ordering and equality for an index's element type, by a key that may borrow from the element.
 macro_rules! order_by {
     ($entry:ty, $key:ty, |$this:ident| $value:expr) => {
         impl $entry {
@@ -56,12 +56,13 @@ order_by! { ByRenewal, (u64, DeviceId), |it| (it.0.renewed_ms(), it.0.id()) }
 struct ByTopic(PackedDevice, FieldOffset);
 order_by! { ByTopic, (&[u8], DeviceId), |it| (it.0.field(it.1), it.0.id()) }
 
-/// Marks the devices that came from a copy of the shard, which may lack their logouts.
+/// Identifies the devices that were restored from a copy of the shard. They get no notifications,
+/// because their users may have logged out after the copy was made.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Silence {
-    /// The devices that were last renewed up to this running time are silent.
+    /// A device gets no notifications if it was last renewed at or before this running time.
     pub(super) through_ms: u64,
-    /// The copy has all logouts before this wall-clock time.
+    /// The restored copy of the shard reflects all logouts before this wall-clock time.
     pub(super) copied_ms: u64,
 }
 
@@ -148,14 +149,15 @@ impl Registry {
             .is_some_and(|silence| renewed_ms <= silence.through_ms)
     }
 
-    /// Returns the time to store for a registration, which a silence in the same millisecond must not cover.
+    /// Returns the renewal time to store for a registration. The time is after `Silence::through_ms`, so
+    /// that a device that registers in that same millisecond gets notifications.
     pub(super) fn renewal_time(&self, running_ms: u64) -> u64 {
         self.silence.map_or(running_ms, |silence| {
             running_ms.max(silence.through_ms.saturating_add(1))
         })
     }
 
-    /// Returns the earliest time of a renewal, with its device.
+    /// Returns the renewal time and the ID of the least recently renewed device.
     pub(super) fn oldest(&self) -> Option<(u64, DeviceId)> {
         self.by_renewal.iter().next().map(|(it, ())| it.key())
     }
@@ -183,7 +185,8 @@ impl Registry {
         let topic = topic.as_str().as_bytes();
         let rows = self.by_topic.iter_skipping(|it| it.key() < (topic, first));
         let mut keys = rows.map(|(it, ())| it.key()).peekable();
-        // The iterator outlives `topic`, so it compares with the name in the first entry.
+        // The returned iterator outlives `topic`, so borrow the topic's name from the first
+        // matching element of the index instead.
         let name = keys.peek().map(|key| key.0).filter(|name| *name == topic);
         keys.map_while(move |(other, id)| (Some(other) == name).then_some(id))
     }

@@ -1,5 +1,8 @@
-//! Presence events. The shard stores whom it has announced, and writes an event to `$events.ROOM`
-//! only if that changes, so events alternate whatever successive leaders propose (H4).
+//! Presence events for webhooks.
+//!
+//! The shard stores the members whose joining it has *announced*, and writes an event to
+//! `$events.ROOM` only if that set changes. A member's `$joined` and `$left` therefore alternate,
+//! whatever successive leaders propose (H4).
 
 use crate::chunk_map::ChunkMap;
 use crate::message::{Content, EventName};
@@ -10,12 +13,14 @@ use crate::shard::outbound_rows::OutboundRow;
 use crate::shard::{Announcement, Applying, RoomChange, Shard};
 use crate::topic::Topic;
 
-/// Each occupied room has a row without a member, followed by those of its announced members.
+/// The occupied presence rooms. Each room has the key `(room, None)`, followed by one key for each
+/// announced member.
 #[derive(Debug, Default)]
 pub(super) struct Rooms(ChunkMap<(TopicName, Option<MemberId>), ()>);
 
 impl Rooms {
-    /// Returns true if the row is new.
+    /// Adds a member to a room, or the room itself if `member` is `None`. Returns false if the
+    /// member or room was already present.
     pub(super) fn insert(&mut self, room: &TopicName, member: Option<&MemberId>) -> bool {
         self.0.insert((room.clone(), member.cloned()), ()).is_none()
     }
@@ -65,12 +70,12 @@ impl Rooms {
 }
 
 impl Shard {
-    /// Returns true if a room's `$occupied` has no `$vacated` yet.
+    /// Returns true if the shard has announced `$occupied` for the room, and no `$vacated` since.
     pub fn is_occupied(&self, room: &TopicName) -> bool {
         self.outbound.rooms.0.get(&(room.clone(), None)).is_some()
     }
 
-    /// Returns true if a member's `$joined` has no `$left` yet.
+    /// Returns true if the shard has announced `$joined` for the member, and no `$left` since.
     pub fn is_announced(&self, room: &TopicName, member: &MemberId) -> bool {
         let key = (room.clone(), Some(member.clone()));
         self.outbound.rooms.0.get(&key).is_some()

@@ -15,17 +15,17 @@ use crate::shard::walk::Walk;
 use crate::shard::{Files, ROW_BYTES};
 use crate::topic::{Filed, Topic};
 
-/// One visit reads at most this many messages that its page does not need.
+/// The maximum number of messages that one read of a topic fetches beyond what the current response needs.
 const MAX_READ_AHEAD: usize = 32;
-/// The number of stamps kept beyond the last kept message. They locate the next messages without a
-/// walk.
+/// The number of stamps that a bookmark keeps beyond its last message. A stamp's entry identifies
+/// the message's file, which saves a [`Walk`] back from the newest file.
 const SPARE_STAMPS: usize = 4;
 /// The memory of a bookmark without a row or messages.
 const BOOKMARK_BYTES: u64 = 384;
-/// The memory of a kept message in addition to its cost, with the slack of the queues.
+/// The memory that a message in a bookmark takes beyond its cost, including the queues' unused capacity.
 const MESSAGE_BYTES: u64 = 96;
 
-/// A message, or the reason why its file has no content for it.
+/// A message from a file, or the reason why the file lacks the message's content.
 pub(super) type Stored = Result<Arc<Message>, GapReason>;
 
 fn memory(message: &Stored) -> u64 {
@@ -48,7 +48,7 @@ pub(super) struct Source<'a, F> {
 #[derive(Debug, Default)]
 pub(super) struct Bookmark {
     epoch: Epoch,
-    /// The offset of the first stamp, and the entry of the message before it.
+    /// The offset of the first message in `stamps`, and the entry of the preceding message.
     first: Offset,
     previous_entry: u64,
     stamps: VecDeque<Stamp>,
@@ -73,20 +73,21 @@ impl Bookmark {
         BOOKMARK_BYTES + self.message_bytes + row.map_or(0, |one| ROW_BYTES + one.mark_bytes())
     }
 
-    /// Returns the topic's row, if it was read from the same files.
+    /// Returns the cached row, if the last flushed entry was also `written` when the row was read.
     pub(super) fn row(&self, written: Option<u64>) -> Option<Topic> {
         let row = self.row.as_ref().filter(|row| row.0 == written)?;
         Some(row.1.clone())
     }
 
-    /// Keeps a row from the files, unless it would leave no room for messages.
+    /// Caches a row that was read from the files, unless too little of `max_bytes` would be left
+    /// for messages.
     pub(super) fn keep_row(&mut self, written: Option<u64>, topic: &Topic, max_bytes: u64) {
         let marks = topic.extent().map_or(0, Extent::mark_bytes);
         let fits = BOOKMARK_BYTES + 2 * (ROW_BYTES + marks) <= max_bytes;
         self.row = fits.then(|| Box::new((written, topic.clone())));
     }
 
-    /// Drops the messages up to the entry `after`, and returns the entry of the next one if it is known.
+    /// Drops the messages up to the entry `after`, and returns the entry of the next message, if known.
     pub(super) fn advance(&mut self, after: u64) -> Option<u64> {
         while let Some(stamp) = self.stamps.front().copied()
             && stamp.entry <= after
@@ -99,14 +100,17 @@ impl Bookmark {
         next.filter(|_| self.previous_entry <= after)
     }
 
-    /// Moves to the first retained message after the entry `after`. Returns the walk that was needed
-    /// to find it, or `None` if the bookmark had it. In that case, no gap precedes it.
+    /// Moves to the first retained message after the entry `after`, and returns the [`Walk`] that
+    /// found the message.
+    ///
+    /// Returns `None` if the bookmark already knew the message, in which case no gap precedes the message.
     pub(super) fn seek<'a, F: Files>(
         &mut self,
         source: &Source<'a, F>,
         after: u64,
     ) -> Result<Option<Walk<'a, F>>, F::Error> {
-        // Retention keeps a suffix, so all that follow the first message are retained with it.
+        // Trims remove the oldest messages first, so if the bookmark's first message is still
+        // retained, all its messages are.
         let is_valid = self.advance(after).is_some()
             && self.epoch == source.epoch
             && self.first.0 + self.stamps.len() as u64 <= source.newest.0.next().0
@@ -126,8 +130,8 @@ impl Bookmark {
         Ok(Some(walk))
     }
 
-    /// Calls `visit` with the entry and offset of each message from where [`Self::seek`] has moved,
-    /// until it returns false. Returns true if it has seen all that the files have.
+    /// Calls `visit` with each message from where [`Self::seek`] has moved, until `visit` returns
+    /// false. Returns true if `visit` has accepted all the remaining messages in the files.
     pub(super) fn read<'a, F: Files>(
         &mut self,
         source: &Source<'a, F>,
@@ -145,7 +149,8 @@ impl Bookmark {
         let nearest = nearest.map(|stamp| stamp.entry);
         let mut progress = Progress { next, ahead: None };
         if let Some(entry) = nearest {
-            // The next message may be in another file, so only the walk can tell that one is damaged.
+            // Read on in the file of the nearest known stamp. A missing record is no error here,
+            // because the message may be in another file. The walk below detects damaged files.
             let stream = (source.name, source.extent.stream);
             let mut records = source.files.records(stream, entry, next);
             while progress.next <= source.newest.0
@@ -166,15 +171,16 @@ impl Bookmark {
             None => Walk::new(source.files, topic, source.newest, progress.next)?,
         };
         let read = walk.read(|record| self.take(source, record, &mut progress, &mut visit));
-        // The page does not depend on what is read ahead, so that may fail.
+        // Ignore an error that occurred while reading ahead, because the response does not need
+        // those messages.
         if progress.ahead.is_some() {
             return Ok(false);
         }
         read
     }
 
-    /// Passes the next message to `visit` if that wants more, and keeps it if there is room.
-    /// Returns true if the one after it should be read.
+    /// Passes `record` to `visit` unless `visit` has already returned false, and keeps the message
+    /// in the bookmark if there is room. Returns true if the next record should be read.
     fn take<F>(
         &mut self,
         source: &Source<'_, F>,
@@ -205,9 +211,10 @@ impl Bookmark {
     }
 }
 
-/// How far one read has come.
+/// The progress of one call of [`Bookmark::read`].
 struct Progress {
     next: Offset,
-    /// The number of messages that were read ahead, or `None` while the page wants more.
+    /// The number of messages that were read ahead, or `None` while the current response still
+    /// needs messages.
     ahead: Option<usize>,
 }

@@ -1,11 +1,12 @@
-//! The bookmarks of one search, and their share of memory. Dropping any of them costs only time.
+//! The bookmarks of one search, within a memory limit. Dropping a bookmark only causes another read.
 
 use std::collections::BTreeMap;
 
 use super::bookmark::Bookmark;
 use crate::name::TopicName;
 
-/// With more than this for each topic, the reads of one visit would hold up their thread.
+/// The maximum memory of one topic's bookmark. Reading further ahead for every topic of a visit
+/// would block the thread for too long.
 const MAX_TOPIC_BYTES: u64 = 64 << 10;
 
 #[derive(Debug, Default)]
@@ -31,14 +32,14 @@ impl Bookmarks {
         (self.max_bytes / topics.max(1) as u64).min(free.min(MAX_TOPIC_BYTES))
     }
 
-    /// Removes a topic's bookmark, or returns an empty one.
+    /// Removes and returns a topic's bookmark. Returns an empty bookmark if the topic has none.
     pub(super) fn take(&mut self, name: &TopicName) -> Bookmark {
         let found = self.by_topic.remove(name);
         self.bytes -= found.as_ref().map_or(0, Bookmark::bytes);
         found.unwrap_or_default()
     }
 
-    /// Keeps a bookmark that was taken, if there is room.
+    /// Puts back a bookmark from [`Self::take`], unless it is empty or would exceed the memory limit.
     pub(super) fn put(&mut self, name: TopicName, bookmark: Bookmark) {
         if !bookmark.is_empty() && self.bytes + bookmark.bytes() <= self.max_bytes {
             self.bytes += bookmark.bytes();

@@ -10,14 +10,16 @@ use crate::pattern_link::{MatchRequest, Matched, MatchedItem, Matches};
 use crate::position::Position;
 use crate::shard::Shard;
 
-/// The maximum items and bytes of a response before its last entry, regardless of the request.
+/// The highest limits on items and bytes that a request may set. A response has whole entries, so
+/// its last entry may exceed the limits.
 const MAX_PAGE: (u32, u64) = (1_000, 1 << 20);
-/// More gaps than this are replaced by one gap of the pattern.
+/// The maximum number of topics' gaps for one response. With more gaps, the reader gets a single
+/// gap of the whole pattern instead.
 const MAX_GAPS: usize = 100;
-/// A page has room for at least this many topics, however short the last one was.
+/// The least number of topics that `estimate_bound` plans for, however short the previous response was.
 const MIN_TOPICS: usize = 16;
 
-/// A search while it serves one request.
+/// The response that a search is collecting for one request.
 #[derive(Debug)]
 pub struct PatternPage {
     search: PatternSearch,
@@ -27,10 +29,12 @@ pub struct PatternPage {
     /// The last log entry whose items the response can include. The bound falls when items of
     /// earlier entries fill the response.
     bound: u64,
-    /// The items of each entry and their cost, and the totals of both.
+    /// The items collected for each log entry, with their cost. `size` is the total count and cost
+    /// of the items.
     entries: BTreeMap<u64, (Vec<Matched>, u64)>,
     size: (usize, u64),
-    /// The topics that return to the agenda.
+    /// The topics that were read for this response, each with the entry of its first item. They
+    /// return to the search's agenda for the next request.
     visited: Vec<(u64, TopicName)>,
     /// The topics that the latest visit took from the search's agenda, each with the entry at which
     /// the topic was due, and the length of `visited` before the visit. [`Self::abandon`] uses both
@@ -42,7 +46,8 @@ pub struct PatternPage {
 }
 
 impl PatternPage {
-    /// Continues a search that is new, or that [serves](PatternSearch::serves) the request.
+    /// Begins the response to a request. `search` must be new, or [serve](PatternSearch::serves)
+    /// the request.
     pub fn new(mut search: PatternSearch, request: &MatchRequest, goal: u64) -> Self {
         search.after = request.after;
         let excused = request
@@ -66,12 +71,13 @@ impl PatternPage {
         }
     }
 
-    /// Returns the search, so that its listing can continue.
+    /// Returns the search, so that the caller can continue to list the matching topics.
     pub fn search(&mut self) -> &mut PatternSearch {
         &mut self.search
     }
 
-    /// Returns the search without a response, even in the middle of a visit.
+    /// Gives up the response and returns the search for reuse, even if a [`Visit`](super::Visit) is
+    /// unfinished.
     pub fn abandon(mut self) -> PatternSearch {
         let (topics, visited_before) = self.visiting;
         self.visited.truncate(visited_before);
@@ -89,7 +95,7 @@ impl PatternPage {
         self.search.horizon
     }
 
-    /// Takes a topic's bookmark for a visit, and returns the memory that it may have afterwards.
+    /// Takes a topic's bookmark out of the search. Also returns the memory to which the bookmark may grow.
     pub(super) fn take_bookmark(&mut self, name: &TopicName) -> (Bookmark, u64) {
         let topics = self.search.agenda.len() + self.visiting.1 + self.visiting.0.len();
         let bookmark = self.search.bookmarks.take(name);
@@ -100,8 +106,10 @@ impl PatternPage {
         self.search.bookmarks.put(name, bookmark);
     }
 
-    /// Returns false while the topics of the reader's next entry are being read. If the response
-    /// ended there, the next request would have to read the same topics again.
+    /// Returns true if the response may end early.
+    ///
+    /// The response must not end while topics of the reader's next entry are unread, because the
+    /// reader would not advance and the next request would read the same topics again.
     pub fn may_stop(&self) -> bool {
         (self.search.agenda.first()).is_none_or(|(entry, _)| *entry != self.after() + 1)
     }
@@ -118,12 +126,12 @@ impl PatternPage {
         names
     }
 
-    /// Moves each topic of the last page to its next entry in the agenda, if its bookmark knows
-    /// that entry. This saves a visit.
+    /// Moves each topic of the previous response back in the agenda, to the entry of its next message, if
+    /// the topic's bookmark knows that entry. The topic then need not be read to find the entry.
     fn postpone_passed(&mut self) {
         let (after, search) = (self.after(), &mut self.search);
-        // A page has fewer topics than this. Any others come from the listing, and have no
-        // bookmarks.
+        // Stop after twice the maximum items of a response, which covers the topics of the previous
+        // response. Any further topics have not been read yet, and have no bookmarks.
         let passed = (search.agenda.iter().take(2 * MAX_PAGE.0 as usize))
             .take_while(|(entry, _)| *entry <= after);
         for due in Vec::from_iter(passed.cloned()) {
@@ -135,8 +143,10 @@ impl PatternPage {
         }
     }
 
-    /// Ends the response where the first items of its topics are likely to fill it. Otherwise the
-    /// first topic that is visited would fill it alone, only to be displaced by the others.
+    /// Lowers `bound` to the entry at which the first items of the topics are likely to fill the response.
+    ///
+    /// Otherwise the first topic that is read would fill the response alone, only to be displaced
+    /// by earlier items of other topics.
     fn estimate_bound(&mut self) {
         let count = (2 * self.search.last_items).max(MIN_TOPICS);
         let (after, agenda) = (self.after(), &self.search.agenda);
@@ -161,14 +171,16 @@ impl PatternPage {
         count >= self.limit.0 || bytes >= self.limit.1
     }
 
-    /// Returns true if the response may have room for `entry`, after items of this count and cost.
+    /// Returns true if the response may have room for an item of `entry`. `earlier` is the count
+    /// and the cost of the preceding items.
     pub(super) fn has_room(&self, entry: u64, earlier: (usize, u64)) -> bool {
         entry <= self.bound && !self.is_full(earlier)
     }
 
-    /// Takes the next items of a topic, up to the first for which there is no room.
+    /// Adds the items that were read from a topic to the response, as far as they fit.
     pub(super) fn add_topic(&mut self, name: TopicName, items: Vec<Matched>) {
-        // The reader may stop anywhere in the response, so the topic stays due at its first item.
+        // The reader may stop anywhere in the response and ask again, so the topic returns to the
+        // agenda with the entry of its first item.
         let first = items.first().map(|item| item.entry);
         let first = first.filter(|entry| *entry <= self.search.horizon);
         match first {
@@ -182,7 +194,8 @@ impl PatternPage {
         let is_excused = self.search.after.excused_through().is_some();
         if let Some(reason) = item.loss() {
             self.search.last_loss = self.search.last_loss.max(Some((item.entry, reason)));
-            // A data loss is never hidden behind a gap with a harmless reason.
+            // A gap of the whole pattern may replace a topic's gap, except for a data loss, which
+            // must not be hidden behind a harmless reason.
             if reason != GapReason::DataLoss {
                 if is_excused {
                     return;
@@ -210,7 +223,7 @@ impl PatternPage {
         }
     }
 
-    /// Adds a gap for each deleted topic of which the reader lacks messages.
+    /// Adds a gap for each deleted topic that had messages that the reader has not received.
     fn add_deleted(&mut self, shard: &Shard) {
         for stone in shard.tombstones.after(self.after()) {
             if self.gaps.len() > MAX_GAPS {
@@ -237,7 +250,9 @@ impl PatternPage {
         } else if let Some(reason) = self.gaps.get(MAX_GAPS) {
             return Some((*reason, self.goal));
         }
-        // A gap beyond the goal cannot be owed, because a busy topic would push it on for ever.
+        // If a topic's gap ends beyond the reader's last wanted entry, report a gap of the whole
+        // pattern now. The reader might never reach the topic's gap, because each trim of a busy
+        // topic moves the gap to a later entry.
         let (entry, reason) = self.search.last_loss?;
         (entry > self.goal).then_some((reason, self.goal))
     }
@@ -247,7 +262,8 @@ impl PatternPage {
         if let Some(seek) = self.search.seek {
             return (self.search.finish_seek(seek, shard), self.search);
         }
-        // This comes last, so that it covers the topics that were removed during the search.
+        // Deleted topics are checked after all reads, to include topics that were deleted during
+        // the search.
         self.add_deleted(shard);
         let (gap, read_at) = (self.pattern_gap(shard), shard.applied().index);
         let (after, mut search) = (self.search.after, self.search);

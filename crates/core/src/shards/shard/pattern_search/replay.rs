@@ -1,7 +1,8 @@
 //! Where a replay starts, and which missing messages are gaps for its reader.
 //!
-//! A message that was gone at the baseline is no gap for `earliest`. Where a replica cannot tell when
-//! a message was removed, it reports the gap.
+//! A *replay* is a wildcard subscription that starts from `earliest` or from a time. Its *baseline* is the
+//! state of the shard when the replay began. A message that was gone at the baseline is no gap for
+//! `earliest`. Where a replica cannot tell when a message was removed, the replica reports the gap.
 
 use std::time::Duration;
 
@@ -20,12 +21,15 @@ use crate::shard::walk::Walk;
 use crate::shard::{Files, Header, Shard};
 use crate::topic::Topic;
 
-/// The search for the first matching message of a time or later. The reader stays at entry 0 until it
-/// is found, and then receives everything from there, so clocks that differ cannot cause holes.
+/// The search for the first matching message that was published at or after a given time.
+///
+/// The reader stays at entry 0 until the message is found. The reader then receives all later
+/// messages whatever their times, so differences between leaders' clocks cannot cause holes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seek {
     pub(super) time: ReplayTime,
-    /// The entry after which the reader starts, as far as the topics have been visited.
+    /// The entry after which the reader will start. The value falls as topics with earlier messages
+    /// are read.
     after: u64,
 }
 
@@ -39,11 +43,13 @@ impl Seek {
     }
 
     fn include(&mut self, entry: u64) {
-        // The first entry of a log has no messages.
+        // Start before `entry`, but not at 0, which would request another seek. Skipping entry 1 is
+        // safe, because the first entry of a log has no messages.
         self.after = self.after.min(entry.max(2) - 1);
     }
 
-    /// Includes a topic's first message of the time, or the gap that stands for it.
+    /// Moves the replay's start back to include the topic's first message at or after `self.time`,
+    /// or the gap for that message if it was trimmed.
     pub(super) fn visit<F: Files>(
         &mut self,
         source: &Source<'_, F>,
@@ -64,7 +70,8 @@ impl Seek {
 }
 
 impl Shard {
-    /// Returns the baseline of a replay that begins now.
+    /// Returns the shard's current state, by which a replay that begins now can later tell which
+    /// messages were already gone.
     pub fn baseline(&self) -> Baseline {
         Baseline {
             repaired: self.header.log_number(),
@@ -78,7 +85,8 @@ impl Shard {
 }
 
 impl PatternSearch {
-    /// Returns the response of a seek, which moves the reader once all topics have been visited.
+    /// Returns the response to a search for a replay's start. The response has no items, and moves
+    /// the reader to the start only once all topics have been read.
     pub(super) fn finish_seek(&mut self, mut seek: Seek, shard: &Shard) -> Matches {
         self.read_at = shard.applied().index;
         let mut matches = Matches {
@@ -98,7 +106,8 @@ impl PatternSearch {
             .filter(|stone| self.reports(shard, stone));
         deleted.for_each(|stone| seek.include(stone.newest_index));
         matches.through = self.after.advanced(seek.after, None);
-        // The times of a forgotten topic's messages are not known, apart from their minimum age.
+        // The messages of a forgotten topic are only known to be older than `forget_after`. Report
+        // a gap if the replay reaches back at least that far.
         let forgotten = shard.header.forgotten_index;
         let began_ms = self.replay.map_or(0, |replay| replay.baseline.running_ms);
         let age_ms = seek
@@ -116,7 +125,8 @@ impl PatternSearch {
         matches
     }
 
-    /// Returns true if a deleted topic with messages after the reader's place is a gap for it.
+    /// Returns true if the reader must get a gap for a deleted topic: the topic matches the
+    /// pattern, and was not already deleted when the reader's replay began.
     pub(super) fn reports(&self, shard: &Shard, stone: &Tombstone) -> bool {
         let was_gone = self.replay.is_some_and(|ShardReplay { baseline, .. }| {
             let is_later = stone.time_ms > baseline.running_ms
@@ -143,26 +153,26 @@ impl PatternSearch {
     }
 }
 
-/// Returns a time for which every topic of a pattern must be unused before it is forgotten.
+/// Returns a lower bound on how long a topic that matches `pattern` must be unused before it is forgotten.
 fn shortest_forget_after(rules: &RuleTable, pattern: &TopicPattern) -> Duration {
     let rows = rules.rows().iter().filter(|row| row.0.overlaps(pattern));
     rows.filter_map(|row| row.1.forget_after)
         .fold(RuleTable::FORGET_AFTER, Duration::min)
 }
 
-/// What a replica knows about a topic at the baseline of a replay from `earliest`.
+/// The facts from which a replica infers what a topic retained when a replay from `earliest` began.
 pub(super) struct Past<'a> {
     pub(super) header: &'a Header,
     pub(super) baseline: Baseline,
-    /// The extent as the row stores it.
+    /// The topic's extent as the row stores it, without the cuts that rules and time have made since.
     pub(super) stored: Extent,
-    /// Whether a command may have trimmed the topic since the baseline, or `None` if that is
-    /// unknown.
+    /// Whether a command may have trimmed the topic since the replay began, or `None` if that is unknown.
     pub(super) is_trimmed_since: Option<bool>,
 }
 
 impl Past<'_> {
-    /// Returns true if the topic's last trimmed message is known to have been gone at the baseline.
+    /// Returns true if the topic's last trimmed message is known to have been gone when the replay
+    /// began. The reader then needs no gap.
     pub(super) fn lacked<F: Files>(
         &self,
         source: &Source<'_, F>,
@@ -210,20 +220,22 @@ impl Past<'_> {
         let was_protected = offset.0.saturating_add(now.retain_last) > size.0.0;
         let may_be_released =
             was_protected && !is_unchanged && source.extent.trimmed_by(offset, &stamp).is_some();
-        // After `retain_last` was raised, fewer messages may be protected than it says.
+        // Take the number of protected messages from the extent. After the rule `retain_last` was
+        // raised, fewer messages may be protected than the rule says.
         let head = topic.history.head().offset;
         let retain_last = head.next().0.saturating_sub(source.extent.cuts.kept_from.0);
         if size.0 == head {
             then.retain_last = retain_last;
         }
-        // If retention has not removed the message, an earlier command has.
+        // If the retention rules would keep the message even now, a command trimmed the message. If no
+        // command has trimmed the topic since the replay began, the message was already gone then.
         let by_command = is_trimmed_since.is_some()
             && !exceeds(&Retention { retain_last, ..now }, (head, self.stored.bytes))
             && !may_be_released;
         Ok(by_command || exceeds(&then, size))
     }
 
-    /// Returns the topic's head at the baseline, and the cost of its messages up to there.
+    /// Returns the topic's head when the replay began, and the total cost of the messages up to that head.
     fn size<F: Files>(
         &self,
         source: &Source<'_, F>,

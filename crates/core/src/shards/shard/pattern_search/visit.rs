@@ -13,27 +13,27 @@ use crate::position::{Offset, Position};
 use crate::shard::{Files, Header, Shard};
 use crate::topic::{Row, Topic};
 
-/// The number of topics in one visit.
+/// The maximum number of topics that one [`Visit`] reads.
 const VISIT_STEP: usize = 128;
 
-/// Some topics of a shard as of one entry. It must be read with the files of that moment.
+/// A batch of topics for a search to read, copied from the shard as of one entry. The batch must be
+/// read with the files that the shard had at that entry.
 #[derive(Debug)]
 pub struct Visit {
     header: Header,
     written: Option<u64>,
-    /// The topics that remain, the next one last.
+    /// The unread topics, in reverse order so that the next topic can be popped.
     topics: Vec<Listed>,
-    /// Set for a replay from `earliest`.
+    /// The state of the shard when the reader began a replay from `earliest`, or `None` for other readers.
     baseline: Option<Baseline>,
 }
 
 #[derive(Debug)]
 struct Listed {
     name: TopicName,
-    /// `None` if the row is in the files.
+    /// The topic if it is in memory, or `None` if its row must be read from the files.
     resident: Option<Arc<Topic>>,
-    /// Whether a command may have trimmed the topic since the baseline, or `None` if that is
-    /// unknown.
+    /// Whether a command may have trimmed the topic since the replay began, or `None` if that is unknown.
     is_trimmed_since: Option<bool>,
 }
 
@@ -80,7 +80,8 @@ impl Visit {
                 Some(topic) => self.items(listed, topic, page, files, &mut bookmark, max_bytes),
                 None => Ok(Vec::new()),
             });
-            // A read that the cache cannot serve is repeated, and needs the bookmark again.
+            // Put the bookmark back before returning an error. A read that fails on a cache miss is
+            // repeated, and needs the bookmark again.
             page.put_bookmark(name.clone(), bookmark);
             let mut items = items?;
             // Injected bug: a row from a file has forgotten what was trimmed.
@@ -93,7 +94,7 @@ impl Visit {
         Ok(())
     }
 
-    /// Returns a topic whose row is not in memory.
+    /// Returns a topic that is not loaded, from the bookmark's cached row or else from `read_row`.
     fn filed_topic<E>(
         &self,
         bookmark: &mut Bookmark,
@@ -107,7 +108,8 @@ impl Visit {
         Ok(topic.inspect(|topic| bookmark.keep_row(self.written, topic, max_bytes)))
     }
 
-    /// Returns a topic's items after the reader's place, up to the first that does not fit the page.
+    /// Returns a topic's messages and gaps after the reader's place, up to and including the first
+    /// item that does not fit `page`.
     fn items<F: Files>(
         &self,
         listed: &Listed,
@@ -192,7 +194,8 @@ impl Visit {
     }
 }
 
-/// Extends a gap of lost messages by the next one, and returns true, if both are of one entry.
+/// Merges `next` into `last` if both are data-loss gaps of the same entry. Returns true if the gaps
+/// were merged.
 fn join_lost(last: &mut Matched, next: &Matched) -> bool {
     let lost = Some(GapReason::DataLoss);
     let joins = last.entry == next.entry && last.loss() == lost && next.loss() == lost;

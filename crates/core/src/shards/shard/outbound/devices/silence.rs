@@ -1,13 +1,18 @@
-//! Keeps restored devices from being notified, because their users may have logged out since the
-//! copy was made. A device's silence ends when it registers again, or when an operator releases all.
+//! Withholds notifications from devices that were restored from a copy of the shard, because their
+//! users may have logged out since the copy was made.
+//!
+//! Such a device is *silent* until it registers again, or until an operator releases all devices.
 
 use crate::push::device::DeviceId;
 use crate::shard::Shard;
 use crate::shards::shard::outbound::registry::Silence;
 
 impl Shard {
-    /// Silences all devices. `snapshot_ms` is when the copy was begun, if that is known. Unless an entry
-    /// calls this, it is only for the first replica of a new group. The cluster must have feature level 12.
+    /// Stops notifications to all current devices. `snapshot_ms` is the wall-clock time at which
+    /// the restored copy was begun, if known.
+    ///
+    /// Outside a log entry, only the first replica of a new raft group may call this function. The
+    /// cluster must have feature level 12.
     pub fn silence_devices(&mut self, snapshot_ms: Option<u64>) {
         if self.device_count() == 0 {
             return;
@@ -17,8 +22,9 @@ impl Shard {
             through_ms = through_ms.max(device.renewed_ms());
             registered_ms = registered_ms.max(device.registered_ms());
         }
-        // Devices that are still silent may lack the logouts since an earlier copy. And no copy is older than
-        // its newest registration.
+        // Find the time from which logouts may be lost. If devices are still silent from an earlier
+        // restore, keep the time of that restore's copy. Without a known time, use the newest
+        // registration, because the copy cannot be older.
         let copied_ms = self
             .devices_copied_ms()
             .or(snapshot_ms)
@@ -40,7 +46,8 @@ impl Shard {
         self.outbound.devices.silent_count()
     }
 
-    /// If any device is silent, returns the wall-clock time from which its logout may be lost.
+    /// Returns the wall-clock time from which a restore may have lost logouts, or `None` if no
+    /// device is silent.
     pub fn devices_copied_ms(&self) -> Option<u64> {
         let silence = self.outbound.devices.silence()?;
         (self.silent_devices() > 0).then_some(silence.copied_ms)
