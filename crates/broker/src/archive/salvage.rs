@@ -104,12 +104,12 @@ impl Archive {
         Ok(())
     }
 
-    /// Rebuilds the unreadable rows from their topics' stored messages or values. Returns the
-    /// number of rebuilt rows. This blocks.
+    /// Rebuilds the unreadable rows from their topics' stored messages or values. Returns the number of
+    /// rebuilt rows. `ended` returns the epoch of a name's last deletion. This blocks.
     ///
-    /// A rebuilt row has no rules of its own and no deletions, and its head may be too low, so the
-    /// caller must apply a `Repair` afterwards. It must also count the values again, of which some may
-    /// be missing or older. `ended` returns the epoch of a name's last deletion.
+    /// A rebuilt row lacks the topic's own rules and deleted offsets. Its head may be too low, so a
+    /// `Repair` must begin new epochs before the row is served. The caller must also count the values
+    /// again, because some may be missing or have fallen back to an older version.
     pub(crate) fn salvage_rows(
         self: &Arc<Self>,
         ended: &dyn Fn(&TopicName) -> Epoch,
@@ -282,9 +282,8 @@ fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
         ),
         Body::Deleted | Body::Lost => (0, 0, None),
     };
-    // Continue the earlier row's extent only if this message directly follows that row's head.
-    // Otherwise the extent begins here, because the messages before a missing offset were trimmed
-    // or are unreachable.
+    // `earlier` is the row that was rebuilt from the topic's older messages. If an offset is missing after
+    // its head, those messages were trimmed or are unreachable, so a new extent begins here.
     let extent = earlier.filter(|row| row.head == head.before());
     let extent = extent.map(|row| row.extent).unwrap_or_else(|| Extent {
         stream,

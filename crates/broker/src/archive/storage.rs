@@ -49,9 +49,9 @@ pub(crate) struct Storage {
     pub(crate) is_full: AtomicBool,
     /// Set when the records that a replica pulls from another replica do not fit on the disk.
     pub(crate) wants_room: AtomicBool,
-    /// Held during a merge, so that the node runs one merge at a time. Paced work never holds the
-    /// lock, because every shard would have to wait for the slow work before enforcing its disk
-    /// budget.
+    /// Held during a merge, so that the node runs one merge at a time. Paced work pauses without the lock,
+    /// or every shard would have to wait for it before enforcing its disk budget. The exception is
+    /// `accept_damage`, which holds the lock throughout its paced pulls.
     pub(crate) merging: tokio::sync::Mutex<()>,
     pub(super) transfers: Rate,
     scrubs: Rate,

@@ -191,7 +191,8 @@ impl Queue {
         }
     }
 
-    /// Like `take`, for a writer that is a task and uses the runtime's clock.
+    /// Waits until the writer has work, without blocking the thread. The wait ends after `IDLE_TIMEOUT` on
+    /// the runtime's clock, unless `may_sleep_indefinitely` is true and no job is queued.
     pub(super) async fn take_in_task(&self, may_sleep_indefinitely: bool) -> Work {
         let woken = async || match &self.wake_task {
             Some(task) => task.notified().await,

@@ -23,7 +23,8 @@ const CHECKS_PER_RESERVE: u64 = 16;
 pub(super) struct SpaceMonitor {
     pub(super) context: StoreContext,
     pub(super) dir: PathBuf,
-    /// A handle to the log's directory, unless the disk is private to this process.
+    /// A handle that reveals whether the log's directory has been removed or replaced. It is `None` if no
+    /// other process could do that.
     held: Option<HeldDir>,
     known: Mutex<Sample>,
 }

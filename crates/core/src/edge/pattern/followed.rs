@@ -207,8 +207,9 @@ impl<T> FollowedPatterns<T> {
         }
     }
 
-    /// Trims one tail by the amount by which all tails exceed their budget, but not below an equal
-    /// share. A busy pattern can thus use the room that idle ones do not need.
+    /// Trims one tail by the amount by which all tails exceed their budget, but not below an equal share. A
+    /// busy pattern can thus use the room that idle ones do not need. Whatever its share, the tail also
+    /// drops its expired matches, and keeps at most [`MAX_TAIL_BYTES`].
     fn trim(&mut self, number: u64, now: Duration) {
         let share = self.budget / self.cached.len().max(1) as u64;
         let excess = self.bytes.saturating_sub(self.budget);

@@ -64,8 +64,8 @@ pub struct Reader<T> {
     /// For a short poll, the head of each shard that the reader must reach. Other subscriptions
     /// have no goal.
     goal: Option<Vec<ShardPlace>>,
-    /// The start of this cluster's logs, where a cursor from another cluster restarts. It is `None`
-    /// once the client's cursor has been checked.
+    /// The start of this cluster's logs. A client whose cursor is from another cluster gets a gap and
+    /// restarts here. The field is `None` once the cursor is known to belong to this cluster.
     origin: Option<PatternPlace>,
     /// The shard whose page is being read.
     reading: Option<usize>,

@@ -67,7 +67,8 @@ pub struct Count {
 pub enum Next {
     /// Rewrite the files in which samples find dead messages.
     Reclaim,
-    /// The files are within the share, so a leader stops refusing publishes for [`Plan::Full`].
+    /// The files are within the share. If the leader refuses all publishes because an earlier count found
+    /// too many protected bytes ([`Plan::Full`]), end that refusal.
     ClearFull,
     /// Count the files. Then call [`Schedule::update_share`] and [`Round::on_count`].
     Count,

@@ -88,7 +88,7 @@ pub struct Header {
 /// The last repairs of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Repairs {
-    /// The highest `seconds` of any `Repair` command so far.
+    /// The latest time of any `Repair` command so far, in seconds since 2026-01-01.
     pub seconds: u64,
     /// The number of the current log. Each repair starts a new log, which may reuse the indexes of
     /// lost entries, so the cursors of wildcard subscriptions include this number.

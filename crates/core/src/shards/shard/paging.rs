@@ -110,7 +110,8 @@ impl Header {
         extent.unwrap_or_default()
     }
 
-    /// Returns true if a topic is never forgotten, because it has lasting values or the rule `retain_last`.
+    /// Returns true if a topic is never forgotten, because it has values that do not expire, or has the
+    /// rule `retain_last`.
     pub(super) fn keeps_for_ever(&self, name: &TopicName, topic: &Topic) -> bool {
         // Values expire only if the topic has ended and still has the rules `state` and
         // `end_after`. An upgrade or a deleted rule therefore drops no value.

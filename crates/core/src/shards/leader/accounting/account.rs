@@ -198,8 +198,8 @@ impl Account {
     pub(super) fn end_measurement(&mut self, now: Duration, order: &Order, finding: &Finding) {
         self.is_being_measured = false;
         (self.used, self.is_partial) = (finding.used, finding.is_partial);
-        // If the limits have changed during the measurement, the result must not justify a refusal.
-        // Under a higher limit, the shards may have reported only an upper bound of the usage.
+        // If the limits have changed during the measurement, clear `measured_at`, so that the result
+        // justifies no refusal. Far below the old limit, shards report only an upper bound of the usage.
         self.measured_at = (order.limits == self.limits).then_some(now);
         self.admitted = self.admitted.minus(order.covered);
         if !self.is_partial {

@@ -144,8 +144,8 @@ impl PushCursors {
 
     pub(super) fn repair(&mut self, epoch: Epoch) {
         for (topic, mut cursor) in self.shared.freeze() {
-            // Move the positions at which devices began to follow into the new epoch too. Otherwise
-            // the whole backlog would seem newer than every registration.
+            // A device gets only the messages after its position in `since`. Move those positions into the
+            // new epoch with the cursor, or devices would get messages from before they followed.
             let late = of_topic(&self.since, &topic).into_iter();
             for (device, since) in late.filter(|row| row.1.epoch == cursor.head.epoch) {
                 self.follow_since(&topic, device, Position { epoch, ..since });
@@ -204,8 +204,8 @@ impl Shard {
         rows.map(|(topic, cursor)| (topic, *cursor))
     }
 
-    /// Iterates in ID order over a topic's devices after `after`, each with its
-    /// [`Self::follows_since`].
+    /// Iterates in ID order over the devices that follow a topic and have an ID above `after`. Each comes
+    /// with the position above which it receives the topic's backlog.
     pub fn followers<'a>(
         &'a self,
         topic: &TopicName,

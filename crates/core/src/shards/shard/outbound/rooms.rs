@@ -30,7 +30,7 @@ impl Rooms {
     }
 
     fn members<'a>(&'a self, room: &TopicName) -> impl Iterator<Item = &'a MemberId> + use<'a> {
-        // The first row of the next room has no member, which ends the iteration.
+        // A room's keys are `(room, None)` and then one for each member, so the next `None` ends the room.
         let rows = self.0.iter_after(Some(&(room.clone(), None)));
         rows.map_while(|((_, member), ())| member.as_ref())
     }

@@ -47,7 +47,8 @@ impl Bookmarks {
         }
     }
 
-    /// Like [`Bookmark::advance`], for a topic that may have no bookmark.
+    /// Drops the messages up to the entry `after` from a topic's bookmark. Returns the entry of the next
+    /// message, or `None` if that is unknown or the topic has no bookmark.
     pub(super) fn advance(&mut self, name: &TopicName, after: u64) -> Option<u64> {
         let bookmark = self.by_topic.get_mut(name)?;
         self.bytes -= bookmark.bytes();

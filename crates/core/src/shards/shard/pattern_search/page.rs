@@ -16,7 +16,8 @@ const MAX_PAGE: (u32, u64) = (1_000, 1 << 20);
 /// The maximum number of topics' gaps for one response. With more gaps, the reader gets a single
 /// gap of the whole pattern instead.
 const MAX_GAPS: usize = 100;
-/// The least number of topics that `estimate_bound` plans for, however short the previous response was.
+/// `estimate_bound` ends a response where the Nth next topic is due. N is twice the number of items in the
+/// previous response, but at least this number if the request's limit allows.
 const MIN_TOPICS: usize = 16;
 
 /// The response that a search is collecting for one request.

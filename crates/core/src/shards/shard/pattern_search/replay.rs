@@ -85,8 +85,8 @@ impl Shard {
 }
 
 impl PatternSearch {
-    /// Returns the response to a search for a replay's start. The response has no items, and moves
-    /// the reader to the start only once all topics have been read.
+    /// Returns the response, without items, to a search for the entry at which a replay by time starts. The
+    /// reader moves there once all matching topics have been read, and until then must ask again.
     pub(super) fn finish_seek(&mut self, mut seek: Seek, shard: &Shard) -> Matches {
         self.read_at = shard.applied().index;
         let mut matches = Matches {
