@@ -200,8 +200,9 @@ impl View {
             next_node: new.next_node,
             next_replica: new.next_replica,
         };
-        // A shard ignores a repair whose time, in seconds, is not later than the shard's last
-        // repair. Add one second, in case the snapshot has a repair from the current second.
+        // Restored shards begin their new epochs through a repair with this time, in seconds. A shard
+        // ignores a repair that is not later than its previous one, so add a second in case the
+        // snapshot has a repair from the current second.
         view.begin_hold(repair_seconds(wall_ms) + 1, Some(source.snapshot_ms));
         if let Some(hold) = &mut view.hold {
             hold.unloaded = hold.missing.keys().copied().collect();

@@ -56,9 +56,9 @@ pub mod round;
 #[cfg(test)]
 mod tests;
 
-/// Returns the bytes that a shard may retain: the minimum, over its nodes, of the node's budget
-/// divided by its number of replicas. `default_budget` is assumed for nodes that have not reported
-/// a budget.
+/// Returns a shard's share of memory: the minimum, over its nodes, of the node's `history.budget`
+/// divided by its number of replicas. `default_budget` is assumed for nodes that have not reported a
+/// budget.
 #[must_use]
 pub fn share(view: &View, shard: ShardId, default_budget: u64) -> u64 {
     share_of(view, shard, &replica_counts(view), default_budget)

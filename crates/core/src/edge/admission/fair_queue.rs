@@ -20,7 +20,8 @@ pub struct Ticket {
     serial: u64,
 }
 
-/// The virtual time at which a flow is due, and a serial number that breaks ties.
+/// A flow's position in the order of service, lowest first: a value of the queue's counter of served
+/// cost (`virtual_time`), and a serial number that breaks ties.
 type Due = (u64, u64);
 
 #[derive(Debug)]
@@ -34,7 +35,8 @@ struct WaitingFlow {
 
 #[derive(Debug)]
 pub(super) struct FairQueue<T> {
-    /// The items with their costs.
+    /// The waiting items, each with its cost: the amount of its flow's fair share that serving the item
+    /// uses.
     items: BTreeMap<Ticket, (u64, T)>,
     flows: HashMap<FlowId, WaitingFlow, FixedState>,
     order: BTreeMap<Due, FlowId>,
@@ -121,8 +123,8 @@ impl<T> FairQueue<T> {
         self.serve(now, own.max_by_key(|ticket| ticket.serial)?)
     }
 
-    /// Removes an item, and reschedules the item's flow. The more the flow's next item costs, the later
-    /// the flow is due again.
+    /// Dequeues the item with this ticket, and moves the item's flow back in the order of flows. The
+    /// more the flow's next item costs, the further back the flow goes.
     fn serve(&mut self, now: Duration, ticket: Ticket) -> Option<(Ticket, T)> {
         let flow = ticket.flow;
         let due = self.flows.get(&flow)?.due;

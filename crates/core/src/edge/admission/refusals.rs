@@ -22,8 +22,10 @@ const REFUSED_FOR: Duration = Duration::from_secs(10);
 /// The most flows with late requests that are tracked. The requests of further flows are not refused
 /// early, and may wait for the whole of [`BURST`].
 const MAX_LATE_FLOWS: usize = 16_384;
-/// How many of a flow's requests are spared from refusal when they became late while waiting for a
-/// turn. The number exceeds the connections that a modest backend opens during one spike of load.
+/// A publish request can become overdue while it waits for the CPU, before the node has read it.
+///
+/// This many such requests of each flow are not refused on arrival at a window. The number exceeds the
+/// connections that a modest backend opens during one spike of load.
 const FEW_UNREAD: u32 = 64;
 /// The shortest retry delay. An earlier retry would find the queue just as full.
 const MIN_RETRY_MS: u64 = 250;
@@ -69,8 +71,8 @@ pub(super) struct LateFlows(HashMap<FlowId, Late, FixedState>);
 struct Late {
     since: Duration,
     forget_at: Duration,
-    /// The number of the flow's requests that were due for refusal before they asked for a place,
-    /// because they had waited so long for a turn.
+    /// The number of the flow's requests that were already overdue when they asked for a place, after
+    /// waiting for the CPU. Such requests are refused at once when this number exceeds [`FEW_UNREAD`].
     unread: u32,
 }
 
@@ -108,8 +110,11 @@ impl LateFlows {
         refuses
     }
 
-    /// Like [`refuses`](Self::refuses), for a request that has so far waited only for a turn. A flow
-    /// with few such late requests is not refused, because other flows have caused the delay.
+    /// Like [`refuses`](Self::refuses), for a request that has waited for the CPU and only now asks for
+    /// a place.
+    ///
+    /// A flow's first [`FEW_UNREAD`] such refusals are waived, because a flow with so few requests has
+    /// not caused the delay.
     pub(super) fn refuses_unread(
         &mut self,
         now: Duration,
@@ -135,7 +140,8 @@ pub struct Overloaded {
 }
 
 impl Overloaded {
-    /// The refusal with the shortest retry delays.
+    /// A refusal that tells the client to retry within a second, which is the shortest range of retry
+    /// delays.
     pub const BRIEFLY: Self = Self {
         spread_ms: RETRY_SPREAD_MS.0,
     };
@@ -163,8 +169,9 @@ impl Demand {
         self.admitted += 1;
     }
 
-    /// Records and returns a refusal. Retries are spread over about the time that the stage needs to
-    /// serve all waiting and recently refused requests.
+    /// Counts a refusal and returns it. The refusal's random retry delay spreads the clients' retries
+    /// over about the time that the stage needs to serve the `waiting` requests and the recently
+    /// refused ones.
     pub(super) fn refuse(&mut self, now: Duration, wait: Wait, waiting: usize) -> Overloaded {
         self.age(now);
         self.refused += 1;

@@ -6,15 +6,16 @@
 //! A *tick* is one call of `Windows::tick`, every 25 ms. The *quota* is the number of waiting sessions
 //! that may open in a tick.
 
-/// After this many ticks in which no session has opened, one session opens anyway, so that slow reads
-/// cannot lock out all new clients.
+/// New sessions wait while reads are slow. After this many ticks of 25 ms in which no session has
+/// opened, one session opens anyway, so that slow reads cannot lock out all new clients.
 const MAX_CLOSED_TICKS: u32 = 8;
 /// The upper bound for the number of sessions that may open in a tick. No node can open that many.
 const MAX_PER_TICK: usize = 4_096;
-/// The number of sessions that may open in the first tick. One core can serve slightly more.
+/// The number of waiting sessions that may open in each tick of 25 ms, until the gate has adapted this
+/// rate to the load. One core can serve a slightly higher rate.
 const INITIAL_PER_TICK: usize = 4;
 
-/// The number of waiting sessions that may open in a tick.
+/// An adaptive rate limit on opening the sessions that wait while reads are slow.
 #[derive(Debug)]
 pub(super) struct SessionGate {
     quota: usize,
@@ -40,8 +41,8 @@ impl SessionGate {
         self.closed_ticks >= MAX_CLOSED_TICKS
     }
 
-    /// Adapts the number of sessions that may open in the next tick. The number rises by an eighth if
-    /// `opened` has reached it, and otherwise falls by a quarter.
+    /// Adapts the quota of sessions that may open in a tick, given that `opened` sessions opened in
+    /// this tick. The quota rises by an eighth if it was used up, and otherwise falls by a quarter.
     pub(super) fn on_tick(&mut self, opened: usize) {
         let next = match opened >= self.quota {
             true => self.quota + self.quota.div_ceil(8),

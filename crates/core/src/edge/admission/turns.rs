@@ -27,7 +27,9 @@ const AVERAGED_TURNS: u32 = 64;
 #[derive(Debug)]
 pub struct Turns<T> {
     classes: [ClassQueue<T>; Class::ALL.len()],
-    /// The `served` time of the class that was chosen last.
+    /// The CPU time ([`ClassQueue::served`]) that the most recently chosen class had received when it
+    /// was chosen. A class that was idle resumes from this value, and so gets no credit for its idle
+    /// time.
     virtual_time: Duration,
 }
 
@@ -78,9 +80,9 @@ impl<T> Turns<T> {
     pub fn budget(&self, others: Duration) -> Duration {
         let equal = others.clamp(BUDGET.0, BUDGET.1);
         let waits = |class| !self.queue(class).is_empty();
-        // The time budget doubles while publishes wait and no read or catch-up does. Publishers can
-        // then fill their windows, which makes log entries large. Brokers would otherwise spend the
-        // spare time on many small entries.
+        // Give client tasks twice the time if publishes are waiting and no read or catch-up is. More
+        // messages then reach the brokers at once, so the brokers write a few large log entries instead
+        // of many small ones.
         match waits(Class::Publish) && !waits(Class::Read) && !waits(Class::CatchUp) {
             true => 2 * equal,
             false => equal,
@@ -104,7 +106,8 @@ impl<T> Turns<T> {
         queue.tasks.push(now, flow, since, 1, task)
     }
 
-    /// Removes the tasks of the next pass, which are expected to take `budget` together.
+    /// Dequeues and returns the tasks to run in the next pass. Tasks are added until their estimated
+    /// CPU time reaches `budget`.
     pub fn next_pass(&mut self, now: Duration, mut budget: Duration) -> Vec<T> {
         let mut tasks = Vec::new();
         while !budget.is_zero()

@@ -19,8 +19,9 @@ const MIN_LIMIT: u64 = 64;
 const CONTENDED_MIN_LIMIT: u64 = 8;
 /// A flow is light while it has at most this weight in a window.
 const LIGHT: u64 = 8;
-/// The initial limit of a window for calls to one node. A cluster of three nodes has nine publish
-/// windows, and completes nine times this weight in about one target, even on one shared core.
+/// The initial limit of a window for calls to one node. The value suits even a slow cluster: three
+/// nodes that share one core can complete a full window from each node to each leader in about one
+/// target.
 const INITIAL_LIMIT: u64 = 128;
 /// The highest limit of a window. The value is half of the backlog at which a leader stops reading from
 /// an edge's link.
@@ -205,8 +206,10 @@ impl Window {
         }
     }
 
-    /// Records a response, and adapts the limit if a round has ended. The mean response time
-    /// decides, because the fastest response may come from an idle shard of the same leader.
+    /// Records a response, and adapts the limit if a round has ended.
+    ///
+    /// The limit follows the round's mean response time. The minimum would hide a queue, because a busy
+    /// leader may also have an idle, fast shard.
     pub(super) fn on_response(&mut self, now: Duration, response: Response, sessions_wait: bool) {
         let sent = response.sent;
         if response.needed_majority {
@@ -220,8 +223,8 @@ impl Window {
         }
         let (mean, peak) = (round.total_time / round.responses, round.peak);
         let target = match self.stage == Stage::Bulk {
-            // Large requests get a longer target, because submitting one request may take a few round
-            // trips. Admitting more requests than meet this target would only slow each request down.
+            // The window for large publish requests aims at a longer response time, because submitting
+            // all messages of one request may take a few round trips.
             true => self.target * 4,
             false => self.baseline.target(self.target),
         };

@@ -179,8 +179,8 @@ impl<T> Windows<T> {
         Entry::Waiting(ticket)
     }
 
-    /// Returns a refusal for a read that has timed out, if overload may be the cause. Overload is
-    /// assumed if requests wait at any stage that is not for publishes.
+    /// Decides whether a read that has timed out is reported as overload. Returns a refusal if requests
+    /// are queued at any stage outside [`Class::Publish`], and otherwise `None`.
     pub fn refuse_if_queued(&mut self, now: Duration) -> Option<Overloaded> {
         let mut stages = self.stages.iter_mut();
         let (_, queue) = stages
@@ -195,8 +195,8 @@ impl<T> Windows<T> {
         }
     }
 
-    /// Shrinks a place to the load `kept`, which makes room for the next messages of the same
-    /// stream.
+    /// Releases all of a place except the load `kept`. A publish stream that has waited gets one place
+    /// for several messages, and shrinks that place to make room for the messages after the first.
     pub fn reduce(&mut self, place: &mut Place, kept: Load) {
         if let Some(queue) = self.stages.get_mut(&place.stage) {
             queue.window.reduce(place, kept);

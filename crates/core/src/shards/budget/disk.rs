@@ -51,9 +51,11 @@ pub struct File {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     Propose(Command),
-    /// Propose [`Command::Cut`] for the topics that [are under](Tenants::is_under) the prefix and
-    /// [may lose](Extent::may_lose_below) a message. Those topics can be too many to list in a
-    /// plan.
+    /// Trim the messages before the log entry `entry` in the topics that [are under](Tenants::is_under)
+    /// `prefix`.
+    ///
+    /// The topics can be too many to list in a plan, so the leader finds those that [may
+    /// lose](Extent::may_lose_below) a message, and proposes [`Command::Cut`] for them.
     CutPrefix {
         prefix: String,
         entry: u64,
@@ -99,7 +101,8 @@ pub struct Contents {
 struct Mark {
     stream: Epoch,
     through: Offset,
-    /// The size that the topic has afterwards, for [`Command::Shrink`].
+    /// The total message cost that the topic may retain after the trim. [`Command::Shrink`] takes this
+    /// size instead of an offset.
     bytes: u64,
 }
 
@@ -146,7 +149,7 @@ impl Tally {
     }
 
     /// Starts counting the next topic in name order. Call this for topics without messages too.
-    /// `extent` must include all cuts that are in effect at the checkpoint.
+    /// `extent` must already reflect every trim that applies to the topic at the checkpoint.
     pub fn begin_topic(&mut self, name: &TopicName, head: Offset, extent: &Extent, row_bytes: u64) {
         self.planner.begin_topic(name);
         // The cost of the topic's values stands in for their size on disk. The estimate is close enough
@@ -177,8 +180,8 @@ impl Tally {
             age: kept.stamp.entry,
             bytes: kept.bytes,
             messages: u64::from(!kept.is_deleted),
-            // A single topic can be cut only at a mark. The topic's newest message gets no mark, so the
-            // message is removed only when a whole prefix is trimmed by age.
+            // Give the topic's newest message no mark, so that a cut of this topic alone cannot remove
+            // the message. Only a cut by age, of a prefix or of the whole shard, can remove it.
             mark: (kept.offset < topic.head).then_some(mark),
         });
     }

@@ -13,8 +13,9 @@ mod tests;
 pub struct Held {
     pub topic: TopicName,
     pub bytes: u64,
-    /// The stream's place in the order by age. The longer the stream's oldest message has stayed the
-    /// same, the lower the value.
+    /// The stream's rank by age, which decides the order of trimming among small streams. The stream
+    /// whose oldest message has been its oldest for the longest time has the lowest rank, and is
+    /// trimmed first.
     pub turn: u64,
 }
 
@@ -27,7 +28,8 @@ pub struct Trims {
     pub heaviest: Option<String>,
 }
 
-/// The index of a stream, and the bytes that it drops.
+/// A point at which a stream can be cut: the stream's index in the input of [`choose_trims`], and the
+/// number of bytes that the stream loses by a cut at that point.
 type Mark = (usize, u64);
 
 /// Chooses how to free about `bytes` from streams that are sorted by topic.
@@ -35,7 +37,8 @@ pub fn choose_trims(streams: &[Held], bytes: u64, share: u64, tenants: &Tenants)
     let mut planner: Planner<Mark> = Planner::new(share, tenants.clone());
     for (at, stream) in streams.iter().enumerate() {
         planner.begin_topic(&stream.topic);
-        // The sizes of the messages are not known here, so the stream is divided into equal pieces.
+        // Only the stream's total size is known here. Give the planner pieces of about one step each in
+        // place of the real messages, so that it can trim a part of the stream.
         let mut added = 0;
         while added < stream.bytes {
             let piece = planner.step_bytes().clamp(1, stream.bytes - added);

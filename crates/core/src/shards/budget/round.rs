@@ -14,8 +14,11 @@ mod tests;
 /// The shortest pause after a round. Without a minimum, a small shard, which is quick to count, would
 /// be counted almost continuously.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
-/// The pause after a round is extended by N times the time spent on reclaiming and counting. A count
-/// reads every file, so a shard that stays full should spend at most a tenth of its time on counts.
+/// The pause after a round is [`MIN_PAUSE`] plus this factor times the duration of the round's
+/// reclaiming and counting.
+///
+/// A count reads every file, so a shard that stays full should spend at most a tenth of its time on
+/// counts.
 const PAUSE_FACTOR: u32 = 10;
 /// The *slack* is the growth of the files that is tolerated without a count: 1/N of the share.
 ///
@@ -39,7 +42,8 @@ pub struct Status {
     pub is_held: bool,
 }
 
-/// What a leader asks of a round. A follower passes the default value, which asks for nothing.
+/// A leader's reasons to run a round that would otherwise be skipped. A follower passes the default
+/// value, which has no such reason.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Needs {
     /// True if the leader needs a count to correct its estimate of the protected bytes, even if the
@@ -72,12 +76,13 @@ pub enum Next {
     ClearFull,
     /// Count the files. Then call [`Schedule::update_share`] and [`Round::on_count`].
     Count,
-    /// Report the result of the count to the leader's pools, which decide whether to refuse publishes.
+    /// Pass the result of the count to the shard's leader, which uses the result to decide whether to
+    /// refuse publishes for lack of space.
     RecordCount {
         /// True if all publishes must be refused, for [`Plan::Full`].
         is_full: bool,
-        /// The total file size that may remain after reclaiming and trimming, or `u64::MAX` if the size
-        /// is unknown.
+        /// The size to which this round is expected to bring the shard's files, at most. The value is
+        /// `u64::MAX` if a damaged file makes that size unknown.
         kept: u64,
     },
     /// Rewrite the counted files with these indexes.
@@ -130,12 +135,14 @@ impl Schedule {
         self.share
     }
 
-    /// Records that a `Floor` which trims this many messages is about to be proposed.
+    /// Records that a `Floor` command, which trims all topics below the log entry `floor`, is about to
+    /// be proposed. `messages` is the number of messages that the command would trim.
     pub fn on_floor_proposed(&mut self, floor: u64, messages: u64) {
         self.uncertain = Some(UncertainFloor { floor, messages });
     }
 
-    /// Records that the proposal of a `Floor` has succeeded. The caller reports the trimmed messages.
+    /// Records that the proposed `Floor` command has succeeded. The caller itself reports how many
+    /// messages the command trimmed, so [`Self::take_unreported`] must not return that number again.
     pub fn on_floor_confirmed(&mut self) {
         self.uncertain = None;
     }
@@ -163,7 +170,7 @@ enum Phase {
     ReclaimedAfterTrim {
         capacity: u64,
     },
-    /// The round is over, unless the result of a count arrives.
+    /// The round has no next step: it has either finished, or waits for [`Round::on_count`].
     Idle,
 }
 

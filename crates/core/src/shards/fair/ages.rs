@@ -3,8 +3,11 @@
 //! The sums are exact, but a span covers more ages the further it is from the oldest piece. Once
 //! the older spans have been trimmed, the next plan therefore splits a wide span into narrow ones.
 
-/// The distance of an age from the oldest is rounded to this many significant bits. The oldest
-/// 2,048 ages thus have a span each, and every doubling of the distance adds about 1,024 spans.
+/// The precision with which pieces are grouped into spans: the number of significant bits kept of the
+/// difference between a piece's age and the oldest age.
+///
+/// The oldest 2,048 ages thus have a span each, the next 2,048 have a span for every two ages, and so
+/// on.
 const DISTANCE_BITS: u32 = 11;
 /// Spans are sorted and joined whenever their number has doubled, which spreads the cost of sorting.
 /// Adding a span never starts a sort while there are fewer than this many spans.
@@ -30,11 +33,12 @@ impl AgeSpan {
         self.messages += other.messages;
     }
 
-    /// Returns true if `other` overlaps this span or rounds to the same age. `other` must not begin
-    /// before this span.
+    /// Returns true if the two spans are close enough in age to be merged: they overlap, or fall in the
+    /// same bucket of ages. `other` must not begin before this span.
     ///
-    /// Ages are rounded to multiples of a power of two. The ranges for different values of `oldest`
-    /// therefore contain each other, and never overlap partly.
+    /// Buckets get wider with their distance from `oldest`, the age of the oldest piece. Buckets are
+    /// aligned to powers of two, so buckets that were computed for different values of `oldest` never
+    /// overlap partly.
     pub(super) fn is_near(&self, other: &Self, oldest: u64) -> bool {
         let distance = self.first.saturating_sub(oldest);
         let shift = (u64::BITS - distance.leading_zeros()).saturating_sub(DISTANCE_BITS);
@@ -42,11 +46,12 @@ impl AgeSpan {
     }
 }
 
-/// The spans of many topics.
+/// A histogram of the pieces of many topics by age. Each bucket is an [`AgeSpan`].
 #[derive(Debug, Default)]
 pub(super) struct Ages {
     spans: Vec<AgeSpan>,
-    /// The number of spans after they were last joined.
+    /// The length of `spans` just after spans of similar ages were last merged. [`Self::add`] does not
+    /// merge again until the length has doubled.
     joined: usize,
     bytes: u64,
 }
@@ -73,8 +78,10 @@ impl Ages {
         other.spans.into_iter().for_each(|span| self.add(span));
     }
 
-    /// Removes and returns the oldest spans, until at most `bytes` are left. No two spans share an
-    /// age afterwards, so a cut by age takes exactly the bytes that were counted.
+    /// Removes and returns the oldest spans, until at most `bytes` are left.
+    ///
+    /// Overlapping spans are merged first, so every returned piece is older than every remaining piece,
+    /// and a cut by age can separate them.
     pub(super) fn take_oldest(&mut self, bytes: u64) -> Vec<AgeSpan> {
         if self.bytes <= bytes {
             return Vec::new();

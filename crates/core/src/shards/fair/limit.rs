@@ -7,8 +7,11 @@ use super::usage::{Fill, Pool, Usage};
 /// The heavy branches are found among about this many holders, which bounds the cost of a search.
 const SAMPLES: u64 = 4_096;
 
-/// The limit of a pool. The methods take the amount in use, and a function `holders` that returns
-/// names with their amounts. `holders` is called only at the limit, and rarely.
+/// Enforces a pool's limit, and refuses the prefix that fills the pool before other names.
+///
+/// The caller tracks the pool's contents. It passes the amount in use, and a function `holders` that
+/// lists names with their amounts. `holders` is called only when the pool is full and the cached heavy
+/// branches are outdated.
 #[derive(Clone, Debug, Default)]
 pub struct PrefixLimit {
     pub(super) limit: u64,
@@ -56,8 +59,8 @@ impl PrefixLimit {
         self.reserve.usage(pool, fill)
     }
 
-    /// Chooses the limit so that the prefix which fills the pool is refused once the pool's usage is
-    /// `used` or more. The limit is at least `least`.
+    /// Sets the limit so that the pool refuses its heaviest prefix once the total usage reaches `used`.
+    /// The limit is never set below `least`.
     pub(super) fn stop_at<'a, I>(&mut self, used: u64, least: u64, holders: impl FnOnce() -> I)
     where
         I: IntoIterator<Item = (&'a str, u64)>,
@@ -75,8 +78,9 @@ impl PrefixLimit {
         let limit = self.limit;
         let fill = Fill { used, limit };
         if self.reserve.is_outdated(fill) {
-            // Sample the holders: skip a small holder, and add its amount to the next holder. A million
-            // small holders then cost little more than one scan.
+            // Reduce the holders to a weighted sample, so that the search for heavy branches stays
+            // cheap. Amounts add up in `carried`, and the holder at which the sum exceeds `limit /
+            // SAMPLES` is sampled with that sum.
             let mut carried = 0;
             let sample = holders().into_iter().filter_map(move |(name, held)| {
                 carried += held;

@@ -28,9 +28,11 @@ struct State {
 #[derive(Clone, Copy, Debug, Default)]
 struct Held {
     amount: u64,
-    /// The part of `amount` that was added although the pool would have refused the topic. For example,
-    /// a member list must grow with every member that joins. Admission does not count the overdraft as
-    /// used, so that the overdraft cannot exhaust the reserve of other topics.
+    /// The part of `amount` that was added while the pool was refusing the topic.
+    ///
+    /// Some growth cannot be refused: a member list, for example, must include every member that has
+    /// joined. Checks against the limit ignore this part, so that it cannot use up the reserve of other
+    /// topics.
     overdraft: u64,
 }
 
@@ -82,8 +84,8 @@ impl NodePool {
         self.lock().limit.limit = limit;
     }
 
-    /// Sets the limit so that the prefix which fills the pool cannot grow further, while other names
-    /// can still use the reserve. The limit is at least `least`.
+    /// Sets the limit so that the pool refuses its heaviest prefix from the current usage on, while
+    /// other names can still use the reserve. The limit is never set below `least`.
     pub fn stop_growth(&self, least: u64) {
         let state = &mut *self.lock();
         let (used, topics) = (state.total.amount - state.total.overdraft, &state.topics);

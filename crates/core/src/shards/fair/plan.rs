@@ -22,7 +22,8 @@ pub enum Reach<M> {
     All { below: u64 },
 }
 
-/// What one branch loses in a trim. `messages` excludes the messages that earlier cuts have removed.
+/// What one branch loses in a trim. `messages` is the number of messages lost, without those that an
+/// earlier cut of the same plan removes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut<M> {
     pub reach: Reach<M>,
@@ -54,8 +55,8 @@ pub(super) enum Owner {
     Prefix(String),
 }
 
-/// A large branch or the root. Its bytes and steps exclude the bytes and steps that the plan lists for
-/// large branches further down.
+/// A plan's record of a large branch or of the root. No byte is in two records: a record omits the
+/// bytes that the records of the large branches below it contain.
 #[derive(Debug)]
 pub(super) struct Branch<M> {
     pub(super) owner: Owner,
@@ -103,8 +104,9 @@ impl<M: Copy> Plan<M> {
         let mut taken: BTreeMap<usize, TrimStep<M>> = BTreeMap::new();
         let mut freed = 0;
         for (at, step) in self.order((0..self.branches.len()).collect(), 0) {
-            // The first step may exceed `most` even if the step is divisible. Otherwise nothing would
-            // be trimmed, and the next plan would begin with the same step.
+            // While fewer than `least` bytes are freed, a step may take the total above `most` in two
+            // cases. The step is the first, so stopping would trim nothing. Or no later plan could
+            // split the step.
             let may_exceed = freed < least && (freed == 0 || !step.is_divisible());
             if freed + step.span.bytes > most && !may_exceed {
                 break;
@@ -134,8 +136,9 @@ impl<M: Copy> Plan<M> {
         all.filter(|(_, bytes)| *bytes > 0)
     }
 
-    /// Returns the steps of the branches `members` in the order of trimming. The paths of these
-    /// branches agree in their first `depth` parts.
+    /// Returns the steps of one subtree of names, in the order of trimming. `members` are the indexes
+    /// of the subtree's branches in `self.branches`, and `depth` is the subtree's distance from the
+    /// root.
     fn order(&self, members: Vec<usize>, depth: usize) -> Vec<BranchStep<'_, M>> {
         let mut children: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         let mut own = Vec::new();
@@ -157,8 +160,8 @@ impl<M: Copy> Plan<M> {
         // The sort key of a step is the size that its child branch has just before the step. In
         // descending order, each step therefore trims the child that is largest at that moment.
         by_size.sort_by_key(|(size, _)| Reverse(*size));
-        // Merge the steps by age, because several branches can have the same path. For example, the
-        // presence events below `$events.t.` have the path of `t.`.
+        // Sort the steps that belong to this path itself, oldest first. They can come from several
+        // branches, because a presence prefix such as `$events.t.` has the same path as `t.`.
         own.sort_by_key(|(_, step)| step.span.first);
         let of_children = by_size.into_iter().map(|(_, step)| step);
         of_children.chain(own).collect()

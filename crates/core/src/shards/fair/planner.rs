@@ -20,11 +20,14 @@ const MAX_SHARES: u64 = 16;
 /// A large branch is trimmed in steps of about 1/N of the pool. Smaller steps would be more exact,
 /// but a plan keeps all its steps in memory.
 const STEP_DIVISOR: u64 = 4_096;
-/// A prefix with only one topic is large only above 1/N of the share.
+/// A prefix with only one topic is large only above 1/N of the share, instead of the usual 1/256.
 ///
-/// Otherwise topics such as `doc.N.body`, with one big message each, would be trimmed by size, and the
-/// newest message could go first. The threshold is below the margin that I1 leaves: after a trim, a
-/// flood holds at least 7.5 % of the share more than all other topics together.
+/// Large siblings are trimmed by size and not by age. With the usual threshold, the newest of many
+/// topics such as `doc.1.body` and `doc.2.body`, with one big message each, could therefore be trimmed
+/// first.
+///
+/// The threshold must stay below 7.5 % of the share. Where I1 applies, a trimmed flood still exceeds
+/// all its neighbours together by that margin.
 const LONE_DIVISOR: u64 = 16;
 
 /// A part of a topic that can be trimmed, such as a message.
@@ -41,13 +44,14 @@ pub struct Piece<M> {
     pub mark: Option<M>,
 }
 
-/// The contents of a branch that are not part of any step yet. The contents are added to the parent
-/// branch once all topics of the branch have been counted.
+/// The totals of a branch that is being counted, and the branch's pieces that are not in any step yet.
+/// Both are added to the parent branch once all topics of the branch have been counted.
 #[derive(Debug, Default)]
 struct Rest {
     topics: u64,
     protected: u64,
-    /// The part of `protected` that is not yet recorded in any [`Branch`] of the plan.
+    /// The protected bytes that no large branch further down has recorded in the plan. The nearest
+    /// large branch or the root records them, so that the plan lists each protected byte exactly once.
     unlisted: u64,
     ages: Ages,
 }
@@ -67,7 +71,8 @@ pub struct Planner<M> {
     tenants: Tenants,
     counted: u64,
     current: Option<Current<M>>,
-    /// The prefixes of the current topic, the shortest first.
+    /// The prefixes of the topic that is being counted, the shortest first. Each prefix has the
+    /// contents that have been counted under it and are not yet in a step.
     open: Vec<(String, Rest)>,
     root: Rest,
     branches: Vec<Branch<M>>,
@@ -200,7 +205,8 @@ impl<M: Copy> Planner<M> {
         self.give_to_parent(topic.name.as_str(), rest);
     }
 
-    /// Turns all but the newest `left` bytes into steps.
+    /// Removes the oldest pieces from `ages` until at most `left` bytes remain, and returns the removed
+    /// pieces as steps, oldest first.
     fn steps_by_age(&self, ages: &mut Ages, left: u64) -> Vec<TrimStep<M>> {
         let mut steps = Vec::new();
         for span in ages.take_oldest(left) {
@@ -234,7 +240,8 @@ impl<M: Copy> Planner<M> {
     }
 }
 
-/// Appends a step, or merges it into the last step if both have at most `max_bytes` together.
+/// Appends `step` to `steps`, or merges it into the last step if the merged size is at most
+/// `max_bytes`.
 fn push_step<M>(steps: &mut Vec<TrimStep<M>>, step: TrimStep<M>, max_bytes: u64) {
     match steps.last_mut() {
         Some(last) if last.span.bytes + step.span.bytes <= max_bytes => {

@@ -23,8 +23,8 @@ const PARTS: u64 = 4;
 const PART_DIVISOR: u64 = 8;
 /// The search for heavy branches is repeated once the pool's contents have changed by 1/N of the limit.
 ///
-/// A search is too slow to run for every request. At this interval, the amounts are outdated by only a
-/// quarter of the room that I2 promises the neighbours of a flood.
+/// A search is too slow to run for every request. The error from an outdated search stays well below
+/// the eighth of the limit that I2 promises the neighbours of a flood.
 const REFRESH_DIVISOR: u64 = 32;
 
 /// Why a pool has refused a name. The `Display` text is appended to the detail of the client's error.
@@ -62,8 +62,8 @@ pub struct Reserve {
     heavy: Heavy,
     /// The fill of the pool when the heavy branches were found.
     found_at: Option<Fill>,
-    /// The amount admitted since `found_at`. The holders can change by this much while the fill
-    /// stays the same, because other names release what they hold.
+    /// The amount admitted since the heavy branches were last computed. The total usage alone cannot
+    /// show that they are outdated, because one prefix may grow while another shrinks.
     admitted: u64,
 }
 
@@ -80,8 +80,8 @@ impl Reserve {
         limit.saturating_add(limit / PART_DIVISOR * PARTS.saturating_sub(depth as u64))
     }
 
-    /// Returns the limit with which the deepest heavy branch is refused once the pool's usage is
-    /// `used`.
+    /// Returns the pool limit that makes refusals begin at the usage `used`, for the names with the
+    /// most heavy branches on their path. This function is the inverse of [`Self::bound`].
     pub(super) fn limit_that_stops_at(&self, used: u64) -> u64 {
         let parts = PARTS.saturating_sub(self.heavy.depth() as u64);
         used.saturating_mul(PART_DIVISOR) / (PART_DIVISOR + parts)
@@ -125,8 +125,8 @@ impl Reserve {
         Ok(())
     }
 
-    /// Like [`Self::admit`], but the names with the highest number of heavy branches on their path may
-    /// not use the reserve at all. A flood is therefore refused at the limit itself.
+    /// A stricter form of [`Self::admit`] that refuses a flood as soon as the pool reaches its limit. A
+    /// name may use the reserve only if its path has fewer heavy branches than some other path.
     pub(crate) fn admit_lighter(
         &mut self,
         name: &str,

@@ -68,7 +68,8 @@ impl Tenants {
         Self::new(rows.iter().map(|row| row.pattern.topics()))
     }
 
-    /// Makes every topic a child of the root, for a shard that cannot trim by prefix.
+    /// Returns a flat tree of names, in which every topic is a child of the root. A shard uses this
+    /// tree while its feature level is too low for trims by prefix.
     pub fn each_topic() -> Self {
         Self {
             is_flat: true,

@@ -36,7 +36,8 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Sets the declared tenants, which count from the next search for heavy branches.
+    /// Sets the declared tenants. The cached heavy branches reflect the change only once they are
+    /// recomputed.
     pub fn set_tenants(&mut self, tenants: Tenants) {
         self.tenants = tenants;
     }
@@ -56,16 +57,18 @@ impl Traffic {
 
     /// Returns the amount by which a message of this topic may exceed a pool's `limit`.
     ///
-    /// The topic gets an eighth of the limit for each heavy branch that is not on the topic's path.
-    /// Only the first four levels of the tree of names count.
+    /// The topic gets an eighth of the limit for each heavy branch that is not on its path, within the
+    /// first four levels of names. If `t.` and `t.noisy.` are heavy, `t.noisy.1` gets nothing,
+    /// `t.quiet.chat` gets one eighth, and `news` gets two.
     pub fn headroom(&mut self, topic: &TopicName, limit: u64) -> u64 {
         self.refresh();
         let depth = self.heavy.above(topic.as_str()).count();
         Reserve::bound(limit, depth) - Reserve::bound(limit, self.heavy.depth())
     }
 
-    /// Returns the branch by which a client's publishes are grouped for fair queueing: the topic's
-    /// longest heavy branch, or else the topic's declared tenant.
+    /// Returns the longest heavy branch on the topic's path, or else the prefix of the topic's declared
+    /// tenant. The admission queue treats one client's publishes to different such branches as separate
+    /// flows.
     pub fn prefix<'a>(&mut self, topic: &'a TopicName) -> Option<&'a str> {
         self.refresh();
         let heavy = self.heavy.above(topic.as_str()).last();

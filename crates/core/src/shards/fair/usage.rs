@@ -108,11 +108,13 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Describes a pool that is on its way to the limit, from a random `sample` of its holders. A
-    /// prefix is named only if it has over half of the sample.
+    /// Returns the operator's report for a pool that is growing towards its limit. The report names a
+    /// prefix as the cause only if over half of `sample`, a random sample of the holders, is under that
+    /// prefix.
     pub(crate) fn filling(pool: Pool, fill: Fill, sample: &[&str], tenants: &Tenants) -> Self {
         let holders = sample.iter().map(|name| (*name, 1));
-        // A heavy branch holds over a quarter of `scale`, and so over half of the sample.
+        // `Heavy::find` looks for branches above a quarter of the limit that it is given. Pass twice
+        // the sample's size as that limit, to find the branches with over half of the sample.
         let scale = 2 * sample.len() as u64;
         Self {
             pool,

@@ -206,8 +206,8 @@ pub fn charge_draft<C>(
         may_overdraw,
     }) {
         Ok(charged) => return Ok(Some(charged)),
-        // A draft that frees a value is normally exempt from the quota. But an earlier pending draft
-        // may remove or shrink the same value and leave nothing to free, so the client must retry.
+        // A full tenant may normally still publish a draft that removes or shrinks a stored value. But
+        // an earlier pending draft may free the same bytes first, so ask the client to retry.
         Err(_) if is_behind && meta.end().is_none() && shard.is_exempt(draft) => {
             refusals::undecided(tenant.name)
         }

@@ -26,11 +26,14 @@ const PAUSE_FACTOR: u32 = 20;
 /// The shortest pause after a tenant's measurement. The minimum limits the rate of requests to shards
 /// for a tenant that is cheap to measure.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
-/// The pauses between a tenant's measurements are postponed until they add up to this time, because a
-/// tenant that nears its limit needs several measurements in quick succession.
+/// The burst allowance of the rate limit on one tenant's measurements.
+///
+/// The pauses between measurements may be skipped up to this total, because a tenant that nears its
+/// limit needs several measurements in quick succession.
 const PAUSE_BURST: Duration = Duration::from_secs(8);
 
-/// Why a tenant needs a measurement. If several reasons apply, the last variant counts.
+/// Why a tenant needs a measurement, from the least to the most urgent reason. If several reasons
+/// apply, the tenant is queued for the most urgent one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
     /// The tenant has not been measured since the quotas last changed.
@@ -51,13 +54,15 @@ pub(super) struct Account {
     /// tenant's limits have changed since the last measurement began.
     measured_at: Option<Duration>,
     is_partial: bool,
-    /// How many times the quotas had changed when the last measurement began. Any further change
-    /// requires a new measurement, because the tenant may have had no limits for a while, and such a
-    /// tenant's writes are not charged.
+    /// The version of the quota table (a count of its changes) when the last measurement began.
+    ///
+    /// A newer version requires a new measurement even if the limits look the same. The tenant's limits
+    /// may have been removed for a while, and writes without limits are not charged.
     table: Option<u64>,
     started_at: Duration,
-    /// When the tenant could be measured again if every pause between its measurements were taken in
-    /// full. A measurement may start up to [`PAUSE_BURST`] earlier.
+    /// The state of the rate limit on this tenant's measurements. Each measurement moves this time
+    /// forward by one pause, and the next measurement may start once this time is at most
+    /// [`PAUSE_BURST`] away.
     paused_until: Duration,
     /// The charges that the last measurement may have missed.
     admitted: Amount,
@@ -198,8 +203,9 @@ impl Account {
     pub(super) fn end_measurement(&mut self, now: Duration, order: &Order, finding: &Finding) {
         self.is_being_measured = false;
         (self.used, self.is_partial) = (finding.used, finding.is_partial);
-        // If the limits have changed during the measurement, clear `measured_at`, so that the result
-        // justifies no refusal. Far below the old limit, shards report only an upper bound of the usage.
+        // If the limits have changed during the measurement, clear `measured_at`, so that no write is
+        // refused on this result. The result may be an overestimate that was only precise enough for
+        // the old limits.
         self.measured_at = (order.limits == self.limits).then_some(now);
         self.admitted = self.admitted.minus(order.covered);
         if !self.is_partial {

@@ -12,8 +12,8 @@ const MIN_BYTES: u64 = 16 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Overdraft {
-    /// The tenant's lowest usage since the tenant began to overdraw. The overdraft is counted from this
-    /// base, which never rises while the tenant is full.
+    /// The tenant's lowest known usage since its first write from the overdraft, or `None` before that
+    /// write. After a measurement, only the bytes above this usage still count against the overdraft.
     base: Option<u64>,
     taken: u64,
 }
@@ -30,8 +30,9 @@ impl Overdraft {
         self.taken += bytes;
     }
 
-    /// Refunds the overdrawn bytes that the tenant no longer stores. `used` is an upper bound of
-    /// its usage, from a new measurement.
+    /// Lowers the used part of the overdraft after a measurement, so that the tenant is not charged for
+    /// bytes that have since expired or been deleted. `used` is an upper bound of the tenant's current
+    /// usage.
     pub(super) fn correct(&mut self, used: u64) {
         if let Some(base) = &mut self.base {
             *base = used.min(*base);

@@ -54,7 +54,7 @@ pub fn too_fast(tenant: &str, max: u64, wait: Duration) -> Refusal {
         .retry_after(millis(wait) + 1)
 }
 
-/// Returns the field of a refusal, if a quota has caused it.
+/// Returns `refusal.field`, such as `quota.bytes`, if a quota has caused the refusal.
 pub fn quota_field(refusal: &Refusal) -> Option<&'static str> {
     let field = refusal.field.as_deref()?;
     // `InvalidArgument` never comes from a quota. A request with an unknown JSON member is refused with
@@ -64,12 +64,14 @@ pub fn quota_field(refusal: &Refusal) -> Option<&'static str> {
     known.find(|known| *known == field && !is_invalid)
 }
 
-/// Returns the limit that a refusal says is reached.
+/// Returns the resource whose quota has caused a refusal. Returns `None` if the refusal is undecided,
+/// or does not come from a quota.
 pub fn limit_of(refusal: &Refusal) -> Option<Resource> {
     Resource::named(quota_field(refusal)?.strip_prefix("quota.")?)
 }
 
-/// Returns true if a retry will soon learn whether the tenant has room.
+/// Returns true if the refusal is undecided: the tenant's quota is being checked again, and the client
+/// should retry.
 pub fn is_undecided(refusal: &Refusal) -> bool {
     quota_field(refusal) == Some(UNDECIDED)
 }

@@ -18,10 +18,10 @@ pub(super) type Table = HashMap<Arc<str>, Box<Account>>;
 /// overlap. The CPU limit alone cannot bound their number, because a measurement's cost is known only
 /// afterwards.
 const MAX_RUNNING: usize = 16;
-/// A node's measurements take 1/N of a core on average, however many tenants there are.
+/// A node's measurements take at most 1/N of a core on average, however many tenants there are.
 const CORE_DIVISOR: u32 = 10;
-/// How far measurements may run ahead of the pace that [`CORE_DIVISOR`] allows, so that a few
-/// measurements in a row need not wait.
+/// The burst allowance of the CPU limit on measurements ([`CORE_DIVISOR`]). A node may use the CPU
+/// allowance of this much future time in advance, so that a few measurements in a row need not wait.
 const BURST: Duration = Duration::from_secs(2);
 /// The maximum lengths of the queue for [`Reason::Growth`], and of each other queue.
 ///
@@ -50,13 +50,15 @@ pub(super) struct Schedule {
     next_first_at: Duration,
     turn: usize,
     running: usize,
-    /// The time by which an allowance of 1/[`CORE_DIVISOR`] of a core will have covered the CPU cost of
-    /// all finished measurements.
+    /// The state of the CPU limit on measurements. Each finished measurement moves this time forward by
+    /// [`CORE_DIVISOR`] times its CPU cost. No measurement starts while this time is over [`BURST`]
+    /// away.
     spent: Duration,
 }
 
 impl Schedule {
-    /// Queues an account. Returns false if it is queued already, or the queue is full.
+    /// Queues an account for a measurement. Returns false if the account is being measured, if it is
+    /// already queued for the same or a more urgent reason, or if the queue is full.
     pub(super) fn add(&mut self, account: &mut Account, reason: Reason) -> bool {
         if account.is_being_measured || account.waits_for >= Some(reason) {
             return false;
@@ -77,7 +79,7 @@ impl Schedule {
     }
 
     /// Dequeues the tenant to measure now. If no measurement may start, `Err` has the time at which to
-    /// call again, unless a tenant is queued or a measurement ends earlier.
+    /// call again. Call earlier if a tenant is queued or a measurement ends before that time.
     pub(super) fn take(&mut self, now: Duration, table: &Table) -> Result<Arc<str>, Duration> {
         if self.running >= MAX_RUNNING {
             return Err(Duration::MAX);
