@@ -74,8 +74,8 @@ impl Shard {
             ..Applying::default()
         };
         self.advance(entry.running_ms);
-        // `Place` skips this check to save a lookup for each draft. `restore_forgotten` makes the
-        // check later, for a draft whose topic has no row in memory.
+        // Assert that the command's topics are loaded. For `Place`, `restore_forgotten` asserts the
+        // same later, and only for topics without a row in memory, which saves a lookup for each draft.
         if !matches!(entry.command, Command::Place(_)) {
             (entry.command.topics()).for_each(|name| self.assert_loaded(name));
         }
@@ -284,8 +284,8 @@ impl Shard {
                 if class == Class::Durable && self.class_of(name) == Class::Ephemeral {
                     self.add_tombstone(name, 0);
                 }
-                // A remnant is only left here if the new topic is ephemeral. Drop the remnant,
-                // because the forgotten durable stream cannot continue.
+                // If an ephemeral topic takes the name of a forgotten durable topic, drop the remnant,
+                // because the durable stream cannot continue.
                 self.remnants.take(&self.header.secret, name);
                 let epoch = self.next_epoch();
                 applying.digest.layer(own);
@@ -310,9 +310,9 @@ impl Shard {
         self.restore_forgotten(name, applying);
         match self.topics.get(name) {
             None if self.class_of(name) == Class::Durable => {
-                // Devices can follow a topic that has no row, so their registrations end even here.
-                // A deletion that names an epoch keeps the registrations, because it is meant for a
-                // stream that has already ended.
+                // Remove the push registrations although the topic does not exist, because devices can
+                // follow a topic before its creation. A deletion that names an epoch keeps the
+                // registrations, because that deletion is meant for an earlier stream.
                 if epoch.is_none() {
                     self.end_registrations(name, applying);
                 }
@@ -386,8 +386,9 @@ impl Shard {
         applying.effects.block_ended = true;
     }
 
-    /// Reserves a block of epochs. The counter moves one past the block, so that no stream with a
-    /// reserved epoch shares an epoch with the head reported for a nonexistent topic (C27).
+    /// Reserves a range of epochs for ephemeral streams. The epoch counter moves past the range,
+    /// because the counter is reported as the head of nonexistent topics and must differ from every
+    /// reserved epoch (C27).
     fn reserve(&mut self, count: u32) -> EpochBlock {
         let first = self.header.counter.0.saturating_add(1);
         let last = first.saturating_add(u64::from(count.max(1)) - 1);

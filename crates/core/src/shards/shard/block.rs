@@ -136,7 +136,9 @@ pub struct EarlierRules {
     pub entry: u64,
     pub running_ms: u64,
     pub floor: u64,
-    /// True if the shard had reached [`PROTECTS_EXISTING`](crate::level::PROTECTS_EXISTING).
+    /// True if a raised `retain_last` in the next rules protects that many existing messages. Below the
+    /// level [`PROTECTS_EXISTING`](crate::level::PROTECTS_EXISTING), only a topic's newest message
+    /// gains protection.
     pub protects_existing: bool,
 }
 
@@ -150,7 +152,8 @@ pub struct TopicRow {
     pub epoch: Epoch,
     /// The offset of the next message. The first retained offset is `next - retained`.
     pub next: Offset,
-    /// The topic's hash chain before its first retained message, and after its newest message.
+    /// The running hash of the topic's messages. `start_chain` covers the messages before the first
+    /// retained message, and `head_chain` covers all messages.
     pub start_chain: u128,
     pub head_chain: u128,
     /// The retention limit that most recently trimmed a message of the topic.
@@ -173,7 +176,8 @@ pub struct TopicRow {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tombstone {
     pub topic: TopicName,
-    /// The value of the epoch counter that marks the topic's end.
+    /// The shard's epoch counter just after the deletion, which is above every epoch that the topic
+    /// had.
     pub counter: Epoch,
     /// The running time of the deletion.
     pub time_ms: u64,

@@ -132,7 +132,7 @@ pub enum Command {
     /// that `retain_last` protects stay. Requires feature level 11.
     ShrinkThrough {
         topic: TopicName,
-        /// The value of [`Extent::stream`](crate::extent::Extent::stream).
+        /// The epoch that identifies the stream in the files, which a repair does not change.
         stream: Epoch,
         through: Offset,
     },
@@ -194,8 +194,8 @@ pub enum Advance {
         /// last delivered message, or 0.
         wall_ms: u64,
     },
-    /// Records that a hook's endpoint has accepted gaps for `losses`, which the leader took from
-    /// [`lost`](super::HookBacklog::lost).
+    /// Records that a webhook was told of the lost messages that `losses` counts. The leader copies the
+    /// counts from [`HookBacklog::lost`](super::HookBacklog::lost).
     Reported { hook: HookId, losses: Losses },
     /// Moves a topic's push cursor to `to`. A cursor that reaches the topic's head is removed.
     Push {
@@ -315,8 +315,8 @@ pub enum Outcome {
     Placed(Vec<DraftOutcome>),
     /// The topic after it was created, found with equal rules, or changed by `SetOwn`.
     Created(Result<Box<TopicInfo>, Refused>),
-    /// The value of the epoch counter that marks the topic's end, or the epoch that `TrimThrough`
-    /// has trimmed.
+    /// After `Delete`, the epoch in the topic's tombstone. After `TrimThrough`, the trimmed topic's
+    /// epoch.
     Deleted(Result<Epoch, Refused>),
     /// The number of messages that `DeleteMessages` deleted, not counting any that were already deleted.
     MessagesDeleted(Result<u64, Refused>),
@@ -461,7 +461,7 @@ pub struct Effects {
     pub rules_changed: bool,
     /// True if a repair gave every stream a new epoch, so that edges are detached from all topics.
     pub repaired: bool,
-    /// The leader must stop using its block of reserved epochs.
+    /// True if the leader must stop using the epochs that it has reserved for new ephemeral streams.
     pub block_ended: bool,
     /// A new block of epochs. Only the leader that proposed the entry may use it.
     pub reserved: Option<EpochBlock>,
@@ -472,7 +472,7 @@ pub struct Effects {
 }
 
 impl Effects {
-    /// Returns true if there is nothing to forward.
+    /// Returns true if the entry had no effect that the leader must act on.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -21,7 +21,8 @@ use crate::rule::{Class, CreatePolicy, RuleLayer};
 use crate::topic::Topic;
 
 impl Header {
-    /// Returns true if the topic may be forgotten, because the next use would create an identical topic.
+    /// Returns true if the topic may be forgotten once it is unused. Only a topic that a later publish
+    /// would recreate with the same class and rules may be forgotten.
     pub(super) fn forgets(&self, topic: &Topic) -> bool {
         let on_use = self.rules.create == CreatePolicy::OnUse;
         self.level >= FORGETS && on_use && topic.is_auto_created()
@@ -126,8 +127,9 @@ impl Shard {
 
     fn note_lost_remnants(&mut self, highest: Option<Epoch>) {
         if let Some(Epoch(lost)) = highest {
-            // The shard no longer knows the streams of the dropped remnants. Raise `forgotten`, so that a
-            // reader that has waited for a topic since before those streams gets a gap (C27).
+            // Raise `header.forgotten` above the epochs of the dropped remnants. A reader that has
+            // waited for a topic's creation since a lower epoch may have missed a whole stream, and
+            // must get a gap (C27).
             let after = Epoch(lost.saturating_add(1));
             self.header.counter = self.header.counter.max(after);
             self.header.forgotten = self.header.forgotten.max(after);

@@ -21,8 +21,8 @@ const FILED_ROW_BYTES: u64 = 96;
 /// enough for a message with no payload and the longest author.
 const MAX_EXEMPT_COST: u64 = 512;
 
-/// Returns the factor by which a shard's limits of keys and of topics in use are raised, so that a
-/// cluster of few shards has the capacity of a cluster with 16 shards.
+/// Returns the factor by which a shard's limits of idempotency keys and of topics in use are
+/// multiplied, so that a cluster of fewer than 16 shards has at least the capacity of 16.
 pub fn capacity_factor(shards: u32) -> u32 {
     16_u32.div_ceil(shards.max(1))
 }
@@ -80,8 +80,8 @@ impl Shard {
 
     /// Returns true if the shard has room for a new topic of presence events.
     ///
-    /// Clients choose the names of presence rooms, perhaps under no common prefix that could be limited.
-    /// Such topics therefore stop short of filling the pool, which leaves space for publishers' topics.
+    /// These topics are refused earlier than other topics. Clients choose the names of presence rooms
+    /// freely, and could otherwise leave no room for publishers' topics.
     pub(super) fn may_hold_events(&self) -> bool {
         let Fill { used, limit } = self.topic_fill();
         if self.header.level >= FAIR_POOLS {
@@ -121,9 +121,9 @@ impl Shard {
         })
     }
 
-    /// Returns a refusal if applying a draft now would store nothing: its key is taken, its topic
-    /// has ended, or a rule is missing. The refusal is final, and stays truthful even if the
-    /// obstacle goes away.
+    /// Returns the refusal for a draft that would not be stored if it were applied now, because its
+    /// idempotency key is already stored, its topic has ended, or its topic lacks a required rule. The
+    /// publisher must not retry after such a refusal.
     pub(crate) fn obstacle(&self, draft: &Draft) -> Option<Refused> {
         if self.has_key(draft) {
             return Some(Code::IdempotencyExpired.into());

@@ -176,8 +176,8 @@ impl Shard {
         self.header.begun
     }
 
-    /// Returns true once the shard has begun and has received the cluster's rules, if there are
-    /// any. A topic created earlier could get the wrong class, which is permanent.
+    /// Returns true once the shard has applied `Begin` and has the cluster's rules, if there are any. A
+    /// topic created earlier could get the wrong class (durable or ephemeral), which is permanent.
     pub fn accepts_topics(&self, cluster_has_rules: bool) -> bool {
         self.begun() && (self.rules_version() > 0 || !cluster_has_rules)
     }

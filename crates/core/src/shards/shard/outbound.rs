@@ -115,8 +115,9 @@ impl Outbound {
         self.open.remove(topic);
     }
 
-    /// Moves each cursor's copy of its topic's head to the epoch of a repair. The delivered
-    /// positions keep their old epoch, so that webhooks and devices get a gap.
+    /// Gives the topic's head in each webhook and push cursor the new `epoch` after a repair. The
+    /// position of the last delivered message keeps its old epoch, so that webhooks and devices get a
+    /// gap.
     pub(super) fn repair(&mut self, epoch: Epoch) {
         self.hooks.repair(epoch);
         self.push.repair(epoch);
@@ -124,12 +125,12 @@ impl Outbound {
 }
 
 impl Shard {
-    /// Adapts a shard from a snapshot to the cluster that it is restored in. The change bypasses
-    /// the log, so only the first replica of a new raft group may make it.
+    /// Adapts a shard from a snapshot to the cluster that it is restored in. The change bypasses the
+    /// log, so only the first replica of a new raft group may make it.
     ///
     /// Pending pushes are dropped, because the old cluster has sent most of them. The outbox's
-    /// fence is reset, because it holds a raft term of the old shard 0. A shard 0 that is restored
-    /// from an older snapshot may not reach that term.
+    /// [`Fence`], which refuses drafts from earlier raft terms of shard 0, is reset because the
+    /// restored shard 0 may have a lower term.
     pub fn leave_old_cluster(&mut self) {
         self.outbound.push = push::PushCursors::default();
         self.outbound.outbox.fence = Fence::default();

@@ -33,8 +33,8 @@ pub struct PushCursor {
     /// The devices have everything up to and including this position.
     pub after: Position,
     pub head: Position,
-    /// The devices with IDs up to and including this ID have also been sent the message that
-    /// follows `after`.
+    /// The progress of pushing the first undelivered message: the devices with IDs up to and including
+    /// this ID have been sent that message.
     pub served: Option<DeviceId>,
 }
 

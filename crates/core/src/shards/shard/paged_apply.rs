@@ -19,7 +19,8 @@ use crate::position::{Epoch, Offset, Position};
 use crate::rule::{Class, RuleTable, Rules};
 use crate::topic::Topic;
 
-/// The number of remnants in a cluster up to which unused topics are always forgotten.
+/// The number of remnants that a cluster normally keeps in memory, divided equally among its shards. A
+/// shard that has more forgets topics only when it is short of room.
 const USUAL_REMNANTS: u32 = 100_000;
 
 impl Shard {
@@ -166,8 +167,8 @@ impl Shard {
         for name in names {
             self.settle_row(name, applying);
         }
-        // The leader's sweep skips a row if all earlier rules together leave it unchanged. A part
-        // of those rules might change the row, so they can only be dropped together.
+        // Drop the earlier rule tables all at once, or not at all. The sweep skips a row that the whole
+        // sequence of tables leaves unchanged, but a part of the sequence might change that row.
         if let Some(paging) = &mut self.header.paging
             && paging
                 .earlier_rules
@@ -196,9 +197,9 @@ impl Shard {
 
     /// Returns true if the shard currently forgets unused topics.
     ///
-    /// A remnant needs memory, and a row in a file does not. Beyond its part of `USUAL_REMNANTS`,
-    /// the shard therefore forgets topics only if it has used half of its topic limit, or has
-    /// trimmed for the disk budget.
+    /// Forgetting costs memory, because a remnant is in memory and a row can stay in a file. Once the
+    /// shard has `USUAL_REMNANTS / shards` remnants, it therefore forgets topics only if it has used
+    /// half of its topic limit, or has trimmed for the disk budget.
     pub fn may_forget(&self) -> bool {
         self.remnants.len() < (USUAL_REMNANTS / self.shards.max(1)) as usize
             || self.topic_count() > self.max_topics() / 2
@@ -282,8 +283,8 @@ impl Shard {
         self.restore_forgotten(name, applying);
         let topic = self.topics.get(name).ok_or(Code::TopicNotFound)?;
         let head = topic.history().head();
-        // Offset 0 precedes all messages, so there is nothing to trim. Accept any epoch, because a
-        // head that was reported before the topic existed has a different epoch.
+        // A trim through offset 0 removes nothing, so it succeeds with any epoch. The client may have
+        // got the position before the topic existed, with an epoch other than the topic's.
         if through.offset == Offset(0) {
             return Ok(head.epoch);
         }
@@ -396,7 +397,8 @@ impl Shard {
         Ok(new.len() as u64)
     }
 
-    /// Returns the bytes that announcing the deletion of these messages would append to a loaded topic.
+    /// Returns the total cost of the messages that would be appended to tell subscribers that the
+    /// messages at `offsets` were deleted. The topic must be loaded.
     pub(crate) fn announcement_bytes(
         &self,
         name: &TopicName,

@@ -46,11 +46,11 @@ pub enum MatchPlan {
     NeedsUpgrade,
     /// The replica has not applied an entry that the request depends on.
     Behind,
-    /// The reader's place is beyond the replica's last entry. The replica may send the enclosed
-    /// response only if it is the confirmed leader.
+    /// The reader's place is beyond the replica's last entry. The replica may just be lagging, so it
+    /// may send the enclosed response only after confirming that it leads the shard.
     ReaderAhead(Matches),
     Done(Matches),
-    /// A search up to this entry is needed.
+    /// The caller must run a [`PatternSearch`] up to the log entry with this index.
     Search(u64),
 }
 
@@ -72,7 +72,7 @@ pub struct PatternSearch {
     bookmarks: Bookmarks,
     /// The number of items in the last response.
     last_items: usize,
-    /// The entry and the reason of the gap with the highest entry that the search has found.
+    /// The log entry and the reason of the gap that is latest in the log, among the gaps found so far.
     last_loss: Option<(u64, GapReason)>,
     /// The value of [`Matches::read_at`] in the last response.
     read_at: u64,
@@ -160,7 +160,7 @@ impl Shard {
 }
 
 impl PatternSearch {
-    /// Starts a search up to `goal`.
+    /// Starts a search from the reader's place up to the log entry `goal`.
     pub fn new(request: &MatchRequest, goal: u64) -> Self {
         Self {
             pattern: request.pattern.clone(),
@@ -186,9 +186,9 @@ impl PatternSearch {
             && Seek::of(request, self.horizon).is_some() == self.seek.is_some()
             && after.repaired == self.after.repaired
             && (self.after.index..self.horizon).contains(&after.index)
-            // A reader that is owed a gap must come from this search's last response, because
-            // another search may have seen a gap that this search has not. The reader may also
-            // repeat its last request, after a cancellation or a lost response.
+            // If the reader has yet to receive a gap, accept only a place from this search's last
+            // response, or a repeat of the last request. Any other place may come from another search,
+            // which may have found a gap that this search has not.
             && (after.owed_since().is_none_or(|since| since == self.read_at) || *after == self.after)
     }
 

@@ -220,10 +220,11 @@ impl Shard {
         }
     }
 
-    /// Returns true if `wanted` is newer than the shard's rules, and would create the topic or
-    /// store its messages differently.
+    /// Returns true if the rule table `wanted` is newer than the shard's table, and the two differ in
+    /// how the topic is created or its messages are stored.
     ///
-    /// A topic that stays ephemeral stores nothing, so the result for such a topic is false.
+    /// Returns false for a topic that is ephemeral under both tables, because such a topic stores
+    /// nothing.
     pub fn lacks_rules_for(&self, name: &TopicName, wanted: &RuleTable) -> bool {
         let current = &self.header.rules;
         if current.version >= wanted.version {
@@ -305,10 +306,11 @@ impl Shard {
         })
     }
 
-    /// Returns the size class (a power of two) of the largest topics, and the total retained bytes.
+    /// Returns a key that decides whether this shard's durable topics or its ephemeral streams are
+    /// trimmed when they exceed `share`. The side with the higher key is trimmed.
     ///
-    /// When `share` is used up, the weights of everything that uses the share are compared to
-    /// decide what is trimmed.
+    /// The key begins with the bit length of the largest topic's size, or 0 if all topics are small
+    /// compared with `share`. The total retained bytes break a tie.
     pub fn weight(&self, share: u64) -> (u32, u64) {
         (self.order.large(share), self.bytes)
     }
@@ -410,17 +412,17 @@ impl Shard {
         from > self.counter_head()
     }
 
-    /// Returns true if `from` is a head with offset 0 that was reported while the topic did not
-    /// exist, and the shard knows that no topic of this name has ended since (C27).
+    /// Returns true if a reader at `from` is waiting for the topic's creation and has missed no stream
+    /// (C27): `from` has offset 0, and no topic of this name can have been deleted since `from.epoch`.
     fn waits_since(&self, name: &TopicName, from: Position) -> bool {
         let least = self.header.forgotten.max(self.ended(name));
         from.offset == Offset(0) && from.epoch >= least
     }
 
-    /// Returns the head to report for a nonexistent topic to a reader at `from`.
+    /// Returns the position to report as the head of a nonexistent topic, for a reader at `from`.
     ///
-    /// If the reader has missed a stream, the head is above `from`. The head is also high enough
-    /// that a request from the head gets no further gap.
+    /// If the reader has missed a stream of the topic, the position is above `from`. A reader that
+    /// resumes from the position does not get the same gap again.
     fn absent_head(&self, name: &TopicName, from: Option<Position>, poll: bool) -> Position {
         let present = self.counter_head();
         if !poll || from.is_some_and(|from| self.is_beyond_counter(from)) {

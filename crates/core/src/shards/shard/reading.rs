@@ -145,8 +145,10 @@ impl Reading {
         })
     }
 
-    /// Returns the topic's first retained position, or a lower bound for it. `first` is the first retained
-    /// offset from `wanted` on, and is the exact start if no earlier message can be retained.
+    /// Returns the topic's first retained position, or a lower bound for that position.
+    ///
+    /// `first` is the first retained offset at or after `wanted`. The result is exact if `wanted` was
+    /// trimmed or is offset 1, because no message before `first` is then retained.
     fn start(&self, wanted: Offset, first: Offset) -> Position {
         match first > wanted || wanted == Offset(1) {
             true => self.at(first),
@@ -154,7 +156,8 @@ impl Reading {
         }
     }
 
-    /// Like [`Shard::resume_from`].
+    /// Returns where a subscriber of the topic starts, like [`Shard::resume_from`], but can read
+    /// `files`.
     pub fn resume_from<F: Files>(
         &self,
         files: &F,

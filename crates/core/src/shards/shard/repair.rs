@@ -80,8 +80,9 @@ impl Shard {
         } else {
             self.repair_in_memory(applying);
         }
-        // Remnants are kept only if a forgotten topic can get its seam when it is used again. Without a
-        // seam, a position from before the repair would be mistaken for a current position.
+        // Drop all remnants unless the shard is paged and lists its repairs. Other shards cannot give a
+        // forgotten topic its seam later, and would mistake a position from before the repair for a
+        // current position.
         if self.header.repairs.is_none() || !self.is_paged() {
             self.remnants.clear();
         }
@@ -106,10 +107,12 @@ impl Shard {
 }
 
 impl Header {
-    /// Returns the value of [`ShardPlace::repaired`] for the entries since the last repair.
+    /// Returns the number of the shard's current log. Each repair starts a new log, and a wildcard
+    /// reader keeps the number of its log in [`ShardPlace::repaired`].
     pub(super) fn log_number(&self) -> u32 {
-        // A repair that records no seam adds at least 2^32 to the epoch, so the epoch's upper half
-        // can serve as the log's number.
+        // If the header has no list of repairs, use the upper 32 bits of the last repair's epoch as the
+        // log's number. Those bits differ for each log, because every unlisted repair adds at least
+        // 2^32 to the epoch.
         let without_seams = (self.repaired.0 >> 32) as u32;
         (self.repairs.as_ref()).map_or(without_seams, |repairs| repairs.log)
     }
@@ -119,8 +122,8 @@ impl Header {
         // Ignore a time that exceeds 32 bits. Such a time comes from a wrong clock, and would leave
         // no log numbers for later repairs.
         let time = u32::try_from(seconds).unwrap_or(0);
-        // Rows get their seams from `self.repairs`. Once that list exists, every repair must be
-        // recorded, even a repair with `seconds` of 0.
+        // Record the repair if it has a time (`seconds` is not 0), or if an earlier repair was
+        // recorded. Rows compute their seams from `self.repairs`, so that list must not skip a repair.
         if seconds != 0 || self.repairs.is_some() {
             let seam = LogSeam {
                 log: self.log_number(),
@@ -174,8 +177,9 @@ impl Header {
         if let Some(Repairs { seams, .. }) = &self.repairs {
             let raised = seams.iter().skip(1).map(|next| next.repaired);
             for (seam, raised) in seams.iter().zip(raised.chain([self.repaired])) {
-                // A row that was rebuilt from its messages has an old epoch, but may have messages from
-                // after the repair. Such a row gets no seam, because its head at the repair is unknown.
+                // Add a seam at the topic's head only if the topic has no message from after this
+                // repair. A damaged row that was rebuilt can have such messages despite its old epoch,
+                // and its head at the time of the repair is then unknown.
                 if head.epoch < raised && newest <= seam.index {
                     let epoch = epoch_since(seam.repaired);
                     topic.add_seam(Position { epoch, ..head });

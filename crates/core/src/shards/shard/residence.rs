@@ -29,7 +29,7 @@ pub(super) struct Residence {
     absent: BTreeMap<TopicName, Option<u64>>,
     /// The number of changed or removed rows that are not flushed yet.
     changed: u64,
-    /// The part of the write buffer that was in memory before the shard was paged.
+    /// The bytes that entered the write buffer when the shard became paged, or 0 after the first flush.
     pub(super) converted_bytes: u64,
     /// The number of unchanged rows that the last eviction kept because the caller had pinned them.
     pinned: u64,
@@ -138,8 +138,9 @@ impl Shard {
             let all = shard.topics.len() + shard.residence.absent.len();
             (all as u64).saturating_sub(shard.residence.changed)
         };
-        // An eviction examines all pinned rows without freeing any. Raising the threshold by a
-        // quarter of their number spreads that cost over many loads.
+        // Allow extra rows, a quarter of the number of pinned rows, before evicting. Each eviction
+        // scans the pinned rows but cannot drop them, so evictions must be rarer when many rows are
+        // pinned.
         let pinned = self.residence.pinned;
         let rows = unchanged(self) + self.residence.mark_bytes / ROW_BYTES;
         if !self.is_paged() || rows <= max_rows + pinned + pinned / 4 {
@@ -158,7 +159,8 @@ impl Shard {
         self.bytes + self.residence.changed * ROW_BYTES + self.residence.values.changed_bytes()
     }
 
-    /// Returns the part of the write buffer that was in memory before the shard was paged.
+    /// Returns the bytes that entered the write buffer when the shard became paged, or 0 after the
+    /// first flush.
     pub fn converted_bytes(&self) -> u64 {
         self.residence.converted_bytes.min(self.buffer_bytes())
     }

@@ -118,8 +118,8 @@ impl Shard {
                 let (limits, last) = (Limits::from(&after), table.retain_last(&info.name));
                 reading.excess(&NoFiles, limits, last).unwrap_or(0)
             }
-            // An ephemeral stream has no row that fixes the stream's class. If the new rules give
-            // the topic another class, the stream ends and loses all retained messages.
+            // If the new rules give an ephemeral topic another class, count all its retained messages
+            // as lost. Without a row to keep the old class, the topic's stream ends.
             None if after.class == Class::Ephemeral
                 && class_in(table) != class_in(&self.header.rules) =>
             {

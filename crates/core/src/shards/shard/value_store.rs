@@ -22,7 +22,7 @@ const CHANGE_BYTES: u64 = 256;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ValueKey {
     pub topic: TopicName,
-    /// The value of [`Extent::stream`](crate::extent::Extent::stream).
+    /// The epoch that identifies the topic's stream in the files, which a repair does not change.
     pub stream: Epoch,
     pub name: ValueName,
 }
@@ -115,10 +115,11 @@ pub(super) struct ValueStore {
     /// The number of values in all streams.
     len: u64,
     changed: Changed,
-    /// An upper bound on the bytes of messages that are in memory only as changed values.
+    /// An upper bound on the bytes of trimmed messages that stay in memory because they are unflushed
+    /// values.
     ///
-    /// A value shares its message with the topic's history until the message is trimmed.
-    /// [`CHANGE_BYTES`] covers the values' names.
+    /// Until such a message is trimmed, its memory is counted with the topic's history.
+    /// [`CHANGE_BYTES`] accounts for the values' names.
     trimmed_bytes: u64,
 }
 

@@ -101,7 +101,7 @@ impl Shard {
         self.residence.values.load(key, value);
     }
 
-    /// Like [`Self::keep_loaded`], for values.
+    /// Keeps `values` loaded across the shard's first flush, as [`Self::keep_loaded`] does for topics.
     pub fn keep_values_loaded<'a>(
         &mut self,
         values: impl Iterator<Item = (&'a TopicName, &'a ValueName)>,

@@ -77,8 +77,8 @@ impl Shard {
         let mut dropped = 0;
         if freed == 0 && topic.ages_out_at(limits) == Some(topic.due_ms) {
             let held = topic.history.bytes();
-            // A large topic shrinks to the next smaller size class. A small topic drops one
-            // message, and then waits until it is first in the eviction order again.
+            // A large topic shrinks to just below a power of two in bytes. A small topic drops only one
+            // message before the next topic to trim is chosen.
             let enough = stage(held, limit).map_or(1, |stage| held - stage);
             let enough = enough.min(self.bytes - limit);
             while freed < enough && dropped < drops {

@@ -84,8 +84,8 @@ impl Shard {
         }
     }
 
-    /// Returns a sample of about `count` open topics, with the number of topics that each sampled
-    /// topic represents.
+    /// Returns a sample of about `count` of the topics that have an `end_after` deadline. Each name
+    /// comes with the number of topics that it represents.
     pub(crate) fn open_holders(&self, count: u64) -> impl Iterator<Item = (&str, u64)> {
         let interval = (self.open_fill().used / count).max(1);
         let sample = self
@@ -233,8 +233,9 @@ impl Shard {
             .set(name, self.header.running_ms.saturating_add(after_ms));
     }
 
-    /// Restarts the deadlines of the topics that have lost or regained the rule `end_after`. A writer sends
-    /// no keepalives without the rule, so the idle time before the change does not count.
+    /// Restarts the deadlines of the topics that have lost or regained the rule `end_after`. Idle time
+    /// before the change must not count, because publishers keep a topic alive only while it has the
+    /// rule.
     pub(in crate::shards::shard) fn apply_end_rules(&mut self, previous: &RuleTable) {
         if self.header.level < LASTING_DEADLINES {
             return self.cancel_deadlines();

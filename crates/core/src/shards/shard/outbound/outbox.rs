@@ -16,8 +16,8 @@ use crate::position::Position;
 use crate::shard::outbound_rows::OutboundRow;
 use crate::shard::{Applying, DraftOutcome, Shard};
 
-/// The number of outbox keys that a shard remembers to detect duplicates. One round of publishing
-/// the outbox has fewer rows, so a round never evicts its own keys.
+/// The number of keys of published outbox rows that a shard remembers to detect duplicates. Fewer rows
+/// than this are published at a time, so no key is evicted by rows of the same batch.
 const MAX_KEYS: usize = 4_096;
 
 #[derive(Debug, Default)]

@@ -21,8 +21,8 @@ pub(super) struct PushCursors {
     /// pushed, the topic's head at the time. The device receives only later messages.
     since: ByDevice<Position>,
     shared: ChunkMap<TopicName, PushCursor>,
-    /// The cursor of each device that is behind its topic's shared cursor, and whether a request to
-    /// the device has failed since.
+    /// The position of each device that lags behind its topic's other devices. The flag is true if a
+    /// push request to the device has failed since the device fell behind.
     own: ByDevice<(Position, bool)>,
 }
 
@@ -101,8 +101,9 @@ impl PushCursors {
         true
     }
 
-    /// Returns true if the device has its own cursor, or the topic's cursor exists and has not
-    /// passed `at`. The check keeps a late `Advance::Device` from reviving a dropped backlog.
+    /// Returns true if the device has its own cursor, or the topic's cursor exists and has not passed
+    /// `at`. Without this check, a delayed `Advance::Device` could create a cursor for messages that
+    /// are no longer waiting to be pushed.
     pub(super) fn is_in_backlog(&self, topic: &TopicName, device: DeviceId, at: Position) -> bool {
         self.own.get(&(topic.clone(), device)).is_some()
             || self

@@ -74,7 +74,7 @@ pub(super) struct Registry {
     by_topic: ChunkMap<ByTopic, ()>,
     bytes: u64,
     silence: Option<Silence>,
-    /// The number of devices that `silence` covers.
+    /// The number of restored devices that get no notifications until they register again.
     silent: u64,
 }
 
@@ -149,8 +149,9 @@ impl Registry {
             .is_some_and(|silence| renewed_ms <= silence.through_ms)
     }
 
-    /// Returns the renewal time to store for a registration. The time is after `Silence::through_ms`, so
-    /// that a device that registers in that same millisecond gets notifications.
+    /// Returns the running time to store for a device's registration. After a restore, devices with a
+    /// time up to `Silence::through_ms` get no notifications, so the result is always later than that
+    /// time.
     pub(super) fn renewal_time(&self, running_ms: u64) -> u64 {
         self.silence.map_or(running_ms, |silence| {
             running_ms.max(silence.through_ms.saturating_add(1))

@@ -17,8 +17,8 @@ use crate::topic::{Filed, Topic};
 
 /// The maximum number of messages that one read of a topic fetches beyond what the current response needs.
 const MAX_READ_AHEAD: usize = 32;
-/// The number of stamps that a bookmark keeps beyond its last message. A stamp's entry identifies
-/// the message's file, which saves a [`Walk`] back from the newest file.
+/// The number of further messages for which a bookmark keeps only the stamp. The log entry in a stamp
+/// tells which file has the message, so the next read need not search the files.
 const SPARE_STAMPS: usize = 4;
 /// The memory of a bookmark without a row or messages.
 const BOOKMARK_BYTES: u64 = 384;
@@ -48,12 +48,13 @@ pub(super) struct Source<'a, F> {
 #[derive(Debug, Default)]
 pub(super) struct Bookmark {
     epoch: Epoch,
-    /// The offset of the first message in `stamps`, and the entry of the preceding message.
+    /// `first` is the offset of the first message in `stamps`. `previous_entry` is the log entry of the
+    /// message before `first`.
     first: Offset,
     previous_entry: u64,
     stamps: VecDeque<Stamp>,
-    /// The messages for the leading elements of `stamps`, in the same order. `message_bytes` is the
-    /// memory that the messages take.
+    /// The messages that were read ahead. `messages[i]` has the stamp `stamps[i]`, and `stamps` may be
+    /// longer. `message_bytes` is the memory that the messages take.
     messages: VecDeque<Stored>,
     message_bytes: u64,
     /// The last flushed entry ([`Shard::written`](crate::shard::Shard::written)) when the topic's
@@ -73,7 +74,8 @@ impl Bookmark {
         BOOKMARK_BYTES + self.message_bytes + row.map_or(0, |one| ROW_BYTES + one.mark_bytes())
     }
 
-    /// Returns the cached row, if the last flushed entry was also `written` when the row was read.
+    /// Returns the topic's cached row, unless the shard has flushed since the row was read. `written`
+    /// is the shard's last flushed entry.
     pub(super) fn row(&self, written: Option<u64>) -> Option<Topic> {
         let row = self.row.as_ref().filter(|row| row.0 == written)?;
         Some(row.1.clone())
@@ -100,10 +102,10 @@ impl Bookmark {
         next.filter(|_| self.previous_entry <= after)
     }
 
-    /// Moves to the first retained message after the entry `after`, and returns the [`Walk`] that
-    /// found the message.
+    /// Moves the bookmark to the first retained message after the entry `after`.
     ///
-    /// Returns `None` if the bookmark already knew the message, in which case no gap precedes the message.
+    /// Returns the [`Walk`] that located the message in the files. Returns `None` if the bookmark
+    /// already had the message's stamp, in which case the reader has missed no trimmed message.
     pub(super) fn seek<'a, F: Files>(
         &mut self,
         source: &Source<'a, F>,
@@ -149,8 +151,9 @@ impl Bookmark {
         let nearest = nearest.map(|stamp| stamp.entry);
         let mut progress = Progress { next, ahead: None };
         if let Some(entry) = nearest {
-            // Read on in the file of the nearest known stamp. A missing record is no error here,
-            // because the message may be in another file. The walk below detects damaged files.
+            // First try the file that covers `entry`, which probably has the next message. A missing
+            // record is no error here, because the message may be in another file. The `Walk` below
+            // searches the other files, and detects damage.
             let stream = (source.name, source.extent.stream);
             let mut records = source.files.records(stream, entry, next);
             while progress.next <= source.newest.0
@@ -214,7 +217,7 @@ impl Bookmark {
 /// The progress of one call of [`Bookmark::read`].
 struct Progress {
     next: Offset,
-    /// The number of messages that were read ahead, or `None` while the current response still
-    /// needs messages.
+    /// The number of messages that were read for later responses, or `None` until the current response
+    /// has all the messages that it needs.
     ahead: Option<usize>,
 }

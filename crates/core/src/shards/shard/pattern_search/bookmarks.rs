@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::bookmark::Bookmark;
 use crate::name::TopicName;
 
-/// The maximum memory of one topic's bookmark. Reading further ahead for every topic of a visit
-/// would block the thread for too long.
+/// The maximum memory for the messages that are read ahead in one topic. Topics are read in batches,
+/// and a higher limit would let one batch block the thread for too long.
 const MAX_TOPIC_BYTES: u64 = 64 << 10;
 
 #[derive(Debug, Default)]
@@ -26,7 +26,8 @@ impl Bookmarks {
         self.bytes = 0;
     }
 
-    /// Returns the memory that the next bookmark may take, while the search has this many topics.
+    /// Returns the memory that one bookmark may take: an equal part of the search's limit among
+    /// `topics` topics, but no more than the free memory or [`MAX_TOPIC_BYTES`].
     pub(super) fn share(&self, topics: usize) -> u64 {
         let free = self.max_bytes.saturating_sub(self.bytes);
         (self.max_bytes / topics.max(1) as u64).min(free.min(MAX_TOPIC_BYTES))

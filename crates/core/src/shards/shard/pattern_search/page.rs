@@ -16,8 +16,8 @@ const MAX_PAGE: (u32, u64) = (1_000, 1 << 20);
 /// The maximum number of topics' gaps for one response. With more gaps, the reader gets a single
 /// gap of the whole pattern instead.
 const MAX_GAPS: usize = 100;
-/// `estimate_bound` ends a response where the Nth next topic is due. N is twice the number of items in the
-/// previous response, but at least this number if the request's limit allows.
+/// The minimum number of topics that [`PatternPage::estimate_bound`] allows for when it estimates where
+/// a response ends, unless the request asks for fewer items.
 const MIN_TOPICS: usize = 16;
 
 /// The response that a search is collecting for one request.
@@ -37,12 +37,11 @@ pub struct PatternPage {
     /// The topics that were read for this response, each with the entry of its first item. They
     /// return to the search's agenda for the next request.
     visited: Vec<(u64, TopicName)>,
-    /// The topics that the latest visit took from the search's agenda, each with the entry at which
-    /// the topic was due, and the length of `visited` before the visit. [`Self::abandon`] uses both
-    /// to undo the visit.
+    /// What [`Self::abandon`] needs to undo the latest batch of reads: the elements that the batch took
+    /// from `search.agenda`, and the length of `visited` before the batch.
     visiting: (Vec<(u64, TopicName)>, usize),
-    /// The reason of each topic's gap found so far, except for data losses. Above [`MAX_GAPS`]
-    /// gaps, the response has one gap of the whole pattern instead.
+    /// The reasons of the gaps found so far in single topics, except for data losses. With more than
+    /// [`MAX_GAPS`] such gaps, the response reports one gap for the whole pattern instead.
     gaps: Vec<GapReason>,
 }
 
@@ -107,10 +106,10 @@ impl PatternPage {
         self.search.bookmarks.put(name, bookmark);
     }
 
-    /// Returns true if the response may end early.
+    /// Returns true if the response may be sent before it is full.
     ///
-    /// The response must not end while topics of the reader's next entry are unread, because the
-    /// reader would not advance and the next request would read the same topics again.
+    /// Every topic that may have a message or gap in the reader's next log entry must be read first.
+    /// Otherwise the reader would not advance, and its next request would repeat the same reads.
     pub fn may_stop(&self) -> bool {
         (self.search.agenda.first()).is_none_or(|(entry, _)| *entry != self.after() + 1)
     }
@@ -127,12 +126,13 @@ impl PatternPage {
         names
     }
 
-    /// Moves each topic of the previous response back in the agenda, to the entry of its next message, if
-    /// the topic's bookmark knows that entry. The topic then need not be read to find the entry.
+    /// Reschedules the topics that are queued at an entry that the reader has passed. If a topic's next
+    /// message was read ahead, the topic is queued at that message's entry, which saves reading the
+    /// topic to find the entry.
     fn postpone_passed(&mut self) {
         let (after, search) = (self.after(), &mut self.search);
-        // Stop after twice the maximum items of a response, which covers the topics of the previous
-        // response. Any further topics have not been read yet, and have no bookmarks.
+        // Bound the work by examining at most twice as many topics as a response can have items. That
+        // is enough to cover the topics of the previous response.
         let passed = (search.agenda.iter().take(2 * MAX_PAGE.0 as usize))
             .take_while(|(entry, _)| *entry <= after);
         for due in Vec::from_iter(passed.cloned()) {
@@ -144,10 +144,12 @@ impl PatternPage {
         }
     }
 
-    /// Lowers `bound` to the entry at which the first items of the topics are likely to fill the response.
+    /// Estimates the log entry at which the response will be full, assuming one item for each queued
+    /// topic, and lowers `bound` to that entry. The estimate allows for twice the items of the previous
+    /// response.
     ///
-    /// Otherwise the first topic that is read would fill the response alone, only to be displaced
-    /// by earlier items of other topics.
+    /// Without the estimate, a whole response would be read from the first topic, and most of those
+    /// items would be discarded for earlier items of other topics.
     fn estimate_bound(&mut self) {
         let count = (2 * self.search.last_items).max(MIN_TOPICS);
         let (after, agenda) = (self.after(), &self.search.agenda);
@@ -172,16 +174,16 @@ impl PatternPage {
         count >= self.limit.0 || bytes >= self.limit.1
     }
 
-    /// Returns true if the response may have room for an item of `entry`. `earlier` is the count
-    /// and the cost of the preceding items.
+    /// Returns true if the response may have room for a message or gap from the log entry `entry`.
+    /// `earlier` is the number and the total cost of the items that would precede the new item.
     pub(super) fn has_room(&self, entry: u64, earlier: (usize, u64)) -> bool {
         entry <= self.bound && !self.is_full(earlier)
     }
 
     /// Adds the items that were read from a topic to the response, as far as they fit.
     pub(super) fn add_topic(&mut self, name: TopicName, items: Vec<Matched>) {
-        // The reader may stop anywhere in the response and ask again, so the topic returns to the
-        // agenda with the entry of its first item.
+        // Queue the topic for the next request at the entry of its first item, not its last, because
+        // the reader may use only part of this response and ask for the rest again.
         let first = items.first().map(|item| item.entry);
         let first = first.filter(|entry| *entry <= self.search.horizon);
         match first {
@@ -195,8 +197,8 @@ impl PatternPage {
         let is_excused = self.search.after.excused_through().is_some();
         if let Some(reason) = item.loss() {
             self.search.last_loss = self.search.last_loss.max(Some((item.entry, reason)));
-            // A gap of the whole pattern may replace a topic's gap, except for a data loss, which
-            // must not be hidden behind a harmless reason.
+            // Omit a topic's gap if the reader already got a gap for the whole pattern. Never omit a
+            // data loss, because the pattern's gap may have given a harmless reason, such as a trim.
             if reason != GapReason::DataLoss {
                 if is_excused {
                     return;
@@ -241,7 +243,8 @@ impl PatternPage {
         }
     }
 
-    /// Returns the reason and the last entry of a gap of the whole pattern, if one is needed.
+    /// Decides whether the reader gets one gap for the whole pattern instead of gaps in single topics.
+    /// If so, returns the gap's reason and the last entry that the gap covers.
     fn pattern_gap(&self, shard: &Shard) -> Option<(GapReason, u64)> {
         let forgotten = shard.header.forgotten_index;
         if self.search.after.excused_through().is_some() {

@@ -23,8 +23,8 @@ use crate::topic::Topic;
 
 /// The search for the first matching message that was published at or after a given time.
 ///
-/// The reader stays at entry 0 until the message is found. The reader then receives all later
-/// messages whatever their times, so differences between leaders' clocks cannot cause holes.
+/// The reader's place keeps the index 0 until the message is found. The reader then receives all later
+/// messages in the log whatever their times, so none is skipped because a leader's clock was behind.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seek {
     pub(super) time: ReplayTime,
@@ -43,8 +43,8 @@ impl Seek {
     }
 
     fn include(&mut self, entry: u64) {
-        // Start before `entry`, but not at 0, which would request another seek. Skipping entry 1 is
-        // safe, because the first entry of a log has no messages.
+        // Start the replay before `entry`, but not at index 0, which means that the start has yet to be
+        // found. Skipping entry 1 is safe, because the first entry of a log has no messages.
         self.after = self.after.min(entry.max(2) - 1);
     }
 
@@ -85,8 +85,9 @@ impl Shard {
 }
 
 impl PatternSearch {
-    /// Returns the response, without items, to a search for the entry at which a replay by time starts. The
-    /// reader moves there once all matching topics have been read, and until then must ask again.
+    /// Returns the response that tells a reader at which entry its replay from a given time starts. The
+    /// response has no messages. If some matching topics are still unread, the reader keeps its place
+    /// and must ask again.
     pub(super) fn finish_seek(&mut self, mut seek: Seek, shard: &Shard) -> Matches {
         self.read_at = shard.applied().index;
         let mut matches = Matches {
@@ -106,8 +107,9 @@ impl PatternSearch {
             .filter(|stone| self.reports(shard, stone));
         deleted.for_each(|stone| seek.include(stone.newest_index));
         matches.through = self.after.advanced(seek.after, None);
-        // The messages of a forgotten topic are only known to be older than `forget_after`. Report
-        // a gap if the replay reaches back at least that far.
+        // Report a gap if any topic with messages was forgotten and the replay starts at least
+        // `forget_after` ago. The shard knows only that a forgotten topic's messages are older than
+        // `forget_after`, so the replay might have included them.
         let forgotten = shard.header.forgotten_index;
         let began_ms = self.replay.map_or(0, |replay| replay.baseline.running_ms);
         let age_ms = seek
@@ -137,7 +139,8 @@ impl PatternSearch {
         !was_gone && self.pattern.matches(&stone.topic)
     }
 
-    /// Returns true if the reader may lack messages of a topic whose name the shard no longer has.
+    /// Returns true if the reader may have missed messages of a topic that was forgotten, or whose
+    /// tombstone was dropped. The shard no longer has the name of such a topic.
     pub(super) fn lacks_forgotten(&self, shard: &Shard) -> bool {
         let (forgotten, after) = (shard.header.forgotten_index, self.after.index);
         let is_since = |ShardReplay { baseline, .. }| {
@@ -171,8 +174,8 @@ pub(super) struct Past<'a> {
 }
 
 impl Past<'_> {
-    /// Returns true if the topic's last trimmed message is known to have been gone when the replay
-    /// began. The reader then needs no gap.
+    /// Returns true if the trimmed message at `offset` is known to have been gone already when the
+    /// reader subscribed from `earliest`. The reader then needs no gap for the message.
     pub(super) fn lacked<F: Files>(
         &self,
         source: &Source<'_, F>,
@@ -227,8 +230,9 @@ impl Past<'_> {
         if size.0 == head {
             then.retain_last = retain_last;
         }
-        // If the retention rules would keep the message even now, a command trimmed the message. If no
-        // command has trimmed the topic since the replay began, the message was already gone then.
+        // Check whether a command trimmed the message before the replay began. That is so if the
+        // retention rules would still keep the message, and no command has trimmed the topic during the
+        // replay.
         let by_command = is_trimmed_since.is_some()
             && !exceeds(&Retention { retain_last, ..now }, (head, self.stored.bytes))
             && !may_be_released;

@@ -22,9 +22,9 @@ impl Shard {
             through_ms = through_ms.max(device.renewed_ms());
             registered_ms = registered_ms.max(device.registered_ms());
         }
-        // Find the time from which logouts may be lost. If devices are still silent from an earlier
-        // restore, keep the time of that restore's copy. Without a known time, use the newest
-        // registration, because the copy cannot be older.
+        // Find when the restored copy was made, because later logouts are lost. If an earlier restore
+        // still withholds notifications, keep that restore's time. If no time is known, use the time of
+        // the newest registration, which the copy cannot predate.
         let copied_ms = self
             .devices_copied_ms()
             .or(snapshot_ms)
@@ -35,13 +35,14 @@ impl Shard {
         }));
     }
 
-    /// Returns why a device gets no notifications, if it is silent.
+    /// Returns an explanation for the operator if the device gets no notifications because it was
+    /// restored and has not registered again.
     pub fn silence_of(&self, id: DeviceId) -> Option<&'static str> {
         let why = "the device was restored, and is silent until it registers again: see `fanfare push status`";
         self.outbound.devices.is_silent(id).then_some(why)
     }
 
-    /// Returns the number of silent devices.
+    /// Returns the number of restored devices that get no notifications until they register again.
     pub fn silent_devices(&self) -> u64 {
         self.outbound.devices.silent_count()
     }
