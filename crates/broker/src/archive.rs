@@ -95,7 +95,8 @@ pub(crate) struct Archive {
     listed: Mutex<Arc<Tables>>,
     /// The tables of the checkpoints that are being sent to other replicas.
     pinned: Mutex<Vec<Weak<Tables>>>,
-    /// The tables of a checkpoint that is not restored yet.
+    /// The tables of a checkpoint that is being opened from the disk or pulled from another
+    /// replica. Reads do not use these tables until the checkpoint has been restored.
     staged: Mutex<Option<Staged>>,
     /// The known damage. The key is whether the damaged table has rows, and an entry that the table
     /// covers.
@@ -206,9 +207,9 @@ impl Archive {
             return;
         };
         let tables = self.tables();
-        // A missing record is not recorded as damage while the checkpoint is behind
-        // `complete_from`, because `prune` may have dropped the record. Readers go to another
-        // replica in either case.
+        // Do not record a missing record as damage while the checkpoint is behind `complete_from`.
+        // `prune` may have dropped the record because of a trim or deletion that the checkpoint
+        // does not include yet.
         if damage.keys.is_none() && tables.through.unwrap_or(0) < tables.complete_from {
             return;
         }
@@ -265,8 +266,8 @@ impl Archive {
         self.remove_garbage().await
     }
 
-    /// Like [`Self::collect_garbage`], but reads the directory even if `has_garbage` is unset. The
-    /// flag is also unset while another task is still deleting files, so it does not prove that the
+    /// Like [`Self::collect_garbage`], but looks for unneeded files even if `has_garbage` is false.
+    /// A task clears the flag before it deletes files, so a cleared flag does not prove that the
     /// files are gone.
     pub(crate) async fn remove_garbage(self: &Arc<Self>) -> Result<bool, Fault> {
         if self.has_unlisted_tables() {

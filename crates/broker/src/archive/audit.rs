@@ -30,7 +30,8 @@ const ROW_COST: u64 = 128;
 pub(super) struct Hole {
     pub(super) topic: TopicName,
     pub(super) stream: Epoch,
-    /// The message before the hole, and the last message in the hole.
+    /// The offset and stamp of the message just before the missing messages. `last` has the offset
+    /// and stamp of the last missing message.
     pub(super) before: (Offset, Stamp),
     pub(super) last: (Offset, Stamp),
 }
@@ -59,8 +60,8 @@ pub(super) struct Audit {
     /// The key of the row that is being audited, with the topic's name, head and extent. The second
     /// part is `None` if the topic was removed.
     row: Option<(Vec<u8>, Option<Stream>)>,
-    /// The offset and stamp of the current topic's last checked message, and the hash chain that
-    /// the next message must store, if known.
+    /// The offset and stamp of the current topic's last checked message. The third part, if known,
+    /// is the running hash of the topic's payloads so far, which the next message must have stored.
     seen: (Offset, Stamp, Option<u128>),
     /// The ranges of missing messages found so far. If the field is `None`, the first missing
     /// message instead fails the audit as damage.
@@ -89,9 +90,9 @@ impl Audit {
         Reader(&self.tables, Access::Uncached).missing(topic, entry)
     }
 
-    /// Verifies that the current topic's last checked message is at `offset`, if the topic retains
-    /// that offset. A mismatch means that messages are missing, and either adds to `holes` or fails
-    /// the audit.
+    /// Verifies that the audit has just seen the current topic's message at `offset`, unless the
+    /// topic no longer retains the message. A missing message is added to `holes`, or fails the
+    /// audit if `holes` is `None`.
     fn expect(&mut self, offset: Offset, stamp: Stamp) -> Result<(), Fault> {
         let Some((_, Some((topic, _, extent)))) = &self.row else {
             return Ok(());
@@ -255,9 +256,11 @@ impl Archive {
             .await
     }
 
-    /// Rewrites the tables that `choose` returns. `choose` also returns the expected size of the
-    /// result. The rewrite blocks other merges, so it runs at full speed, and the scrub pauses
-    /// afterwards to keep its rate.
+    /// Rewrites tables without their trimmed and deleted data. `choose` returns the tables to
+    /// rewrite, and the expected size of the new table.
+    ///
+    /// The rewrite runs at full speed because it blocks other merges. The scrub pauses afterwards
+    /// to stay within its rate limit.
     async fn erase(
         self: &Arc<Self>,
         choose: impl FnOnce(&Tables) -> (Vec<Arc<Table>>, u64),
@@ -270,8 +273,8 @@ impl Archive {
                 .await?;
             (bytes_of(&inputs), since)
         };
-        // Leave one step's bytes out of the pause, because other paced jobs do not pause after
-        // their last step either.
+        // Pause for all rewritten bytes except the last `STEP_BYTES`. Other paced jobs pause only
+        // between their steps, so their last step causes no pause either.
         (self
             .storage
             .pace_scrub(bytes.saturating_sub(STEP_BYTES), since))

@@ -127,10 +127,12 @@ impl Job for Count {
     }
 }
 
-/// The tables that were counted.
+/// The result of a count for the disk budget: the tables that were read, their sizes and their
+/// contents.
 pub(crate) struct Counted {
     tables: Arc<Tables>,
-    /// The sizes of each table of messages, and then of all tables of rows together.
+    /// The current size of each table of messages, and its size after a rewrite. The last element
+    /// stands for all tables of rows together.
     files: Vec<File>,
     pub(crate) contents: Contents,
 }
@@ -198,12 +200,14 @@ impl Archive {
         }
     }
 
-    /// Returns true if an entry after the counted checkpoint may have made room.
+    /// Returns true if the replica has applied an entry that may free space, such as a deletion,
+    /// since the checkpoint that `counted` describes.
     pub(crate) fn is_outdated(&self, counted: &Counted) -> bool {
         self.freed_at.load(Ordering::Relaxed) > counted.tables.through.unwrap_or(0)
     }
 
-    /// Rewrites the counted files that a [`Plan::Rewrite`] names.
+    /// Carries out a [`Plan::Rewrite`]: rewrites the tables at `indexes` in `counted.files`, to
+    /// free the space of their trimmed and deleted data.
     pub(crate) async fn rewrite_counted(
         self: &Arc<Self>,
         counted: Counted,

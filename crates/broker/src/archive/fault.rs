@@ -37,7 +37,8 @@ pub(crate) struct Damage {
 }
 
 impl Fault {
-    /// Returns the error for a reader. Damage is temporary if other replicas can heal it.
+    /// Converts the fault into the error that a reader gets. After damage, the reader is told to
+    /// retry only if `is_healable` says that other replicas can replace the damaged records.
     pub(crate) fn to_reader(&self, is_healable: bool) -> ReadError {
         let refusal = match self {
             Self::Busy => Refusal::new(Code::Overloaded, self.to_string()).retry_after(500),

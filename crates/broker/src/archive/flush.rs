@@ -170,8 +170,9 @@ impl Archive {
 /// `None`.
 type NewTables = (Option<Arc<Table>>, Option<Arc<Table>>);
 
-/// A guard that sets `has_garbage` when dropped, because a failed flush may leave files behind. A
-/// flush empties the guard once the checkpoint lists the new tables.
+/// A guard that, when dropped, records that the directory may have unneeded files, because a failed
+/// flush can leave tables behind. A flush disarms the guard once the checkpoint lists the new
+/// tables.
 struct GarbageUnlessListed<'a>(Option<&'a Archive>);
 
 impl Drop for GarbageUnlessListed<'_> {

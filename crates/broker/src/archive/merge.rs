@@ -168,9 +168,9 @@ impl Archive {
         Ok(true)
     }
 
-    /// Rewrites the tables of messages of which at least `min_dead` percent seem to be trimmed or
-    /// deleted, and merges the rows if `with_rows` is set. Skips a table of messages if the disk
-    /// has no room to rewrite it.
+    /// Frees disk space by rewriting each table of messages in which at least `min_dead` percent of
+    /// the sampled records are trimmed or deleted. A table is skipped if the disk has no room for
+    /// the rewrite. If `with_rows` is set, the tables of rows are merged too.
     pub(crate) async fn reclaim(
         self: &Arc<Self>,
         min_dead: u64,
@@ -259,7 +259,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Returns the tables whose rows and header decide what a merge drops.
+    /// Returns the checkpoint's state, which decides what a merge drops. The result is `tables`
+    /// itself unless an injected bug is active.
     fn deciding(&self, tables: &Arc<Tables>) -> Arc<Tables> {
         // Injected bug: a merge goes by the live state instead.
         match self.live_header.lock().clone().filter(|_| bug("B23")) {

@@ -27,7 +27,8 @@ impl Archive {
         Arc::clone(&self.listed.lock())
     }
 
-    /// Pairs a checkpoint with its tables. Returns `None` if the checkpoint lists other tables.
+    /// Keeps a checkpoint and `tables` on the disk, so that a snapshot of the cluster can copy
+    /// them. Returns `None` unless `tables` are exactly the tables that the checkpoint lists.
     pub(crate) fn pin_files(
         self: &Arc<Self>,
         checkpoint: Checkpoint,
@@ -96,7 +97,8 @@ impl PinnedFiles {
             return;
         };
         let verify = move |_: &Archive, _: &_| table.verify().map_err(|error| tables.fault(&error));
-        // The result can be dropped, because `write` records and logs any damage.
+        // Ignore the result of the verification, because `Archive::write` itself records and logs
+        // any damage that its closure finds.
         drop(self.archive.write(verify).await);
     }
 }

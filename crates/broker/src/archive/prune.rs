@@ -25,7 +25,7 @@ const MIN_GAIN_DIVISOR: u64 = 16;
 pub(super) struct Retained {
     /// The bytes that the retained messages take in a table.
     pub(super) bytes: u64,
-    /// The entry of the other replica's checkpoint when the count ended.
+    /// The other replica left out the messages that were trimmed or deleted up to this log entry.
     checkpoint: u64,
 }
 
@@ -89,8 +89,8 @@ impl Archive {
                 .await?;
         }
         let new = self.finish(&mut pull).await?;
-        // Check the new table's real size. The source counted only records, but a small table
-        // consists mostly of its index.
+        // Check that the new table really is smaller than the old table. The size that the source
+        // reported includes only records, but a small table consists mostly of its index.
         let is_smaller = new.as_ref().is_none_or(|new| new.listing().length < length);
         if is_smaller {
             self.update(|tables| {

@@ -126,7 +126,7 @@ pub(super) struct Extents {
     next: Option<Record>,
 }
 
-/// A topic's name, head and extent.
+/// A topic's name, the offset of its newest message, and its extent.
 pub(super) type Stream = (TopicName, Offset, Extent);
 
 impl Extents {

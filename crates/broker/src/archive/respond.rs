@@ -49,7 +49,8 @@ impl Retention<'_> {
 }
 
 impl Archive {
-    /// Returns the tables from which a request is served.
+    /// Returns the tables of the checkpoint that `request` names, or else the current tables. If
+    /// the current tables do not cover the requested entries yet, asks for a flush and fails.
     fn source(&self, request: &RecordsRequest) -> Result<Arc<Tables>, Fault> {
         let tables = self.tables();
         let Some(checkpoint) = request.checkpoint else {

@@ -30,8 +30,8 @@ impl Archive {
     /// Replaces the messages that no replica can read by placeholder records, which readers get as
     /// `data_loss` gaps. Returns the number of topics that have lost messages.
     ///
-    /// The caller holds the node's turn to merge. `reach` returns once this replica's checkpoint has
-    /// reached an entry.
+    /// The caller holds the node's turn to merge. The callback `reach` must wait until this
+    /// replica's checkpoint includes the entry that is passed to the callback.
     pub(crate) async fn salvage_messages<F: Future<Output = Result<(), Fault>>>(
         self: &Arc<Self>,
         sources: &[OtherReplica],
@@ -104,12 +104,14 @@ impl Archive {
         Ok(())
     }
 
-    /// Rebuilds the unreadable rows from their topics' stored messages or values. Returns the number of
-    /// rebuilt rows. `ended` returns the epoch of a name's last deletion. This blocks.
+    /// Rebuilds the unreadable rows from their topics' stored messages or values, and returns the
+    /// number of rebuilt rows. The callback `ended` returns the epoch of a topic's last deletion.
+    /// This blocks.
     ///
-    /// A rebuilt row lacks the topic's own rules and deleted offsets. Its head may be too low, so a
-    /// `Repair` must begin new epochs before the row is served. The caller must also count the values
-    /// again, because some may be missing or have fallen back to an older version.
+    /// A rebuilt row may lack the topic's own rules and deleted offsets. The row's newest offset
+    /// may also be too low, so a `Repair` command must begin new epochs before the row is served.
+    /// The caller must count the values again, because some may be missing or have fallen back to
+    /// an older version.
     pub(crate) fn salvage_rows(
         self: &Arc<Self>,
         ended: &dyn Fn(&TopicName) -> Epoch,
@@ -268,7 +270,8 @@ fn row_without_messages(head: Position) -> Row {
     }
 }
 
-/// Returns the row of a topic whose newest message is `filed`.
+/// Rebuilds a topic's row as of the stored message `filed`. `earlier` is the row that was rebuilt
+/// from the topic's older messages.
 fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
     let head = Position {
         epoch: stream,
@@ -282,8 +285,9 @@ fn row_after(earlier: Option<Row>, stream: Epoch, filed: &Filed) -> Row {
         ),
         Body::Deleted | Body::Lost => (0, 0, None),
     };
-    // `earlier` is the row that was rebuilt from the topic's older messages. If an offset is missing after
-    // its head, those messages were trimmed or are unreachable, so a new extent begins here.
+    // Continue the extent of the older messages only if this message directly follows them.
+    // Messages before a missing offset were trimmed or are unreachable, so the extent then begins
+    // at this message.
     let extent = earlier.filter(|row| row.head == head.before());
     let extent = extent.map(|row| row.extent).unwrap_or_else(|| Extent {
         stream,
@@ -327,8 +331,8 @@ fn continued(mut row: Row, older: Option<Row>) -> Row {
         row.extent.deletions = older.extent.deletions;
         row.extent.last_deletion = older.extent.last_deletion;
         row.extent.values = older.extent.values;
-        // Keep the older row's cut if the rebuilt row's cut is lower. The rule that made the cut
-        // may have been removed since, and the trimmed messages would then reappear.
+        // Messages that the older row had trimmed must stay trimmed, so take the higher cut of the
+        // two rows. The retention rule that trimmed the messages may no longer exist.
         let (cuts, older) = (&mut row.extent.cuts, older.extent.cuts);
         if older.offset > cuts.offset {
             (cuts.offset, cuts.offset_by) = (older.offset.min(row.head.offset), older.offset_by);

@@ -33,8 +33,8 @@ pub(crate) struct Storage {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     budget: u64,
-    /// The bytes in all write buffers, apart from history that was in memory before its shard was
-    /// paged.
+    /// The total size of the node's write buffers. If a shard was converted from memory to tables,
+    /// the history that the shard had before the conversion is not counted.
     buffered: AtomicU64,
     reads: Arc<Semaphore>,
     /// The number of flushes that are being written.
@@ -49,9 +49,11 @@ pub(crate) struct Storage {
     pub(crate) is_full: AtomicBool,
     /// Set when the records that a replica pulls from another replica do not fit on the disk.
     pub(crate) wants_room: AtomicBool,
-    /// Held during a merge, so that the node runs one merge at a time. Paced work pauses without the lock,
-    /// or every shard would have to wait for it before enforcing its disk budget. The exception is
-    /// `accept_damage`, which holds the lock throughout its paced pulls.
+    /// Held during a merge, so that the node runs one merge at a time.
+    ///
+    /// Paced work releases the lock before it pauses, because every shard needs the lock to enforce
+    /// its disk budget. Only `accept_damage`, which gives up unreadable messages, holds the lock
+    /// during pauses.
     pub(crate) merging: tokio::sync::Mutex<()>,
     pub(super) transfers: Rate,
     scrubs: Rate,

@@ -25,11 +25,12 @@ pub(crate) struct Tables {
     pub(crate) header: Arc<Header>,
     pub(crate) rows: Vec<Arc<Table>>,
     pub(crate) messages: Vec<Arc<Table>>,
-    /// When the last complete scrub began, or else when the first table was written.
+    /// The wall-clock time at which the last complete scrub began. Before the first scrub, the
+    /// field has the time at which the first table was written.
     pub(crate) scrubbed_wall_ms: u64,
-    /// The tables may lack the messages that were trimmed or deleted up to this entry. The replica
-    /// may not have applied the entry yet, because `prune` copies from a replica that is further
-    /// ahead.
+    /// The tables may lack the messages that were trimmed or deleted up to this log entry. The
+    /// entry can be later than the checkpoint, if a table was pulled from a replica that had
+    /// applied more of the log.
     pub(crate) complete_from: u64,
 }
 
@@ -126,7 +127,7 @@ impl Tables {
         }
     }
 
-    /// Returns the first block of a checkpoint with these tables.
+    /// Encodes the list of these tables, which a checkpoint stores as its first block.
     pub(super) fn block(&self) -> Bytes {
         let listed = |table: &Arc<Table>| {
             let listing = table.listing();
@@ -219,7 +220,8 @@ impl Listed {
 }
 
 /// Reads all tables of a stopped replica, and returns the damaged files with their problems.
-/// `first_block` is that of the replica's snapshot. This blocks.
+/// `first_block` is the first block of the replica's checkpoint, which lists the tables. This
+/// blocks.
 pub fn verify_tables(
     disk: &Arc<dyn Disk>,
     replica_dir: &Path,

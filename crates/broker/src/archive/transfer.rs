@@ -33,17 +33,19 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(600);
 /// A pull gives up after this many consecutive failed requests, but not before it has tried every
 /// source.
 const MAX_FAILURES: usize = 3;
-/// How many times a receiver asks whether the sender has a later checkpoint, and the pause between
-/// requests.
+/// How many times `wait_for_checkpoint` asks another replica whether the requested checkpoint has
+/// been written, and the pause between the requests.
 const CHECKPOINT_POLLS: (u32, Duration) = (40, Duration::from_millis(250));
 
-/// The tables for a checkpoint that is not restored yet.
+/// Tables that were opened from the disk or pulled from another replica, and that reads do not use
+/// until the replica has restored their checkpoint.
 #[derive(Clone)]
 pub(super) struct Staged {
-    /// These tables have all messages up to the entry `tables.through`.
+    /// The tables that are ready so far. An interrupted transfer resumes after the entry
+    /// `tables.through`.
     tables: Tables,
-    /// The last entry of the checkpoint. The staged tables may lack the messages that were trimmed
-    /// or deleted up to this entry.
+    /// The last log entry of the checkpoint for which the tables are staged. The tables may lack
+    /// the messages that were trimmed or deleted up to this entry.
     checkpoint: u64,
     used_at: Duration,
 }
@@ -53,7 +55,8 @@ pub(super) struct Pull {
     pub(super) output: Option<Output>,
     /// The key after which the pull continues.
     pub(super) after: Vec<u8>,
-    /// The latest checkpoint from which a source has sent records.
+    /// The highest checkpoint entry that a source has reported. The pulled records may lack the
+    /// messages that were trimmed or deleted up to this entry.
     pub(super) checkpoint: u64,
     /// True if the caller has already checked that all records fit on the disk. Otherwise the pull
     /// checks the free space for each response.
@@ -192,9 +195,9 @@ impl Archive {
         Ok(self.write(finish).await?.flatten())
     }
 
-    /// Fails unless the disk has room for the rows of the checkpoint `listed`, and for its messages
-    /// after entry `through`. Returns true if the messages fit only when the sender leaves out what
-    /// is trimmed or deleted.
+    /// Fails unless the disk has room for the rows of the incoming checkpoint `listed`, and for its
+    /// messages after the entry `through`. Returns true if space is so short that the sender must
+    /// leave out the trimmed and deleted messages.
     async fn check_room(
         self: &Arc<Self>,
         (listed, through): (&Listed, Option<u64>),
@@ -220,8 +223,8 @@ impl Archive {
             if has_room(rows + retained.map_or(0, |retained| retained.bytes), true).await? {
                 return Ok(true);
             }
-            // The checkpoint does not fit, so drop the staged tables. They keep files on the disk
-            // that could otherwise be deleted.
+            // The incoming checkpoint does not fit on the disk, so drop all staged tables to let
+            // their files be deleted.
             self.drop_transfer_through(u64::MAX);
             self.storage.wants_room.store(true, Ordering::Relaxed);
             let now = self.storage.clock.now();
@@ -236,7 +239,8 @@ impl Archive {
         Err(Fault::Unavailable(why.to_owned()))
     }
 
-    /// Fetches what the checkpoint `listed` has and this replica lacks, and stages the result.
+    /// Pulls all rows of the sender's checkpoint `listed`, and the messages that this replica
+    /// lacks, into staged tables.
     async fn receive(
         self: &Arc<Self>,
         listed: &Listed,
@@ -245,9 +249,9 @@ impl Archive {
         let own = self.tables();
         let staged = self.staged.lock().clone();
         let staged = staged.filter(|staged| staged.tables.through > own.through);
-        // A new leader may send an earlier checkpoint than the tables were staged for. The staged
-        // tables cannot be used with an earlier checkpoint, so ask for a later checkpoint before
-        // giving them up.
+        // An interrupted transfer may have staged tables for a later checkpoint than a new leader
+        // now sends. The tables may lack messages that the earlier checkpoint retains. To avoid
+        // pulling the tables again, ask the sender for a checkpoint that is recent enough.
         if let Some(Staged { checkpoint, .. }) = staged
             && checkpoint > listed.through
             && self.wait_for_checkpoint(&sender, checkpoint).await
@@ -372,8 +376,9 @@ impl StateFiles for Archive {
     fn copy_to(&self, dir: &Path) -> io::Result<()> {
         let (directory, _) = self.open_directory(dir, None)?;
         let mut tables = Tables::clone(&self.tables());
-        // Reset `complete_from`, which is an index in the old raft group's log. The new group has a
-        // log of its own, whose entries will not trim the messages that this copy lacks.
+        // The copy is for a new raft group with a log of its own, so reset `complete_from`, which
+        // is an index in the old group's log. No entry of the new log will trim the messages that
+        // the copy lacks.
         tables.complete_from = 0;
         for table in tables.rows.iter_mut().chain(&mut tables.messages) {
             *table = directory.import(table)?;
@@ -398,9 +403,9 @@ impl StateFiles for Archive {
     ) -> BoxFuture<'static, Result<Option<Bytes>, String>> {
         Box::pin(async move {
             let listed = Listed::decode(&first_block).map_err(|error| error.to_string())?;
-            // Fetch nothing for a checkpoint that is older than this replica's tables, because it
-            // is never installed. A checkpoint at the same entry is fetched, because it replaces
-            // damaged rows.
+            // Skip a checkpoint that is older than this replica's tables, because such a checkpoint
+            // is never installed. Accept a checkpoint at the same entry as the tables, which serves
+            // to replace damaged rows.
             let Some(listed) = listed.filter(|new| Some(new.through) >= self.tables().through)
             else {
                 return Ok(None);

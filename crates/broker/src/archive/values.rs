@@ -49,13 +49,14 @@ impl Reader<'_> {
     }
 }
 
-/// Looks up summaries of the stored values that log entries are about to change.
+/// Looks up the offset and the cost of stored values, which a shard needs to apply the log entries
+/// that change the values.
 pub(crate) struct Summaries {
     tables: Arc<Tables>,
     decoder: format::ValueDecoder,
-    /// A buffer for reads that bypass the block cache. The buffer exists only if the tables of rows
-    /// exceed the replica's share of the cache. A changed value moves to a newer table, so its old
-    /// block would rarely be read again.
+    /// A buffer for reading blocks without caching them, or `None` if the tables of rows fit in the
+    /// replica's share of the cache. Caching gains little here, because each value that is looked
+    /// up is about to be replaced by a record in a newer table.
     buffer: Option<Vec<u8>>,
 }
 
@@ -110,8 +111,9 @@ impl CurrentStreams {
                 Some(record) => format::decode_row(&record.value).map_err(undecodable)?,
                 None => None,
             };
-            // Treat all values of an ended topic as gone if its row counts no values. Such values
-            // expire together, and no record marks each of them as removed (S3).
+            // If a topic has ended and its row says that it has no values, ignore the values that
+            // tables still hold. An ended topic's values expire all at once, without a removal
+            // record for each value (S3).
             let row = row.filter(|row| row.end.is_none() || row.extent.values.count > 0);
             self.stream = row.map(|row| row.extent.stream);
         }

@@ -29,7 +29,8 @@ impl<T> Default for ByIndex<T> {
     }
 }
 
-/// Clamps `distance` to the length of `row`.
+/// Converts a distance from the start of the array `row` to a position in the array, or to the
+/// array's length if the distance is beyond its end.
 fn within<T>(distance: u64, row: &VecDeque<T>) -> usize {
     usize::try_from(distance).map_or(row.len(), |at| at.min(row.len()))
 }

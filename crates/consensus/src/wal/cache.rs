@@ -16,8 +16,8 @@ use super::record::Parsed;
 const SHARED: usize = 64;
 /// The overhead of a parsed command, in addition to its own copy of the payload.
 const PARSED: usize = 512;
-/// Eviction stops at the cache's limit divided by this number, even if no reader needs the
-/// remaining entries. A replica that becomes leader must send the latest entries to its followers.
+/// The cache keeps up to `1 / KEPT_DIVISOR` of its size limit even if no reader needs the entries,
+/// because a replica that becomes leader must send the latest entries to its followers.
 const KEPT_DIVISOR: usize = 8;
 /// Once the cache is within its limit, a call of `evict` stops after this many evictions. Eviction
 /// holds the index's lock, which blocks all replicas.
@@ -25,7 +25,8 @@ const MAX_EARLY_EVICTIONS: usize = 64;
 
 /// A cached entry.
 pub(super) struct Cached {
-    /// The sequence number that the entry was staged with.
+    /// The sequence number that the entry got when it was staged, which orders all replicas'
+    /// entries by age.
     serial: u64,
     pub(super) form: u8,
     pub(super) payload: Bytes,

@@ -7,8 +7,8 @@ use super::queue::Erase;
 use super::{Job, Log};
 
 /// The number of attempts to erase one segment. An attempt can fail while a purge or truncation is
-/// staged but not committed: the removed entries are no longer copied, but still count as live in
-/// the segment.
+/// waiting to be synced: the entries that it removes are not copied out of the segment, but still
+/// prevent the segment's deletion.
 const ATTEMPTS: u32 = 3;
 
 impl Log {

@@ -347,7 +347,8 @@ impl Index {
                     log.purged.map(drop)
                 }
                 RecordKind::Committed => Some(Record::committed(log.committed)),
-                // These kinds are never stored in `state`.
+                // This arm is never reached, because `log.state` tracks only vote, purge and commit
+                // records.
                 RecordKind::Mark
                 | RecordKind::Entry
                 | RecordKind::Truncation

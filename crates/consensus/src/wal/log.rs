@@ -24,7 +24,7 @@ use super::segment::{self, BODY, Place, Segment, SegmentFactory};
 use super::{Job, OpenError, recovery};
 use crate::disk::{create_dir, is_bad_data};
 
-/// The size limits of a log.
+/// The settings with which a log is opened.
 #[derive(Clone)]
 pub struct WalOptions {
     /// Generates each segment's salt, the random initial value of its records' checksums.
@@ -36,8 +36,9 @@ pub struct WalOptions {
     /// If the oldest segment has at most this many bytes of live records, the records are copied to
     /// the end of the log so that the segment can be deleted.
     pub carry_bytes: u64,
-    /// When all segments together exceed this size, a quarter of a segment replaces `carry_bytes`
-    /// as the limit for copying live records out of the oldest segment.
+    /// The total size of all segments above which the log frees space more eagerly. The log then
+    /// drops the records of lost replicas, and copies up to a quarter of a segment of live records
+    /// out of the oldest segment so that the segment can be deleted.
     pub budget: Arc<AtomicU64>,
     /// Whether to create segments in advance, and free deleted ones, on a separate thread.
     pub ahead: bool,
@@ -179,8 +180,9 @@ impl Wal {
         self.quiet
     }
 
-    /// Deletes unneeded segments, oldest first, and rewrites the oldest segment's live records if
-    /// there are few. Call this after completing the jobs of a commit.
+    /// Deletes the segments without live records, oldest first. If the oldest segment has only a
+    /// few live records, they are first copied to the end of the log. Call this after completing
+    /// the jobs of a commit.
     ///
     /// Each deletion takes a sync, so the function returns early if `has_time` returns false after
     /// a deletion.
@@ -239,7 +241,8 @@ impl Wal {
         let oldest = self.index.lock().segments.keys().next().copied();
         match (step, oldest) {
             (Erase::Roll, _) => {
-                // `failed` stays set if the new segment cannot be started, as after a failed write.
+                // Set `failed` until the new segment has been started, so that an error poisons the
+                // log.
                 self.failed = true;
                 self.roll()?;
                 self.failed = false;
@@ -308,8 +311,7 @@ impl Wal {
         if self.failed {
             return Err(io::Error::other("the log failed earlier"));
         }
-        // `failed` stays set on any early return, because nothing may be written after a failed
-        // sync.
+        // Set `failed` until the write has succeeded, so that any early return poisons the log.
         self.failed = true;
         self.quiet = false;
         let mut written = Vec::new();
@@ -319,9 +321,9 @@ impl Wal {
             if bug("B4") && record.kind == RecordKind::Truncation {
                 continue;
             }
-            // A replica that is catching up writes one large batch, so rosters are needed within a
-            // batch too. The roster goes before the record, so that the batch ends with a record
-            // that no roster counts yet. The log then writes another roster when it becomes idle.
+            // Write rosters inside a group commit too, because a replica that is catching up makes
+            // commits large. Put the roster before the record, so that an uncounted record always
+            // follows and makes the log write a final roster when it becomes idle.
             if !written.is_empty() && self.roster.is_due() {
                 self.list_writers();
             }
@@ -352,8 +354,9 @@ impl Wal {
         self.at + (self.buffer.len() + size) as u64 <= self.current.bytes
     }
 
-    /// Starts a buffer with a durability mark, and a roster if one is due. A segment's first buffer
-    /// has no roster, so that the largest record fits.
+    /// Starts the buffer for the next write with a durability mark, and a roster if one is due. The
+    /// first write to a segment does not begin with a roster, to leave room for a record of the
+    /// maximum size.
     fn begin(&mut self, going_idle: bool) -> io::Result<()> {
         self.buffer.clear();
         if !self.fits(HEAD) {

@@ -72,7 +72,8 @@ pub use record::{Parsed, Record, RecordKind};
 pub use survey::{SegmentReport, Survey, survey};
 pub use writer::Log;
 
-/// The reason why a log cannot be opened. Nothing is deleted or changed in any of these cases.
+/// The reason why a log cannot be opened. A failed attempt to open a log discards no durable
+/// record.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Data that was durable is corrupt. The affected replicas on this node must be rebuilt.
@@ -102,8 +103,8 @@ pub enum OpenError {
         found: u32,
         known: u32,
     },
-    /// The identity marker in the node's data directory shows that a log existed, but the log is
-    /// missing.
+    /// The node's files are not the ones that it last used. For example, the log is missing or is
+    /// an old copy.
     #[error(transparent)]
     StoreMismatch(#[from] crate::StoreMismatch),
     #[error("the disk failed at {path}")]

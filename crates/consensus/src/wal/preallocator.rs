@@ -70,10 +70,11 @@ impl Preallocator {
         made.map_err(|_| io::Error::other("the thread that creates segments ended"))?
     }
 
-    /// Drops a finished segment from the page cache if large records fill nearly all of it, so that
-    /// the next segment reuses the memory. A segment of small records stays cached, because the
-    /// writer would otherwise wait for one disk read for each live record that it copies out of the
-    /// segment.
+    /// Drops a finished segment from the kernel's page cache if large records fill nearly all of
+    /// the segment, so that the next segment reuses the memory.
+    ///
+    /// A segment of small records stays cached. Before deleting a segment, the writer copies its
+    /// live records, and would otherwise wait for a disk read for each record.
     pub(super) fn retire(&self, segment: Segment, large_bytes: u64) {
         if large_bytes >= segment.bytes - segment.bytes / 32 {
             self.queue(Task::Uncache(segment));

@@ -34,10 +34,10 @@ pub enum RecordKind {
     Committed,
     /// Removes the replica and all its records.
     Removal,
-    /// If `form` is 0, a list of the replicas that wrote recently. Otherwise, filler that covers a
-    /// corrupt range.
+    /// A roster if the record's `form` byte is 0. Otherwise the record is filler, which takes the
+    /// place of corrupt bytes.
     ///
-    /// A roster is stored as a truncation of replica 0, which does not exist, so that older
+    /// On disk, both are encoded as a truncation of replica 0. No such replica exists, so older
     /// versions ignore the record.
     Roster,
 }
@@ -82,7 +82,8 @@ pub struct Record {
     pub index: u64,
     pub payload: Bytes,
     pub parsed: Option<Parsed>,
-    /// The sequence number that the index assigned when it staged this record.
+    /// The sequence number that the record got when it was staged. After the write, the number
+    /// tells whether an entry in the index is still this record.
     pub(super) serial: u64,
     /// If this record is a rewritten copy, the location of the original.
     pub(super) copies: Option<Place>,
@@ -231,7 +232,8 @@ pub(super) fn decode(bytes: &[u8], salt: u32) -> Option<Found<'_>> {
 /// Finds all durability marks in `bytes`, even among corrupt data. Yields the offset of each, with
 /// the segment and byte that it declares durable.
 pub(super) fn marks(bytes: &[u8], salt: u32) -> impl Iterator<Item = (usize, (u64, u64))> + '_ {
-    // After its checksum, every mark has length 0, the mark kind, form 0 and replica 0.
+    // Search for the 14 bytes that follow the checksum, which are the same in every durability
+    // mark: the payload length, `form` and replica are zero, and only the record's kind is set.
     let mut pattern = [0; 14];
     pattern[4] = RecordKind::Mark.byte();
     let windows = bytes.windows(HEAD).enumerate();

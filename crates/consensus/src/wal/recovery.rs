@@ -27,7 +27,8 @@ struct Scanned {
     end: u64,
     /// Whether there are nonzero bytes after `end`.
     dirty: bool,
-    /// The bytes of the segment's last group commit.
+    /// The segment's bytes from its last durability mark up to `end`. Recovery writes the last such
+    /// bytes of the log again, because their sync may have failed.
     buffer: Vec<u8>,
 }
 
@@ -138,7 +139,8 @@ fn scan(
     let rest = &bytes[at..];
     let rest = &rest[..used(rest)];
     let dirty = !rest.is_empty();
-    // A mark can end in zeros, so search a little past the last nonzero byte.
+    // The last bytes of a durability mark can be zeros, so extend the search for marks by one
+    // record header past the last nonzero byte.
     let look = (rest.len() + HEAD).min(bytes.len() - at);
     let marks = record::marks(&bytes[at..at + look], segment.salt);
     marks.for_each(|(_, durable)| vouch(durable));
@@ -150,7 +152,8 @@ fn scan(
     })
 }
 
-/// Returns the length of `bytes` without trailing zeros, rounded up by less than one chunk.
+/// Returns the length of `bytes` without trailing zeros. The scan compares `CHUNK` bytes at a time,
+/// so the length may still include up to `CHUNK - 1` trailing zeros.
 pub(super) fn used(bytes: &[u8]) -> usize {
     let zeros = [0; CHUNK];
     let mut end = bytes.len();

@@ -23,8 +23,8 @@ const CHECKS_PER_RESERVE: u64 = 16;
 pub(super) struct SpaceMonitor {
     pub(super) context: StoreContext,
     pub(super) dir: PathBuf,
-    /// A handle that reveals whether the log's directory has been removed or replaced. It is `None` if no
-    /// other process could do that.
+    /// A handle that reveals whether the log's directory has been removed or replaced. The field is
+    /// `None` on a disk whose directories no other process can change.
     held: Option<HeldDir>,
     known: Mutex<Sample>,
 }
@@ -39,7 +39,7 @@ struct Sample {
     failing: bool,
     /// The number of reserve bytes that followers may still use while the disk is full.
     spare: u64,
-    /// Whether enough of the reserve is left for entries that free space.
+    /// Whether enough of the reserved disk space is left to accept the log entries that free space.
     has_reserve: bool,
     /// The size of the volume, once it is known.
     volume: Option<u64>,
@@ -225,8 +225,8 @@ impl SpaceMonitor {
     /// Returns true if a follower may append `bytes` of entries.
     ///
     /// On a full disk, a follower may still use part of the reserve, for the entries already in
-    /// flight and a new leader's first entry. Without that first entry, the shard would have no
-    /// leader to serve reads or to reject publishes definitively.
+    /// flight and a new leader's first entry. A leader must commit its first entry before it can
+    /// serve reads, or tell a publisher that a message was certainly not stored.
     pub(super) fn takes(self: &Arc<Self>, bytes: u64) -> bool {
         if self.is_enough() {
             return true;

@@ -58,7 +58,8 @@ impl Roster {
         self.since += size as u64;
     }
 
-    /// Merges a roster that was read during recovery.
+    /// Restores the replicas' record counts from a roster that recovery has read at the location
+    /// `at`.
     pub(super) fn learn(&mut self, stored: &StoredRoster, at: LogOffset) {
         self.rows.extend(&stored.rows);
         self.since = 0;
@@ -81,8 +82,8 @@ impl Roster {
             Some(offset) => (at.0, offset),
             None => (at.0.saturating_sub(1), segment.saturating_sub(WINDOW)),
         };
-        // List the replicas that wrote since the previous roster even if that roster is more than
-        // `WINDOW` bytes back, because a single record can be longer than `WINDOW`.
+        // The new roster must reach back at least to the previous roster, so that every record is
+        // counted. `WINDOW` bytes may not be far enough, because a single record can be longer.
         let horizon = self.before.min(window);
         let mut payload = Vec::new();
         for (replica, row) in self.rows.iter().filter(|(_, row)| row.last >= horizon) {

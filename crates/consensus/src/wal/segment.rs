@@ -85,8 +85,8 @@ pub(super) struct SegmentContents {
     pub(super) salt: u32,
     /// The contents, at the length given in the header. A short file is padded with zeros.
     pub(super) bytes: Vec<u8>,
-    /// A defect that does not prevent reading the records. The header in `bytes` is already
-    /// corrected.
+    /// A description of a defect that does not prevent reading the records: a damaged byte in the
+    /// header, which is corrected in `bytes`, or a wrong file length.
     pub(super) flaw: Option<String>,
     /// The actual length of a truncated file.
     pub(super) cut: Option<u64>,

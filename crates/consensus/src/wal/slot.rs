@@ -7,8 +7,8 @@ use super::segment::Place;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Slot {
     pub(super) term: u64,
-    /// The segment number or, until the entry is written, the sequence number that the entry was
-    /// staged with.
+    /// The number of the segment that holds the entry. Until the entry is written, the field
+    /// instead has `Record::serial`, which identifies the staged record.
     segment_or_serial: u64,
     offset: u32,
     /// The record's size, or 0 until it is written.
@@ -44,8 +44,8 @@ impl Slot {
         })
     }
 
-    /// Returns true if `record`, which was just written, is this entry: either the staged original
-    /// or a rewritten copy.
+    /// Returns true if the slot should point to the newly written `record`. The record must be
+    /// either the slot's staged entry, or a copy of the record to which the slot points now.
     pub(super) fn waits_for(&self, record: &Record) -> bool {
         match self.place() {
             None => self.segment_or_serial == record.serial,

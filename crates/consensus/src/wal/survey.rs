@@ -91,7 +91,8 @@ fn resume(bytes: &[u8], salt: u32) -> Option<usize> {
     if near.is_some() {
         return near;
     }
-    // A mark can end in zeros, so search a little past the last nonzero byte.
+    // The last bytes of a durability mark can be zeros, so extend the search for marks by one
+    // record header past the last nonzero byte.
     let look = bytes.get(1..(end + HEAD).min(bytes.len()))?;
     let (at, _) = record::marks(look, salt).next()?;
     Some(at + 1)
@@ -128,8 +129,9 @@ impl CorruptionScan {
 
     fn roster(&mut self, roster: &StoredRoster) {
         if let Some(open) = self.open.take() {
-            // A roster lists only the replicas that wrote since its `horizon`. If the corruption
-            // begins before the horizon, the affected replicas cannot be identified.
+            // A roster lists only the replicas that wrote since the log location `horizon`. If the
+            // corruption, which begins at `open`, is earlier, the affected replicas cannot be
+            // identified.
             self.unknown |= roster.horizon > open;
             for (replica, row) in roster.rows.iter().filter(|(_, row)| row.last >= open) {
                 let none = self.complete.then_some(&0);

@@ -115,9 +115,10 @@ impl Log {
         }
         let bytes = u32::try_from(job.bytes()).unwrap_or(u32::MAX);
         self.0.room.add(bytes.into());
-        // Only jobs with entries wait for room in the queue, because a waiting replica responds to
-        // no vote request or heartbeat. Other records need no limit: a replica queues one vote at a
-        // time, and writes the remaining kinds of record only as a result of entries.
+        // Only jobs with entries wait for room in the queue. Waiting keeps a replica from
+        // responding to vote requests and heartbeats, and other records cannot flood the queue: a
+        // replica queues one vote at a time, and writes the remaining kinds of record only as a
+        // result of entries.
         if job.has_entries() {
             let bytes = bytes.min(self.0.permit_limit);
             let permits = Arc::clone(&self.0.permits);
@@ -325,8 +326,8 @@ impl Log {
         self.0.sync_time.average()
     }
 
-    /// Returns true if a follower may append `bytes` of entries. On a full disk, a limited amount
-    /// may come from the reserve.
+    /// Returns true if a follower may append `bytes` of entries. On a full disk, followers may
+    /// still use a limited part of the reserved disk space.
     pub(crate) fn takes(&self, bytes: usize) -> bool {
         self.0.room.takes(bytes as u64)
     }

@@ -26,7 +26,8 @@ const DELETION_DELAY: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, Default)]
 struct Head {
     place: Option<ShardPlace>,
-    /// The patterns up to this number have a floor in the shard, and are included in its runs.
+    /// The highest pattern number whose matches the shard's leader includes in its runs. The tails
+    /// of newer patterns have no floor in this shard yet.
     newest: u64,
 }
 
@@ -207,9 +208,10 @@ impl<T> FollowedPatterns<T> {
         }
     }
 
-    /// Trims one tail by the amount by which all tails exceed their budget, but not below an equal share. A
-    /// busy pattern can thus use the room that idle ones do not need. Whatever its share, the tail also
-    /// drops its expired matches, and keeps at most [`MAX_TAIL_BYTES`].
+    /// Drops the oldest matches of one tail until all tails together fit their budget, or until
+    /// this tail is down to an equal share of the budget. A busy pattern can thus use the room that
+    /// idle patterns do not need. In any case, the tail drops its expired matches, and keeps at
+    /// most [`MAX_TAIL_BYTES`].
     fn trim(&mut self, number: u64, now: Duration) {
         let share = self.budget / self.cached.len().max(1) as u64;
         let excess = self.bytes.saturating_sub(self.budget);
@@ -284,8 +286,9 @@ impl<T: From<Matched> + Clone> FollowedPatterns<T> {
         };
         let items = Vec::from_iter(run.items.into_iter().map(cache));
         for (&number, indexes) in run.matches.range(..=included) {
-            // Trim the tail before adding the matches, and only once for each wakeup of its
-            // readers. The readers can then take even a batch that exceeds the budget.
+            // Trim the tail before adding the new matches, and not again until its readers have
+            // been woken. The readers thus get a chance to take the new matches from memory, even
+            // if the matches exceed the budget.
             if self.woken.insert(number) {
                 self.trim(number, now);
             }

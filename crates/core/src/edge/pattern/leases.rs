@@ -17,8 +17,8 @@ use crate::name::TopicPattern;
 use crate::receipt::Refusal;
 use crate::relay::LINGER;
 
-/// The number of patterns that one user may put into use before the lower limit `Leases::plentiful`
-/// applies to the user.
+/// A user that has put this many patterns into use is refused further patterns at half of the
+/// node's limit, which leaves the other half to other users.
 const SHARE: usize = 8;
 
 /// The user whose subscription put a pattern into use.
@@ -31,8 +31,8 @@ pub enum Starter {
     Subject(Arc<str>),
     /// An anonymous client, identified by [`crate::network::host`].
     Address(u128),
-    /// Any API key. The limit for each user does not apply to keys, and keys may start some
-    /// patterns beyond the node's limit.
+    /// Any client with an API key. These clients have no per-user limit, and some of their patterns
+    /// do not count against the node's limit.
     Key,
 }
 
@@ -62,11 +62,11 @@ struct Entry {
 pub struct Leases {
     max: usize,
     limit: PrefixLimit,
-    /// Half of the node's limit on patterns. It applies to users that have already put `SHARE`
-    /// patterns into use.
+    /// A stricter limit on the node's patterns in use, set to half of `max`. Only users that have
+    /// already put `SHARE` patterns into use are checked against this limit.
     plentiful: PrefixLimit,
-    /// Of the users that the limit `plentiful` has refused, the user with the most patterns.
-    /// `usage` reports this user's patterns to the operator.
+    /// Of the users that were refused for having too many patterns, the user with the most
+    /// patterns. `usage` reports this user's pattern count to the operator.
     greediest: Option<Starter>,
     patterns: BTreeMap<TopicPattern, Entry>,
     /// The patterns without a lease, by the time at which their last lease ended.
@@ -150,8 +150,8 @@ impl Leases {
             Some(Starter::Address(_)) => Some("address"),
             Some(Starter::Key) | None => None,
         };
-        // One token subject or address may stand for many people, so a user may start more than
-        // `SHARE` patterns while the node is within `plentiful`, which is half of its limit.
+        // Refuse a user for having `SHARE` or more patterns only once half of the node's limit is
+        // in use, because one token subject or address may stand for many people.
         let patterns = &self.patterns;
         if let Some(user) = user.filter(|_| own >= SHARE)
             && (self.plentiful.admit(name, 1, in_use, || holders(patterns))).is_err()
@@ -192,15 +192,17 @@ impl Leases {
         self.max.div_ceil(4)
     }
 
-    /// Returns the number of patterns that count against the limit.
+    /// Returns the number of patterns that count against the node's limit: all patterns in use,
+    /// minus the exempt patterns of API keys.
     fn counted(&self) -> u64 {
         let exempt = self.started_by(Some(&Starter::Key)).min(self.for_keys());
         (self.in_use() - exempt) as u64
     }
 
-    /// Reports to the operator the use of the node's pattern limit, and the patterns of a user that
-    /// was refused for having too many. The user is reported while it has at least `SHARE` patterns
-    /// and at least half of the node's limit is in use.
+    /// Returns two reports for the operator: how full the node's pattern limit is, and the pattern
+    /// count of the largest user that was refused for having too many. The second report is empty
+    /// once the user has fewer than `SHARE` patterns, or less than half of the node's limit is in
+    /// use.
     pub fn usage(&mut self) -> [Usage; 2] {
         if self.started_by(self.greediest.as_ref()) < SHARE || self.in_use() < self.max / 2 {
             self.greediest = None;

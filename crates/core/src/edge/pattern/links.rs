@@ -31,7 +31,7 @@ struct Route {
 
 #[derive(Default)]
 struct Link {
-    /// The patterns up to this number have been sent.
+    /// The highest pattern number that has been sent to the node on this link.
     sent: u64,
     removed: Vec<u64>,
     shards: Vec<Follow>,

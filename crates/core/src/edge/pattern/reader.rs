@@ -16,8 +16,8 @@ use crate::link::Run;
 use crate::name::TopicPattern;
 use crate::pattern_link::{MatchRequest, Matched, Matches, ShardPlace};
 
-/// A reader requests this many pages from one shard before it moves to the next shard. Consecutive
-/// pages continue one search for matches, and a replica remembers only a few searches.
+/// A reader requests about this many pages from one shard before it moves to the next shard. A replica can
+/// resume its search for matches from the previous page, but remembers only a few searches.
 const PAGES_PER_TURN: u64 = 16;
 /// While other shards need pages too, only one in this many requests retries a shard whose last
 /// read failed.
@@ -42,13 +42,13 @@ struct Page<T> {
 
 #[derive(Clone, Default)]
 struct ShardState {
-    /// True once the cursor's mark is known not to be ahead of the shard's log. A client can send
-    /// any cursor.
+    /// True once the cursor's mark is known not to be ahead of the shard's log. The check is needed because
+    /// a client can send a cursor with any log index.
     verified: bool,
     /// True if the last read failed or made no progress.
     failed: bool,
-    /// The reason of the last gap that was sent for the whole pattern, and the shard's head at the
-    /// time. It suppresses duplicate gaps, and is cleared when a match of the shard is delivered.
+    /// The reason of the last gap sent for the whole pattern, and this shard's head when the gap was sent.
+    /// The field suppresses duplicate gaps until the shard's next match is delivered.
     reported: Option<(GapReason, u64)>,
     /// If the shard was repaired, the mark in its new log at which the reader continues once the
     /// client has received the `data_loss` gap.
@@ -61,8 +61,8 @@ pub struct Reader<T> {
     /// The pattern's number in [`FollowedPatterns`].
     number: u64,
     shards: Vec<ShardState>,
-    /// For a short poll, the head of each shard that the reader must reach. Other subscriptions
-    /// have no goal.
+    /// For a short poll, which returns the existing matches without waiting, the place in each shard up to
+    /// which the reader must read. The field is `None` for other subscriptions.
     goal: Option<Vec<ShardPlace>>,
     /// The start of this cluster's logs. A client whose cursor is from another cluster gets a gap and
     /// restarts here. The field is `None` once the cursor is known to belong to this cluster.
@@ -149,8 +149,8 @@ impl<T: From<Matched>> Reader<T> {
         self.shards.iter().any(|state| state.after_repair.is_some())
     }
 
-    /// Returns true if the reader must ask a shard where to continue, because the shard was
-    /// repaired after `mark`. Returns false if the shard's last read failed.
+    /// Returns true if a repair has replaced the log that `mark` refers to, so that the reader must ask the
+    /// shard where to continue in the new log. Returns false if the shard's last read failed.
     fn awaits_seam(&self, shard: usize, mark: Mark, followed: &FollowedPatterns<T>) -> bool {
         !self.shards[shard].failed && mark.place.repaired < self.head(shard, followed).repaired
     }
@@ -176,7 +176,7 @@ impl<T: From<Matched>> Reader<T> {
         true
     }
 
-    /// Returns the place that the reader has to reach in a shard.
+    /// Returns the place up to which the reader must read a shard: a short poll's goal, or else the head.
     fn head(&self, shard: usize, followed: &FollowedPatterns<T>) -> ShardPlace {
         (self.goal.as_ref()).map_or(followed.head(shard), |goal| goal[shard])
     }
@@ -265,9 +265,8 @@ impl<T: From<Matched>> Reader<T> {
             {
                 *mark = Mark::new(tail.head, mark.inside);
             } else if self.goal.is_none() {
-                // Only a reader without a goal takes matches from the tail. A short poll has a goal
-                // and reads pages from a replica, because pages reflect every earlier deletion
-                // (C36).
+                // Deliver the tail's matches, except to a short poll. A short poll reads pages from a
+                // replica instead, because the tail may still have a message that was just deleted (C36).
                 let next = tail.items.partition_point(|one| mark.has_passed(one.key));
                 pending.push((shard, tail, next));
             }
@@ -387,8 +386,8 @@ impl<T: From<Matched>> Reader<T> {
         let count = self.shards.len();
         let is_retry_due = (self.pages + 1).is_multiple_of(PAGES_PER_RETRY);
         let (shard, mark) = self.behind(cursor, followed).min_by_key(|(shard, mark)| {
-            // Prefer a shard whose mark is inside an entry. Such a mark also stores the last item
-            // received, so finishing the entry shortens the cursor.
+            // Prefer a shard in which the reader has received only some of an entry's matches. The cursor
+            // must name the last match received until the entry is finished, which makes the cursor longer.
             let is_urgent = mark.inside.is_some() && !self.shards[*shard].failed;
             let must_wait = self.shards[*shard].failed != is_retry_due;
             (
@@ -406,7 +405,7 @@ impl<T: From<Matched>> Reader<T> {
             pattern: self.pattern.clone(),
             after: mark.place,
             until: None,
-            // Require the replica to have applied the head's entry, because a replica that is
+            // Require the replica to have applied the log up to the shard's head, because a replica that is
             // behind may still have a deleted message (C36).
             min_index: if head.repaired == mark.place.repaired {
                 head.index
@@ -440,21 +439,21 @@ impl<T: From<Matched>> Reader<T> {
         if matches.more && (is_searching || !self.pages.is_multiple_of(PAGES_PER_TURN)) {
             self.turn = shard;
         }
-        // A `data_loss` gap means a repair only if `repaired` has changed too. A damaged record
-        // causes the same gap, but the shard keeps its log.
+        // Check whether a repair has replaced the shard's log since the mark. A `data_loss` gap alone does
+        // not prove a repair, because a damaged record causes the same gap.
         let is_other_log = matches.through.repaired != mark.place.repaired;
         if is_other_log && matches.gap == Some(GapReason::DataLoss) {
             state.after_repair = Some(mark.after_repair(matches.through));
             return;
         }
-        // If the shard has a new log or the cursor was ahead of the log, forget `mark.inside`. The
-        // entry inside which the reader had stopped does not exist.
+        // If the shard has a new log or the cursor was ahead of the log, the entry at which the reader had
+        // stopped does not exist. Forget which of that entry's matches the reader had received.
         let is_reset = is_other_log || matches.gap == Some(GapReason::PositionAhead);
         let (replay, read_at) = (place.replay_of(shard), matches.read_at);
         let restrict = |at| replay.map_or(at, |replay| replay.baseline.restrict(at, read_at));
         let end = Mark::new(restrict(matches.through), mark.inside.filter(|_| !is_reset));
-        // Skip a gap that the last gap sent already covers. After a client's long absence every
-        // shard reports a gap, but the client needs to reload its state only once.
+        // Skip the page's gap if an earlier gap with the same reason covers it. After a client's long
+        // absence every shard reports a gap, but the client needs to reload its state only once.
         let is_new = |reason: &GapReason| {
             state
                 .reported
@@ -485,8 +484,8 @@ impl<T: From<Matched>> Reader<T> {
     }
 }
 
-/// Returns the mark after the item `key`. `next` is the place just before the entry of the
-/// following item.
+/// Returns the mark from which a subscriber resumes after receiving the match `key`. `next` is the place
+/// just before the log entry of the following match.
 fn mark_after(key: ItemKey, mut next: ShardPlace) -> Mark {
     // Injected: the cursor passes an entry before all of its items are sent.
     if bug("B28") {
