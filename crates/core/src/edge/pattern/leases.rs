@@ -17,8 +17,8 @@ use crate::name::TopicPattern;
 use crate::receipt::Refusal;
 use crate::relay::LINGER;
 
-/// A user that has put this many patterns into use is refused further patterns at half of the
-/// node's limit, which leaves the other half to other users.
+/// A user that has put this many patterns into use can be refused further patterns once half of
+/// the node's limit is in use, which leaves room for other users.
 const SHARE: usize = 8;
 
 /// The user whose subscription put a pattern into use.
