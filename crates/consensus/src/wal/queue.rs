@@ -50,7 +50,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// Creates an urgent job.
+    /// Creates an urgent job, which is written without waiting for a later job or for an idle log.
     #[must_use]
     pub fn new(replica: u64, records: Vec<Record>) -> Self {
         Self {

@@ -153,7 +153,8 @@ impl<T> FairQueue<T> {
         Some(item)
     }
 
-    /// Returns the ticket and cost of a flow's first item that is not older than `since`.
+    /// Finds a flow's first waiting item that arrived at or after `since`, or its very first for `None`.
+    /// Returns the item's identifier, and how much of the flow's fair share it takes to serve the item.
     fn first_from(&self, flow: FlowId, since: Option<Duration>) -> Option<(Ticket, u64)> {
         let start = Ticket {
             flow,

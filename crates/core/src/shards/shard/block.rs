@@ -123,7 +123,8 @@ pub struct Paging {
     pub aging: [u64; Self::TICK_CLASSES],
     /// The value of `Header::repaired` before the last repair.
     pub repaired_before: Epoch,
-    /// True once a `Cut` has been applied. Like a floor, a `Cut` shows that the shard is short of space.
+    /// True once a `Command::Cut` has trimmed chosen topics for the disk budget. Like a `floor` above zero,
+    /// this shows that the shard has been short of space.
     pub has_cut: bool,
     /// The bytes of the values of all topics. Requires feature level 11.
     pub value_bytes: u64,

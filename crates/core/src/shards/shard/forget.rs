@@ -115,8 +115,8 @@ impl Shard {
 
     /// Applies [`Command::DeleteForgotten`](super::Command::DeleteForgotten).
     pub(super) fn delete_forgotten(&mut self, pattern: &TopicPattern, applying: &mut Applying) {
-        // Advance the epoch counter, which is reported as the head of a nonexistent topic and must
-        // be above the epochs of the deleted streams.
+        // Readers of a nonexistent topic get the epoch counter as the epoch of its latest position. Advance
+        // the counter, so that this position is after all positions in the deleted streams.
         self.next_epoch();
         applying.digest.text(pattern.as_str());
         let lost = self

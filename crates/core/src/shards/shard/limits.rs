@@ -109,7 +109,8 @@ impl Shard {
             .is_filling(self.key_limit(), self.header.running_ms)
     }
 
-    /// Returns true if the draft's key is stored, so that the draft would add nothing.
+    /// Returns true if the draft is a duplicate: the shard remembers its idempotency key, or the key of the
+    /// outbox row that it comes from.
     pub(crate) fn has_key(&self, draft: &Draft) -> bool {
         if let Some((key, _)) = draft.outbox_row() {
             return self.has_outbox_key(key);
@@ -165,7 +166,7 @@ impl Shard {
         })
     }
 
-    /// Like [`Self::create_adds_topic`], for a publish, which may not be allowed to create the topic.
+    /// Returns true if a publish may use this topic, and would raise the topic count of a quota.
     pub(crate) fn publish_adds_topic(&self, name: &TopicName) -> bool {
         self.create_adds_topic(name) && self.usable_as(name).is_some()
     }

@@ -108,7 +108,8 @@ impl Outbound {
         true
     }
 
-    /// Drops the cursors and the deadline of a topic that is deleted or forgotten.
+    /// Drops the webhook and push cursors and the idle deadline (`end_after`) of a topic that is deleted or
+    /// forgotten.
     pub(super) fn end_topic(&mut self, topic: &TopicName) {
         self.hooks.end_topic(topic);
         self.push.end_topic(topic);

@@ -99,7 +99,8 @@ pub enum OutboundRow {
         key: [u8; 16],
         position: Position,
     },
-    /// A device address that its push provider has reported as invalid. Addresses are written oldest first.
+    /// A device address that its push provider has reported as invalid. A snapshot lists these addresses
+    /// oldest first, so that a restored replica knows which one to drop when it has too many.
     GoneAddress(DeviceId),
     /// A topic that is ended as abandoned at the running time `deadline_ms`, unless it gets a
     /// message first.

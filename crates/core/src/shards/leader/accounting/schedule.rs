@@ -20,8 +20,8 @@ pub(super) type Table = HashMap<Arc<str>, Box<Account>>;
 const MAX_RUNNING: usize = 16;
 /// A node's measurements take at most 1/N of a core on average, however many tenants there are.
 const CORE_DIVISOR: u32 = 10;
-/// The burst allowance of the CPU limit on measurements ([`CORE_DIVISOR`]). A node may use the CPU
-/// allowance of this much future time in advance, so that a few measurements in a row need not wait.
+/// How far measurements may run ahead of their CPU limit, so that a few in a row need not wait. After a
+/// pause, they may use `BURST` / [`CORE_DIVISOR`] of CPU time before the limit delays the next one.
 const BURST: Duration = Duration::from_secs(2);
 /// The maximum lengths of the queue for [`Reason::Growth`], and of each other queue.
 ///

@@ -117,7 +117,8 @@ impl Shard {
         self.find(name)?.end()
     }
 
-    /// Returns true if storing a draft would add an open topic.
+    /// Returns true if storing the draft would *open* its topic: start the idle timer of the rule
+    /// `end_after`, which ends the topic unless more messages arrive.
     pub(crate) fn would_open(&self, draft: &Draft) -> bool {
         let name = &draft.topic;
         self.header.rules.end_after(name).is_some()

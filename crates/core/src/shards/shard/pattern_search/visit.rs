@@ -80,8 +80,8 @@ impl Visit {
                 Some(topic) => self.items(listed, topic, page, files, &mut bookmark, max_bytes),
                 None => Ok(Vec::new()),
             });
-            // Put the bookmark back before returning an error. A read that fails on a cache miss is
-            // repeated, and needs the bookmark again.
+            // The bookmark has the topic's messages that were read ahead. Put it back before returning an
+            // error, because a read that fails on a cache miss is repeated, and needs them again.
             page.put_bookmark(name.clone(), bookmark);
             let mut items = items?;
             // Injected bug: a row from a file has forgotten what was trimmed.
