@@ -8,7 +8,7 @@ from itertools import count
 from typing import Any
 
 Line = dict[str, Any]
-PATIENCE = 180  # Seconds without an expected line. Several of the longest backoffs fit, also on a busy machine.
+TIMEOUT = 180  # Seconds without an expected line. Several of the longest backoffs fit, also on a busy machine.
 
 
 class Driver:
@@ -30,7 +30,7 @@ class Driver:
     async def expect(self, name: str, saw: str, /, **fields: object) -> Line:
         """Returns the next line of this name, which must have these fields."""
         assert self.process.stdout
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(TIMEOUT):
             while not self.lines[name]:
                 text = (await self.process.stdout.readline()).decode()
                 assert text, "the driver has ended"

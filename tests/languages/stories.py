@@ -12,7 +12,7 @@ from overload.cluster import Cluster
 from overload.credentials import ADMIN, SECRET
 from overload.wire import HOST
 
-from .driver import PATIENCE, Driver
+from .driver import TIMEOUT, Driver
 from .projects import Project, block
 from .proxy import CUT, INTACT, LOST, SILENT, Fault, Proxy, page, refusal, response
 
@@ -197,7 +197,7 @@ async def the_examples_run(s: Stage) -> None:
     write(project.manual)
     reading = await s.app.subscribe(s.topic("invoices.new"))
     await s.app.publish(s.topic("orders.7"), data="not JSON")
-    async with project.start(command, **env) as worker, asyncio.timeout(PATIENCE):
+    async with project.start(command, **env) as worker, asyncio.timeout(TIMEOUT):
         while not (project.directory / "cursor").exists():
             assert worker.returncode is None, (await worker.communicate())[0].decode()
             await asyncio.sleep(0.1)

@@ -14,7 +14,7 @@ from pathlib import Path
 WINDOWS = ("wine", os.environ["FANFARE_EXE"])
 LINUX = (os.environ["FANFARE_BIN"],)
 # Seconds. The Windows binary is not optimized.
-PATIENCE = 300
+TIMEOUT = 300
 # The ports of the first node of `fanfare dev`.
 PORTS = {"edge": 8080, "grpc": 9090, "peer": 7070, "ops": 9100}
 
@@ -24,7 +24,7 @@ Process = subprocess.Popen[str]
 
 def until(what: str, condition: Callable[[], object]) -> None:
     """Waits until the condition is true, also while it cannot connect."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         with contextlib.suppress(OSError):
             if condition():
@@ -64,7 +64,7 @@ class Shell:
     def request(self, port: str, path: str, body: str | None = None, node: int = 1) -> str:
         data = None if body is None else body.encode()
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(self.url(port, node) + path, data, PATIENCE) as response:
+        with opener.open(self.url(port, node) + path, data, TIMEOUT) as response:
             return str(response.read(), "utf-8")
 
     def run(self, *args: str, stdin: str = "", code: int = 0, program: Program = WINDOWS) -> str:
@@ -76,7 +76,7 @@ class Shell:
             input=stdin,
             capture_output=True,
             text=True,
-            timeout=PATIENCE,
+            timeout=TIMEOUT,
             check=False,
         )
         assert done.returncode == code, f"{args} exited with {done.returncode}:\n{done.stdout[-2000:]}{done.stderr}"

@@ -10,7 +10,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from programs import LINUX, PATIENCE, WINDOWS, Shell, payloads, until
+from programs import LINUX, TIMEOUT, WINDOWS, Shell, payloads, until
 
 TRANSPORTS = ("ws", "sse", "longpoll", "poll", "grpc")
 DATA = "Zoë's data"
@@ -62,7 +62,7 @@ class Windows(unittest.TestCase):
             self.assertIn("is in use", shell.run(*dev, "--fresh", code=2))
             assert shell.history() == sent
             process.send_signal(signal.SIGINT)  # Wine turns this into Ctrl-C.
-            assert process.wait(PATIENCE) == 0
+            assert process.wait(TIMEOUT) == 0
             assert "stopping" in shell.output("node")
         with shell.node(*dev, "--fresh", "--nodes=1"):
             assert shell.history() == []
@@ -114,7 +114,7 @@ class Windows(unittest.TestCase):
             self.assertIn("is in use: another node", other.run(*other.serve(DATA), code=2))
             self.assertIn("cannot listen", shell.run(*shell.serve("other"), code=2))
             process.send_signal(signal.SIGINT)
-            assert process.wait(PATIENCE) == 0
+            assert process.wait(TIMEOUT) == 0
         assert shell.output("node").count("Production needs Linux") == 1
 
     def test_a_cursor_file_has_one_user_and_is_replaced_while_it_is_open(self) -> None:

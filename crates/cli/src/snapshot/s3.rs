@@ -73,7 +73,7 @@ pub struct Bucket {
     unfinished: Rc<RefCell<Vec<(Path, MultipartId)>>>,
 }
 
-fn patience() -> RetryConfig {
+fn retry_config() -> RetryConfig {
     RetryConfig {
         backoff: BackoffConfig {
             max_backoff: MAX_BACKOFF,
@@ -94,7 +94,7 @@ impl Bucket {
     ) -> Result<Self, String> {
         let mut settings = settings::read(std::env::vars_os(), may_ask_instance)?;
         if is_patient {
-            settings = settings.with_retry(patience());
+            settings = settings.with_retry(retry_config());
         }
         Self::with(location, settings, Transport::new(machine))
     }
