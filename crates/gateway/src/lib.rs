@@ -11,6 +11,7 @@ mod cluster;
 pub mod config;
 mod console;
 pub mod dialect;
+pub mod duration;
 mod encoded;
 mod grpc;
 mod health;

@@ -45,6 +45,9 @@ pub use fanfare_edge::audit;
 /// The JSON of the admin routes, which commands print too.
 pub use fanfare_gateway::admin_json;
 
+/// The syntax of durations in settings, which commands read too.
+pub use fanfare_gateway::duration;
+
 /// The part of that SQL which adds an owner to older tables.
 pub use fanfare_outbound::postgres::OWNER_SCHEMA as OUTBOX_OWNER_SCHEMA;
 /// The SQL that creates the tables of the outbox.

@@ -142,11 +142,7 @@ impl Options {
 
     pub fn duration(&mut self, key: &str) -> Duration {
         self.get(key, "a time with a unit, such as \"300s\"", |value| {
-            let text = plain(value)?;
-            if text == "0" {
-                return Some(Duration::ZERO);
-            }
-            parse_duration(&text)
+            fanfare_server::duration::parse(&plain(value)?).ok()
         })
     }
 
@@ -290,22 +286,6 @@ fn plain(value: &Value) -> Option<String> {
         return Some(value.to_string());
     }
     value.as_str().map(str::to_owned)
-}
-
-/// Adds up the terms of a time such as `1m30s`, because `humantime` can panic if their sum overflows.
-fn parse_duration(text: &str) -> Option<Duration> {
-    let mut rest = text.trim();
-    let mut sum = Duration::ZERO;
-    loop {
-        let unit = rest.find(char::is_alphabetic)?;
-        let after = rest[unit..].trim_start_matches(char::is_alphabetic);
-        let term = humantime::parse_duration(rest.strip_suffix(after)?).ok()?;
-        sum = sum.checked_add(term)?;
-        if after.is_empty() {
-            return Some(sum);
-        }
-        rest = after;
-    }
 }
 
 fn is_off(value: &Value) -> bool {

@@ -112,7 +112,7 @@ fn parse_duration(value: &Value) -> Result<Option<Duration>, Refusal> {
     if value.is_null() {
         return Ok(None);
     }
-    let parsed = (value.as_str()).and_then(|text| humantime::parse_duration(text).ok());
+    let parsed = (value.as_str()).and_then(|text| crate::duration::parse(text).ok());
     let why = r#"`duration` must be a number with its unit, such as "10s""#;
     parsed.map(Some).ok_or_else(|| invalid("duration", why))
 }

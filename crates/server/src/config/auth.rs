@@ -33,12 +33,12 @@ pub struct Auth {
     /// The claim that `{tenant}` stands for in `user`, or a JSON pointer to it; none if empty.
     pub tenant_claim: String,
     /// How far an issuer's clock may be ahead.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub clock_skew: Duration,
     /// The claim that lists a token's grants.
     pub claim: String,
     /// Maximum remaining lifetime of a token.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub max_lifetime: Duration,
     /// Whether messages carry their publisher's subject.
     pub author: bool,

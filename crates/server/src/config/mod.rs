@@ -238,20 +238,20 @@ pub struct Edge {
     #[serde(with = "size")]
     pub waiting_bytes: usize,
     /// Maximum time from accepting a connection to its first complete request head.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub header_timeout: Duration,
     /// How long a connection may stay open without a request, also on the gRPC port. It should
     /// exceed the idle timeout of a load balancer, so that the load balancer closes first.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub idle_timeout: Duration,
     /// Maximum time from a WebSocket upgrade to the `hello` frame.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub hello_timeout: Duration,
     /// Maximum time for the body of a publish, and between two parts of a batch.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub body_timeout: Duration,
     /// How long a client may read nothing of what it is sent before its session ends.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub write_timeout: Duration,
     /// For how many seconds shared caches may keep polls of public topics, up to 60. Zero disables
     /// this.
@@ -317,7 +317,7 @@ pub struct PerSubject {
 pub struct Raft {
     /// How long a follower waits without hearing from its leader before it starts an election. Each
     /// follower picks a random time of up to twice this. It should be the same on all nodes.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub election: Duration,
 }
 
@@ -358,7 +358,7 @@ impl Default for Trace {
 #[serde(default, deny_unknown_fields)]
 pub struct Shutdown {
     /// Time over which sessions are disconnected, and the upper bound for the stages of a shutdown.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub grace: Duration,
 }
 

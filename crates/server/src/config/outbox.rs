@@ -13,7 +13,7 @@ pub struct Outbox {
     /// A PostgreSQL URL. If empty, the outbox is off.
     pub url: Hidden,
     /// The time between two queries while there are no rows.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub poll: Duration,
 }
 

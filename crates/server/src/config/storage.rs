@@ -113,7 +113,7 @@ pub struct History {
     #[serde(with = "size")]
     pub disk: u64,
     /// The interval at which all files are verified, and deleted and trimmed messages are erased.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "fanfare_gateway::duration")]
     pub scrub_every: Duration,
     /// Bytes per second for sending files to other nodes, and as much again for scrubs.
     #[serde(with = "size")]

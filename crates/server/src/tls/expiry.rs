@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use fanfare_host::{Certificate, Clock, PeerCertificate};
-use humantime_serde::re::humantime::format_rfc3339_seconds;
+use humantime::format_rfc3339_seconds;
 
 use super::Names;
 use crate::config::Config;

@@ -65,7 +65,7 @@ impl HttpConnector for Transport {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let time = |key: ClientConfigKey| {
             let text = options.get_config_value(&key).unwrap_or_default();
-            humantime::parse_duration(&text).map_err(|why| object_store::Error::Generic {
+            fanfare_server::duration::parse(&text).map_err(|why| object_store::Error::Generic {
                 store: "S3",
                 source: format!("AWS_{}: {why}", key.as_ref().to_uppercase()).into(),
             })

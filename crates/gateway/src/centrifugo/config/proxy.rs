@@ -35,7 +35,7 @@ pub struct ProxyConfig {
     pub emulated_headers: Vec<String>,
     /// Lines of the form `Name: value`, which every call has.
     pub static_headers: Hidden,
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "crate::duration")]
     pub timeout: Duration,
     /// The number of calls that may wait for each URL.
     pub max_calls: usize,
