@@ -11,8 +11,9 @@ use fanfare_edge::session::Flush;
 
 /// The queued bytes at which no more messages are accepted. The queue may exceed this by one run.
 const MAX_QUEUED: usize = 64 << 10;
-/// The maximum number of buffers in one vectored write.
-const MAX_BUFFERS: usize = 16;
+/// The maximum number of buffers in one vectored write. A client that catches up from a relay's tail may
+/// get one buffer for each message, and a system call costs far more than an unused slot.
+const MAX_BUFFERS: usize = 64;
 
 /// A queue of shared buffers.
 #[derive(Default)]

@@ -129,6 +129,14 @@ impl Handler for State {
         None
     }
 
+    fn begin_batch(&mut self) {
+        self.output.cork();
+    }
+
+    fn end_batch(&mut self) {
+        self.output.uncork();
+    }
+
     /// Closes the session after a panic. Other sessions are not affected.
     fn failed(&mut self) {
         self.end(Refusal::new(Code::Internal, Code::Internal.title()));

@@ -18,7 +18,7 @@ use super::sink::Source;
 use crate::relay::Lease;
 
 /// The simulated CPU time of parsing, authorizing and starting a subscription.
-const ATTACH_COST: Duration = Duration::from_micros(200);
+pub(super) const ATTACH_COST: Duration = Duration::from_micros(200);
 
 /// A topic to read, and where to start in it.
 #[derive(Clone, Debug)]

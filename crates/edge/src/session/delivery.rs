@@ -22,7 +22,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::backpressure::QueuedBytes;
 use super::event::Event;
 pub(crate) use super::locked::SessionStatus;
-use super::locked::{DrainResult, SPARE_CURSOR_TOPICS, State};
+use super::locked::{Cork, DrainResult, SPARE_CURSOR_TOPICS, State};
 use super::pager::{PageWanted, Pager};
 use super::sink::{Counts, Pace};
 use super::wire::{Flush, Wire};
@@ -100,6 +100,7 @@ impl<W: Wire> Delivery<W> {
             cursors: false,
             waker: None,
             woken: false,
+            cork: Cork::Off,
             over: false,
             next_sub: 0,
             sent,
@@ -291,6 +292,16 @@ impl<W: Wire> Delivery<W> {
         let waker = if woken { state.wake() } else { None };
         drop(state);
         waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Flushes an event and wakes the pump, or leaves both to [`SessionOutput::uncork`].
+    fn settle_event(&self, mut state: MutexGuard<'_, State<W>>) {
+        // After a panic, no `uncork` follows the final event.
+        if state.cork == Cork::Off || state.over {
+            self.settle(state, true);
+        } else {
+            state.cork = Cork::HoldsEvents;
+        }
     }
 
     /// Queues an event, and marks the session as ended if it is the last one.

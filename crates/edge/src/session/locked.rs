@@ -159,6 +159,14 @@ pub(super) const SPARE_CURSOR_TOPICS: usize = 50;
 /// reads one run after another would otherwise get all of them with each message.
 const ENDED_CURSOR_TOPICS: usize = 8;
 
+/// Whether the actor's events wait in the wire, so that the responses to several commands share one write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cork {
+    Off,
+    Empty,
+    HoldsEvents,
+}
+
 pub(super) struct State<W> {
     pub(super) subs: Vec<Sub>,
     pub(super) patterns: Option<Box<Patterns>>,
@@ -175,6 +183,7 @@ pub(super) struct State<W> {
     pub(super) waker: Option<Waker>,
     /// True if the pump has been woken and has not run yet.
     pub(super) woken: bool,
+    pub(super) cork: Cork,
     /// True once nothing more may be sent.
     pub(super) over: bool,
     pub(super) next_sub: u64,

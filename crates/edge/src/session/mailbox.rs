@@ -11,7 +11,10 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::admission::{AdmissionQueue, checkpoint};
+use crate::admission::{AdmissionQueue, checkpoint, turn_is_over};
+
+/// The most messages in one batch. This covers the first commands of a usual client, and their results.
+const MAX_BATCH: usize = 32;
 
 /// An actor's message handler.
 pub(crate) trait Handler: Send + Sized + 'static {
@@ -20,6 +23,12 @@ pub(crate) trait Handler: Send + Sized + 'static {
     /// Handles one message. If it returns a [`Wait`], that completes before the next message is
     /// handled.
     fn handle(&mut self, me: &Address<Self>, msg: Self::Msg) -> Option<Wait<Self>>;
+
+    /// Called before several messages are handled without a pause.
+    fn begin_batch(&mut self) {}
+
+    /// Called after the last message of a batch, before the task waits for anything.
+    fn end_batch(&mut self) {}
 
     /// Called after the handler has panicked. The actor receives no more messages.
     fn failed(&mut self);
@@ -148,14 +157,29 @@ impl<S: Handler> Address<S> {
         waiting.taken
     }
 
+    /// Handles the messages that wait, until one of them returns a [`Wait`] or the task's turn is over.
+    fn take_batch(&self, state: &mut S) -> Option<Wait<S>> {
+        let next = || self.0.waiting.lock().messages.pop_front();
+        if self.0.waiting.lock().messages.len() < 2 {
+            return state.handle(self, next()?);
+        }
+        state.begin_batch();
+        let mut wait = None;
+        for msg in std::iter::from_fn(next).take(MAX_BATCH) {
+            wait = state.handle(self, msg);
+            if wait.is_some() || turn_is_over() {
+                break;
+            }
+        }
+        state.end_batch();
+        wait
+    }
+
     async fn take_all(self) {
         while self.has_more() {
             checkpoint().await;
-            let Some(msg) = self.0.waiting.lock().messages.pop_front() else {
-                continue;
-            };
             let wait = match &mut *self.0.state.lock() {
-                Some(state) => state.handle(&self, msg),
+                Some(state) => self.take_batch(state),
                 None => return,
             };
             let Some((wait, then)) = wait else { continue };

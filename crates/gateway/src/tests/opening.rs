@@ -1,4 +1,4 @@
-//! The first writes of a WebSocket whose URL names a topic.
+//! The first writes of a WebSocket.
 
 use super::*;
 
@@ -46,4 +46,33 @@ async fn a_client_starts_alike_whether_or_not_the_leader_responds_at_once() {
     let (local, remote) = (open(NODES[0]).await, open(NODES[1]).await);
     assert_eq!((local.0, remote.0 > 0), (0, true));
     assert_eq!(local.1, remote.1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn commands_that_arrive_together_get_their_usual_responses_in_one_write() {
+    let open = async |is_together: bool| {
+        let fixture = Fixture::start().await;
+        fixture.cluster.elect(Some(NODES[0]));
+        let mut socket = Socket::greeted(&fixture, HELLO).await;
+        let before = fixture.deps.metrics.writes.get();
+        let mut responses = Vec::new();
+        for (id, topic) in [(2, "news"), (3, "chat"), (4, "scores")] {
+            socket.request("subscribe", id, topic).await;
+            if !is_together {
+                responses.push(socket.subscribed().await);
+            }
+        }
+        while responses.len() < 3 {
+            responses.push(socket.subscribed().await);
+        }
+        let writes = fixture.deps.metrics.writes.get() - before;
+        let at = fixture.cluster.publish("chat", "hi");
+        assert_eq!(socket.one_item().await, format!("{at} hi"));
+        socket.close().await;
+        fixture.close().await;
+        (writes, responses)
+    };
+    let (together, apart) = (open(true).await, open(false).await);
+    assert_eq!((together.0, apart.0), (1, 3));
+    assert_eq!(together.1, apart.1);
 }

@@ -11,7 +11,9 @@ use fanfare_core::receipt::Refusal;
 
 use super::{Event, Msg, SessionRef, State};
 use crate::admission::continuation;
-use crate::session::attach::{AttachRequest, Attached, TopicStart, attach, try_attach};
+use crate::session::attach::{
+    ATTACH_COST, AttachRequest, Attached, TopicStart, attach, try_attach,
+};
 
 /// Returns the reason for a topic that ends after a `refresh`.
 pub(super) fn no_longer_allowed() -> Refusal {
@@ -36,7 +38,7 @@ impl State {
             // Other topics may be attached first, and the client resumes from the last cursor that
             // it received. So that cursor must already contain this position.
             Ok(serial) => {
-                self.spawn_attach(myself, serial, Some(id), request);
+                self.start_attach(myself, serial, id, request);
                 if let Some(at) = since.position() {
                     self.output.present(&start.topic, at);
                 }
@@ -84,6 +86,21 @@ impl State {
         self.serial += 1;
         self.attaching.insert(topic.clone(), self.serial);
         Ok(self.serial)
+    }
+
+    /// Attaches a topic for a command. Even a result that needs no waiting goes through the mailbox, so
+    /// that the positions of the commands that wait there enter the cursor first.
+    fn start_attach(&self, myself: &SessionRef, serial: u64, id: u64, request: AttachRequest) {
+        let Some(attached) = try_attach(&self.common, &request) else {
+            return self.spawn_attach(myself, serial, Some(id), request);
+        };
+        self.common.state.deps.clock.spend(ATTACH_COST);
+        myself.send(Msg::Attached {
+            serial,
+            id: Some(id),
+            topic: request.topic,
+            result: Ok(Box::new(attached)),
+        });
     }
 
     /// Attaches a topic in a task, which sends the result to the actor.

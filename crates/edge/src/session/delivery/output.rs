@@ -17,7 +17,7 @@ use super::Delivery;
 use crate::pattern::AttachedPattern;
 use crate::relay::LiveReader;
 use crate::session::event::Event;
-use crate::session::locked::{AHEAD_TIMEOUT, SessionStatus, State, Sub};
+use crate::session::locked::{AHEAD_TIMEOUT, Cork, SessionStatus, State, Sub};
 use crate::session::sink::Source;
 use crate::session::wire::{AtEnd, Wire};
 use crate::trace::Tracer;
@@ -26,6 +26,10 @@ use crate::trace::Tracer;
 pub(crate) trait SessionOutput: LiveReader {
     /// Sends an event. [`Event::Disconnect`] gets the session's cursor, and nothing is sent after it.
     fn send(&self, event: Event);
+    /// Queues the following events without writing them.
+    fn cork(&self);
+    /// Writes the events that were queued since [`cork`](Self::cork).
+    fn uncork(&self);
     /// Sends [`Event::Subscribed`], with the session's cursor if `with_cursor`, and starts
     /// delivery.
     fn begin(
@@ -91,7 +95,18 @@ impl<W: Wire> SessionOutput for Delivery<W> {
             *cursor = state.cursor();
         }
         self.put(&mut state, event);
-        self.settle(state, true);
+        self.settle_event(state);
+    }
+
+    fn cork(&self) {
+        self.state.lock().cork = Cork::Empty;
+    }
+
+    fn uncork(&self) {
+        let mut state = self.state.lock();
+        if std::mem::replace(&mut state.cork, Cork::Off) == Cork::HoldsEvents {
+            self.settle(state, true);
+        }
     }
 
     fn begin(
@@ -159,7 +174,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
             state.subs.reserve_exact(1);
         }
         state.subs.push(row);
-        self.settle(state, true);
+        self.settle_event(state);
         if refused {
             (self.on_lost)(sub, &crate::relay::not_found().topic(topic.clone()));
         }
@@ -198,7 +213,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         self.put(&mut state, ended);
         let is_empty = state.subs.is_empty() && state.patterns.is_none();
         let closes = is_empty && state.wire.at_end() == AtEnd::Close;
-        self.settle(state, true);
+        self.settle_event(state);
         closes
     }
 
@@ -217,7 +232,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         let cursor = state.cursor.to_string();
         self.put(&mut state, Event::PatternSubscribed { id, start, cursor });
         state.patterns.get_or_insert_default().add(reader, lease);
-        self.settle(state, true);
+        self.settle_event(state);
     }
 
     fn present_pattern(&self, pattern: &TopicPattern, place: PatternPlace) {
@@ -241,7 +256,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         } = &mut *state;
         let moved = patterns.as_mut().and_then(|all| all.announce(cursor));
         self.put(&mut state, moved.map_or(Event::Heartbeat, Event::Cursor));
-        self.settle(state, true);
+        self.settle_event(state);
     }
 
     fn set_tracer(&self, tracer: Tracer) -> Option<Tracer> {
