@@ -160,7 +160,7 @@ impl Peer for Service {
             let wait = Duration::from_millis(u64::from(wait_ms));
             let until = shared.deps.now() + wait;
             let responses = requests.into_iter().map(|request| {
-                let is_shared = wait_ms > 0 && request.poll && request.min_position.is_none();
+                let is_shared = wait_ms > 0 && request.min_position.is_none();
                 resume_in_time(&leader, request, until, is_shared)
             });
             join_all(responses).await

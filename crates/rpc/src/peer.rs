@@ -72,7 +72,7 @@ pub trait Peer: Send + Sync + 'static {
 
     /// Resolves where subscribers resume in topics of one shard, confirmed by a majority (C21–C23).
     ///
-    /// Waits up to `wait_ms` for a `min_position`. Unless `wait_ms` is 0, a poll without one is
+    /// Waits up to `wait_ms` for a `min_position`. Unless `wait_ms` is 0, a request without one is
     /// rerouted if it takes longer than that. Returns one result per request, in order.
     fn resume_from(
         &self,

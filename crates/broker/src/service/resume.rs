@@ -16,7 +16,7 @@ use crate::pending::Pending;
 /// The polling interval while waiting for the head of an ephemeral stream to advance.
 const EPHEMERAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Like [`resume_one`], but reroutes a poll that shares its call and is not served by `until`. The
+/// Like [`resume_one`], but reroutes a request that shares its call and is not served by `until`. The
 /// others would otherwise wait for its files or its actor too.
 pub(super) async fn resume_in_time(
     leader: &LeaderHandle,

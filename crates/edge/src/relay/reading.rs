@@ -1,10 +1,10 @@
 //! Reads start positions, pages of history, states and member lists, following redirects.
 //!
 //! Pages may come from any replica, and everything else comes from the leader. Concurrent requests
-//! for the head or the state of a topic share one call, and so do the polls of a shard.
+//! for the head or the state of a topic share one call, and so do the resumes from positions in a shard.
 
 mod pages;
-mod polls;
+mod resumes;
 mod seek;
 mod values;
 
@@ -31,8 +31,8 @@ use super::fetched_state::FetchedState;
 use crate::admission::{Class, Owner};
 use crate::state::EdgeState;
 pub(crate) use pages::{PageRead, is_unreadable};
-use polls::{OnDelay, PollCalls};
-pub(crate) use polls::{PendingResume, shared_position};
+use resumes::{OnDelay, ResumeCalls};
+pub(crate) use resumes::{PendingResume, shared_position};
 
 /// How long a read waits while no leader is known (protocol section 2).
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,13 +54,13 @@ pub(crate) struct Reading {
     rounds: Arc<RequestCoalescer<(TopicName, bool), Read<Resumed>>>,
     /// The same for states.
     states: Arc<RequestCoalescer<StateRequest, Read<Arc<FetchedState>>>>,
-    polls: Arc<PollCalls>,
+    resumes: Arc<ResumeCalls>,
 }
 
 impl Reading {
     pub(crate) fn new(state: Arc<EdgeState>) -> Arc<Self> {
         Arc::new(Self {
-            polls: PollCalls::new(Arc::clone(&state), READY_TIMEOUT),
+            resumes: ResumeCalls::new(Arc::clone(&state), READY_TIMEOUT),
             state,
             rounds: RequestCoalescer::new(usize::MAX),
             states: RequestCoalescer::new(usize::MAX),
@@ -134,8 +134,8 @@ impl Reading {
         let at = shared_position(request)?;
         let leader = self.state.directory.leader(shard)?;
         Some(
-            self.polls
-                .join(shard, leader, &request.topic, at, OnDelay::GiveUp),
+            self.resumes
+                .join(shard, leader, request, at, OnDelay::GiveUp),
         )
     }
 
@@ -161,13 +161,13 @@ impl Reading {
             Duration::ZERO
         };
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
-        // Only the first attempt shares a call, because this poll may be too slow for one.
+        // Only the first attempt shares a call, because this request may be too slow for one.
         let may_share = AtomicBool::new(true);
         let call = |shard: ShardId, node: NodeId, peer: Arc<dyn Peer>| {
             if let Some(at) = shared_position(request)
                 && may_share.swap(false, Ordering::Relaxed)
             {
-                let response = self.polls.join(shard, node, topic, at, OnDelay::Wait);
+                let response = self.resumes.join(shard, node, request, at, OnDelay::Wait);
                 return Either::Left(async move { response.await.ok() });
             }
             let responses = peer.resume_from(shard, vec![request.clone()], wait_ms);

@@ -300,7 +300,7 @@ impl<W: Wire> Delivery<W> {
         if state.cork == Cork::Off || state.over {
             self.settle(state, true);
         } else {
-            state.cork = Cork::HoldsEvents;
+            state.cork = state.cork.max(Cork::HoldsEvents);
         }
     }
 

@@ -160,11 +160,13 @@ pub(super) const SPARE_CURSOR_TOPICS: usize = 50;
 const ENDED_CURSOR_TOPICS: usize = 8;
 
 /// Whether the actor's events wait in the wire, so that the responses to several commands share one write.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cork {
     Off,
     Empty,
     HoldsEvents,
+    /// A subscription has begun, so its missed messages can share the write too.
+    HoldsSubscription,
 }
 
 pub(super) struct State<W> {
@@ -392,7 +394,7 @@ impl<W: Wire> State<W> {
         result
     }
 
-    fn drain_topics(&mut self, now: Duration, counts: &Counts) -> DrainResult {
+    pub(super) fn drain_topics(&mut self, now: Duration, counts: &Counts) -> DrainResult {
         let wants_cursor = self.wants_cursor();
         let mut wanted: Option<PageWanted> = None;
         let (mut blocked, mut stopped) = (None, Vec::new());

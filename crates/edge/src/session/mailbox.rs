@@ -24,7 +24,7 @@ pub(crate) trait Handler: Send + Sized + 'static {
     /// handled.
     fn handle(&mut self, me: &Address<Self>, msg: Self::Msg) -> Option<Wait<Self>>;
 
-    /// Called before several messages are handled without a pause.
+    /// Called before one or more messages are handled without a pause.
     fn begin_batch(&mut self) {}
 
     /// Called after the last message of a batch, before the task waits for anything.
@@ -160,9 +160,6 @@ impl<S: Handler> Address<S> {
     /// Handles the messages that wait, until one of them returns a [`Wait`] or the task's turn is over.
     fn take_batch(&self, state: &mut S) -> Option<Wait<S>> {
         let next = || self.0.waiting.lock().messages.pop_front();
-        if self.0.waiting.lock().messages.len() < 2 {
-            return state.handle(self, next()?);
-        }
         state.begin_batch();
         let mut wait = None;
         for msg in std::iter::from_fn(next).take(MAX_BATCH) {

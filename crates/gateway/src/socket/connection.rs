@@ -4,6 +4,7 @@
 //! tungstenite only parses frames. Its own responses (Pong and Close) go through the session's wire.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -88,6 +89,8 @@ impl<P: Protocol> Connection<P> {
         let handle = self.link.session.handle().clone();
         // Set once `disconnect` has been queued, to limit how long the client has to read it.
         let mut closing: Option<BoxFuture<'static, ()>> = None;
+        // All connections wait in one list for the node to stop, so each enters that list only once.
+        let mut node_stops = pin!(stop.cancelled());
         loop {
             checkpoint().await;
             let (congested, has_sent_close) = handle.with_wire(|wire| {
@@ -111,7 +114,7 @@ impl<P: Protocol> Connection<P> {
             let (needs_permit, has_unread) = (*is_reading && permit.is_none(), work.has_unread());
             tokio::select! {
                 biased;
-                () = stop.cancelled() => return self.report(Closed::ByServer),
+                () = &mut node_stops => return self.report(Closed::ByServer),
                 () = handle.disconnected(), if closing.is_none() => {
                     closing = Some(clock.sleep(CLOSE_TIMEOUT));
                     self.report(Closed::ByServer);

@@ -24,6 +24,8 @@ use crate::Gateway;
 
 /// The size of a connection's read buffer.
 const READ_BUFFER: usize = 512;
+/// The bytes of one read from the socket, on the stack. A token and a few subscriptions fit.
+const READ_SIZE: usize = 2 << 10;
 
 type Parser<W> = WebSocketStream<FilteredStream<W>>;
 
@@ -169,7 +171,7 @@ impl<W: SocketWire> AsyncRead for FilteredStream<W> {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         while this.ready.is_empty() {
-            let mut piece = [0; READ_BUFFER];
+            let mut piece = [0; READ_SIZE];
             let mut read = ReadBuf::new(&mut piece);
             ready!(Pin::new(&mut this.stream).poll_read(cx, &mut read))?;
             if read.filled().is_empty() {

@@ -76,3 +76,22 @@ async fn commands_that_arrive_together_get_their_usual_responses_in_one_write() 
     assert_eq!((together.0, apart.0), (1, 3));
     assert_eq!(together.1, apart.1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn missed_messages_from_the_tail_share_the_write_of_subscribed() {
+    let fixture = Fixture::start().await;
+    let mut stayer = Socket::listen(&fixture, "/v1/ws?topic=news").await;
+    let [seen, ..] = ["1", "2", "3"].map(|text| fixture.cluster.publish("news", text));
+    let live = stayer.take(3).await;
+
+    let mut returner = Socket::greeted(&fixture, HELLO).await;
+    let before = fixture.deps.metrics.writes.get();
+    let subscribe = format!(r#"{{"type":"subscribe","id":2,"topic":"news","from":"{seen}"}}"#);
+    returner.send_json(&subscribe).await;
+    returner.subscribed().await;
+    assert_eq!(returner.take(2).await, live[1..]);
+    assert_eq!(fixture.deps.metrics.writes.get() - before, 1);
+    stayer.close().await;
+    returner.close().await;
+    fixture.close().await;
+}

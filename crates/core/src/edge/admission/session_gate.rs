@@ -12,7 +12,7 @@ const MAX_CLOSED_TICKS: u32 = 8;
 /// The upper bound for the number of sessions that may open in a tick. No node can open that many.
 const MAX_PER_TICK: usize = 4_096;
 /// The number of waiting sessions that may open in each tick of 25 ms, until the gate has adapted this
-/// rate to the load. One core can serve a slightly higher rate.
+/// rate to the load. Even a slow core can serve this rate.
 const INITIAL_PER_TICK: usize = 4;
 
 /// An adaptive rate limit on opening the sessions that wait while reads are slow.
@@ -39,6 +39,12 @@ impl SessionGate {
     /// Returns true if no session has opened for so long that one session must open despite slow reads.
     pub(super) fn is_starved(&self) -> bool {
         self.closed_ticks >= MAX_CLOSED_TICKS
+    }
+
+    /// Doubles the quota, because the node has served the sessions of the last tick and has time left.
+    /// Twice their work takes at most two ticks, which is the delay at which reads count as slow.
+    pub(super) fn on_idle(&mut self) {
+        self.quota = (2 * self.quota).clamp(INITIAL_PER_TICK, MAX_PER_TICK);
     }
 
     /// Adapts the quota of sessions that may open in a tick, given that `opened` sessions opened in

@@ -252,6 +252,20 @@ fn new_sessions_wait_while_their_reads_would() {
 }
 
 #[test]
+fn waiting_sessions_open_at_a_quickly_rising_rate_only_while_no_other_work_waits() {
+    let opened_beside = |parked_tasks| {
+        let mut node = Node::new();
+        node.park(Class::CatchUp, "reader", parked_tasks);
+        for _ in 0..1_000 {
+            node.enter(Stage::Session, "crowd", Wait::Long, 1);
+        }
+        [25; 4].map(|ms| node.pass(ms).len())
+    };
+    assert_eq!(opened_beside(0), [8, 18, 42, 96]);
+    assert_eq!(opened_beside(1), [4, 5, 6, 7]);
+}
+
+#[test]
 fn a_handshake_that_follows_a_wave_from_its_address_does_not_wait_for_it() {
     let mut node = Node::new();
     node.park(Class::Handshake, "proxy", 1_000);

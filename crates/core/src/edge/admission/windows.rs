@@ -302,6 +302,10 @@ impl<T> Windows<T> {
         let Some(mut queue) = self.stages.remove(&Stage::Session) else {
             return;
         };
+        // The sessions' own queue has been taken out, so this asks whether any other work waits.
+        if turns.is_empty() && self.is_idle() {
+            self.gate.on_idle();
+        }
         let mut opened = 0;
         while opened < self.gate.quota() {
             let may_open = |flow| {

@@ -104,8 +104,17 @@ impl<W: Wire> SessionOutput for Delivery<W> {
 
     fn uncork(&self) {
         let mut state = self.state.lock();
-        if std::mem::replace(&mut state.cork, Cork::Off) == Cork::HoldsEvents {
-            self.settle(state, true);
+        let stopped = match std::mem::replace(&mut state.cork, Cork::Off) {
+            Cork::Off | Cork::Empty => return,
+            // This takes what the tails have. The pump is woken, and reads the pages that are needed.
+            Cork::HoldsSubscription if !state.over => {
+                state.drain_topics(self.clock.now(), &self.counts).stopped
+            }
+            Cork::HoldsSubscription | Cork::HoldsEvents => Vec::new(),
+        };
+        self.settle(state, true);
+        for (sub, stop) in stopped {
+            (self.on_lost)(sub, &stop.refusal());
         }
     }
 
@@ -174,6 +183,9 @@ impl<W: Wire> SessionOutput for Delivery<W> {
             state.subs.reserve_exact(1);
         }
         state.subs.push(row);
+        if state.cork != Cork::Off {
+            state.cork = Cork::HoldsSubscription;
+        }
         self.settle_event(state);
         if refused {
             (self.on_lost)(sub, &crate::relay::not_found().topic(topic.clone()));
