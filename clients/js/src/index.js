@@ -6,7 +6,7 @@ import { addresses } from "./addresses.js";
 import { newScheduler } from "./scheduler.js";
 import { newTokens } from "./credentials.js";
 import { defer, Failure, failure, guard } from "./failure.js";
-import { CLOSE_WAIT, SUBSCRIBE_WAIT } from "./limits.js";
+import { CLOSE_MARGIN, CLOSE_WAIT, SUBSCRIBE_WAIT } from "./limits.js";
 import { newPublishing } from "./publishing.js";
 import { newWriter, publishMany } from "./writers.js";
 import { newReceipts } from "./receipts.js";
@@ -100,7 +100,9 @@ export function connect(url, options = {}) {
     patterns.sync();
     core.joins?.sync(connection.lines());
     const line = publishing.size() && connection.writable();
-    if (line) publishing.send(line, subscriptions.unreadySince(Math.min(SUBSCRIBE_WAIT, timeout / 2)));
+    if (line && (!closing || clock() < closing + CLOSE_WAIT - (line.works ? 0 : CLOSE_MARGIN))) {
+      publishing.send(line, subscriptions.unreadySince(Math.min(SUBSCRIBE_WAIT, timeout / 2)));
+    }
     connection.check(publishing.sentAt());
     if (closing && (!publishing.size() || scheduler.due(closing + CLOSE_WAIT))) finish();
     return busy() || patterns.connections().length > 0;

@@ -5,6 +5,11 @@
 /** How long a publish waits for earlier subscriptions to be ready, and how long `close` waits for the last ack. */
 export const SUBSCRIBE_WAIT = 5e3;
 export const CLOSE_WAIT = 5e3;
+/**
+ * For this last part of `CLOSE_WAIT`, only a connection that works gets messages. An aborted `fetch` does not tell whether it had
+ * connected, so a later attempt would turn an unsent message into an unknown one.
+ */
+export const CLOSE_MARGIN = 500;
 
 // The scheduler.
 

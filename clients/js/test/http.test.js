@@ -255,3 +255,14 @@ test("the delay that one node requests does not keep a page from the next node",
   await requests[1].json({ topics: { news: { head: "7-0" } }, items: [], more: false });
   assert.equal((await page).head, "7-0");
 });
+
+test("a message that reaches no node fails as unsent when the client closes, wherever its retries fall", async () => {
+  mock.method(Math, "random", () => 0.5);
+  const fetch = () => new Promise((_, fail) => setTimeout(fail, 200, new TypeError("connect ECONNREFUSED")));
+  for (let delay = 0; delay < 5000; delay += 100) {
+    const { client } = scripted({ fetch });
+    const ack = client.publish("news", "hi");
+    await pass(delay);
+    await Promise.all([assert.rejects(ack, { code: "closed", outcome: "not_placed" }), client.close(), pass(5100)]);
+  }
+});

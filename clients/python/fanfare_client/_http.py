@@ -150,10 +150,13 @@ def _retry_after(headers: Mapping[str, str]) -> int | None:
 class _Progress:
     """Tracks whether httpx has begun to send a request. Until then, no message can have been stored."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_send: Callable[[], None] = lambda: None) -> None:
         self.has_begun = False
+        self._on_send = on_send
 
     def note(self, event: str, _: object) -> None:
+        if event.endswith("send_request_headers.started"):
+            self._on_send()
         self.has_begun |= "send_request" in event
 
     async def note_async(self, event: str, info: object) -> None:
@@ -289,10 +292,16 @@ class AsyncHttp:
         return _read_response(url, response)
 
     async def post_lines(
-        self, url: str, lines: Sequence[str], token: str | None, timeout: float, connect_timeout: float
+        self,
+        url: str,
+        lines: Sequence[str],
+        token: str | None,
+        timeout: float,
+        connect_timeout: float,
+        on_send: Callable[[], None],
     ) -> AsyncIterator[Json]:
-        """Sends a batch, and yields the response lines as they arrive."""
-        progress, body = _Progress(), _Lines()
+        """Sends a batch, and yields the response lines as they arrive. `on_send` precedes the first byte."""
+        progress, body = _Progress(on_send), _Lines()
         request = _request(token, timeout, connect_timeout, progress.note_async, lines)
         try:
             async with self._open().stream("POST", url, **request) as response:

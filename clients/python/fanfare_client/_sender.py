@@ -59,6 +59,8 @@ class Sender:
         self._limit = BatchLimit()
         self._url = 0
         self._post: asyncio.Task[None] | None = None
+        # Whether that request has got past connecting, so that a node may have its messages.
+        self._is_post_sent = False
         # The number of consecutive requests whose connection broke, and when the next one may start.
         self._breaks = 0
         self._post_at = 0
@@ -99,6 +101,7 @@ class Sender:
         elif credential is not None and not (waits_for_ws or self._outbox.in_flight or at < self._post_at):
             batch = self._due(at, self._limit.count, self._limit.bytes)
             if batch:
+                self._is_post_sent = False
                 self._post = asyncio.create_task(self._send(batch, credential))
         return None
 
@@ -161,11 +164,19 @@ class Sender:
         self._outbox.hurry(now())
 
     def stop(self) -> None:
-        """Cancels the current request. Its messages stay in flight until the caller ends them."""
+        """Cancels the current request. If it was sent, its messages stay in flight for the caller to end."""
         post, self._post = self._post, None
         self._gated.clear()
         if post is not None:
+            if not self._is_post_sent:
+                self._outbox.on_unsent()
             post.cancel()
+
+    def _on_send(self) -> None:
+        if self._post is not asyncio.current_task():
+            # The messages may have been reported as unsent, so this must not rely on the cancellation alone.
+            raise asyncio.CancelledError
+        self._is_post_sent = True
 
     async def _send(self, batch: list[Due], credential: Credential) -> None:
         """Sends one POST, and gives each of its drafts a response."""
@@ -213,7 +224,7 @@ class Sender:
             url = f"{self._urls[self._url]}/v1/publish/batch"
             try:
                 async for line in self._http.post_lines(
-                    url, lines, credential.text, request_timeout, connect_timeout
+                    url, lines, credential.text, request_timeout, connect_timeout, self._on_send
                 ):
                     due = waiting[line["index"]]
                     answer = line["ack"] if "ack" in line else self._fail_over(server_error(line["error"]))

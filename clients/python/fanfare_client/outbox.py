@@ -312,6 +312,14 @@ class Outbox:
                 row.tries += 1
         return self.expire(now)
 
+    def on_unsent(self) -> None:
+        """Takes back the drafts in flight, because their request was cancelled before it had a connection."""
+        for row in self._rows.values():
+            if row.in_flight:
+                self._clear_in_flight(row)
+                if not row.unknown:
+                    row.first_sent = None
+
     def on_too_large(self, ending: Ending, now: int) -> list[tuple[int, Failure]]:
         """Handles a batch that was rejected for its size. A proxy may have passed on its first lines."""
         for row in self._rows.values():

@@ -1,6 +1,8 @@
 //! A minimal HTTP/1.1 client on the machine's connector. It sends one request at a time on a reused
 //! connection, and can stream response bodies.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,6 +32,8 @@ pub(crate) struct Http {
     machine: Machine,
     address: Address,
     idle_connection: Option<SendRequest<Full<Bytes>>>,
+    /// Set while a request has no connection. It is shared, because a request borrows the client.
+    pub(crate) is_connecting: Arc<AtomicBool>,
 }
 
 impl Http {
@@ -38,6 +42,7 @@ impl Http {
             machine,
             address,
             idle_connection: None,
+            is_connecting: Arc::default(),
         }
     }
 
@@ -80,7 +85,9 @@ impl Http {
         let headers = request.headers_mut();
         headers.insert(header::HOST, host);
         headers.insert(header::USER_AGENT, AGENT);
+        self.is_connecting.store(true, Ordering::Relaxed);
         let mut sender = self.connected().await?;
+        self.is_connecting.store(false, Ordering::Relaxed);
         let result = sender.send_request(request).await;
         let response = result.map_err(|error| match error.is_canceled() {
             true => not_connected(error),

@@ -1,6 +1,8 @@
 //! A publisher's connection to a node: a stream of drafts and responses, or a series of HTTP
 //! requests.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fanfare_host::within;
@@ -52,6 +54,8 @@ pub(crate) enum Line {
         /// The value of each request's `authorization` header.
         header: Option<String>,
         work: Option<BoxFuture<'static, (Uploaded, Http)>>,
+        /// Whether `work` still waits for its connection.
+        is_connecting: Arc<AtomicBool>,
     },
 }
 
@@ -166,9 +170,11 @@ impl Line {
         let mut level = None;
         let responses = match via {
             Via::Http => {
+                let http = Http::new(machine, address);
                 return Ok(Self::Http {
                     header,
-                    http: Some(Http::new(machine, address)),
+                    is_connecting: Arc::clone(&http.is_connecting),
+                    http: Some(http),
                     work: None,
                 });
             }
@@ -200,6 +206,11 @@ impl Line {
             responses,
             level,
         })
+    }
+
+    /// Returns whether the drafts in flight are in an HTTP request of which nothing was sent yet.
+    pub(crate) fn has_unsent_request(&self) -> bool {
+        matches!(self, Self::Http { is_connecting, .. } if is_connecting.load(Ordering::Relaxed))
     }
 
     /// Returns the WebSocket, if the connection is one.

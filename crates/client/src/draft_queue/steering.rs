@@ -87,6 +87,14 @@ impl DraftQueue {
         None
     }
 
+    /// Requeues the drafts in flight, because their request was dropped before it had a connection.
+    /// Returns the reports of those that were cancelled in the meantime.
+    pub(crate) fn on_unsent(&mut self, now: Duration) -> Vec<(u64, Report)> {
+        let ids: Vec<u64> = self.in_flight.keys().copied().collect();
+        let requeue = |id| Some((id, self.requeue(id, now)?));
+        ids.into_iter().filter_map(requeue).collect()
+    }
+
     /// Sends nothing before `until`, in any topic.
     pub(crate) fn pause(&mut self, until: Duration) {
         self.paused_until = until;

@@ -138,7 +138,10 @@ impl PublishTask {
     /// Fails all remaining drafts, because the publisher was closed.
     fn halt(&mut self, jobs: &mut mpsc::Receiver<Job>) {
         let why = "the publisher was closed before an answer came";
-        let mut reports = self.unacked.on_broken(why, self.now());
+        let mut reports = match self.line.has_unsent_request() {
+            true => self.unacked.on_unsent(self.now()),
+            false => self.unacked.on_broken(why, self.now()),
+        };
         reports.extend(self.unacked.give_up(&Ending::Cut(why.to_owned())));
         for (id, report) in reports {
             let report = report.map_err(|error| match error {
@@ -278,7 +281,9 @@ impl PublishTask {
                     });
                 }
             }
-            Line::Http { http, header, work } => {
+            Line::Http {
+                http, header, work, ..
+            } => {
                 let Some(mut idle) = http.take() else {
                     return;
                 };

@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 use super::*;
 use crate::testing::{
     FakeEdge, Renewing, Server, ack_json, cut_after, draft, failure, machine, nowhere, options_via,
-    problem, respond,
+    problem, respond, silent_after,
 };
 
 /// What a fake node does with the n-th draft it gets.
@@ -320,4 +320,26 @@ async fn a_draft_that_failed_for_its_token_stops_the_next_one_of_its_topic() {
     let next = publisher.publish(numbered(2)).await;
     assert!(next.is_err_and(|error| error.is_earlier_failed()));
     publisher.publish(numbered(3)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn over_http_closing_makes_a_draft_unknown_only_if_it_was_sent() {
+    struct Unanswered;
+    impl fanfare_host::Connector for Unanswered {
+        fn connect(&self, _: &str) -> BoxFuture<'static, std::io::Result<fanfare_host::Stream>> {
+            std::future::pending().boxed()
+        }
+    }
+    let edge = FakeEdge::start(|_| silent_after(&[]));
+    let cut_off = Machine {
+        connector: Arc::new(Unanswered),
+        ..machine()
+    };
+    for (machine, expected) in [(cut_off, "ended"), (machine(), "unknown")] {
+        let endpoints = FakeEdge::endpoints(&[&edge]);
+        let publisher = Publisher::start(machine, endpoints, options_via(Via::Http));
+        let mut pending = publisher.submit(numbered(1)).await.unwrap();
+        publisher.close(Duration::from_secs(1)).await;
+        assert_eq!(failure(pending.outcome().await), expected);
+    }
 }

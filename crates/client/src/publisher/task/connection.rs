@@ -242,6 +242,7 @@ impl PublishTask {
     pub(super) fn on_over(&mut self, ending: &Ending) {
         let now = self.now();
         let opened = !matches!(self.line, Line::Opening(_));
+        let is_unsent = self.line.has_unsent_request();
         self.go_down(now);
         let cause = self.credential.on_error(ending);
         let is_socket = self.setup.options.via == Via::Ws;
@@ -251,7 +252,10 @@ impl PublishTask {
         let error = matches!(ending, Ending::Told(_));
         self.setup.status.on_failure(ending.to_string(), error);
         self.unreachable = Some(ending.clone());
-        let reports = self.unacked.on_broken(&ending.to_string(), now);
+        let reports = match is_unsent {
+            true => self.unacked.on_unsent(now),
+            false => self.unacked.on_broken(&ending.to_string(), now),
+        };
         self.report(reports, false);
         self.unacked.on_unreachable(ending);
         let gives_up = match cause {
