@@ -14,6 +14,7 @@ const MARGIN: u64 = 256 << 20;
 /// Generous sizes of three idle storage nodes, and of an edge node with its process of clients.
 const STORAGE_NODES: u64 = 256 << 20;
 const EDGE_NODE: u64 = 24 << 20;
+/// Memory would have to fill at 2.5 GiB a second to use up the margin between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Keeps a number of bytes free, and records the extremes that it sees.

@@ -25,6 +25,8 @@ const OPENING: u32 = 8_000;
 const STALL: Duration = Duration::from_secs(180);
 /// How long the clients listen for repeats after the last message.
 const AFTERMATH: Duration = Duration::from_secs(2);
+/// Shorter than the interval at which the clients report, so that the next batch or round follows
+/// a report soon. A poll only adds up counters in memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const PAYLOAD: usize = 128;
