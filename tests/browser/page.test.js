@@ -86,6 +86,16 @@ test("it begins with sample messages in all four cards, and a button ends them",
   await context.close();
 });
 
+test("a second tab takes over the sample messages", async () => {
+  const { page, context } = await open(browser, cluster.edges[0], { samples: true });
+  await page.locator("#busy", { hasText: "Stop sending" }).waitFor();
+  const second = await context.newPage();
+  await second.goto(page.url());
+  await page.locator("#busy", { hasText: "Send sample messages" }).waitFor();
+  assert.equal(await second.locator("#busy").textContent(), "Stop sending");
+  await context.close();
+});
+
 test("no sample line repeats one that is still in view", async () => {
   const { page, errors, context } = await open(browser, cluster.edges[0]);
   await live(page);

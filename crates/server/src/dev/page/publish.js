@@ -78,6 +78,9 @@ export class Publisher {
     this.button = at("busy");
     this.button.addEventListener("click", () => this.toggle());
     at("flood").addEventListener("click", () => this.flood());
+    // The samples of two tabs would look like duplicates, so the tab that starts sending stops the others.
+    this.tabs = new BroadcastChannel("samples");
+    this.tabs.addEventListener("message", () => { if (this.on) this.toggle(); });
   }
 
   begin() {
@@ -89,6 +92,7 @@ export class Publisher {
     put(this.button, this.on ? "Stop sending" : "Send sample messages");
     const run = (this.run += 1);
     if (!this.on) return;
+    this.tabs.postMessage("sending");
     for (const story of this.stories) void this.keep(run, story, acts[story.key]);
     setTimeout(() => { if (this.run === run) this.toggle(); }, BUSY);
   }
