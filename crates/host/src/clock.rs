@@ -80,6 +80,22 @@ impl Clock for RealClock {
     }
 
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(tokio::time::sleep_until(self.origin + at))
+        match self.origin.checked_add(at) {
+            Some(deadline) => Box::pin(tokio::time::sleep_until(deadline)),
+            // The time is beyond what the system's clock can represent.
+            None => Box::pin(std::future::pending()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_longest_sleep_never_ends() {
+        let clock = RealClock::new();
+        let day = Duration::from_hours(24);
+        assert_eq!(within(&clock, day, clock.sleep(Duration::MAX)).await, None);
     }
 }
