@@ -169,11 +169,13 @@ impl Peer for Service {
 
     fn try_resume(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
         let lead = self.shared.directory.lead(shard)?;
-        if !lead.group.is_alone() || !lead.holds() || lead.is_halted() || request.topic.is_members()
-        {
+        if !lead.group.is_alone() || !lead.holds() || lead.is_halted() {
             return None;
         }
         let (topic, since, poll) = (&request.topic, request.since, request.poll);
+        if let Some(joined) = topic.joined() {
+            return lead.resume_members(&joined, since);
+        }
         let stored = lead
             .replica
             .read()

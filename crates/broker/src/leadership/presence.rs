@@ -11,6 +11,7 @@ use std::time::Duration;
 use fanfare_core::attach::{LinkId, Listener, Notice, Pushed};
 use fanfare_core::erasure::Occupancy;
 use fanfare_core::fair::Crowded;
+use fanfare_core::gap::{Resumed, Since};
 use fanfare_core::id::{NodeId, Term};
 use fanfare_core::level::PRESENCE;
 use fanfare_core::link::{AttachId, Ended};
@@ -237,6 +238,17 @@ impl Leadership {
                 Some(Pending::Publish(_)) | None => {}
             });
             request.zip(served.err())
+        })
+    }
+
+    /// Resolves a resume in the `$members` topic of `joined`, if its stream exists. Only the shard's actor
+    /// can start a stream, because the actor has the epochs.
+    pub(crate) fn resume_members(&self, joined: &TopicName, since: Since) -> Option<Resumed> {
+        self.with_rooms(|State { rooms, .. }, now| {
+            let at = (now, self.clock.wall_ms());
+            rooms
+                .with_stream(joined, at, || None, |stream| stream.resume_from(since))
+                .ok()
         })
     }
 

@@ -91,6 +91,16 @@ async fn the_only_voter_resumes_at_once_with_the_response_of_the_normal_path() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_only_voter_resumes_a_member_list_at_once_after_the_normal_path_has_started_it() {
+    let (world, _alice) = World::single().await;
+    let (peer, topic) = (world.peer(N1), "$members.room");
+    let at_once = || peer.try_resume(SHARD, &request(topic, Since::Latest));
+    assert_eq!(at_once(), None);
+    let normal = resume(peer, topic, Since::Latest).await;
+    assert_eq!(at_once(), Some(normal));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_with_followers_never_resumes_at_once() {
     let (world, leader, _edge) = world_with_a_topic().await;
     for topic in ["news", "live.a"] {

@@ -105,8 +105,9 @@ impl Relay {
         self.worker
     }
 
+    /// Returns true also while the topic has no reader, because a user's own topic waits for that user.
     pub(crate) fn has_one_reader(&self) -> bool {
-        self.leases.load(Ordering::Relaxed) == 1
+        self.leases.load(Ordering::Relaxed) <= 1
     }
 
     /// Changes the topic's state, and keeps its tail within the budget.
