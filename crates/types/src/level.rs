@@ -186,3 +186,7 @@ pub const LOST_SHARDS: u32 = 12;
 /// From this level, restored push devices are silent until they register again or are released, and a
 /// restored cluster records whose audit log it continues.
 pub const AUDIT_REPLAY: u32 = 12;
+
+/// From this level, the resumes of sessions share calls. An older leader would let one slow resume delay
+/// all others of its call.
+pub const SHARED_RESUMES: u32 = 12;

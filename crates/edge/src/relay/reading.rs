@@ -16,6 +16,7 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Resumed, Since};
 use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::level::SHARED_RESUMES;
 use fanfare_core::link::{ReadError, ResumeRequest};
 use fanfare_core::millis;
 use fanfare_core::name::TopicName;
@@ -152,6 +153,12 @@ impl Reading {
         self.resume_alone(&request, Duration::ZERO).await
     }
 
+    /// Member lists are left out, because a new leader holds their requests while it collects the members,
+    /// which is just when many sessions return.
+    fn may_sessions_share(&self, topic: &TopicName) -> bool {
+        !topic.is_members() && self.state.deps.view.borrow().level >= SHARED_RESUMES
+    }
+
     async fn resume_alone(&self, request: &ResumeRequest, wait: Duration) -> Read<Resumed> {
         let topic = &request.topic;
         // Only a request with `min_position` can be held by the leader.
@@ -162,7 +169,7 @@ impl Reading {
         };
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         // Only the first attempt shares a call, because this request may be too slow for one.
-        let may_share = AtomicBool::new(true);
+        let may_share = AtomicBool::new(request.poll || self.may_sessions_share(topic));
         let call = |shard: ShardId, node: NodeId, peer: Arc<dyn Peer>| {
             if let Some(at) = shared_position(request)
                 && may_share.swap(false, Ordering::Relaxed)

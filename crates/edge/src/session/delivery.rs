@@ -101,6 +101,7 @@ impl<W: Wire> Delivery<W> {
             waker: None,
             woken: false,
             cork: Cork::Off,
+            actor_pace: Pace::Idle,
             over: false,
             next_sub: 0,
             sent,
@@ -144,6 +145,7 @@ impl<W: Wire> Delivery<W> {
                 true => Pace::Live,
                 false => Pace::Idle,
             };
+            let queued = queued.max(std::mem::replace(&mut state.actor_pace, Pace::Idle));
             match state.flush(now, &self.counts) {
                 Flush::Broken => return Pumped::Broken,
                 Flush::Clear if state.over => return Pumped::Over,

@@ -186,6 +186,8 @@ pub(super) struct State<W> {
     /// True if the pump has been woken and has not run yet.
     pub(super) woken: bool,
     pub(super) cork: Cork,
+    /// The pace of a delivery that the actor has made, until the pump has chosen its class by that pace.
+    pub(super) actor_pace: Pace,
     /// True once nothing more may be sent.
     pub(super) over: bool,
     pub(super) next_sub: u64,

@@ -14,6 +14,9 @@ const MAX_PER_TICK: usize = 4_096;
 /// The number of waiting sessions that may open in each tick of 25 ms, until the gate has adapted this
 /// rate to the load. Even a slow core can serve this rate.
 const INITIAL_PER_TICK: usize = 4;
+/// The quota doubles only up to this number, which is more than one core can serve. A node also looks idle
+/// while the first requests of distant clients are still on their way.
+const MAX_DOUBLED: usize = 128;
 
 /// An adaptive rate limit on opening the sessions that wait while reads are slow.
 #[derive(Debug)]
@@ -44,7 +47,8 @@ impl SessionGate {
     /// Doubles the quota, because the node has served the sessions of the last tick and has time left.
     /// Twice their work takes at most two ticks, which is the delay at which reads count as slow.
     pub(super) fn on_idle(&mut self) {
-        self.quota = (2 * self.quota).clamp(INITIAL_PER_TICK, MAX_PER_TICK);
+        let doubled = (2 * self.quota).clamp(INITIAL_PER_TICK, MAX_DOUBLED);
+        self.quota = self.quota.max(doubled);
     }
 
     /// Adapts the quota of sessions that may open in a tick, given that `opened` sessions opened in

@@ -259,10 +259,10 @@ fn waiting_sessions_open_at_a_quickly_rising_rate_only_while_no_other_work_waits
         for _ in 0..1_000 {
             node.enter(Stage::Session, "crowd", Wait::Long, 1);
         }
-        [25; 4].map(|ms| node.pass(ms).len())
+        [25; 6].map(|ms| node.pass(ms).len())
     };
-    assert_eq!(opened_beside(0), [8, 18, 42, 96]);
-    assert_eq!(opened_beside(1), [4, 5, 6, 7]);
+    assert_eq!(opened_beside(0), [8, 18, 42, 96, 128, 144]);
+    assert_eq!(opened_beside(1), [4, 5, 6, 7, 8, 9]);
 }
 
 #[test]

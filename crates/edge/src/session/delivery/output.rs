@@ -18,7 +18,7 @@ use crate::pattern::AttachedPattern;
 use crate::relay::LiveReader;
 use crate::session::event::Event;
 use crate::session::locked::{AHEAD_TIMEOUT, Cork, SessionStatus, State, Sub};
-use crate::session::sink::Source;
+use crate::session::sink::{Pace, Source};
 use crate::session::wire::{AtEnd, Wire};
 use crate::trace::Tracer;
 
@@ -108,7 +108,10 @@ impl<W: Wire> SessionOutput for Delivery<W> {
             Cork::Off | Cork::Empty => return,
             // This takes what the tails have. The pump is woken, and reads the pages that are needed.
             Cork::HoldsSubscription if !state.over => {
-                state.drain_topics(self.clock.now(), &self.counts).stopped
+                let drained = state.drain_topics(self.clock.now(), &self.counts);
+                // The pump finds out by itself whether a subscription is still behind.
+                state.actor_pace = drained.pace.min(Pace::Live);
+                drained.stopped
             }
             Cork::HoldsSubscription | Cork::HoldsEvents => Vec::new(),
         };
