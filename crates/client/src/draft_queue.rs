@@ -263,7 +263,9 @@ impl DraftQueue {
             } else {
                 first
             };
-            let since = u64::try_from(now.saturating_sub(from).as_millis()).unwrap_or(u64::MAX);
+            // The age is rounded up, because a node takes a draft with the age 0 for a first attempt.
+            let since = now.saturating_sub(from).as_nanos().div_ceil(1_000_000);
+            let since = u64::try_from(since).unwrap_or(u64::MAX);
             row.draft.key_age_ms = row.age_ms.saturating_add(since);
         }
         row.due_or_sent_at = now;

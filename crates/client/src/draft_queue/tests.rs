@@ -242,3 +242,13 @@ fn a_stream_that_responds_slowly_is_kept_unless_it_omits_a_draft() {
     }
     assert!(unacked.is_overdue(32 * S));
 }
+
+#[test]
+fn a_retry_within_a_millisecond_has_an_age() {
+    let mut unacked = unacked();
+    unacked.push(draft("news", Some("k")), S);
+    assert_eq!(unacked.next_due(S).unwrap().draft.key_age_ms, 0);
+    let soon = S + Duration::from_micros(400);
+    unacked.on_broken("cut", soon);
+    assert_eq!(unacked.next_due(soon).unwrap().draft.key_age_ms, 1);
+}
