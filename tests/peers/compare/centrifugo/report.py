@@ -123,10 +123,9 @@ def show(rows: dict[str, Measured]) -> None:
 
 
 def unpublishable(rows: dict[str, Measured], like: Measured) -> list[str]:
-    """Returns the rows that are missing, incomplete, or not measured with the same programs as the given one."""
+    """Returns the saved rows that are incomplete, or not measured with the same programs as the given one."""
     origin = itemgetter("about", "binary")
-    return [name for name in ROWS
-            if name not in rows or not rows[name]["is_standard"] or origin(rows[name]) != origin(like)]
+    return [name for name, row in rows.items() if not row["is_standard"] or origin(row) != origin(like)]
 
 
 def draw(rows: dict[str, Measured], about: str) -> None:
@@ -137,5 +136,5 @@ def draw(rows: dict[str, Measured], about: str) -> None:
                         each.divisor) for each in figures]
         write_chart(name, title, groups, results)
     write_part(PAGE, "centrifugo-ratios", ratios(results, FIGURES))
-    write_part(PAGE, "centrifugo-losses", losses(results))
+    write_part(PAGE, "centrifugo-losses", losses(results) or ["Not measured."])
     print(f"peers: written to {PAGE}", file=sys.stderr)
