@@ -7,8 +7,8 @@
                                    compares two builds of fanfare
 
 Each row is saved in tests/peers/centrifugo.json as soon as it ends. The page is drawn if all saved rows are from the
-same binary, and shows the others as not measured. All rows take over an hour. With --setup, --old, --load, --repetitions
-or GOGC, neither file changes.
+same binary, and shows the others as not measured. All rows take over an hour. With --setup, --old, --load,
+--repetitions or GOGC, neither file changes.
 
 environment:
   FANFARE_BIN     the binary to measure (default: one is built with the profile `dist`)
