@@ -12,8 +12,8 @@
 //!   it.
 //! - A *branch* is a prefix or a topic. The *path* of `t.a.chat` is `t.`, `t.a.`, `t.a.chat`. A
 //!   tenant that a quota declares is a child of the root, however long its prefix is ([`Tenants`]).
-//! - A branch is *large* above 1/256 of the pool's limit (its *share*), and *heavy* above a
-//!   quarter.
+//! - The *share* is the pool's limit. A branch is *large* above 1/256 of the share, or above 1/16
+//!   if it is a prefix with only one topic. A branch is *heavy* above a quarter of the share.
 //! - A [`Piece`] is what can be trimmed, usually one message. Its *age* is its place in the order
 //!   of arrival, so a lower age is older. Its *mark* tells the caller where it is in its topic.
 //! - A *span* sums up pieces of neighbouring ages. A *step* is a span that a [`Plan`] trims as a

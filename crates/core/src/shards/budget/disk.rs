@@ -76,8 +76,8 @@ pub enum Plan {
     Rewrite(Vec<usize>),
     /// The leader makes these trims in order. If they free too little, the next round trims again.
     Trim(Vec<Trim>),
-    /// The protected bytes alone exceed the share, and the shard's feature level is too low to let the
-    /// capacity exceed the share. No trim could free enough space, so all publishes are refused
+    /// The protected bytes alone exceed the share, and below the feature level `FAIR_POOLS` the
+    /// capacity cannot exceed the share. No trim could free enough space, so all publishes are refused
     /// instead.
     Full,
 }

@@ -70,7 +70,7 @@ impl Tenants {
     }
 
     /// Returns a flat tree of names, in which every topic is a child of the root. A shard uses this
-    /// tree while its feature level is too low for trims by prefix.
+    /// tree below the feature level `FAIR_POOLS`, which adds trims by prefix.
     pub fn each_topic() -> Self {
         Self {
             is_flat: true,

@@ -221,6 +221,14 @@ fn an_outdated_count_is_good_enough_for_a_rewrite() {
 }
 
 #[test]
+fn a_follower_pauses_after_an_outdated_count_because_it_does_not_trim() {
+    let mut follower = Replica::follower(OVER);
+    follower.count(outdated(TRIM));
+    follower.expect(&[Next::Done]);
+    assert_eq!(follower.begin(), Next::Done);
+}
+
+#[test]
 fn a_count_of_one_second_is_followed_by_a_pause_of_twelve() {
     let mut replica = Replica::paused();
     replica.status.now += 11 * SECOND;
