@@ -19,6 +19,8 @@ pub fn command(args: &[&str]) -> Result<Command> {
     let mut command = Command::new(binary()?);
     command.args(args).env("TERM", "xterm");
     command.env_remove("NO_COLOR").env_remove("FANFARE_TOKEN");
+    // A command must fit the default stacks, which .cargo/config.toml enlarges for tests.
+    command.env_remove("RUST_MIN_STACK");
     command.stdin(Stdio::null());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     Ok(command)
