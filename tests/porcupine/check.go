@@ -26,6 +26,9 @@ func (v verdict) String() string {
 // The shortest chaos run completes over twice as many operations.
 const minCompleted = 200
 
+// No fault lasts this long, so a longer time without an ack means that the recording has stalled.
+const maxSilence = 5 * time.Minute
+
 // check returns the verdict and a line that explains it. It draws a violation in dir.
 func check(history []operation, timeout time.Duration, dir string) (verdict, string) {
 	deadline := time.Now().Add(timeout)
@@ -148,11 +151,19 @@ type counts struct {
 	tried, succeeded map[kind]int
 	retried          int
 	length           time.Duration
+	silence          time.Duration // The longest time without an ack.
 }
 
 func count(history []operation) counts {
 	c := counts{outcomes: map[outcome]int{}, tried: map[kind]int{}, succeeded: map[kind]int{}}
+	var lastAck time.Duration
 	for _, op := range history {
+		if op.Return-lastAck > c.silence {
+			c.silence = op.Return - lastAck
+		}
+		if op.acked() {
+			lastAck = op.Return
+		}
 		c.outcomes[op.Outcome]++
 		c.tried[op.Kind]++
 		if op.Outcome == done {
@@ -172,6 +183,9 @@ func (c counts) completed() int { return c.outcomes[done] + c.outcomes[conflict]
 func (c counts) lack() string {
 	if c.completed() < minCompleted || c.completed() < int(c.length.Seconds()) {
 		return fmt.Sprintf("only %d operations completed in %.0f s", c.completed(), c.length.Seconds())
+	}
+	if c.silence > maxSilence {
+		return fmt.Sprintf("no write was acked for %.0f s", c.silence.Seconds())
 	}
 	for kind := range c.tried {
 		if c.succeeded[kind] == 0 {

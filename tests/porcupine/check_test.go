@@ -123,6 +123,17 @@ func TestTooLittleEvidenceIsNoPass(t *testing.T) {
 	expect(t, h, inconclusive, "kind state")
 }
 
+func TestAStalledRecordingIsNoPass(t *testing.T) {
+	h := stories()
+	for i := 0; i < 30; i++ {
+		h = append(h, story(fmt.Sprint("more", i))...)
+	}
+	h[len(h)-1].Return = 4 * time.Minute
+	expect(t, h, linearizable, "")
+	h[len(h)-1].Return = 6 * time.Minute
+	expect(t, h, inconclusive, "no write was acked for 360 s")
+}
+
 func TestATimeoutIsNoPass(t *testing.T) {
 	// To reject this head, the search would have to try every order of the open writes.
 	h := []operation{{Kind: readHead, Outcome: done, Position: at(99), Call: 1, Return: 2}}
