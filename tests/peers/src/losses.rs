@@ -3,6 +3,7 @@
 //! Each topic has a worker that waits for its acks, so the stamps give the topic's order. A message
 //! without an ack is not repeated, and nobody is owed it.
 
+use std::collections::HashMap;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -91,16 +92,22 @@ impl Load<'_> {
             ("unacked".into(), self.unacked),
             ("reconnects".into(), self.crowd.reconnects()),
         ];
-        let mut misplaced = 0;
+        let (mut misplaced, mut orders) = (0, HashMap::new());
         for (group, users) in [("offline", offline), ("online", online)] {
             let (mut owed, mut noticed, mut silent) = (0, 0, 0);
             for (user, worker) in users.iter().zip(self.workers.iter().cycle()) {
                 let feed = &user.borrow().feeds[0];
                 misplaced += feed.repeated + feed.disordered;
+                let missed_before = noticed + silent;
                 for fate in worker.acked.iter().map(|&number| feed.fate(number)) {
                     owed += 1;
                     noticed += u32::from(fate == Fate::Noticed);
                     silent += u32::from(fate == Fate::Missing);
+                }
+                // The offsets come from the server, so users with the same messages also compare orders.
+                if noticed + silent == missed_before {
+                    let order = orders.entry((feed.topic.clone(), feed.received));
+                    misplaced += u32::from(*order.or_insert(feed.order) != feed.order);
                 }
             }
             let named = [("owed", owed), ("noticed", noticed), ("silent", silent)];
@@ -140,13 +147,14 @@ pub fn losses(run: &Run) -> Measured {
     load.run_until("the lead-in", |_| began.elapsed() >= LEAD_IN)?;
     run.kill_victim()?;
 
-    let next = load.publishing.numbers.clone();
+    let (killed, next) = (Instant::now(), load.publishing.numbers.clone());
     load.run_until("new acks in all topics", |load| {
         load.workers
             .iter()
             .zip(&next)
             .all(|(worker, next)| worker.acked.last() >= Some(next))
     })?;
+    let pause = ("pause_s".into(), killed.elapsed().as_secs_f64());
     (0..run.topics).try_for_each(|at| load.crowd.connect(&mut load.engine, at))?;
     // A message counts as missed silently only if a later one has arrived.
     let next = load.publishing.numbers.clone();
@@ -163,5 +171,5 @@ pub fn losses(run: &Run) -> Measured {
             worker.pending.is_none() && worker.acked.last().is_none_or(is_settled)
         })
     })?;
-    Ok(load.outcomes())
+    Ok([load.outcomes(), vec![pause]].concat())
 }

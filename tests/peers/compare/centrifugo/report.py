@@ -111,6 +111,9 @@ def losses(results: Results) -> list[str]:
                 noticed, silent, owed = (total[f"{group}_{kind}"] for kind in ("noticed", "silent", "owed"))
                 missed = f"{noticed:,} with notice and {silent:,} silently," if noticed or silent else "none"
                 cells[f"{row.title}: missed by {group} users", column] = f"{missed} of {owed:,}"
+            cells[f"{row.title}: publishes without an ack", column] = f"{total['unacked']:,}"
+            pause = rounded(median(runs, "pause_s"))
+            cells[f"{row.title}: seconds until all topics have acks again, median", column] = pause
             if total["misplaced"]:
                 cells[f"{row.title}: repeated or out of order", column] = f"{total['misplaced']:,}"
     return table(cells)
