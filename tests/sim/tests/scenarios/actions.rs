@@ -37,7 +37,8 @@ fn every_topic_ends_once_and_in_time_across_a_failover_and_a_power_cut() {
     };
     let script = |world: &mut World| {
         slow_logs(world, Duration::from_millis(200));
-        world.pass(secs(15))?;
+        // The race happens about once in six seconds, and hardly any seed may lack it.
+        world.pass(secs(30))?;
         slow_logs(world, Duration::ZERO);
         let (leader, _) = leader(world)?;
         world.kill(leader);
