@@ -104,7 +104,7 @@ impl Load<'_> {
                     noticed += u32::from(fate == Fate::Noticed);
                     silent += u32::from(fate == Fate::Missing);
                 }
-                // The offsets come from the server, so users with the same messages also compare orders.
+                // A server could swap two messages and keep its offsets consecutive.
                 if noticed + silent == missed_before {
                     let order = orders.entry((feed.topic.clone(), feed.received));
                     misplaced += u32::from(*order.or_insert(feed.order) != feed.order);

@@ -81,7 +81,7 @@ impl Draft {
 
     /// Leaves out and reports each setting that a node would refuse.
     pub fn finish(mut self) -> Result<Imported, String> {
-        // Below, a mistake in the escaping would look like bad input, and fuzzing would not notice it.
+        // Without these assertions, fuzzing would take wrong escaping for refused input.
         debug_assert!(self.toml().parse::<toml::Table>().is_ok());
         debug_assert!(self.rules.join("\n").parse::<toml::Table>().is_ok());
         let doubts = loop {

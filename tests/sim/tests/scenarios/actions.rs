@@ -37,7 +37,7 @@ fn every_topic_ends_once_and_in_time_across_a_failover_and_a_power_cut() {
     };
     let script = |world: &mut World| {
         slow_logs(world, Duration::from_millis(200));
-        // The race happens about once in six seconds, and hardly any seed may lack it.
+        // A message races with a deadline about every 6 s, so nearly every seed has such a race.
         world.pass(secs(30))?;
         slow_logs(world, Duration::ZERO);
         let (leader, _) = leader(world)?;
