@@ -33,18 +33,26 @@ export const until = (what, condition, timeout = TIMEOUT) => poll(what, conditio
 /** Returns the numbers from `first` to `last`. */
 export const range = (first, last) => Array.from({ length: last - first + 1 }, (_, index) => first + index);
 
+/** Returns a function that runs each task after the earlier ones have ended, even if they failed. */
+function oneAtATime() {
+  let last = Promise.resolve();
+  return (task) => (last = last.then(task, task));
+}
+
 /** Starts three storage nodes and an edge node, which run until the tests of the file have finished. */
 export async function startCluster({ env, toml } = {}) {
   const { nodes, init, addEdge, stop } = await startNodes({ env: { FANFARE_SHUTDOWN__GRACE: "1s", ...env }, toml });
   after(stop);
   await init();
+  // A command that asks every node, such as `fanfare sessions`, fails while another test's edge node is joining.
+  const inTurn = oneAtATime();
   return {
     nodes,
     edge: nodes[3],
-    addEdge,
+    addEdge: (settings) => inTurn(() => addEdge(settings)),
 
     /** Runs a `fanfare` command with every permission, and returns its output. */
-    cli: (...args) => cli(nodes, args),
+    cli: (...args) => inTurn(() => cli(nodes, args)),
 
     /** Ends and restarts each node in turn. Awaits `progress` while the node is down, and again when it is ready. */
     async restartEach(signal, progress) {
