@@ -1,11 +1,11 @@
 """Compares fanfare with other push servers. Each runs alone on one CPU, and tests/peers measures it from another.
 
   .ci/peers                  measures all scenarios, and updates docs/performance.md and docs/contributing/figures.md
-  .ci/peers cluster          the same for three nodes, and for the one-node figures of the charts and the ratios
+  .ci/peers cluster          the same for three nodes, and for the one-node figures of the charts
   .ci/peers centrifugo       compares with Centrifugo, which no other form does; it has its own --help
   .ci/peers --redraw         draws docs/performance.md again from tests/peers/results.json, which those two save
-  .ci/peers poll-64          measures one scenario, and updates only docs/contributing/figures.md
-  .ci/peers cluster-backend  the same for one scenario on three nodes, with the ratios that it is part of
+  .ci/peers poll-64          measures one scenario on one node, and prints its row
+  .ci/peers cluster-backend  measures one scenario on three nodes, and updates its row and ratios in figures.md
   .ci/peers cluster-throughput --print --repetitions 1 --column fanfare --column JetStream
                              a quick look, which changes no file
   .ci/peers --guard          runs the tool's tests and a few scenarios; exits with 1 if fanfare exceeds a limit

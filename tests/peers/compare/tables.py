@@ -1,4 +1,4 @@
-"""Formats the tables, and updates them in docs/contributing/figures.md."""
+"""Prints the tables, and updates those of three nodes in docs/contributing/figures.md."""
 
 import os
 import platform
@@ -51,7 +51,7 @@ def scenario_table(marker: str, titles: dict[str, str], columns: list[str], resu
                  [cell for cell in results if cell[0] in titles])
 
 
-def tables(results: Results, scenarios: set[str], cluster_cells: list[Cell]) -> list[Table]:
+def cluster_tables(results: Results, scenarios: set[str], cluster_cells: list[Cell]) -> list[Table]:
     """Returns the rows of these scenarios, and every ratio for which there are results.
 
     The table of the clusters has only the given cells."""
@@ -60,8 +60,6 @@ def tables(results: Results, scenarios: set[str], cluster_cells: list[Cell]) -> 
     ratios = {ratio.title: [f"{value:.2f}" if value < 10 else rounded(value)]
               for ratio in RATIOS if (value := ratio.of(results)) is not None}
     return [
-        scenario_table("peers", {name: each[0] for name, each in single.SCENARIOS.items()}, single.COLUMNS, chosen,
-                       single_cell),
         scenario_table("cluster", {name: cluster.SCENARIOS[name].title for name, _ in cluster_cells}, columns,
                        {cell: runs for cell, runs in chosen.items() if cell in cluster_cells}, cluster_cell),
         Table("ratios", ["measured"], [ratio.title for ratio in RATIOS], ratios,
@@ -70,7 +68,9 @@ def tables(results: Results, scenarios: set[str], cluster_cells: list[Cell]) -> 
 
 
 def show(results: Results) -> None:
-    for table in tables(results, {scenario for scenario, _ in results}, CLUSTER_CELLS):
+    titles = {name: each[0] for name, each in single.SCENARIOS.items()}
+    one_node = scenario_table("peers", titles, single.COLUMNS, results, single_cell)
+    for table in [one_node, *cluster_tables(results, {scenario for scenario, _ in results}, CLUSTER_CELLS)]:
         if table.rows:
             print("\n".join(["", *table.lines([])]), flush=True)
     warn_if_busy(results)
@@ -111,11 +111,12 @@ def caption(versions: dict[str, str], repetitions: int) -> str:
 
 def write(setup: Setup, results: Results, scenarios: set[str], repetitions: int) -> None:
     """Replaces the rows of these scenarios and the measured ratios in the page, and keeps the other rows."""
-    for table in tables(results, scenarios, [cell for cell in CLUSTER_CELLS if cell not in performance.CELLS]):
+    not_in_charts = [cell for cell in CLUSTER_CELLS if cell not in performance.CELLS]
+    for table in cluster_tables(results, scenarios, not_in_charts):
         if table.rows:
             old = read_part(PAGE, table.marker)
             # The rows that are kept may be of servers that did not run this time.
             versions = dict(re.findall(r"(Nchan|NATS|Redis) (\d[\d.]*)[,;]", old))
             versions |= measured_versions(setup, table.sources)
             write_part(PAGE, table.marker, [caption(versions, repetitions), "", *table.lines(old.splitlines())])
-    print(f"peers: written to {PAGE}", file=sys.stderr)
+            print(f"peers: the table `{table.marker}` is written to {PAGE}", file=sys.stderr)
