@@ -1,5 +1,6 @@
 //! `fanfare dev`: runs a cluster in this process and prints commands to try.
 
+use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::pin;
@@ -76,7 +77,8 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         count(args.nodes.into(), "node"),
         args.dir.display()
     ));
-    let cluster = Cluster::start(&plan, |at| plan.node(at, &base)).map_err(usage)?;
+    let cluster =
+        Cluster::start(&plan, |at| plan.node(at, &base)).map_err(|e| start_failure(&e))?;
     if let Some(Err(failure)) = rules.map(|rules| apply_rules(&plan, &rules)) {
         cluster.stop();
         return Err(failure);
@@ -103,6 +105,14 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         Some(why) => Err(Failure::Unsuccessful(why)),
         None => Ok(()),
     }
+}
+
+fn start_failure(error: &anyhow::Error) -> Failure {
+    let mut text = format!("{error:#}");
+    if error.downcast_ref::<io::Error>().map(io::Error::kind) == Some(io::ErrorKind::AddrInUse) {
+        text += ". Stop the program that uses this port, or move all ports, as with `--port-offset 100`";
+    }
+    Failure::Usage(text)
 }
 
 fn apply_rules(plan: &Plan, rules: &Source) -> Result<(), Failure> {

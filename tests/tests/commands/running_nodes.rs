@@ -1,4 +1,4 @@
-//! The two commands that run nodes: `dev` beyond loopback, and `serve` under SIGHUP.
+//! The two commands that run nodes: `dev` beyond loopback and on a taken port, and `serve` under SIGHUP.
 
 use std::net::TcpListener;
 
@@ -7,7 +7,7 @@ use fanfare_tests::wire::http;
 use fanfare_tests::wire::plain::Plain;
 use fanfare_tests::wire::session::Node;
 
-use crate::support::{Running, TIMEOUT, fanfare, succeeds, with_node};
+use crate::support::{Running, TIMEOUT, fanfare, nowhere, run_to_end, succeeds, with_node};
 
 /// An offset that puts the ports of one dev node below those of other tests, where they are free.
 fn free_offset() -> Result<u16> {
@@ -75,6 +75,17 @@ async fn dev_serves_clients_beyond_loopback_and_warns_only_of_that() -> Result<(
     let stderr = dev.interrupt().await?.stderr;
     ensure!(stderr.contains("without authentication"), "{stderr}");
     ensure!(!stderr.contains("max_sessions"), "{stderr}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn dev_says_how_to_avoid_a_port_that_is_taken() -> Result<()> {
+    let (dir, taken) = (tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?);
+    let offset = format!("--port-offset={}", taken.local_addr()?.port() - 8080);
+    let mut dev = fanfare(&nowhere()?, &["dev", "--nodes=1", &offset])?;
+    let output = run_to_end(dev.arg("--dir").arg(dir.path())).await?;
+    ensure!(output.code == Some(2), "{}", output.stderr);
+    ensure!(output.stderr.contains("--port-offset"), "{}", output.stderr);
     Ok(())
 }
 
