@@ -30,15 +30,22 @@ const SPLIT: u8 = 0xfe;
 const WAIT: u8 = 0xff;
 /// Longer scripts are truncated, so that their waits stay below the idle timeout.
 const MAX_SCRIPT_BYTES: usize = 16 << 10;
+/// Follows every script. hyper parses an unfinished head after its first read and then only at its
+/// end, so the size of that read decides how early an invalid head is rejected.
+const END_OF_HEAD: &[u8] = b"\r\n\r\n";
 
 /// Tokio's time is paused, so a sleep completes only once every task is idle.
 const CLIENT_PAUSE: Duration = Duration::from_millis(20);
 const SERVICE_PAUSE: Duration = Duration::from_millis(1);
+/// Every timeout that could still produce a response expires in this time, but not the idle one.
+const FINAL_PAUSE: Duration = Duration::from_secs(60);
 
 /// What the service and the client observed on one connection.
 #[derive(Debug, PartialEq, Eq)]
 struct Transcript {
     requests: Vec<String>,
+    /// How many of the requests reached the service before [`END_OF_HEAD`] was sent.
+    requests_in_script: usize,
     responses: String,
     closed: bool,
 }
@@ -95,12 +102,15 @@ async fn run(script: &[u8], fast_path: bool) -> (Transcript, usize) {
         }
         sleep(CLIENT_PAUSE).await;
     }
-    // Every timeout that could still produce a response expires in this time, but not the idle one.
-    sleep(Duration::from_secs(60)).await;
+    sleep(FINAL_PAUSE).await;
+    let requests_in_script = log.lock().requests.len();
+    client.send(END_OF_HEAD);
+    sleep(FINAL_PAUSE).await;
 
     let log = std::mem::take(&mut *log.lock());
     let transcript = Transcript {
         requests: log.requests,
+        requests_in_script,
         responses: normalize(&client.received()),
         closed: client.is_closed(),
     };
