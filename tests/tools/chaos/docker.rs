@@ -148,7 +148,10 @@ pub(super) async fn compose(
     };
     let mut preload = "/chaos/lib/libchaosfs.so".to_owned();
     if clocks {
-        ensure!(faketime().is_some(), "libfaketime is not installed");
+        ensure!(
+            faketime().is_some(),
+            "clock faults need libfaketime: run `apt-get install faketime`"
+        );
         preload.push_str(":/chaos/lib/libfaketime.so");
     }
     command
