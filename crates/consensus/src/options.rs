@@ -37,6 +37,8 @@ pub struct StoreOptions {
 impl StoreOptions {
     /// The default of `segment_bytes`.
     pub const DEFAULT_SEGMENT_BYTES: u64 = 64 << 20;
+    /// The largest `segment_bytes` of any release. Recovery reads a whole segment into memory.
+    pub const MAX_SEGMENT_BYTES: u64 = 1 << 30;
     /// The default of `snapshot_after`.
     pub const DEFAULT_SNAPSHOT_AFTER: u64 = 64 << 20;
     /// The default of `log_budget`.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use fanfare_host::{Disk, File, Open, Rng, create_replacing, read_file};
 
 use super::OpenError;
+use crate::StoreOptions;
 
 /// The offset of a segment's first record.
 pub(super) const BODY: u64 = 64;
@@ -129,6 +130,9 @@ pub(super) fn read(
         return Ok(Err(
             "the header has the number of another segment".to_owned()
         ));
+    }
+    if !(BODY..=StoreOptions::MAX_SEGMENT_BYTES).contains(&head.bytes) {
+        return Ok(Err("the header has an impossible length".to_owned()));
     }
     let cut = Some(length).filter(|length| *length < head.bytes);
     if head.bytes != length {

@@ -222,6 +222,21 @@ fn affected_replicas_are_unknown_without_a_roster() {
 }
 
 #[test]
+fn a_header_with_a_valid_checksum_and_an_impossible_length_is_corrupt() {
+    let (disk, _) = log_of_five();
+    for length in [0, segment::BODY - 1, u64::MAX] {
+        let bad = damaged(&disk, &segment_path(1), |bytes| {
+            bytes[24..32].copy_from_slice(&length.to_le_bytes());
+            let checksum = crc32c::crc32c(&bytes[..32]);
+            bytes[32..36].copy_from_slice(&checksum.to_le_bytes());
+        });
+        let found = scan(&bad);
+        assert_eq!(found.bad[0].what, "the header has an impossible length");
+        assert_eq!(found.suspects, None);
+    }
+}
+
+#[test]
 fn an_interrupted_quarantine_completes_on_restart() {
     let (disk, _) = log_of_five();
     for operation in testing::WRITES {

@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use fanfare_cluster::StartError;
+use fanfare_consensus::StoreOptions;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::presence::MemberData;
 use fanfare_edge::config::SessionLimits;
@@ -204,7 +205,7 @@ pub(super) fn check(config: &Config, problems: &mut Problems) {
         );
     }
     problems.require(
-        (1 << 20..=1 << 30).contains(&config.log.segment),
+        (1 << 20..=StoreOptions::MAX_SEGMENT_BYTES).contains(&config.log.segment),
         "log.segment",
         "must be from 1 MiB to 1 GiB",
     );
