@@ -2,16 +2,21 @@
 #![no_main]
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
-use fanfare_consensus::inspect;
 use fanfare_consensus::wal::{Wal, WalOptions, survey};
+use fanfare_consensus::{StoreOptions, inspect};
 use fanfare_host::{Disk as _, MemDisk, Open, SeededRng};
 
 const LOG: &str = "/data/log";
 const SNAPSHOT: &str = "replicas/shard-1-1/00000000000000000009-00000000000000000006.snapshot";
 const SEGMENT: u64 = 4_096;
+/// The offset of the length in a segment's header.
+const LENGTH_AT: usize = 24;
+/// A short segment is padded to the length in its header. With these, that would look like a hang.
+const SLOW_LENGTHS: RangeInclusive<u64> = 1 << 20..=StoreOptions::MAX_SEGMENT_BYTES;
 
 fn with(path: &Path, bytes: &[u8]) -> MemDisk {
     let disk = MemDisk::new();
@@ -33,6 +38,10 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     }
     let mut segment = rest.to_vec();
     segment.resize(segment.len().max(4_096), 0);
+    let length = segment[LENGTH_AT..].first_chunk().expect("a whole header");
+    if SLOW_LENGTHS.contains(&u64::from_le_bytes(*length)) {
+        return;
+    }
     let log = Path::new(LOG);
     let disk = with(&log.join("0000000001.wal"), &segment);
     drop(survey(&disk, log, &BTreeSet::new()));
