@@ -33,6 +33,10 @@ const MAX_SCRIPT_BYTES: usize = 16 << 10;
 /// Follows every script. hyper parses an unfinished head after its first read and then only at its
 /// end, so the size of that read decides how early an invalid head is rejected.
 const END_OF_HEAD: &[u8] = b"\r\n\r\n";
+const HTTP2_PREFACE: &str = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// hyper's response to an invalid head, as [`normalize`] leaves it.
+const REJECTION: &str =
+    "http/1.1 400 bad request\r\nconnection: close\r\ncontent-length: 0\r\ndate\r\n\r\n";
 
 /// Tokio's time is paused, so a sleep completes only once every task is idle.
 const CLIENT_PAUSE: Duration = Duration::from_millis(20);
@@ -108,15 +112,27 @@ async fn run(script: &[u8], fast_path: bool) -> (Transcript, usize) {
     sleep(FINAL_PAUSE).await;
 
     let log = std::mem::take(&mut *log.lock());
+    let mut responses = normalize(&client.received());
+    // A preface after a request closes the connection. hyper first responds to a part of it, but
+    // not to the whole, so this response too depends on the size of a read.
+    if has_preface(script) && responses.ends_with(REJECTION) {
+        responses.truncate(responses.len() - REJECTION.len());
+    }
     let transcript = Transcript {
         requests: log.requests,
         requests_in_script,
-        responses: normalize(&client.received()),
+        responses,
         closed: client.is_closed(),
     };
     context.stop.cancel();
     context.abort.cancel();
     (transcript, log.fast_path_requests)
+}
+
+fn has_preface(script: &[u8]) -> bool {
+    let mut sent = [script, END_OF_HEAD].concat();
+    sent.retain(|byte| ![SPLIT, WAIT].contains(byte));
+    String::from_utf8_lossy(&sent).contains(HTTP2_PREFACE)
 }
 
 /// Records a request, and responds with the kind of response that its path names.

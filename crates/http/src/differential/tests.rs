@@ -2,7 +2,7 @@
 
 use fanfare_host::{Rng as _, SeededRng};
 
-use super::{SPLIT, WAIT, compare_with_hyper};
+use super::{HTTP2_PREFACE, SPLIT, WAIT, compare_with_hyper};
 
 const SEEDS: u64 = 1_500;
 
@@ -56,7 +56,6 @@ const UNUSUAL_HEADERS: &[&str] = &[
     "X-Bare: a\nX-Line-Feed: b",
     "X-Control: a\0b",
 ];
-const HTTP2_PREFACE: &str = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 struct Generator(SeededRng);
 
@@ -166,7 +165,10 @@ fn the_fast_path_and_hyper_agree_on_each_kind_of_response() {
 #[test]
 fn a_connection_cannot_switch_to_http2_after_a_request() {
     let request = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
-    compare_with_hyper(&[request, &[WAIT][..], HTTP2_PREFACE.as_bytes()].concat());
+    for at in 0..HTTP2_PREFACE.len() {
+        let (start, rest) = HTTP2_PREFACE.as_bytes().split_at(at);
+        compare_with_hyper(&[&request[..], start, rest].join(&WAIT));
+    }
 }
 
 #[test]
