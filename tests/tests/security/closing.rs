@@ -15,6 +15,8 @@ use serde_json::json;
 use crate::support::{SECRET, command, in_temp_dir, load_plan, run_to_end, token, verify_contract};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// Messages a second. The load runs through twelve restarts, so its rate decides the CPU time.
+const RATE: u64 = 30;
 
 /// A node's stage in the migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +109,7 @@ async fn story(dir: &Path) -> Result<()> {
         nodes.push(addresses);
         ways.extend(tunnels);
     }
-    let traffic = Traffic::start(&load_plan(100, 12, 12, 3), &nodes).await?;
+    let traffic = Traffic::start(&load_plan(RATE, 12, 12, 3), &nodes).await?;
     traffic.acks(100, TIMEOUT).await?;
     // Clients switch to TLS once all nodes accept both. Existing connections stay open.
     let steps = [
