@@ -34,9 +34,8 @@ const MAX_SCRIPT_BYTES: usize = 16 << 10;
 /// end, so the size of that read decides how early an invalid head is rejected.
 const END_OF_HEAD: &[u8] = b"\r\n\r\n";
 const HTTP2_PREFACE: &str = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// hyper's response to an invalid head, as [`normalize`] leaves it.
-const REJECTION: &str =
-    "http/1.1 400 bad request\r\nconnection: close\r\ncontent-length: 0\r\ndate\r\n\r\n";
+/// The end of hyper's response to an invalid head, as [`normalize`] leaves it.
+const REJECTION_END: &str = "\r\nconnection: close\r\ncontent-length: 0\r\ndate\r\n\r\n";
 
 /// Tokio's time is paused, so a sleep completes only once every task is idle.
 const CLIENT_PAUSE: Duration = Duration::from_millis(20);
@@ -48,10 +47,22 @@ const FINAL_PAUSE: Duration = Duration::from_secs(60);
 #[derive(Debug, PartialEq, Eq)]
 struct Transcript {
     requests: Vec<String>,
-    /// How many of the requests reached the service before [`END_OF_HEAD`] was sent.
-    requests_in_script: usize,
     responses: String,
     closed: bool,
+}
+
+impl Transcript {
+    /// Removes a final response to an invalid head, and returns true if there was one.
+    fn remove_rejection(&mut self) -> bool {
+        let start = self.responses.strip_suffix(REJECTION_END).and_then(|rest| {
+            let start = rest.rfind("http/1.1 4")?;
+            (!rest[start..].contains('\n')).then_some(start)
+        });
+        if let Some(start) = start {
+            self.responses.truncate(start);
+        }
+        start.is_some()
+    }
 }
 
 #[derive(Default)]
@@ -85,7 +96,8 @@ pub fn compare_with_hyper(script: &[u8]) -> usize {
     fast_path_requests
 }
 
-async fn run(script: &[u8], fast_path: bool) -> (Transcript, usize) {
+/// Returns the transcripts from before and after [`END_OF_HEAD`].
+async fn run(script: &[u8], fast_path: bool) -> ([Transcript; 2], usize) {
     let log = Arc::new(Mutex::new(ServiceLog::default()));
     let service = tower::service_fn({
         let log = Arc::clone(&log);
@@ -106,27 +118,30 @@ async fn run(script: &[u8], fast_path: bool) -> (Transcript, usize) {
         }
         sleep(CLIENT_PAUSE).await;
     }
-    sleep(FINAL_PAUSE).await;
-    let requests_in_script = log.lock().requests.len();
-    client.send(END_OF_HEAD);
-    sleep(FINAL_PAUSE).await;
-
-    let log = std::mem::take(&mut *log.lock());
-    let mut responses = normalize(&client.received());
-    // A preface after a request closes the connection. hyper first responds to a part of it, but
-    // not to the whole, so this response too depends on the size of a read.
-    if has_preface(script) && responses.ends_with(REJECTION) {
-        responses.truncate(responses.len() - REJECTION.len());
-    }
-    let transcript = Transcript {
-        requests: log.requests,
-        requests_in_script,
-        responses,
+    let observe = || Transcript {
+        requests: log.lock().requests.clone(),
+        responses: normalize(&client.received()),
         closed: client.is_closed(),
     };
+    sleep(FINAL_PAUSE).await;
+    let mut after_script = observe();
+    client.send(END_OF_HEAD);
+    sleep(FINAL_PAUSE).await;
+    let mut at_end = observe();
     context.stop.cancel();
     context.abort.cancel();
-    (transcript, log.fast_path_requests)
+
+    if after_script.remove_rejection() {
+        after_script.closed = false;
+    }
+    // A preface after a request closes the connection. hyper first rejects a part of the preface,
+    // but not the whole, so this response too depends on the size of a read.
+    if has_preface(script) {
+        after_script.closed = false;
+        at_end.remove_rejection();
+    }
+    let fast_path_requests = log.lock().fast_path_requests;
+    ([after_script, at_end], fast_path_requests)
 }
 
 fn has_preface(script: &[u8]) -> bool {

@@ -174,6 +174,6 @@ fn a_connection_cannot_switch_to_http2_after_a_request() {
 #[test]
 fn the_fast_path_and_hyper_agree_on_an_invalid_head_that_arrives_in_pieces() {
     let request = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
-    // "P" could begin the HTTP/2 preface, so after a handover hyper first parses both pieces at once.
+    // "P" could begin the HTTP/2 preface, so after a handover hyper parses both pieces at once.
     compare_with_hyper(&[&request[..], b"P", b"["].join(&WAIT));
 }
