@@ -1,5 +1,6 @@
 //! All node and cluster tests in one binary. They mostly wait, so running them concurrently takes
-//! little longer than the slowest one.
+//! little longer than the slowest one. They start in the order of their names, so a test that waits for
+//! a minute should not be among the last.
 
 mod admin_api;
 mod cluster;

@@ -3,6 +3,8 @@
 mod actions;
 mod alone;
 mod authors;
+mod bodies;
+mod certificates;
 mod closing;
 mod credentials;
 mod deleting;

@@ -1,21 +1,12 @@
-//! Clients over TLS, and the renewal of certificates.
-
-use std::fs;
-use std::sync::Arc;
-use std::time::Duration;
+//! Clients over TLS.
 
 use anyhow::{Result, ensure};
-use fanfare_host::{Connector as _, TcpConnector, TlsConnector};
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::operator::CommandOutput;
 use fanfare_tests::process::Process;
-use fanfare_tests::wait::until;
 use fanfare_tests::wire::http;
 
 use crate::support::{command, in_temp_dir, open_stream, run_to_end, wait_for_metric};
-
-/// Long enough for a certificate reload, which happens every minute.
-const MINUTE: Duration = Duration::from_secs(150);
 
 /// Runs a test with a node whose clients speak TLS, with more settings.
 fn with_tls(
@@ -126,36 +117,5 @@ fn a_port_may_accept_both_during_a_migration_and_counts_plaintext_clients() -> R
         wait_for_metric(&node.ops, cleartext, 1.0).await?;
         drop(open);
         wait_for_metric(&node.ops, cleartext, 0.0).await
-    })
-}
-
-#[test]
-fn s66_certificates_are_renewed_by_their_files_and_broken_ones_change_nothing() -> Result<()> {
-    in_temp_dir(async |dir| {
-        let old = Certificates::make(&dir.join("certs"), &["n1"])?;
-        let new = Certificates::make(&dir.join("renewed"), &["n1"])?;
-        // The gRPC port has its own certificate files.
-        let own = Certificates::make(&dir.join("grpc"), &["n1"])?;
-        let mut node = Process::alone(dir)?;
-        node.envs(old.port("EDGE", "n1"));
-        node.envs(own.port("GRPC", "n1"));
-        node.start_ready().await?;
-        let trusts = async |certificates: &Certificates, at: &str| {
-            let ca = fs::read_to_string(certificates.ca())?;
-            let connector = TlsConnector::trusting(Arc::new(TcpConnector), &ca)?;
-            connector.connect(&format!("https://{at}")).await?;
-            Ok::<_, anyhow::Error>(())
-        };
-        trusts(&old, &node.node.edge).await?;
-        fs::copy(new.key("n1"), old.key("n1"))?;
-        fs::copy(new.cert("n1"), old.cert("n1"))?;
-        fs::write(own.key("n1"), "")?;
-        until("the new certificate", MINUTE, || {
-            trusts(&new, &node.node.edge)
-        })
-        .await?;
-        node.wait_for_log(&["`grpc.tls`", "the old one stays"])
-            .await?;
-        trusts(&own, &node.node.grpc).await
     })
 }
