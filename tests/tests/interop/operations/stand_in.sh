@@ -15,7 +15,9 @@ running() {
     pid=$(cat "$1/pid" 2>/dev/null) && [ -d "/proc/$pid" ] || return
     # The first thread may be gone while others still hold the data directory.
     threads=("/proc/$pid/task"/*)
-    [ ${#threads[@]} -gt 1 ] || ! grep -q '^State:.Z' "/proc/$pid/status"
+    [ ${#threads[@]} -gt 1 ] && return
+    # A zombie can be reaped at any moment, so a missing file must not count as a running process.
+    grep -qs '^State:.[^ZX]' "/proc/$pid/status"
 }
 
 start() {
