@@ -54,7 +54,8 @@ pub async fn audience(plan: &AudiencePlan) -> Result<String> {
     let guard = memory::Guard::new(u64::from(plan.keep_free) << 20);
     guard.ensure_room_for_nodes(edges)?;
     let parent = plan.dir.clone().unwrap_or_else(std::env::temp_dir);
-    std::fs::create_dir_all(&parent)?;
+    std::fs::create_dir_all(&parent)
+        .with_context(|| format!("cannot create the directory {}", parent.display()))?;
     let mut dir = tempfile::TempDir::with_prefix_in("audience-", parent)?;
     // Dropping the run kills its processes.
     let outcome = tokio::select! {

@@ -49,6 +49,8 @@ use values::{ValuesPlan, values};
 
 /// Measure performance on this machine. Build it with --profile dist for meaningful figures.
 ///
+/// FANFARE_BIN names the binary of the nodes. Without it, one is built.
+///
 /// Examples:
 ///
 ///     fanfare-measure idle --subscribers 10000

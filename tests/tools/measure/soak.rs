@@ -13,7 +13,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use fanfare_client::{Admin, Machine};
 use fanfare_tests::certificates::Certificates;
 use fanfare_tests::load::print_progress;
@@ -120,7 +120,8 @@ impl Soak {
             Some(dir) => dir.clone(),
             None => tempfile::tempdir()?.keep(),
         };
-        std::fs::create_dir_all(&dir)?;
+        std::fs::create_dir_all(&dir)
+            .with_context(|| format!("cannot create the directory {}", dir.display()))?;
         let is_empty = std::fs::read_dir(&dir)?.next().is_none();
         ensure!(is_empty, "{} is not empty: name a new --dir", dir.display());
         print_progress(format!("starting the nodes in {}", dir.display()));

@@ -37,6 +37,7 @@ impl Fleet {
     /// Call this on the main thread, because the processes die with the thread that starts them.
     pub(super) async fn start(dir: &Path, edges: usize) -> Result<Self> {
         let (launcher, binary) = (write_launcher(dir)?, binary()?);
+        ensure_runs(&binary)?;
         let prepare = |node: &mut Process, niceness| {
             node.runs(Some(launcher.clone()));
             node.env("PROGRAM", &binary);
@@ -149,6 +150,15 @@ impl Drop for Fleet {
 fn kill(pid: u32) -> Result<()> {
     let pid = Pid::from_raw(pid.try_into()?).context("no process")?;
     Ok(kill_process(pid, Signal::KILL)?)
+}
+
+/// The launcher starts even if its program does not, so a wrong path would only show as a timeout.
+pub(super) fn ensure_runs(binary: &Path) -> Result<()> {
+    let trial = Command::new(binary).arg("--version").output();
+    trial.map(drop).with_context(|| {
+        let path = binary.display();
+        format!("cannot run {path}: set FANFARE_BIN to a binary of fanfare")
+    })
 }
 
 /// Writes a script that becomes `$PROGRAM`, which the kernel kills when this process ends in any way.

@@ -38,7 +38,7 @@ impl Guard {
         let free = free()?;
         ensure!(
             free.bytes >= needed,
-            "{free}, but {edges} edge nodes and --keep-free need {} MiB: free some memory, or use fewer connections",
+            "{free}, but {edges} edge nodes and --keep-free need {} MiB: free some memory, or lower --connections or --keep-free",
             needed >> 20
         );
         Ok(())

@@ -13,3 +13,13 @@ fn more_edge_nodes_than_a_cluster_accepts_are_refused() {
     assert!(count_edges(1_000_000, None, 1_024).is_err());
     assert!(count_edges(100, Some(257), 20_000).is_err());
 }
+
+#[test]
+fn a_missing_binary_is_named_before_any_node_starts() {
+    let dir = tempfile::tempdir().unwrap();
+    let error = fleet::ensure_runs(&dir.path().join("nope")).unwrap_err();
+    assert!(
+        error.to_string().contains("nope: set FANFARE_BIN"),
+        "{error}"
+    );
+}
