@@ -18,11 +18,14 @@ use crate::user::{Fate, Feed};
 const LEAD_IN: Duration = Duration::from_secs(1);
 /// This allows for the longest backoff, and for Centrifugo's periodic check of positions.
 const LIMIT: Duration = Duration::from_secs(80);
+/// A tenth of the usual interval between a worker's messages, so that reconnecting adds little to the pause.
+const RECONNECT_NS: u64 = 20_000_000;
 
 #[derive(Default)]
 struct Worker {
     due: u64,
     failures: usize,
+    next_connect: u64,
     /// The number of the message that has no response yet.
     pending: Option<u32>,
     acked: Vec<u32>,
@@ -48,16 +51,19 @@ impl Load<'_> {
         } else if status.failure.is_some() {
             self.unacked += u32::from(worker.pending.take().is_some());
         }
-        if now < worker.due {
-            return Ok(());
-        }
-        worker.due += self.interval;
-        if status.failure.is_some() {
+        if status.failure.is_some() && now >= worker.next_connect {
             worker.failures += 1;
+            worker.next_connect = now + RECONNECT_NS;
             let (publisher, nodes) = &self.run.publish;
             self.engine
                 .connect(at, nodes[(at + worker.failures) % nodes.len()], publisher())?;
-        } else if status.ready && worker.pending.is_none() {
+        } else if now >= worker.due
+            && status.failure.is_none()
+            && status.ready
+            && worker.pending.is_none()
+        {
+            // A late worker sends one message at once, and skips the other turns that it has missed.
+            worker.due += ((now - worker.due) / self.interval + 1) * self.interval;
             worker.pending = Some(self.publishing.send(&mut self.engine.conns[at], at, now));
             self.engine.flush(at);
         }

@@ -1,13 +1,13 @@
 """Compares fanfare with Centrifugo. All processes of a set-up share one CPU, and the client has another.
 
-  .ci/peers centrifugo             measures all rows, and updates docs/performance.md
+  .ci/peers centrifugo             measures all rows, and updates docs/performance.md and the figures
   .ci/peers centrifugo storm idle  measures these rows again, and keeps the others
   .ci/peers centrifugo --redraw    prints and draws the saved results
   .ci/peers centrifugo fanout --setup fanfare-3 --old BINARY
                                    compares two builds of fanfare
 
 Each row is saved in tests/peers/centrifugo.json as soon as it ends. The page is drawn if all saved rows are from the
-same binary, and shows the others as not measured. All rows take over an hour. With --setup, --old, --load,
+same binary, and shows the others as not measured. All rows take about an hour. With --setup, --old, --load,
 --repetitions or GOGC, neither file changes.
 
 environment:

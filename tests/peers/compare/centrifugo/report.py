@@ -51,13 +51,15 @@ CHARTS = {
     ]),
 }
 FIGURES = [figure for _, figures in CHARTS.values() for figure in figures]
-# These help to explain a result, and are only printed.
+# These help to explain a result, and only their ratios are published.
 DETAILS = [
     Figure("µs per message from 32 workers", "backend", "cpu_us"),
     Figure("µs per message to 10,000 topics", "topics", "cpu_us"),
+    Figure("µs per message at 200 a second", "latency", "cpu_us"),
     Figure("µs per returning user", "storm", "cpu_us"),
     Figure("Seconds until 95 % of them have caught up", "storm", "p95_s"),
 ]
+DETAILS_PAGE = PAGE.parent / "contributing" / "figures.md"
 
 
 def load(file: Path) -> dict[str, Measured]:
@@ -111,7 +113,7 @@ def losses(results: Results) -> list[str]:
                 noticed, silent, owed = (total[f"{group}_{kind}"] for kind in ("noticed", "silent", "owed"))
                 missed = f"{noticed:,} with notice and {silent:,} silently," if noticed or silent else "none"
                 cells[f"{row.title}: missed by {group} users", column] = f"{missed} of {owed:,}"
-            cells[f"{row.title}: publishes without an ack", column] = f"{total['unacked']:,}"
+            cells[f"{row.title}: failed publishes", column] = f"{total['unacked']:,}"
             pause = rounded(median(runs, "pause_s"))
             cells[f"{row.title}: seconds until all topics have acks again, median", column] = pause
             if total["misplaced"]:
@@ -139,5 +141,6 @@ def draw(rows: dict[str, Measured], about: str) -> None:
                         each.divisor) for each in figures]
         write_chart(name, title, groups, results)
     write_part(PAGE, "centrifugo-ratios", ratios(results, FIGURES))
+    write_part(DETAILS_PAGE, "centrifugo-details", ratios(results, DETAILS))
     write_part(PAGE, "centrifugo-losses", losses(results) or ["Not measured."])
-    print(f"peers: written to {PAGE}", file=sys.stderr)
+    print(f"peers: written to {PAGE} and {DETAILS_PAGE}", file=sys.stderr)
