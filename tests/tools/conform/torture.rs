@@ -35,7 +35,8 @@ const MESSAGES_BETWEEN_CUTS: u64 = 10;
 pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
     let scratch = tempfile::tempdir()?;
     let dir = plan.keep.as_deref().unwrap_or(scratch.path());
-    std::fs::create_dir_all(dir)?;
+    std::fs::create_dir_all(dir)
+        .with_context(|| format!("cannot create the directory {}", dir.display()))?;
     print_progress("starting three nodes");
     let mut cluster = Processes::start(3, dir, 4).await?;
     // Retain enough that nothing is trimmed while a client is disconnected.

@@ -49,7 +49,7 @@ use values::{ValuesPlan, values};
 
 /// Measure performance on this machine. Build it with --profile dist for meaningful figures.
 ///
-/// FANFARE_BIN names the binary of the nodes. Without it, one is built.
+/// FANFARE_BIN names the binary of the nodes. Without the variable, a binary is built.
 ///
 /// Examples:
 ///

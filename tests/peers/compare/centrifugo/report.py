@@ -10,6 +10,7 @@ from ..figures import Ratio, median, rounded
 from ..pages import write_part
 from ..performance import PAGE, Group, write_chart
 from ..processes import Result, Results
+from ..tables import PAGE as DETAILS_PAGE
 from ..tables import markdown_row, warn_if_busy
 from .rows import ROWS
 from .setups import OLD, PAIRS, PUBLISHED, SYSTEMS
@@ -59,7 +60,6 @@ DETAILS = [
     Figure("µs per returning user", "storm", "cpu_us"),
     Figure("Seconds until 95 % of them have caught up", "storm", "p95_s"),
 ]
-DETAILS_PAGE = PAGE.parent / "contributing" / "figures.md"
 
 
 def load(file: Path) -> dict[str, Measured]:

@@ -15,7 +15,7 @@ fn more_edge_nodes_than_a_cluster_accepts_are_refused() {
 }
 
 #[test]
-fn a_missing_binary_is_named_before_any_node_starts() {
+fn the_error_of_a_missing_binary_has_its_path_and_the_variable() {
     let dir = tempfile::tempdir().unwrap();
     let error = fleet::ensure_runs(&dir.path().join("nope")).unwrap_err();
     assert!(
