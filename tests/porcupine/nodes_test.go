@@ -20,8 +20,9 @@ import (
 // .ci/mutants runs this with B2, whose leader acks a message before it is committed.
 func TestAcksSurviveTheLossOfAnIsolatedLeader(t *testing.T) {
 	c := startCluster(t, 3)
-	c.succeed(publish)
 	leader := c.leader()
+	// Once it is isolated, a node that has served no request acks nothing, even with the bug.
+	c.succeedAt([]int{leader}, publish)
 	followers := []int{(leader + 1) % 3, (leader + 2) % 3}
 	for _, n := range followers {
 		c.pause(n)
@@ -160,10 +161,19 @@ func (c *cluster) leader() (n int) {
 // succeed tries operations of this kind at the running nodes until one is done.
 func (c *cluster) succeed(k kind) {
 	c.t.Helper()
+	var running []int
+	for n := range c.processes {
+		running = append(running, n)
+	}
+	c.succeedAt(running, k)
+}
+
+func (c *cluster) succeedAt(nodes []int, k kind) {
+	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	for {
-		for n := range c.processes {
+		for _, n := range nodes {
 			if c.recorder.act(ctx, n, 0, k) == done {
 				return
 			}
