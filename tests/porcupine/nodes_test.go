@@ -21,7 +21,7 @@ import (
 func TestAcksSurviveTheLossOfAnIsolatedLeader(t *testing.T) {
 	c := startCluster(t, 3)
 	leader := c.leader()
-	// Once it is isolated, a node that has served no request acks nothing, even with the bug.
+	// B2 would go unnoticed if the isolated leader had served no request: such a node acks nothing.
 	c.succeedAt([]int{leader}, publish)
 	followers := []int{(leader + 1) % 3, (leader + 2) % 3}
 	for _, n := range followers {
