@@ -59,6 +59,8 @@ pub(crate) struct Leadership {
     pub(crate) fast_path: EphemeralFastPath,
     /// The members of the topics whose `$members` topic belongs to this shard.
     pub(crate) presence: Presence,
+    /// The value of `Drafts::backlog_since` after the actor's last message.
+    pub(crate) backlog_since: Mutex<Option<Duration>>,
     device_writes: push_devices::DeviceWrites,
     role: watch::Receiver<Role>,
     running: Mutex<RunningTime>,
@@ -101,6 +103,7 @@ impl Leadership {
             node_pools,
             quotas,
             fast_path: EphemeralFastPath::default(),
+            backlog_since: Mutex::default(),
             device_writes: push_devices::DeviceWrites::default(),
             role,
             running,

@@ -108,7 +108,9 @@ impl PatternSearches {
                 return lease.finish(replica, request);
             }
         }
+        let waiting = replica.archive.storage.waiting_reads.add(clock.now());
         let turn = within(&**clock, QUEUE_TIMEOUT, self.turns.acquire()).await;
+        drop(waiting);
         let _turn = turn.ok_or(Fault::Busy)?;
         let deadline = clock.now() + self.work_time;
         let is_late = || clock.now() >= deadline;

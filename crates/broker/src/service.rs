@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use fanfare_consensus::{ConfirmError, ProposeError};
+use fanfare_core::admission::Saturation;
 use fanfare_core::attach::LinkId;
 use fanfare_core::code::Code;
 use fanfare_core::erasure::{EraseRequest, EraseStep};
@@ -36,6 +37,7 @@ use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::shard::{Command, Entry, Outcome, Reading, RuleReport, Shard, Unreadable};
 use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
+use fanfare_host::cpu_delay;
 use fanfare_rpc::peer::{PUBLISH_QUEUE, Peer, Read, Replies};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, join_all};
@@ -238,6 +240,23 @@ impl Peer for Service {
         Box::pin(async move {
             let execute = |(shard, call)| outbound::execute(&shared, shard, call);
             join_all(calls.into_iter().map(execute)).await
+        })
+    }
+
+    fn saturation(&self) -> BoxFuture<'static, Option<Saturation>> {
+        let shared = Arc::clone(&self.shared);
+        Box::pin(async move {
+            let groups = &shared.deps.groups;
+            let cpu = cpu_delay(&*groups.clock).await;
+            let leads = shared.directory.leads().into_values();
+            let since = leads.filter_map(|lead| *lead.backlog_since.lock()).min();
+            let now = shared.deps.now();
+            let in_shards = now.saturating_sub(since.unwrap_or(now));
+            Some(Saturation {
+                cpu,
+                disk_writes: in_shards.max(groups.store.log().backlog()),
+                disk_reads: shared.storage.waiting_reads.longest_wait(now),
+            })
         })
     }
 

@@ -144,6 +144,7 @@ impl Actor for ShardActor {
         if (state.topics.wants_epochs() || state.drafts.awaits_rules()) && !state.closing {
             state.maintain(&me);
         }
+        *state.lead.backlog_since.lock() = state.drafts.backlog_since();
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 //! and what the leader exchanges with edges and with other replicas.
 
 pub mod attach;
+pub mod bandwidth;
 pub mod budget;
 pub mod checksums;
 pub(crate) mod chunk_map;

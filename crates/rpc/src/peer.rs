@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use fanfare_core::admission::Saturation;
 use fanfare_core::erasure::{EraseRequest, EraseStep};
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
@@ -126,6 +127,11 @@ pub trait Peer: Send + Sync + 'static {
     fn outbound_calls(&self, calls: Vec<(ShardId, Call)>) -> Replies {
         let reroute = Err(no_known_leader());
         Box::pin(std::future::ready(vec![reroute; calls.len()]))
+    }
+
+    /// Returns how long work waits for the node's resources, or `None` if the node has not responded.
+    fn saturation(&self) -> BoxFuture<'static, Option<Saturation>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// Returns the shard's leader, according to this node's replica.

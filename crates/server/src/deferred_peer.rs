@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use fanfare_core::admission::Saturation;
 use fanfare_core::erasure::{EraseRequest, EraseStep};
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
@@ -126,6 +127,13 @@ impl Peer for DeferredPeer {
         match self.0.get() {
             Some(peer) => peer.outbound_calls(calls),
             None => ready(vec![Err(no_known_leader()); calls.len()]).boxed(),
+        }
+    }
+
+    fn saturation(&self) -> BoxFuture<'static, Option<Saturation>> {
+        match self.0.get() {
+            Some(peer) => peer.saturation(),
+            None => ready(None).boxed(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! What the archives of a node share: the disk, the cache, and the limits on reads and memory.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -38,6 +39,7 @@ pub(crate) struct Storage {
     /// memory when an upgrade made the shard paged.
     buffered: AtomicU64,
     reads: Arc<Semaphore>,
+    pub(crate) waiting_reads: WaitingReads,
     /// The number of flushes that are being written.
     pub(crate) flushes: watch::Sender<usize>,
     /// Notified when the write buffers have reached their limit.
@@ -59,6 +61,38 @@ pub(crate) struct Storage {
     pub(super) transfers: Rate,
     scrubs: Rate,
     snapshots: Rate,
+}
+
+/// The reads that wait for their turn, as the number of reads for each time of arrival.
+#[derive(Default)]
+pub(crate) struct WaitingReads(Mutex<BTreeMap<Duration, usize>>);
+
+/// Counts a read as waiting until the guard is dropped.
+pub(crate) struct WaitingRead<'a> {
+    all: &'a WaitingReads,
+    since: Duration,
+}
+
+impl WaitingReads {
+    pub(crate) fn add(&self, since: Duration) -> WaitingRead<'_> {
+        *self.0.lock().entry(since).or_default() += 1;
+        WaitingRead { all: self, since }
+    }
+
+    /// Returns how long the oldest read has waited, or zero if none waits.
+    pub(crate) fn longest_wait(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.0.lock().keys().next().copied().unwrap_or(now))
+    }
+}
+
+impl Drop for WaitingRead<'_> {
+    fn drop(&mut self) {
+        let mut all = self.all.0.lock();
+        match all.get_mut(&self.since) {
+            Some(count) if *count > 1 => *count -= 1,
+            Some(_) | None => drop(all.remove(&self.since)),
+        }
+    }
 }
 
 /// A limit on bytes per second, which several tasks share.
@@ -105,6 +139,7 @@ impl Storage {
             budget,
             buffered: AtomicU64::new(0),
             reads: Arc::new(Semaphore::new(MAX_READS)),
+            waiting_reads: WaitingReads::default(),
             flushes: watch::Sender::new(0),
             full: Notify::new(),
             work: Notify::new(),
@@ -195,6 +230,7 @@ impl Storage {
         let permit = match is_urgent {
             true => None,
             false => {
+                let _waiting = self.waiting_reads.add(self.clock.now());
                 let turn = Arc::clone(&self.reads).acquire_owned();
                 let turn = within(&*self.clock, READ_QUEUE_TIMEOUT, turn).await;
                 Some(turn.and_then(Result::ok).ok_or(Fault::Busy)?)
@@ -208,3 +244,6 @@ impl Storage {
         done.unwrap_or_else(|error| Err(Fault::Unavailable(error.to_string())))
     }
 }
+
+#[cfg(test)]
+mod tests;

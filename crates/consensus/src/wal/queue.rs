@@ -114,6 +114,8 @@ enum WriterState {
 struct QueueState {
     jobs: VecDeque<Job>,
     urgent_jobs: usize,
+    /// True if the latest group commit had no room for all jobs.
+    is_commit_full: bool,
     closed: bool,
     writer_state: WriterState,
     /// Tracks whether recent group commits had several urgent jobs. If so, waking the writer is
@@ -230,6 +232,11 @@ impl Queue {
         self.waiting.lock().urgent_jobs > 0
     }
 
+    /// Returns true if the work that the writer took last had no room for all jobs.
+    pub(super) fn is_commit_full(&self) -> bool {
+        self.waiting.lock().is_commit_full
+    }
+
     pub(super) fn is_poisoned(&self) -> bool {
         self.waiting.lock().poison.is_some()
     }
@@ -285,6 +292,7 @@ impl QueueState {
 
     /// Takes the work that must be done now, if there is any.
     fn next(&mut self) -> Option<Work> {
+        self.is_commit_full = false;
         if self.urgent_jobs == 0 {
             return self
                 .closed
@@ -295,6 +303,7 @@ impl QueueState {
         let mut bytes = 0;
         while let Some(job) = self.jobs.front() {
             if !jobs.is_empty() && bytes + job.bytes() > MAX_BATCH_BYTES {
+                self.is_commit_full = true;
                 break;
             }
             bytes += job.bytes();

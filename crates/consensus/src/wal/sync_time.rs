@@ -1,8 +1,9 @@
-//! Measures the sync latency of the log's disk as an exponential moving average.
+//! Measures the sync latency of the log's disk as an exponential moving average, and its bandwidth.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::bandwidth::{Bandwidth, LogSync};
 use fanfare_host::Clock;
 use parking_lot::Mutex;
 
@@ -18,7 +19,7 @@ pub(super) struct SyncTime {
     known: Mutex<Timings>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct Timings {
     /// The start time of the current sync.
     began: Option<Duration>,
@@ -27,6 +28,7 @@ struct Timings {
     works: Option<Duration>,
     /// The average sync latency, and the time at which the last sync ended.
     mean: Option<(Duration, Duration)>,
+    bandwidth: Bandwidth,
 }
 
 impl SyncTime {
@@ -65,7 +67,8 @@ impl SyncTime {
     }
 
     /// Stops timing the current sync, adds its duration to the average, and returns the duration.
-    pub(super) fn end(&self) -> Duration {
+    /// `is_full` says that the sync had no room for more than its `bytes`.
+    pub(super) fn end(&self, bytes: u64, is_full: bool) -> Duration {
         let now = self.clock.now();
         let mut known = self.known.lock();
         let began = known.began.take().unwrap_or(now);
@@ -73,7 +76,17 @@ impl SyncTime {
         let mean = known.average(now);
         let mean = mean.map_or(took, |old| (old * (SMOOTHING - 1) + took) / SMOOTHING);
         known.mean = Some((mean, now));
+        known.bandwidth.record(LogSync {
+            bytes,
+            took,
+            is_full,
+        });
         took
+    }
+
+    /// Returns the time that the disk needs for `bytes`, apart from its latency.
+    pub(super) fn time_for(&self, bytes: u64) -> Duration {
+        self.known.lock().bandwidth.time_for(bytes)
     }
 
     /// Returns the average sync latency, or `None` if no sync has ended within `MAX_AGE`.

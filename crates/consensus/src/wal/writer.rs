@@ -325,6 +325,15 @@ impl Log {
         self.0.sync_time.average()
     }
 
+    /// Returns how long a new entry waits because of the volume of the entries that are not durable
+    /// yet. The latency of a sync is not part of this time.
+    #[must_use]
+    pub fn backlog(&self) -> Duration {
+        let free = self.0.permits.available_permits() as u64;
+        let bytes = u64::from(self.0.permit_limit).saturating_sub(free);
+        self.0.sync_time.time_for(bytes)
+    }
+
     /// Returns true if a follower may append `bytes` of entries. On a full disk, followers may
     /// still use a limited part of the reserved disk space.
     pub(crate) fn takes(&self, bytes: usize) -> bool {
@@ -421,8 +430,9 @@ impl Writer {
             sync_time.cancel();
             Ok(())
         } else {
-            let committed = wal.commit(&jobs);
-            committed.inspect(|()| metrics.syncs.add(sync_time.end()))
+            let bytes = jobs.iter().map(Job::bytes).sum::<usize>() as u64;
+            let end_sync = || sync_time.end(bytes, queue.is_commit_full());
+            wal.commit(&jobs).map(|()| metrics.syncs.add(end_sync()))
         };
         let result = committed.and_then(|()| {
             let mut steps = jobs.iter().filter_map(|job| job.erase);

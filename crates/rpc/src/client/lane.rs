@@ -22,6 +22,9 @@ const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// The back-off starts over after a connection that lasted this long.
 const STABLE: Duration = Duration::from_secs(30);
+/// Older releases lack this call, and edges repeat it so often that each refusal must not cost a
+/// connection. Other calls still find a wrong process.
+const SATURATION_PATH: &str = "/fanfare.peer.v1.Peer/Saturation";
 
 /// The current connection to an address. Clones share it.
 #[derive(Clone)]
@@ -107,10 +110,11 @@ impl Service<http::Request<Body>> for Connection {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let is_checked = request.uri().path() != SATURATION_PATH;
         let (response, wrong) = (self.channel.call(request), Arc::clone(&self.wrong));
         async move {
             let response = response.await?;
-            if is_from_wrong_process(&response) {
+            if is_checked && is_from_wrong_process(&response) {
                 wrong.store(true, Ordering::Relaxed);
             }
             Ok(response)

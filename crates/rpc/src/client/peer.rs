@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fanfare_core::admission::Saturation;
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::erasure::{EraseRequest, EraseStep};
 use fanfare_core::gap::{Page, Resumed};
@@ -20,7 +21,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::RuleReport;
 use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
-use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::future::{BoxFuture, FutureExt as _, join};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
 
@@ -35,6 +36,10 @@ use super::failure::{Failure, or_if_unknown};
 use super::link::{self, LINK_QUEUE};
 use super::pattern_link;
 use super::remote::Remote;
+
+/// A node needs about this long to measure its saturation. The call takes no less if the node is of an
+/// older release, so that its caller may ask in a loop.
+const MEASURING_TIME: Duration = Duration::from_millis(25);
 
 impl Remote {
     /// Makes a unary call with `send`, and waits at most `within` for its response.
@@ -223,6 +228,21 @@ impl Peer for Remote {
             let raw = remote.call(pb::DeliveryCalls { calls }, within, send).await;
             let results = raw.and_then(|raw| Ok(Vec::from_wire(raw.results)?));
             remote.or_redirects("deliveries", results, count)
+        })
+    }
+
+    fn saturation(&self) -> BoxFuture<'static, Option<Saturation>> {
+        let (remote, within) = (self.clone(), self.dialer.settings.short_timeout);
+        let send = async |to: Self, call| {
+            or_if_unknown(to.links().saturation(call).await, Default::default)
+        };
+        Box::pin(async move {
+            let call = remote.call(pb::SaturationRequest {}, within, send);
+            let (raw, ()) = join(call, tokio::time::sleep(MEASURING_TIME)).await;
+            let response = raw.and_then(|raw| Ok(Saturation::from_wire(raw)?));
+            response
+                .inspect_err(|failure| remote.log("saturation", failure))
+                .ok()
         })
     }
 

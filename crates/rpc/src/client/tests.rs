@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fanfare_core::admission::Saturation;
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Page, Resumed, Since};
 use fanfare_core::id::{Generation, NodeId, ReplicaId, ShardId, Term};
@@ -49,6 +50,7 @@ mod members;
 mod moved;
 mod patterns;
 mod raft;
+mod saturation;
 
 /// A scripted broker that acknowledges each draft with its position in the link. Shard 99 never
 /// responds.
@@ -186,6 +188,10 @@ impl Peer for Script {
 
     fn matching(&self, request: MatchRequest) -> Read<Matches> {
         std::future::ready(Ok(patterns::matches(&request))).boxed()
+    }
+
+    fn saturation(&self) -> BoxFuture<'static, Option<Saturation>> {
+        std::future::ready(Some(saturation::REPORTED)).boxed()
     }
 
     fn leader(&self, shard: ShardId) -> BoxFuture<'static, Redirect> {

@@ -40,6 +40,8 @@ pub(crate) mod refusal;
 pub(crate) mod repair;
 pub(crate) mod roster;
 mod rules;
+#[cfg(feature = "node")]
+mod saturation;
 pub(crate) mod session;
 #[cfg(feature = "node")]
 pub(crate) mod shard_topics;

@@ -214,6 +214,16 @@ impl Links for PeerService {
         Ok(Response::new(pb::Standings { results }))
     }
 
+    async fn saturation(
+        &self,
+        call: Request<pb::SaturationRequest>,
+    ) -> Rpc<pb::SaturationResponse> {
+        self.verify_call(call)?;
+        let saturation = self.peer.saturation().await;
+        let saturation = saturation.ok_or_else(|| Status::unavailable("the node is starting"))?;
+        Ok(Response::new(saturation.to_wire()))
+    }
+
     async fn leader(&self, call: Request<pb::LeaderRequest>) -> Rpc<pb::Redirect> {
         let (_, pb::LeaderRequest { shard }) = self.verify_call(call)?;
         Ok(Response::new(self.peer.leader(ShardId(shard)).await.into()))

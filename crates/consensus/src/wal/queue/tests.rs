@@ -37,7 +37,9 @@ async fn only_entries_wait_for_room_in_the_queue() {
         let job = Job::new(replica, vec![record]);
         matches!(store.log().submit(job).now_or_never(), Some(Ok(())))
     };
+    assert_eq!(store.log().backlog(), Duration::ZERO);
     assert!(is_queued(1, sized_entry(0, 1_000)));
+    assert!(store.log().backlog() > Duration::ZERO);
     assert!(!is_queued(1, sized_entry(1, 1)));
     assert!(is_queued(2, Record::vote(vec![1].into())));
     assert!(is_queued(2, Record::committed(None)));

@@ -9,7 +9,7 @@ fn one_slow_sync_among_quick_ones_is_soon_forgotten() {
     let sync = |took| {
         time.begin();
         hand.advance(Duration::from_millis(took));
-        time.end();
+        time.end(1, false);
         time.average().unwrap()
     };
     assert_eq!(time.average(), None);
@@ -31,7 +31,7 @@ fn a_stalled_sync_is_detected() {
         time.begin();
         hand.advance(Duration::from_secs(7));
         time.begin();
-        time.end();
+        time.end(1, false);
         hand.advance(Duration::from_secs(1));
         assert_eq!(
             time.work_elapsed(),

@@ -1,6 +1,8 @@
 //! The drafts of one shard at its leader: admission, batching into the log, and the responses to
 //! publishers once a batch has ended. The caller proposes the batches and sends the responses.
 
+mod queue;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -17,6 +19,7 @@ use crate::link::{Redirect, Verdict};
 use crate::receipt::Refusal;
 use crate::rule::{Class, RuleTable};
 use crate::shard::{Batch, DraftOutcome, Outcome, Shard};
+use queue::Queue;
 
 /// Identifies a proposed batch within one leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,12 +55,10 @@ pub enum BatchEnd {
 #[derive(Debug)]
 pub struct Drafts<T> {
     term: Term,
-    /// The maximum size of a batch, in bytes.
-    max_batch_bytes: u64,
     /// The largest payload that fits into a log entry of its own.
     max_payload: usize,
     /// Drafts that have not been proposed yet.
-    queue: VecDeque<Work<T>>,
+    queue: Queue<T>,
     in_flight: VecDeque<InFlight<T>>,
     pending: Pending,
     next: u64,
@@ -87,7 +88,7 @@ impl<T: Ticket> Drafts<T> {
     /// Maximum bytes (by `Draft::cost`) and number of drafts in a batch. A single draft may be
     /// larger.
     pub const MAX_BYTES: u64 = 1 << 20;
-    pub const MAX_DRAFTS: usize = 1_000;
+    pub const MAX_DRAFTS: usize = queue::MAX_DRAFTS;
     /// More than the bytes that a log entry with one draft needs besides the payload.
     const ENVELOPE: usize = 16 << 10;
     /// Maximum number of batches in flight. The next batch fills in the meantime.
@@ -100,11 +101,10 @@ impl<T: Ticket> Drafts<T> {
     pub fn new(term: Term, largest: usize) -> Self {
         Self {
             term,
-            max_batch_bytes: Self::MAX_BYTES.min(largest as u64 / 2),
             max_payload: largest
                 .saturating_sub(Self::ENVELOPE)
                 .max(crate::limit::PAYLOAD),
-            queue: VecDeque::new(),
+            queue: Queue::new(Self::MAX_BYTES.min(largest as u64 / 2)),
             in_flight: VecDeque::new(),
             pending: Pending::default(),
             next: 0,
@@ -168,7 +168,7 @@ impl<T: Ticket> Drafts<T> {
             return Some(refuse(work, refusal).into());
         }
         if !self.is_ready {
-            self.queue.push_back(work);
+            self.queue.push(work);
             return None;
         }
         let topic = &work.draft.topic;
@@ -181,7 +181,7 @@ impl<T: Ticket> Drafts<T> {
                 // The rules take one entry, which is too short a time to make a publisher retry.
                 self.awaited_rules.get_or_insert(self.wanted_rules.version);
                 self.pending.add(&work);
-                self.queue.push_back(work);
+                self.queue.push(work);
                 return None;
             };
             return Some(refuse(work, refusal).into());
@@ -219,7 +219,7 @@ impl<T: Ticket> Drafts<T> {
                     });
                     let Err(refusal) = admitted else {
                         self.pending.add(&work);
-                        self.queue.push_back(work);
+                        self.queue.push(work);
                         return None;
                     };
                     refusal
@@ -256,16 +256,16 @@ impl<T: Ticket> Drafts<T> {
         }
         let is_alone = self.none_in_flight();
         self.lost_majority &= !is_alone;
-        let most = self.queue.len().min(Self::MAX_DRAFTS);
+        let mut taken = self.queue.take_batch().into_iter();
+        let most = taken.len();
         let (mut works, mut drafts) = (Vec::with_capacity(most), Vec::with_capacity(most));
-        let (mut bytes, mut within) = (0, Duration::ZERO);
-        while let Some(work) = self.queue.front() {
-            let cost = work.draft.cost();
-            let full = drafts.len() >= Self::MAX_DRAFTS || bytes + cost > self.max_batch_bytes;
-            if full && !drafts.is_empty() {
-                break;
+        let mut within = Duration::ZERO;
+        loop {
+            // A batch whose drafts were all refused is replaced by the next one.
+            if taken.len() == 0 && drafts.is_empty() {
+                taken = self.queue.take_batch().into_iter();
             }
-            let Some(mut work) = self.queue.pop_front() else {
+            let Some(mut work) = taken.next() else {
                 break;
             };
             let may_go = match work.deadline <= now {
@@ -281,7 +281,6 @@ impl<T: Ticket> Drafts<T> {
                 refused.push(refuse(work, refusal));
                 continue;
             }
-            bytes += cost;
             within = within.max(work.deadline - now).min(Self::MAX_WAIT);
             drafts.push(work.aged(now));
             work.ticket.propose();
@@ -359,15 +358,8 @@ impl<T: Ticket> Drafts<T> {
     /// Returns the responses for drafts that have timed out.
     pub fn expire(&mut self, now: Duration) -> Vec<Response<T>> {
         let late = |work: &mut Work<T>| work.deadline <= now;
-        let mut expired = Vec::new();
-        if self.queue.iter().any(|work| work.deadline <= now) {
-            let queue = std::mem::take(&mut self.queue);
-            let (over, queue): (Vec<_>, Vec<_>) =
-                queue.into_iter().partition(|w| w.deadline <= now);
-            self.queue = queue.into();
-            let refused = |work| refuse(work, refusals::deadline_passed());
-            expired.extend(over.into_iter().map(refused));
-        }
+        let refused = |work| refuse(work, refusals::deadline_passed());
+        let mut expired: Vec<_> = self.queue.expire(now).into_iter().map(refused).collect();
         let in_flight = self.in_flight.iter_mut().flat_map(|batch| &mut batch.works);
         let over: Vec<_> = in_flight
             .filter_map(|work| work.take_if(late).map(Some))
@@ -393,7 +385,7 @@ impl<T: Ticket> Drafts<T> {
         let proposed = proposed.collect();
         self.pending.clear();
         let mut all = unknown(proposed, "this node stopped leading the shard");
-        let others = returned.into_iter().chain(self.queue.drain(..));
+        let others = returned.into_iter().chain(self.queue.take_all());
         let verdict = Verdict::Reroute(redirect);
         all.extend(others.map(|work| Response {
             work,
@@ -404,11 +396,17 @@ impl<T: Ticket> Drafts<T> {
 
     /// Removes and returns the drafts that have not been proposed.
     pub fn take_queue(&mut self) -> Vec<Work<T>> {
-        let queue: Vec<_> = self.queue.drain(..).collect();
+        let queue = self.queue.take_all();
         for work in &queue {
             self.pending.remove(work);
         }
         queue
+    }
+
+    /// Returns the arrival time of the first draft that waits because of the volume of earlier ones.
+    /// The drafts of the next batch wait only for a sync, which fewer drafts would not shorten.
+    pub fn backlog_since(&self) -> Option<Duration> {
+        self.queue.first_left_over().map(|work| work.arrived)
     }
 
     /// Returns true if no proposed batch is waiting for its responses.

@@ -125,10 +125,28 @@ fn a_batch_ends_at_its_bytes_or_its_drafts() {
     assert_eq!(close(&mut large, MS).unwrap().0.batch.drafts.len(), 1);
     assert_eq!(close(&mut large, MS).unwrap().0.batch.drafts.len(), 1);
     assert!(close(&mut large, MS).is_none(), "two are in flight");
-    let mut small = drafts((0..100).map(|_| (10 << 10, 9_000)));
-    small.max_batch_bytes = Drafts::<Nth>::new(TERM, 256 << 10).max_batch_bytes;
+    let (mut small, world) = (Drafts::new(TERM, 256 << 10), World::new());
+    small.on_shard_ready();
+    for nth in 0..100 {
+        admit_undecided(&mut small, work(nth, 10 << 10, 9_000), MS, &world);
+    }
     let fits = close(&mut small, MS).unwrap().0.batch.drafts.len();
     assert_eq!(fits, 12, "a small log");
+}
+
+#[test]
+fn only_drafts_beyond_the_next_batch_are_a_backlog() {
+    let (mut drafts, world) = (drafts([]), World::new());
+    for nth in 0..5 {
+        assert_eq!(drafts.backlog_since(), (nth > 2).then_some(2 * MS));
+        let mut work = work(nth.into(), 400 << 10, if nth == 2 { 50 } else { 9_000 });
+        work.arrived = nth * MS;
+        admit_undecided(&mut drafts, work, nth * MS, &world);
+    }
+    close(&mut drafts, 5 * MS).unwrap();
+    assert_eq!(drafts.backlog_since(), Some(4 * MS));
+    assert_eq!(drafts.expire(50 * MS).len(), 1);
+    assert_eq!(drafts.backlog_since(), None);
 }
 
 #[test]
