@@ -52,7 +52,7 @@ async fn opens(packed: &Path, expected: &[u8]) -> Result<()> {
     let Node { edge, grpc } = node.node.clone();
     let mut expected: Map<String, Value> = serde_json::from_slice(expected)?;
     let name = packed.file_name().and_then(|name| name.to_str());
-    let level = name.and_then(|name| name.strip_prefix("level-")?.strip_suffix(".tar.gz"));
+    let level = name.and_then(|name| name.strip_prefix("level-")?.split(['-', '.']).next());
     let level: Option<u32> = level.and_then(|level| level.parse().ok());
     let has_cursors = level >= Some(10);
     let verify_cursors = async |lag| {
