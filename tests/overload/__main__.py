@@ -1,4 +1,4 @@
-"""Overloads three new nodes on loopback, and checks that they keep their leaders and serve a quiet user.
+"""Overloads new nodes on loopback, and checks that they keep their leaders and serve a quiet user.
 
   .ci/overload                          runs all scenarios
   .ci/overload flood/batch storm        runs one flood, and the storms
@@ -73,7 +73,8 @@ async def passes(name: str, options: Options, logs: Path | None) -> bool:
     verdict, began = Verdict(), now()
     try:
         async with AsyncExitStack() as stack, asyncio.timeout(TIME_LIMIT):
-            await SCENARIOS[name].run(Cluster(stack, options, logs / name if logs else None), verdict)
+            scenario = SCENARIOS[name]
+            await scenario.run(Cluster(stack, options, scenario.nodes, logs / name if logs else None), verdict)
     except TimeoutError:
         verdict.check("no result", False, f"not finished after {TIME_LIMIT} s")
     except (Failed, LaunchError, Refused, OSError) as why:

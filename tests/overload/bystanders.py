@@ -11,7 +11,9 @@ from time import monotonic as now
 
 from .credentials import token
 from .verdict import NEVER, RECOVERY, Service, quantile
-from .wire import Address, Connection, ask, batch, bearer, connect, post
+from .wire import Address, Connection, Refused, ask, batch, bearer, connect, post
+
+PATIENCE = 10  # The seconds after which a request counts as unanswered, which is twice the publish timeout.
 
 
 class Bystander(ABC):
@@ -78,21 +80,37 @@ class QuietUser(Bystander):
         for address in self.addresses:
             self.idle[address] = [await connect(address) for _ in range(4)]
 
+    def request(self, number: int, topic: str) -> bytes:
+        return post(f"/v1/publish?topic={topic}", b"#%d" % number, "text/plain", bearer(self.token))
+
     async def publish(self, number: int) -> None:
         lap, topic = divmod(number, len(self.topics))
         address = self.addresses[(lap + topic) % len(self.addresses)]
-        request = post(f"/v1/publish?topic={self.topics[topic]}", b"#%d" % number, "text/plain", bearer(self.token))
+        request = self.request(number, self.topics[topic])
         idle = self.idle[address]
         idle[:] = [connection for connection in idle if not connection.closed]
         with suppress(OSError):
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(PATIENCE):
                 connection = idle.pop() if idle else await connect(address)
                 response = await connection.request(request)
             idle.append(connection)
-            if response.status == 200:
+            # A batch reports the errors of its messages with status 200.
+            if response.status == 200 and b'"code"' not in response.body:
                 self.acked[number] = now()
             else:
                 self.refused[number] = response.code
+
+    async def observe(self, began: float, ended: float) -> Service:
+        """Waits until the period is over, and each of its messages has arrived, has failed, or is overdue."""
+        def is_open(number: int) -> bool:
+            return number not in self.refused and not (number in self.acked and number in self.delivered)
+
+        await asyncio.sleep(ended - now())
+        while now() < ended + PATIENCE:
+            if not any(is_open(n) for n, sent in enumerate(self.sent) if sent < ended):
+                break
+            await asyncio.sleep(0.1)
+        return self.during(began, ended)
 
     def during(self, began: float, ended: float) -> Service:
         numbers = [n for n, sent in enumerate(self.sent) if began <= sent < ended]
@@ -107,6 +125,41 @@ class QuietUser(Bystander):
         # The last message needs time to arrive.
         await asyncio.sleep(last + 0.4 - now())
         return self.during(first, last)
+
+
+class QuietBackend(QuietUser):
+    """Publishes with an API key. Every tenth request is a batch of five messages."""
+
+    def __init__(self, addresses: list[Address], key: str, per_second: int) -> None:
+        super().__init__(addresses)
+        self.key, self.per_second = key, per_second
+
+    def request(self, number: int, topic: str) -> bytes:
+        if number % 10:
+            return post(f"/v1/publish?topic={topic}", b"#%d" % number, "text/plain", bearer(self.key))
+        return batch(({"topic": topic, "data": data} for data in ("a", "b", "c", "d", f"#{number}")), self.key)
+
+
+class Newcomers(QuietUser):
+    """Different users, who each connect, subscribe and leave. The subscription counts as ack and delivery."""
+
+    per_second = 5
+
+    async def publish(self, number: int) -> None:
+        topic = self.topics[number % len(self.topics)]
+        query = f"?topic={topic}&token={token(f'new{number}', subscribe=[topic])}"
+        try:
+            async with asyncio.timeout(PATIENCE):
+                with closing(await connect(self.addresses[number % len(self.addresses)])) as connection:
+                    await connection.upgrade(query)
+                    while b'"subscribed"' not in (texts := b"".join(await connection.texts())):
+                        if code := re.search(rb'"code":"(\w+)"', texts):
+                            raise Refused(code[1].decode(), 0)
+            self.acked[number] = self.delivered[number] = now()
+        except Refused as why:
+            self.refused[number] = why.code
+        except OSError:
+            self.refused[number] = "no_response"
 
 
 class Feed(Bystander):

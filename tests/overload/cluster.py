@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from subprocess import CompletedProcess
 from time import monotonic as now
 from typing import Generic, TypeVar, cast
 
@@ -49,13 +50,13 @@ async def kill(process: Process) -> None:
 
 
 class Cluster:
-    """Three storage nodes, and perhaps an edge node. Closing the stack ends all processes, and deletes the data."""
+    """Storage nodes, and perhaps an edge node. Closing the stack ends all processes, and deletes the data."""
 
-    def __init__(self, stack: AsyncExitStack, options: Options, logs: Path | None) -> None:
+    def __init__(self, stack: AsyncExitStack, options: Options, size: int, logs: Path | None) -> None:
         self.stack, self.options = stack, options
-        nodes = plan_nodes(stack, "overload", ("n0", "n1", "n2"), ["e0"] if options.edge else [],
+        nodes = plan_nodes(stack, "overload", [f"n{number}" for number in range(size)], ["e0"] if options.edge else [],
                            program=options.binary)
-        self.storage, self.edges = nodes[:3], nodes[3:]
+        self.storage, self.edges = nodes[:size], nodes[size:]
         self.directory = nodes[0].directory
         self.logs = logs or self.directory
         self.logs.mkdir(parents=True, exist_ok=True)
@@ -110,17 +111,32 @@ class Cluster:
             await asyncio.sleep(0.2)
         raise Failed("the cluster did not become ready")
 
-    async def command(self, *words: str, **env: str) -> None:
+    async def execute(self, *words: str, **env: str) -> CompletedProcess[str]:
         process = await asyncio.create_subprocess_exec(*words, env=environment(env),
-                                                       stdin=DEVNULL, stdout=DEVNULL, stderr=PIPE)
+                                                       stdin=DEVNULL, stdout=PIPE, stderr=PIPE)
         self.stack.push_async_callback(kill, process)
-        _, error = await process.communicate()
-        if process.returncode:
-            self.check_running()
-            raise Failed(f"{' '.join(words)}: {error.decode().strip()[-300:]}")
+        output, error = await process.communicate()
+        return CompletedProcess(words, await process.wait(), output.decode().strip(), error.decode().strip())
 
-    async def fanfare(self, *words: str) -> None:
-        await self.command(self.options.binary, *words, FANFARE_TOKEN=ADMIN, **self.storage[-1].variables())
+    async def command(self, *words: str, **env: str) -> str:
+        """Returns the output of a command that must succeed."""
+        done = await self.execute(*words, **env)
+        if done.returncode:
+            self.check_running()
+            raise Failed(f"{' '.join(words)}: {done.stderr[-300:]}")
+        return done.stdout
+
+    async def fanfare(self, *words: str) -> str:
+        return await self.command(self.options.binary, *words, FANFARE_TOKEN=ADMIN, **self.storage[-1].variables())
+
+    async def create_key(self, name: str, pattern: str) -> str:
+        """Returns a new API key that may publish to the pattern, once all nodes know the key."""
+        key = await self.fanfare("token", "key", "create", name, "--publish", pattern)
+        for address in self.addresses():
+            while (await ask(address, batch([], key))).status in (0, 401):
+                self.check_running()
+                await asyncio.sleep(0.1)
+        return key
 
     async def metrics(self, *nodes: Node) -> dict[str, float]:
         """Returns the sums over these nodes, or else over all running ones, without the prefix of the names."""

@@ -33,9 +33,11 @@ class Flood:
     size: int
     seconds: float
     many_tokens: bool
+    key: str | None = None  # An API key that replaces the tokens.
+    backs_off: bool = True  # Otherwise a connection goes on at once, like a job that skips what has failed.
 
     async def open(self) -> list[Sender]:
-        tokens = [token(f"noisy{n}", publish=[PATTERN], subscribe=[PATTERN])
+        tokens = [self.key or token(f"noisy{n}", publish=[PATTERN], subscribe=[PATTERN])
                   for n in range(self.connections if self.many_tokens else 1)]
         senders = [self.sender(self.addresses[n % len(self.addresses)], tokens[n % len(tokens)], self.size, n)
                    for n in range(self.connections)]
@@ -67,7 +69,8 @@ class Flood:
                 if outcome.errors:
                     errors.update(outcome.errors)
                     refusals.append(took)
-                    await asyncio.sleep(min(backoff(tries, outcome.retry_after_ms), end - now()))
+                    if self.backs_off:
+                        await asyncio.sleep(min(backoff(tries, outcome.retry_after_ms), end - now()))
                 tries = tries + 1 if outcome.errors and not outcome.messages else 0
 
         tasks = [asyncio.create_task(repeat(sender)) for sender in senders]

@@ -9,7 +9,7 @@ from pathlib import Path
 from time import monotonic as now
 from typing import NamedTuple
 
-from . import senders
+from . import jobs, senders, shared
 from .bystanders import Feed, QuietUser
 from .cluster import SHARDS, Clients, Cluster, Run
 from .credentials import RsaKey, token
@@ -235,6 +235,7 @@ async def slow_disk(cluster: Cluster, verdict: Verdict) -> None:
 class Scenario(NamedTuple):
     title: str
     run: Callable[[Cluster, Verdict], Awaitable[None]]
+    nodes: int = 3
 
 
 def flooding(title: str, sender: type[senders.Sender], full: Size, over: Size) -> Scenario:
@@ -258,4 +259,9 @@ SCENARIOS = {
     "storm/outage": Scenario("all nodes restart, and 4,000 users return beside 30 batch publishers", outage),
     "celebrity": Scenario("3,000 readers take 100 KB a second of a topic that carries 400", celebrity),
     "slow-disk": Scenario("one node's syncs take 300 ms, under a flood of 60 gRPC streams", slow_disk),
+    "shared/proxy": Scenario("a backend shares nginx's connections with floods of another API key", shared.proxy),
+    "shared/tenants": Scenario("a backend publishes beside another tenant's 2,000 busy users", shared.tenants),
+    "shared/states": Scenario("a backend publishes while one user's 200 connections read 1 MB states", shared.states),
+    "job/quarter-core": Scenario("256 callers never retry, on one node with a quarter of a core", jobs.quarter_core, 1),
+    "job/cent": Scenario("eight workers send 50,000 notifications with cent.js to subscribed clients", jobs.cent),
 }

@@ -19,12 +19,13 @@ from .wire import HOST, Address, Connection, Refused, Response, batch, bearer, c
 PATTERN = "t.noisy.>"
 TOPICS = [f"t.noisy.{number}" for number in range(1000)]
 BUSY_TOPICS = TOPICS[:20]
+STATE_TOPICS = TOPICS[:32]
 PAYLOAD = "x" * 128
 DEFAULT_DELAY_MS = 1000  # The wait after an error from which a sender reads no delay.
 
 
 class Outcome(NamedTuple):
-    messages: int  # Those that were acknowledged, or that a poll received.
+    messages: int  # Those that were acknowledged or that a poll received, or the states that were read.
     errors: Mapping[str, int] = {}
     retry_after_ms: int = 0
 
@@ -120,6 +121,12 @@ class Broadcast(Batch):
         body = json.dumps({"channels": self.topics(), "data": {"text": "x" * 118}}).encode()
         return post("/api/broadcast", body, "application/json", f"X-API-Key: {self.token}")
 
+    def refused(self, response: Response) -> Outcome:
+        # A broadcast that is refused as a whole has a status, but Centrifugo's error in place of a native code.
+        if response.code == "http_503":
+            return Outcome(0, {"overloaded": self.size}, response.retry_after_ms or DEFAULT_DELAY_MS)
+        return super().refused(response)
+
 
 class Pusher(Sender):
     settings: ClassVar = {"FANFARE_PUSHER__APP_ID": PUSHER_APP, "FANFARE_PUSHER__KEY": PUSHER_KEY,
@@ -156,6 +163,15 @@ class Poll(Sender):
         self.cursor = response.body.rpartition(b'"cursor":"')[2].partition(b'"')[0].decode()
         self.raw = self.encode()
         return Outcome(response.body.count(b'"type":"message"'))
+
+
+class State(Sender):
+    def encode(self) -> bytes:
+        return get(f"/v1/state?topic={STATE_TOPICS[self.index % len(STATE_TOPICS)]}", self.token)
+
+    async def exchange(self, connection: Connection) -> Outcome:
+        response = await connection.request(self.raw)
+        return Outcome(1) if response.status == 200 else self.refused(response)
 
 
 class WebSocket(Sender):

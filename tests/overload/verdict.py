@@ -54,7 +54,7 @@ class Verdict:
 
     def check(self, target: str, holds: bool, figure: str) -> None:
         self.note(figure)
-        if not holds:
+        if not holds and target not in self.missed:
             self.missed.append(target)
 
     def errors(self, errors: Counter[str]) -> None:
@@ -63,14 +63,14 @@ class Verdict:
     def elections(self, needless: float) -> None:
         self.check("elections", needless <= 0, f"elections {max(0, needless):.0f}")
 
-    def quiet_errors(self, over: Service) -> None:
-        self.check("quiet errors", not over.errors, f"quiet errors {counts(over.errors)} of {over.publishes}")
+    def quiet_errors(self, over: Service, who: str = "quiet") -> None:
+        self.check(f"{who} errors", not over.errors, f"{who} errors {counts(over.errors)} of {over.publishes}")
 
-    def quiet(self, full: Service, over: Service) -> None:
+    def quiet(self, full: Service, over: Service, who: str = "quiet") -> None:
         ratio = f" ({over.p90 / full.baseline:.1f}x)" if over.p90 < NEVER else ""
-        self.check("quiet latency", over.p90 <= QUIET * full.baseline < NEVER,
-                   f"quiet p90 {ms(full.p90)} -> {ms(over.p90)}{ratio}")
-        self.quiet_errors(over)
+        self.check(f"{who} latency", over.p90 <= QUIET * full.baseline < NEVER,
+                   f"{who} p90 {ms(full.p90)} -> {ms(over.p90)}{ratio}")
+        self.quiet_errors(over, who)
 
     def recovery(self, full: Service, after: Service) -> None:
         self.check("recovery", after.p50 <= full.baseline and not after.errors, f"afterwards p50 {ms(after.p50)}")
