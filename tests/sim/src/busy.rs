@@ -1,10 +1,14 @@
-//! A cluster of three nodes whose work takes simulated time, and the clients that overload it.
+//! A cluster of three nodes whose work takes simulated time, and the clients that load it.
 
 pub mod flood;
 pub mod quiet;
+pub mod request;
+pub mod steady;
 pub mod storm;
 mod wire;
+pub mod workers;
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -18,9 +22,11 @@ use fanfare_server::config::{Config, Hidden};
 use fanfare_server::node::{Deps, Listeners, Mode, Node};
 use fanfare_workload::wire::machine::simulate;
 use futures_util::future::{FutureExt as _, try_join_all};
+use tokio::task::JoinHandle;
 
 use crate::clock::SimClock;
-use crate::cpu::{COPY_COST, ENCODE_COST, Host};
+pub use crate::cpu::Link;
+use crate::cpu::{COPY_COST, ENCODE_COST, Host, Sockets};
 use crate::disk::SimDisk;
 use crate::place::{EDGE, GRPC, OPS, PEER, name};
 pub use wire::Errors;
@@ -53,6 +59,15 @@ fn address(at: usize, port: u16) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, at as u8 + 1], port))
 }
 
+/// What a cluster runs on.
+#[derive(Clone, Copy, Debug)]
+pub struct Hardware {
+    /// The factor by which all costs are multiplied.
+    pub slowdown: u32,
+    /// The links between the nodes 0 and 1, 0 and 2, and 1 and 2.
+    pub links: [Link; 3],
+}
+
 /// The nodes, with default timeouts, and one host for all clients, whose work takes no time.
 pub struct Cluster {
     network: Network,
@@ -60,21 +75,33 @@ pub struct Cluster {
     hosts: Vec<Option<Host>>,
     nodes: Vec<Option<Node>>,
     clients: Host,
+    hardware: Hardware,
     shards: u32,
     now: Duration,
 }
 
 impl Cluster {
-    /// Creates a cluster. The process must be seeded.
+    /// Creates a cluster of slow nodes that are close together. The process must be seeded.
     pub fn start(shards: u32) -> Result<Self> {
+        let hardware = Hardware {
+            slowdown: SLOWDOWN,
+            links: Default::default(),
+        };
+        Self::start_on(hardware, shards)
+    }
+
+    /// Like [`Cluster::start`], on other hardware.
+    pub fn start_on(hardware: Hardware, shards: u32) -> Result<Self> {
         let network = Network::new(TICK);
         let disk = |_| SimDisk::new(TICK, rand::random());
+        let sockets = Sockets::new(network.machine(), BTreeMap::new());
         let mut cluster = Self {
-            clients: Host::new(network.machine(), Duration::ZERO)?,
+            clients: Host::new(sockets, Duration::ZERO)?,
             network,
             disks: NODES.iter().map(disk).collect(),
             hosts: Vec::new(),
             nodes: Vec::new(),
+            hardware,
             shards: setting("SHARDS", shards),
             now: Duration::ZERO,
         };
@@ -87,8 +114,11 @@ impl Cluster {
         self.hosts.clear();
         let mut starts = Vec::new();
         for &at in NODES {
-            let mut host = Host::new(self.network.machine_at(address(at, 0).ip()), self.now)?;
-            host.set_slowdown(setting("SLOWDOWN", SLOWDOWN));
+            let machine = self.network.machine_at(address(at, 0).ip());
+            let peers = NODES.iter().filter(|peer| **peer != at);
+            let link = |&peer| (address(peer, 0).ip(), self.hardware.links[at + peer - 1]);
+            let mut host = Host::new(Sockets::new(machine, peers.map(link).collect()), self.now)?;
+            host.set_slowdown(setting("SLOWDOWN", self.hardware.slowdown));
             let listen = |port| host.sockets.listen(address(at, port), COPY_COST);
             let deps = Deps {
                 clock: Arc::new(SimClock::default()),
@@ -130,6 +160,19 @@ impl Cluster {
         if let Some(host) = self.hosts[at].take() {
             host.sockets.machine.power_off();
         }
+    }
+
+    /// Sets the time that is added to each sync of the log that node `at` begins from now on.
+    pub fn slow_log(&self, at: usize, by: Duration) {
+        self.disks[at].slow_log(by);
+    }
+
+    /// Starts `task` on the clients' host. It runs during later calls.
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.clients.spawn(task)
     }
 
     /// Runs `work` on the clients' host. The tasks that it spawns continue during later calls.
@@ -202,6 +245,8 @@ fn config(at: usize) -> Config {
         ..Config::default()
     };
     config.auth.secret = Hidden(wire::SECRET.to_owned());
+    config.centrifugo.enabled = true;
+    config.centrifugo.api_key = Hidden(wire::CENTRIFUGO_KEY.to_owned());
     config.edge.advertise = address(at, EDGE).to_string();
     config.grpc.advertise = address(at, GRPC).to_string();
     config.peer.advertise = address(at, PEER).to_string();

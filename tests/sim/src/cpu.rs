@@ -3,19 +3,20 @@
 //!
 //! turmoil cannot provide this, because it builds the runtimes and keeps their clocks in step.
 
+mod link;
 mod socket;
 
 use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
-use fanfare_host::simulated::Machine;
 use futures_util::FutureExt as _;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, advance, sleep_until};
 
+pub use link::Link;
 pub(crate) use socket::{COPY_COST, ENCODE_COST, Sockets};
 
 thread_local! {
@@ -56,7 +57,7 @@ pub(crate) struct Host {
 
 impl Host {
     /// Creates a host whose clock shows `now`. Its work takes no time until it has a slowdown.
-    pub(crate) fn new(machine: Machine, now: Duration) -> io::Result<Self> {
+    pub(crate) fn new(sockets: Sockets, now: Duration) -> io::Result<Self> {
         let mut builder = Builder::new_current_thread();
         #[cfg(tokio_unstable)]
         {
@@ -74,7 +75,7 @@ impl Host {
         runtime.block_on(advance(now));
         Ok(Self {
             runtime,
-            sockets: Sockets::new(machine),
+            sockets,
             cpu: Cpu {
                 origin,
                 slowdown: 0,

@@ -13,7 +13,7 @@ use crate::clock::now;
 /// A request that is sent this early may wait longer, so that a burst succeeds.
 const BURST: Duration = Duration::from_millis(2_500);
 /// With this many messages in flight, the nodes are busy but have no reason to refuse any.
-const FULL_LOAD: u32 = 600;
+pub(super) const FULL_LOAD: u32 = 600;
 
 /// A load in which each connection waits for a response before it sends again.
 #[derive(Clone, Copy, Debug)]
@@ -102,7 +102,7 @@ impl Flood {
     }
 }
 
-fn read_results(body: &str) -> (u32, Vec<Failure>) {
+pub(super) fn read_results(body: &str) -> (u32, Vec<Failure>) {
     let (acks, errors): (Vec<_>, Vec<_>) = body.lines().partition(|line| line.contains("\"ack\":"));
     let failure =
         |line: &str| Failure::from_json(&line.parse::<Value>().unwrap_or_default()["error"]);

@@ -33,11 +33,11 @@ fn topics(user: u32) -> [(String, usize); 3] {
     ]
 }
 
-fn room(user: u32) -> String {
+pub(super) fn room(user: u32) -> String {
     format!("room.{}", user / ROOM_SIZE)
 }
 
-fn board(user: u32) -> String {
+pub(super) fn board(user: u32) -> String {
     format!("board.{}", user / ROOM_SIZE)
 }
 

@@ -20,6 +20,7 @@ use crate::clock::SimClock;
 use crate::place::EDGE;
 
 pub(super) const SECRET: &str = "a-secret-of-the-simulation-that-has-32-bytes";
+pub(super) const CENTRIFUGO_KEY: &str = "the-api-key-of-the-simulation";
 /// The libraries give up a connection after this long without a response.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -42,7 +43,7 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    fn new(code: &str) -> Self {
+    pub(super) fn new(code: &str) -> Self {
         Self {
             code: code.to_owned(),
             retry_after: Duration::ZERO,
@@ -57,8 +58,17 @@ impl Failure {
         }
     }
 
+    /// Centrifugo's dialect has one number for all temporary failures, so the text serves as the code.
+    pub(super) fn from_centrifugo(error: &Value) -> Self {
+        Self::new(error["message"].as_str().unwrap_or("no_code"))
+    }
+
     fn from_body(body: &[u8]) -> Self {
-        Self::from_json(&serde_json::from_slice(body).unwrap_or_default())
+        let body: Value = serde_json::from_slice(body).unwrap_or_default();
+        match body.get("error") {
+            Some(error) => Self::from_centrifugo(error),
+            None => Self::from_json(&body),
+        }
     }
 
     /// Returns how long to wait, if `tries` attempts had failed before this one.
@@ -101,17 +111,32 @@ impl Errors {
 pub(super) struct Http {
     node: usize,
     headers: String,
+    patience: Duration,
     connection: Option<Plain>,
 }
 
 impl Http {
     pub(super) fn new(node: usize, token: &str, content_type: &str) -> Self {
-        let headers = format!("Authorization: Bearer {token}\r\nContent-Type: {content_type}\r\n");
+        Self::authorized(node, &format!("Bearer {token}"), content_type)
+    }
+
+    /// Returns a client for the server API of Centrifugo's dialect.
+    pub(super) fn of_centrifugo(node: usize, key: &str) -> Self {
+        Self::authorized(node, &format!("apikey {key}"), "application/json")
+    }
+
+    fn authorized(node: usize, credential: &str, content_type: &str) -> Self {
         Self {
             node,
-            headers,
+            headers: format!("Authorization: {credential}\r\nContent-Type: {content_type}\r\n"),
+            patience: RESPONSE_TIMEOUT,
             connection: None,
         }
+    }
+
+    /// Sets how long the client waits for a response.
+    pub(super) fn with_patience(self, patience: Duration) -> Self {
+        Self { patience, ..self }
     }
 
     /// Sends `METHOD PATH`, and returns the body of a successful response.
@@ -121,7 +146,7 @@ impl Http {
             None => Plain::open(&address(self.node, EDGE).to_string()).await?,
         };
         let reply = connection.request(what, &self.headers, body.as_bytes());
-        let reply = timeout(RESPONSE_TIMEOUT, reply).await??;
+        let reply = timeout(self.patience, reply).await??;
         self.connection = (!reply.closes()).then_some(connection);
         match reply.status {
             200 => Ok(reply.body),

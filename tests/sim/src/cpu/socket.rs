@@ -1,8 +1,9 @@
 //! The sockets of a host with a CPU. They charge for calls and bytes, which stands for the kernel,
 //! parsing and encoding, and they wake their readers as Tokio's I/O driver would.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use super::spend;
+use super::{Link, spend};
 
 /// The cost of a system call that reads or writes.
 const CALL_COST: Duration = Duration::from_micros(5);
@@ -30,13 +31,16 @@ type Events = Mutex<Vec<Arc<Reader>>>;
 #[derive(Clone)]
 pub(crate) struct Sockets {
     pub(crate) machine: Machine,
+    /// The links to other hosts, by their address. A host without one is close by.
+    links: Arc<BTreeMap<IpAddr, Link>>,
     events: Arc<Events>,
 }
 
 impl Sockets {
-    pub(super) fn new(machine: Machine) -> Self {
+    pub(crate) fn new(machine: Machine, links: BTreeMap<IpAddr, Link>) -> Self {
         Self {
             machine,
+            links: Arc::new(links),
             events: Arc::default(),
         }
     }
@@ -65,8 +69,9 @@ impl Sockets {
         }
     }
 
-    fn wrap(&self, stream: &Stream, write_cost: Duration) -> Stream {
-        let inner = Arc::clone(stream.socket());
+    fn wrap(&self, stream: &Stream, peer: SocketAddr, write_cost: Duration) -> Stream {
+        let link = self.links.get(&peer.ip()).copied().unwrap_or_default();
+        let inner = link.delay(Arc::clone(stream.socket()));
         let reader = Arc::new(Reader {
             socket: Arc::downgrade(&inner),
             task: AtomicWaker::new(),
@@ -83,7 +88,8 @@ impl Sockets {
 impl Connector for Sockets {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Stream>> {
         let (sockets, connecting) = (self.clone(), self.machine.connect(address));
-        async move { Ok(sockets.wrap(&connecting.await?, COPY_COST)) }.boxed()
+        let peer = address.parse().map_err(io::Error::other);
+        async move { Ok(sockets.wrap(&connecting.await?, peer?, COPY_COST)) }.boxed()
     }
 }
 
@@ -98,7 +104,7 @@ impl Listener for ChargedListener {
         async {
             let (stream, from) = self.inner.accept().await?;
             spend(ACCEPT_COST);
-            Ok((self.sockets.wrap(&stream, self.write_cost), from))
+            Ok((self.sockets.wrap(&stream, from, self.write_cost), from))
         }
         .boxed()
     }

@@ -4,6 +4,7 @@
 
 mod actions;
 mod busy;
+mod delays;
 mod disks;
 mod history;
 mod leaders;
@@ -14,6 +15,7 @@ mod overload;
 mod presence;
 mod recovery;
 mod tenants;
+mod workers;
 
 use std::time::Duration;
 
@@ -21,9 +23,20 @@ use anyhow::Result;
 use fanfare_sim::pb;
 use fanfare_sim::plan::Plan;
 use fanfare_sim::world::World;
+use rand::RngExt as _;
+use rand::rngs::StdRng;
 
 pub(crate) const fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
+}
+
+pub(crate) const fn millis(n: u64) -> Duration {
+    Duration::from_millis(n)
+}
+
+/// Returns one of `choices`.
+pub(crate) fn pick<T: Copy>(rng: &mut StdRng, choices: &[T]) -> T {
+    choices[rng.random_range(0..choices.len())]
 }
 
 /// Returns a plan for three nodes with topics of both classes.
