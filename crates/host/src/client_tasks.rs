@@ -20,17 +20,40 @@ type Task = BoxFuture<'static, ()>;
 
 /// Wraps the futures of client tasks before they are spawned. The default leaves them unchanged.
 #[derive(Clone, Default)]
-pub struct ClientTasks(Option<Arc<dyn Fn(TaskOrigin, Task) -> Task + Send + Sync>>);
+pub struct ClientTasks {
+    wrap: Option<Arc<dyn Fn(TaskOrigin, Task) -> Task + Send + Sync>>,
+    on_request_end: Option<fn()>,
+}
 
 impl ClientTasks {
     pub fn new(wrap: impl Fn(TaskOrigin, Task) -> Task + Send + Sync + 'static) -> Self {
-        Self(Some(Arc::new(wrap)))
+        Self {
+            wrap: Some(Arc::new(wrap)),
+            on_request_end: None,
+        }
+    }
+
+    /// Sets the function that [`end_request`](Self::end_request) calls.
+    #[must_use]
+    pub fn on_request_end(self, hook: fn()) -> Self {
+        Self {
+            on_request_end: Some(hook),
+            ..self
+        }
     }
 
     pub fn wrap(&self, origin: TaskOrigin, task: Task) -> Task {
-        match &self.0 {
+        match &self.wrap {
             Some(wrap) => wrap(origin, task),
             None => task,
+        }
+    }
+
+    /// Reports that the current task has finished a response on its HTTP/1 connection. The next
+    /// request may come from another client, because a proxy shares its connections.
+    pub fn end_request(&self) {
+        if let Some(hook) = self.on_request_end {
+            hook();
         }
     }
 }

@@ -1,17 +1,19 @@
 //! The accept loop of a listener, which serves HTTP/1.1 and HTTP/2 on one port.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_host::{Listener, LogThrottle, Stream, TaskOrigin};
+use fanfare_host::{Counter, Listener, LogThrottle, Stream, TaskOrigin};
 use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture, lazy};
 use tokio::sync::Semaphore;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use crate::close::{close, linger};
 use crate::connection::Connection;
 use crate::context::ListenerContext;
+use crate::header_timeout;
 use crate::http1::{self, Outcome};
 use crate::hyper_server;
 use crate::limits::Limits;
@@ -19,10 +21,18 @@ use crate::service::HttpService;
 use crate::shortcut::PollShortcut;
 use crate::write_timeout::with_write_timeout;
 
-/// Minimum interval between warnings about rejected peers.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Minimum interval between two log lines of one kind that clients can cause.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay before accepting again after an error.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Throttles the log lines of one listener.
+pub(crate) struct ListenerLog {
+    pub(crate) rejected_peers: LogThrottle,
+    header_timeouts: LogThrottle,
+    /// The connections that the header timeout has closed since the listener started.
+    timed_out: Counter,
+}
 
 /// Accepts and serves connections until `context.stop` is cancelled, then waits until they have all
 /// closed or `context.abort` is cancelled.
@@ -39,7 +49,11 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
     let max_connections = u32::try_from(limits.connections).unwrap_or(u32::MAX);
     let permits = Arc::new(Semaphore::new(max_connections as usize));
     let context = Arc::new(context);
-    let warnings = Arc::new(LogThrottle::every(WARNING_INTERVAL));
+    let log = Arc::new(ListenerLog {
+        rejected_peers: LogThrottle::every(LOG_INTERVAL),
+        header_timeouts: LogThrottle::every(LOG_INTERVAL),
+        timed_out: Counter::new(),
+    });
     loop {
         let accepted = tokio::select! { biased;
             () = context.stop.cancelled() => break,
@@ -63,13 +77,13 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
             None => stream,
         };
         let connection = Arc::new(Connection::new(from, &context, limits.drain_bodies));
-        let warnings = Arc::clone(&warnings);
+        let log = Arc::clone(&log);
         let service = service.clone();
         // This large future is boxed, so that a connection frees it when its socket is taken over.
         // It is created in the task, so that the connections of a burst reuse the same memory.
         let start: Box<dyn FnOnce() -> _ + Send> = Box::new(move || {
             Box::pin(serve::<S, P>(
-                name, stream, service, limits, connection, warnings,
+                name, stream, service, limits, connection, log,
             ))
         });
         let whole = lazy(move |_| start()).flatten().then(OptionFuture::from);
@@ -94,18 +108,27 @@ async fn serve<S: HttpService, P: PollShortcut>(
     service: S,
     limits: Limits,
     connection: Arc<Connection>,
-    warnings: Arc<LogThrottle>,
+    log: Arc<ListenerLog>,
 ) -> Option<BoxFuture<'static, ()>> {
-    let from = connection.from;
-    let header_timeout = connection.header_timeout(limits.header_timeout);
-    tokio::select! { biased;
-        // Polled before the timeout, because a request may be waiting unread in the socket.
-        takeover = serve_requests::<S, P>(name, stream, service, limits, connection, warnings) => takeover,
-        () = header_timeout => {
-            debug!(listener = name, %from, "connection closed: no request arrived");
-            None
+    let serving = pin!(serve_requests::<S, P>(
+        name,
+        stream,
+        service,
+        limits,
+        Arc::clone(&connection),
+        &log
+    ));
+    let served = header_timeout::apply(&connection, limits.header_timeout, serving).await;
+    served.unwrap_or_else(|| {
+        let from = connection.from;
+        debug!(listener = name, %from, "connection closed: no request arrived");
+        log.timed_out.inc();
+        if log.header_timeouts.is_due(connection.context.clock.now()) {
+            let (total, timeout) = (log.timed_out.get(), limits.header_timeout);
+            info!(listener = name, %from, total, ?timeout, "closing connections that sent no request in time");
         }
-    }
+        None
+    })
 }
 
 async fn serve_requests<S: HttpService, P: PollShortcut>(
@@ -114,7 +137,7 @@ async fn serve_requests<S: HttpService, P: PollShortcut>(
     mut service: S,
     limits: Limits,
     connection: Arc<Connection>,
-    warnings: Arc<LogThrottle>,
+    log: &ListenerLog,
 ) -> Option<BoxFuture<'static, ()>> {
     let context = Arc::clone(&connection.context);
     let buffered = if limits.fast_path {
@@ -143,11 +166,13 @@ async fn serve_requests<S: HttpService, P: PollShortcut>(
     };
     // This future is large and most connections never need it, so it is boxed.
     Box::pin(hyper_server::serve(
-        name, &stream, buffered, service, limits, connection, warnings,
+        name, &stream, buffered, service, limits, connection, log,
     ))
     .await;
     None
 }
 
+#[cfg(test)]
+mod request_end_tests;
 #[cfg(test)]
 mod tests;

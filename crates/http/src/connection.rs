@@ -6,27 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use fanfare_host::Clock;
-use tokio::sync::Notify;
-
 use crate::context::{ListenerContext, millis};
 use crate::drain::BodyDrain;
-
-/// Interval between checks of whether the runtime is still overloaded.
-const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The runtime counts as overloaded if a timer fires this much later than it was due.
-const OVERLOAD_DELAY: Duration = Duration::from_millis(50);
-/// Maximum time by which overload extends the header timeout.
-const MAX_EXTENSION: Duration = Duration::from_secs(60);
 
 pub(crate) struct Connection {
     pub(crate) from: SocketAddr,
     /// Present if unread request bodies are drained on this connection.
     pub(crate) drain: Option<Arc<BodyDrain>>,
     pub(crate) context: Arc<ListenerContext>,
-    /// Notified by a request, or by the HTTP/2 preface, because HTTP/2 clients connect long before
+    /// Set by a request, or by the HTTP/2 preface, because HTTP/2 clients connect long before
     /// their first request.
-    started: Notify,
+    started: AtomicBool,
     http2: AtomicBool,
     /// Set once the fast path has sent a response.
     http1: AtomicBool,
@@ -47,7 +37,7 @@ impl Connection {
             from,
             drain,
             context: Arc::clone(context),
-            started: Notify::new(),
+            started: AtomicBool::new(false),
             http2: AtomicBool::new(false),
             http1: AtomicBool::new(false),
             streams: AtomicUsize::new(0),
@@ -69,38 +59,18 @@ impl Connection {
 
     /// Cancels the header timeout.
     pub(crate) fn on_request(&self) {
-        self.started.notify_one();
+        self.started.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true once the header timeout no longer applies.
+    pub(crate) fn has_started(&self) -> bool {
+        self.started.load(Ordering::Relaxed)
     }
 
     /// Counts an HTTP/2 stream as open until the returned guard is dropped.
     pub(crate) fn open_stream(self: &Arc<Self>) -> OpenStream {
         self.streams.fetch_add(1, Ordering::Relaxed);
         OpenStream(Arc::clone(self))
-    }
-
-    /// Completes if no request arrives within `timeout`. hyper has no timer for protocol detection,
-    /// or for a client that sends nothing.
-    ///
-    /// The timeout is extended while the runtime is overloaded. When thousands of clients connect
-    /// at once, most of them are waiting for this node and would only reconnect.
-    pub(crate) fn header_timeout(
-        self: &Arc<Self>,
-        timeout: Duration,
-    ) -> impl Future<Output = ()> + Send + use<> {
-        let this = Arc::clone(self);
-        let deadline = Box::pin(sleep_past_overload(
-            Arc::clone(&self.context.clock),
-            timeout,
-        ));
-        async move {
-            let started = tokio::select! { biased;
-                () = this.started.notified() => true,
-                () = deadline => false,
-            };
-            if started {
-                std::future::pending::<()>().await;
-            }
-        }
     }
 
     /// Completes when a connection served by hyper should shut down gracefully: the listener has
@@ -132,8 +102,9 @@ impl Connection {
         }
     }
 
-    /// Restarts the idle timeout after a response on the fast path.
+    /// Ends a request on the fast path, and restarts the idle timeout.
     pub(crate) fn on_fast_path_response(&self) {
+        self.context.clients.end_request();
         self.http1.store(true, Ordering::Relaxed);
         let now = millis(self.context.clock.now());
         self.idle_since.store(now, Ordering::Relaxed);
@@ -144,20 +115,6 @@ impl Connection {
     pub(crate) fn must_linger(&self) -> bool {
         let unread = self.drain.as_ref().is_some_and(|drain| drain.unread());
         unread || self.http2.load(Ordering::Relaxed)
-    }
-}
-
-/// Sleeps for `timeout`, and then until a timer fires on time or `MAX_EXTENSION` has passed.
-async fn sleep_past_overload(clock: Arc<dyn Clock>, timeout: Duration) {
-    let mut due = clock.now().saturating_add(timeout);
-    let end = due.saturating_add(MAX_EXTENSION);
-    loop {
-        clock.sleep_until(due).await;
-        let now = clock.now();
-        if now < due.saturating_add(OVERLOAD_DELAY) || now >= end {
-            return;
-        }
-        due = now.saturating_add(RECHECK_INTERVAL);
     }
 }
 

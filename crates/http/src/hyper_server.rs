@@ -3,21 +3,24 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use bytes::Bytes;
-use fanfare_host::{LogThrottle, Stream};
+use fanfare_host::Stream;
 use futures_util::future::FutureExt as _;
 use http::header::TRANSFER_ENCODING;
-use http::{HeaderMap, Request, Response, StatusCode};
-use hyper::body::Incoming;
+use http::{HeaderMap, Request, Response, StatusCode, Version};
+use hyper::body::{Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tower::ServiceExt as _;
 use tracing::{debug, warn};
 
+use crate::accept::ListenerLog;
 use crate::close::linger;
 use crate::connection::Connection;
 use crate::drain;
@@ -34,7 +37,7 @@ pub(crate) async fn serve(
     service: impl HttpService,
     limits: Limits,
     connection: Arc<Connection>,
-    warnings: Arc<LogThrottle>,
+    log: &ListenerLog,
 ) {
     let (from, context) = (connection.from, &connection.context);
     let stream = detect_preface(stream, buffered, {
@@ -67,7 +70,7 @@ pub(crate) async fn serve(
     if let Err(e) = &result {
         // An operator may be waiting for this node to join, and needs to know why it cannot.
         let rejected_peer = limits.warn_of_invalid_data && is_invalid_data(&**e);
-        match rejected_peer && warnings.is_due(context.clock.now()) {
+        match rejected_peer && log.rejected_peers.is_due(context.clock.now()) {
             true => warn!(listener = name, %from, error = %e, "not accepted as a node"),
             false => debug!(listener = name, %from, error = %e, "connection ended"),
         }
@@ -113,7 +116,8 @@ async fn respond(
     service: impl HttpService,
     mut request: Request<Incoming>,
     connection: Arc<Connection>,
-) -> Result<Response<Body>, Infallible> {
+) -> Result<Response<ResponseBody>, Infallible> {
+    let is_http1 = request.version() < Version::HTTP_2;
     let extensions = request.extensions_mut();
     extensions.insert(ConnectInfo(connection.from));
     if let Some(reset) = http2::current_stream_reset() {
@@ -127,9 +131,48 @@ async fn respond(
         }
         service.oneshot(request).right_future()
     };
-    match &connection.drain {
-        Some(body_drain) => drain::respond(body_drain, request, call).await,
-        None => call(request.map(Body::new)).await,
+    let response = match &connection.drain {
+        Some(body_drain) => drain::respond(body_drain, request, call).await?,
+        None => call(request.map(Body::new)).await?,
+    };
+    let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+    let reused = (is_http1 && !is_upgrade).then_some(connection);
+    Ok(response.map(|body| ResponseBody { body, reused }))
+}
+
+/// Reports the end of an HTTP/1 request. hyper drops a response body in the connection's task, once
+/// it has taken the last frame and before it serves the next request.
+struct ResponseBody {
+    body: Body,
+    /// The connection, if its task may serve another request after this one.
+    reused: Option<Arc<Connection>>,
+}
+
+impl hyper::body::Body for ResponseBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for ResponseBody {
+    fn drop(&mut self) {
+        if let Some(connection) = &self.reused {
+            connection.context.clients.end_request();
+        }
     }
 }
 

@@ -16,6 +16,7 @@ mod differential;
 mod drain;
 #[cfg(any(test, fuzzing))]
 mod fake_service;
+mod header_timeout;
 mod http1;
 mod http2;
 mod hyper_server;

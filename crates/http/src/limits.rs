@@ -10,7 +10,7 @@ const PEER_IDLE_TIMEOUT: Duration = Duration::from_secs(3_600);
 pub struct Limits {
     /// Maximum number of open connections. Further ones are closed as soon as they are accepted.
     pub(crate) connections: usize,
-    /// Maximum time from accepting a connection to its first complete request head.
+    /// How long a new connection may keep the node waiting for its first complete request head.
     pub(crate) header_timeout: Duration,
     /// How long a connection may stay open without a request, or with an incomplete head.
     pub(crate) idle_timeout: Duration,
@@ -49,7 +49,7 @@ pub struct Limits {
 /// The configurable limits of a listener for clients.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientLimits {
-    /// Maximum time from accepting a connection to its first complete request head.
+    /// How long a new connection may keep the node waiting for its first complete request head.
     pub header_timeout: Duration,
     /// How long a connection may stay open without a request, or with an incomplete head.
     pub idle_timeout: Duration,

@@ -5,15 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_host::simulated::ManualClock;
-use fanfare_host::{Connector as _, Listener as _, Stream, TcpConnector, TcpListener};
+use fanfare_host::{ClientTasks, Connector as _, Listener as _, Stream, TcpConnector, TcpListener};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::sync::DropGuard;
 
 use crate::accept::accept;
 use crate::connection::Connection;
+use crate::context::ListenerContext;
 use crate::fake_service::{NoShortcut, test_context};
 use crate::limits::Limits;
 use crate::service::HttpService;
+use crate::shortcut::PollShortcut;
 
 /// Far longer than any step of a test takes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -35,12 +37,23 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     pub(crate) async fn open(limits: Limits, service: impl HttpService) -> Self {
+        Self::with_clients::<NoShortcut>(limits, service, ClientTasks::default()).await
+    }
+
+    pub(crate) async fn with_clients<P: PollShortcut>(
+        limits: Limits,
+        service: impl HttpService,
+        clients: ClientTasks,
+    ) -> Self {
         let listener = Box::new(TcpListener::bind("127.0.0.1:0").await.unwrap());
         let address = listener.local_addr().unwrap();
         let clock = ManualClock::default();
-        let context = test_context(Arc::new(clock.clone()));
+        let context = ListenerContext {
+            clients,
+            ..test_context(Arc::new(clock.clone()))
+        };
         let _abort = context.abort.clone().drop_guard();
-        let accepting = accept::<_, NoShortcut>("test", listener, service, limits, context.clone());
+        let accepting = accept::<_, P>("test", listener, service, limits, context.clone());
         context.tracker.spawn(accepting);
         Self {
             address,
