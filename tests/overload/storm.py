@@ -18,6 +18,9 @@ from .worker import Start
 
 ROOM_SIZE, CARDS = 20, 10
 PATIENCE = 10  # The seconds after which a client gives up a socket on which a request has no response.
+# The most sockets that are opened together. One event loop runs all users, so with thousands of new sockets it would
+# take seconds to continue each handshake, and the nodes would rightly close them. Opening does not wait for a node.
+MAX_OPENING = 100
 
 
 class User:
@@ -52,6 +55,7 @@ class Storm:
     spread: float = 0  # The seconds within which all users arrive.
     errors: Counter[str] = field(default_factory=Counter)
     connected: list[asyncio.Task[None]] = field(default_factory=list)
+    opening: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_OPENING))
 
     async def run(self, start: Start) -> Stormed:
         began, places = start(), asyncio.Semaphore(self.at_once)
@@ -87,7 +91,9 @@ class Storm:
             tries += 1
 
     async def attempt(self, user: User, address: Address) -> None:
-        connection, welcomed = await connect(address), asyncio.Event()
+        async with self.opening:
+            connection = await connect(address)
+        welcomed = asyncio.Event()
         state = asyncio.create_task(self.read_state(user, address, welcomed))
         try:
             async with asyncio.timeout(PATIENCE) as limit:
