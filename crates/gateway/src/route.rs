@@ -21,7 +21,7 @@ pub(crate) struct Route {
     pub(crate) is_dialect: bool,
     /// True if the response has no end.
     pub(crate) streaming: bool,
-    /// True if requests count against `edge.per_ip.requests`.
+    /// True if requests without a valid API key count against `edge.per_ip.requests`.
     pub(crate) rate_limited: bool,
     /// True if the path is compared before axum is asked, which saves four allocations for each
     /// request. The path must have no parameters.

@@ -2,6 +2,7 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "tests fail by panicking")]
 
+mod api_keys;
 mod burst;
 mod client;
 mod closing;

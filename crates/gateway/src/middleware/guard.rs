@@ -13,6 +13,8 @@ use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
 use fanfare_edge::auth::{Client, Principal};
+use fanfare_edge::limits::exempt_api_key;
+use fanfare_protocol::header::bearer;
 use http::Method;
 use http::header::{self, HeaderName, HeaderValue};
 
@@ -63,7 +65,7 @@ pub(super) fn run(
         return ControlFlow::Break(response);
     }
     let edge = context.gateway.edge();
-    let client = client_of(edge, request);
+    let client = client_of(edge, route, request);
     if route.rate_limited
         && let Err(refusal) = count(edge, &client)
     {
@@ -173,12 +175,22 @@ fn refuse(
     }
 }
 
-fn client_of(edge: &Edge, request: &Request) -> Client {
+/// Identifies the sender of a request. The result decides whether the limits per address apply, also
+/// to the request's session and to its repetitions through a shortcut.
+fn client_of(edge: &Edge, route: &Route, request: &Request) -> Client {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let headers = request.headers();
     let forwarded = headers.get_all(FORWARDED_FOR).into_iter();
     let forwarded: Vec<&str> = forwarded.filter_map(|value| value.to_str().ok()).collect();
     let agent = headers.get(header::USER_AGENT).map(HeaderValue::as_bytes);
     let peer = peer.map(|peer| peer.ip());
-    edge.limiter().client(peer, &forwarded, agent)
+    let client = edge.limiter().client(peer, &forwarded, agent);
+    // A dialect has secrets of its own, which the holder of a key must not be able to guess faster.
+    let authorization = headers
+        .get(header::AUTHORIZATION)
+        .filter(|_| !route.is_dialect);
+    match authorization.and_then(|value| bearer(value.as_bytes()).ok()?) {
+        Some(credential) => exempt_api_key(edge.deps(), client, credential.expose()),
+        None => client,
+    }
 }
