@@ -33,6 +33,7 @@ mod replicated;
 mod role;
 mod runtime;
 mod server;
+mod silence;
 mod snapshot;
 mod stall;
 mod storage;

@@ -20,9 +20,11 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use tokio::sync::watch;
 
 use crate::acked::Acked;
 use crate::raft_types::{LogId, Types, Vote};
+use crate::silence::Contact;
 use crate::snapshot::{Sender, SnapshotFile};
 use crate::wal::{ReadProgress, Readers};
 use crate::{
@@ -33,6 +35,8 @@ pub(crate) use spares::Spares;
 
 type Rpc<M, T> = Result<T, RPCError<Types<M>>>;
 type Responses<'s, M> = BoxStream<'s, Rpc<M, AppendResult<Types<M>>>>;
+
+const SILENT: &str = "the leader is silent, because it has lost its majority";
 
 /// The lowest index that replication streams may still read. Clones share the same value.
 ///
@@ -67,6 +71,7 @@ pub(crate) struct Network {
     pub(crate) readers: Readers,
     pub(crate) kept: RetentionFloor,
     pub(crate) spares: Arc<Spares>,
+    pub(crate) contact: watch::Receiver<Contact>,
 }
 
 impl<M: StateMachine> RaftNetworkFactory<Types<M>> for Network {
@@ -114,6 +119,14 @@ fn unreachable<M: StateMachine>(error: impl ToString) -> RPCError<Types<M>> {
 }
 
 impl Peer {
+    /// Fails during a silence, because each append renews the leader's lease at its receiver.
+    fn check_silence<M: StateMachine>(&self) -> Rpc<M, ()> {
+        match *self.network.contact.borrow() {
+            Contact::Silent => Err(unreachable::<M>(SILENT)),
+            Contact::Expected | Contact::Probing => Ok(()),
+        }
+    }
+
     async fn call<M: StateMachine, T>(
         &self,
         kind: Kind,
@@ -165,6 +178,7 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
         request: AppendEntriesRequest<Types<M>>,
         _option: RPCOption,
     ) -> Rpc<M, AppendResult<Types<M>>> {
+        self.check_silence::<M>()?;
         let Network { wire, clock, .. } = &self.network;
         let sent = wire.heartbeat(self.route, format::append_request(&request));
         // openraft sends no further heartbeat to the peer until this one has ended. Its suggested
@@ -242,7 +256,15 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
             ..
         } = &self.network;
         let (file, last) = (snapshot.snapshot, snapshot.meta.last_log_id);
-        match sender.send(&**wire, self.route, &vote, file, cancel).await {
+        let mut contact = self.network.contact.clone();
+        let is_silent = |contact: &Contact| *contact == Contact::Silent;
+        let sent = tokio::select! { biased;
+            true = async { contact.wait_for(is_silent).await.is_ok() } => {
+                Some(Err(TransportError::Unreachable(SILENT.to_owned())))
+            }
+            sent = sender.send(&**wire, self.route, &vote, file, cancel) => sent,
+        };
+        match sent {
             None => Err(StreamingError::Closed(ReplicationClosed::new("cancelled"))),
             Some(Ok(theirs)) => {
                 if let Some(last) = last.filter(|_| theirs == vote) {

@@ -1,30 +1,88 @@
-//! Drives a leader's heartbeats. All leaders on a node tick together, so that the transport can
-//! batch their heartbeats.
+//! Drives a leader's heartbeats, and its silences after it has lost its majority. All leaders on a
+//! node tick together, so that the transport can batch their heartbeats.
 
 use std::time::Duration;
 
 use fanfare_host::Clock;
+use futures_util::future::OptionFuture;
+use openraft::type_config::async_runtime::watch::WatchReceiver as _;
+use openraft::{Instant as _, RaftMetrics};
+use openraft_rt_tokio::TokioInstant;
 use tokio::sync::watch;
 
+use super::GroupConfig;
+use super::watch::is_only_voter;
 use crate::machine::Raft;
+use crate::raft_types::Types;
+use crate::silence::{Contact, Silence};
 use crate::{Role, StateMachine};
 
-/// Ticks at each multiple of `period` on the node's clock while the replica leads. Returns once it
-/// has stopped.
+/// Ticks at each multiple of the tick period on the node's clock while the replica leads, and
+/// publishes its `contact`. Returns once the replica has stopped.
 pub(super) async fn run<M: StateMachine>(
     raft: &Raft<M>,
     mut role: watch::Receiver<Role>,
     clock: &dyn Clock,
-    period: Duration,
+    config: &GroupConfig,
+    contact: watch::Sender<Contact>,
 ) {
-    while role.wait_for(|role| role.leads).await.is_ok() {
-        let now = clock.now();
-        let into_period = now.as_nanos() % period.as_nanos();
-        let into_period = Duration::from_nanos(u64::try_from(into_period).unwrap_or(0));
-        clock.sleep_until(now - into_period + period).await;
-        // A tick also starts an election that is due, which would skip a follower's grace period.
-        if role.borrow().leads && raft.trigger().tick().await.is_err() {
-            return;
+    while let Ok(term) = role.wait_for(|role| role.leads).await.map(|role| role.term) {
+        let has_ended = |role: &Role| !role.leads || role.term != term;
+        tokio::select! { biased;
+            // A tick also starts an election that is due, which would skip a follower's grace period.
+            _ = role.wait_for(has_ended) => {}
+            () = lead(raft, clock, config, &contact) => return,
         }
+        contact.send_replace(Contact::Expected);
     }
+}
+
+/// Ticks for one leadership. Returns only if the replica has stopped.
+async fn lead<M: StateMachine>(
+    raft: &Raft<M>,
+    clock: &dyn Clock,
+    config: &GroupConfig,
+    contact: &watch::Sender<Contact>,
+) {
+    let (began, period) = (TokioInstant::now(), config.tick_period());
+    let mut silence = Silence::new(config.election_max, config.quorum_loss_probe, period);
+    let (mut metrics, mut tick) = (raft.metrics(), clock.sleep_until(next_tick(clock, period)));
+    let mut is_tick = false;
+    loop {
+        let now = began.elapsed();
+        if let Some(sent) = acked_at::<M>(&metrics.borrow_and_update()) {
+            silence.on_ack(sent.saturating_duration_since(began));
+        }
+        if is_tick {
+            silence.on_heartbeat(now);
+        }
+        let (state, lasts) = silence.contact(now);
+        contact.send_if_modified(|known| std::mem::replace(known, state) != state);
+        if is_tick {
+            if raft.trigger().tick().await.is_err() {
+                return;
+            }
+            tick = clock.sleep_until(next_tick(clock, period));
+        }
+        is_tick = tokio::select! { biased;
+            () = &mut tick => true,
+            Some(()) = OptionFuture::from(lasts.map(|lasts| clock.sleep(lasts))) => false,
+            // A late acknowledgement ends a silence at once.
+            Ok(()) = metrics.changed(), if state != Contact::Expected => false,
+        };
+    }
+}
+
+/// Returns when the last request was sent that a majority has acknowledged.
+fn acked_at<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> Option<TokioInstant> {
+    match is_only_voter(metrics) {
+        true => Some(TokioInstant::now()),
+        false => metrics.last_quorum_acked.map(|at| *at),
+    }
+}
+
+fn next_tick(clock: &dyn Clock, period: Duration) -> Duration {
+    let now = clock.now();
+    let into_period = now.as_nanos() % period.as_nanos();
+    now - Duration::from_nanos(u64::try_from(into_period).unwrap_or(0)) + period
 }

@@ -31,6 +31,7 @@ use crate::machine::{Machine, Raft};
 use crate::network::{Network, RetentionFloor, Spares};
 use crate::runtime;
 use crate::server::{RaftHandler, ReplicaHandler as _};
+use crate::silence::Contact;
 use crate::snapshot::{Receiver, Responder, Sender, Snapshots, Transfers};
 use crate::storage::{Damage, LogStore};
 use crate::{Codec, GroupId, Log, OtherReplica, RaftServer, Role, StateMachine, Store, Transport};
@@ -53,7 +54,8 @@ pub struct GroupConfig {
     pub election_min: Duration,
     /// The upper bound of the election timeout, which is also the length of the leader's lease.
     pub election_max: Duration,
-    /// A leader that has lost its quorum stops sending heartbeats after this long.
+    /// A leader that has lost its quorum alternates between this long a silence and this long a time
+    /// of heartbeats. A silence must outlast the lease and the election timeout of its followers.
     pub quorum_loss_probe: Duration,
     /// How long a follower with appends in flight may respond to none of them. Heartbeats use
     /// `election_min` instead.
@@ -112,7 +114,8 @@ impl GroupConfig {
             heartbeat_min_interval: Some(millis(self.heartbeat)),
             election_timeout_min: millis(self.election_min),
             election_timeout_max: millis(self.election_max),
-            quorum_loss_probe_interval: Some(millis(self.quorum_loss_probe)),
+            // `Silence` decides instead, because openraft would also silence a leader after a pause.
+            quorum_loss_probe_interval: None,
             // `heartbeat::run` ticks instead.
             enable_tick: false,
             enable_pre_vote: Some(true),
@@ -164,6 +167,7 @@ struct Running<M: StateMachine> {
     raft: Raft<M>,
     config: GroupConfig,
     role: tokio::sync::watch::Receiver<Role>,
+    contact: tokio::sync::watch::Receiver<Contact>,
     log: Log,
     damage: Damage,
     store: Store,
@@ -240,6 +244,7 @@ impl<M: StateMachine> Group<M> {
         let kept = RetentionFloor::default();
         let spares = Arc::new(Spares::default());
         let entries = LogStore::<M>::new(log.clone(), replica.0);
+        let (set_contact, contact) = tokio::sync::watch::channel(Contact::default());
         let network = Network {
             wire: Arc::clone(&deps.wire),
             clock: Arc::clone(&deps.clock),
@@ -257,6 +262,7 @@ impl<M: StateMachine> Group<M> {
             readers: entries.track_readers(),
             spares: Arc::clone(&spares),
             kept: kept.clone(),
+            contact: contact.clone(),
         };
         let responder = Responder {
             sender: Sender {
@@ -301,8 +307,9 @@ impl<M: StateMachine> Group<M> {
         runtime::with_grace(period, broken.clone(), || raft.run());
         let role = watch::follow(&raft, snapshots.stall().subscribe(), broken, &deps.tasks);
         let (own, clock, changes) = (Arc::clone(&handler), Arc::clone(&deps.clock), role.clone());
+        let timeouts = config.clone();
         deps.tasks.spawn(async move {
-            let heartbeats = heartbeat::run(&own.raft, changes, &*clock, period);
+            let heartbeats = heartbeat::run(&own.raft, changes, &*clock, &timeouts, set_contact);
             let timers = join(heartbeats, own.failover.run());
             own.gone.run_until_cancelled(timers).await;
         });
@@ -310,6 +317,7 @@ impl<M: StateMachine> Group<M> {
             raft,
             config,
             role,
+            contact,
             log,
             damage,
             store: deps.store.clone(),

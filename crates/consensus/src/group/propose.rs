@@ -84,12 +84,14 @@ impl<M: StateMachine> Group<M> {
     /// Submits `command`, which is appended if this replica is the leader in `term`.
     ///
     /// Commands are appended in order if each call starts after the previous one has returned. This
-    /// only waits if openraft's queue is full, and only fails with `Stopped`.
+    /// only waits [for the lease](Self::wait_for_lease) or for room in openraft's queue, and only
+    /// fails with `Stopped`.
     pub async fn submit(
         &self,
         term: Term,
         command: M::Command,
     ) -> Result<Proposal<M>, ProposeError> {
+        self.wait_for_lease().await;
         let bytes = self.0.handler.codec.encode(&command);
         let encoded = Encoded {
             bytes,

@@ -5,7 +5,8 @@ use std::time::Duration;
 use fanfare_core::id::ReplicaId;
 use tokio::time::{advance, sleep};
 
-use crate::testing::Cluster;
+use crate::ProposeError;
+use crate::testing::{Cluster, WAIT};
 
 #[tokio::test(start_paused = true)]
 async fn followers_that_were_paused_with_their_leader_start_no_election() {
@@ -14,13 +15,52 @@ async fn followers_that_were_paused_with_their_leader_start_no_election() {
         cluster[id].propose(round).await;
         sleep(Duration::from_millis(1000 + 37 * round)).await;
         let before = cluster.pre_votes();
-        // Every election is due after this pause, and the leader is past the silence that it keeps
-        // after it has lost its quorum.
+        // Every election is due after this pause.
         advance(Duration::from_secs(7)).await;
         sleep(Duration::from_secs(5)).await;
         assert_eq!(cluster.pre_votes(), before, "after pause {round}");
         assert_eq!(cluster[id].until(|role| role.serves).await.term, term);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_was_paused_for_longer_than_its_lease_continues() {
+    let (cluster, id, term) = Cluster::of(3).await;
+    let leader = &cluster[id];
+    let before = cluster.pre_votes();
+    // The lease lasts two seconds, and an election starts one to two seconds later.
+    for pause in [2_000, 2_400, 2_800] {
+        sleep(Duration::from_secs(1)).await;
+        advance(Duration::from_millis(pause)).await;
+        assert!(!leader.group.has_quorum_contact());
+        let stored = leader.group.propose(term, pause, WAIT).await;
+        assert_eq!(stored.err(), None, "after a pause of {pause} ms");
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(cluster.pre_votes(), before, "after a pause of {pause} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_was_cut_off_during_a_pause_refuses_proposals_after_its_heartbeats() {
+    let (cluster, id, term) = Cluster::of(3).await;
+    sleep(Duration::from_secs(1)).await;
+    cluster.cut(id);
+    advance(Duration::from_millis(2_400)).await;
+    let lease = Duration::from_secs(2);
+    let refused = cluster[id].group.propose(term, 1, lease).await;
+    assert_eq!(refused, Err(ProposeError::NoQuorum));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_heartbeats_get_no_responses_is_replaced_despite_its_pauses() {
+    let (cluster, id, term) = Cluster::of(3).await;
+    sleep(Duration::from_secs(1)).await;
+    cluster.delay_heartbeat_responses(WAIT);
+    for _ in 0..20 {
+        advance(Duration::from_millis(300)).await;
+        sleep(Duration::from_millis(200)).await;
+    }
+    assert!(cluster[id].group.role().borrow().term > term);
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::Group;
 use crate::machine::Raft;
 use crate::raft_types::{Types, replicas};
+use crate::silence::Contact;
 use crate::{Role, StateMachine, Status};
 
 /// Spawns a task that publishes the replica's role until Raft stops or `broken` is cancelled.
@@ -65,7 +66,7 @@ pub(super) fn follow<M: StateMachine>(
 }
 
 /// Returns true if this replica is the only voter.
-fn is_only_voter<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> bool {
+pub(super) fn is_only_voter<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> bool {
     let joint = metrics.membership_config.membership().get_joint_config();
     let mut voters = joint.iter().flatten().peekable();
     voters.peek().is_some() && voters.all(|voter| *voter == metrics.id)
@@ -130,6 +131,24 @@ impl<M: StateMachine> Group<M> {
         };
         let last_contact = metrics.last_quorum_acked.map(|at| ago(*at));
         last_contact.is_some_and(|ago| ago < self.0.config.election_max) || is_only_voter(&metrics)
+    }
+
+    /// Waits while this replica leads with an expired lease that its next heartbeats may renew, as
+    /// after a pause of the process. That takes one round trip if the followers respond, and at most
+    /// one lease if they do not. Call this before refusing work for lack of a majority.
+    pub async fn wait_for_lease(&self) {
+        if self.has_quorum_contact() {
+            return;
+        }
+        let (mut role, mut contact) = (self.role(), self.0.contact.clone());
+        let mut metrics = self.0.raft.metrics();
+        let renewed =
+            async { while !self.has_quorum_contact() && metrics.changed().await.is_ok() {} };
+        tokio::select! { biased;
+            _ = role.wait_for(|role| !role.leads) => {}
+            _ = contact.wait_for(|contact| *contact != Contact::Expected) => {}
+            () = renewed => {}
+        }
     }
 
     /// Returns true if this replica is the leader and the only voter. No other replica can lead

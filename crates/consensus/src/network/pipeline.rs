@@ -300,6 +300,7 @@ where
     }
 
     fn send(&mut self, request: &AppendEntriesRequest<Types<M>>) -> Rpc<M, ()> {
+        self.peer.check_silence::<M>()?;
         let (network, route) = (&self.peer.network, self.peer.route);
         let body = format::append_request(request);
         // The first append always opens the stream, because its end tells the follower that the

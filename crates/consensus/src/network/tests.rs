@@ -122,6 +122,7 @@ fn scripted_peer() -> (Peer, Arc<ScriptedPeer>, Arc<ManualClock>) {
     let wire = Arc::new(ScriptedPeer::default());
     let clock = Arc::new(ManualClock::default());
     let network = Network {
+        contact: watch::channel(Contact::default()).1,
         wire: wire.clone(),
         clock: clock.clone(),
         group: GROUP,
