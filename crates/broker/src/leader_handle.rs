@@ -25,7 +25,8 @@ pub(crate) struct LeaderHandle {
     pub(crate) confirmer: Arc<Confirmer>,
 }
 
-/// Limits the bytes of a shard's drafts in flight. The neighbours of a flood may exceed the limit.
+/// The memory for drafts that a shard has to itself. The neighbours of a flood may exceed the limit.
+/// Further drafts use the memory that the node's shards share.
 ///
 /// The windows and budgets of the edges cannot bound a leader's memory, because each edge has its own.
 pub(crate) struct DraftBytes {
@@ -82,7 +83,8 @@ impl LeaderHandle {
     /// Forwards drafts to the actor. Each must first acquire permits for its bytes.
     pub(crate) fn publish(&self, mut works: Vec<Work>) {
         let excess = works.extract_if(.., |work| {
-            work.ticket.byte_permits = self.bytes.take(&work.draft, &self.lead.quotas);
+            let own = self.bytes.take(&work.draft, &self.lead.quotas);
+            work.ticket.byte_permits = own.or_else(|| self.lead.node_pools.take_bytes(&work.draft));
             work.ticket.byte_permits.is_none()
         });
         for work in excess {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use fanfare_consensus::{Group, Role};
 use fanfare_core::fair::Usage;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
-use fanfare_core::leader::{LiveWriters, Pools, Standing, refusals};
+use fanfare_core::leader::{LiveWriters, Pools, Standing};
 use fanfare_core::link::Redirect;
 use fanfare_core::message::Draft;
 use fanfare_core::millis;
@@ -208,13 +208,8 @@ impl Leadership {
             has_majority: self.has_quorum_contact(),
             replicas_differ: self.is_halted(),
             has_room: self.has_room(),
-            history_limit: if self.is_history_full() {
-                Some(refusals::history_full)
-            } else if self.replica.archive.storage.is_overloaded() {
-                Some(refusals::buffers_full)
-            } else {
-                None
-            },
+            is_history_full: self.is_history_full(),
+            are_buffers_full: self.replica.archive.storage.is_overloaded(),
         }
     }
 

@@ -34,6 +34,8 @@ pub(crate) enum Msg {
     Changes,
     /// The periodic tick, four times a second.
     Tick,
+    /// Time has passed for the drafts that wait for room.
+    RetryHeld,
     /// A maintenance proposal has finished.
     MaintenanceDone(Result<Outcome, ProposeError>),
     /// A topic's actor is idle.

@@ -28,7 +28,7 @@ pub struct Metrics {
     pub rerouted: Counter,
     /// The time from arrival to acknowledgement, sampled for the first draft of each batch.
     pub acks: Histogram,
-    /// Drafts refused because no byte permits were available.
+    /// Drafts refused because there was no memory for them, or no room in time.
     pub overloaded: Counter,
     /// Drafts refused because a disk is full.
     pub storage_full: Counter,

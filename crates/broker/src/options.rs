@@ -91,7 +91,7 @@ impl BrokerDeps {
 /// The limits and timeouts of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerOptions {
-    /// The maximum bytes of drafts in flight per shard. Further drafts are refused as overloaded.
+    /// The maximum bytes of drafts in flight per shard. Further drafts wait for room.
     /// Default: 8 MiB.
     pub shard_bytes: usize,
     /// The maximum bytes of history in memory, across all shards on this node. Default: 1 GiB.

@@ -159,6 +159,7 @@ impl PublishLink {
         Work {
             draft,
             probe: None,
+            number: 0,
             ticket: Ticket {
                 open: Some(open),
                 proposed: false,
@@ -215,7 +216,7 @@ pub(crate) type Work = leader::Work<Ticket>;
 pub(crate) struct Ticket {
     open: Option<PendingRequest>,
     proposed: bool,
-    /// The shard's byte permits, which the draft holds until it is answered.
+    /// The permits for the draft's memory, which the draft holds until it is answered.
     pub(crate) byte_permits: Option<OwnedSemaphorePermit>,
     /// What the draft adds to its tenant, which is in flight for as long.
     pub(crate) charge: Option<Charge>,

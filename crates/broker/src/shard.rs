@@ -1,11 +1,12 @@
 //! The actor for one leadership of a shard.
 //!
 //! `core::leader::Drafts` decides what happens to drafts, and this actor proposes and answers them.
-//! Attachments are handled in `active_topics`, the leader's own proposals in `maintenance`, and
-//! leadership transfer in `handover`.
+//! Attachments are handled in `active_topics`, the leader's own proposals in `maintenance`, drafts
+//! that wait for room in `holding`, and leadership transfer in `handover`.
 
 mod active_topics;
 mod handover;
+mod holding;
 mod maintenance;
 mod proposing;
 
@@ -48,6 +49,8 @@ pub(crate) struct State {
     rounds: Arc<Rounds>,
     /// Whether the actor has asked for a turn and not received it yet.
     awaits_turn: bool,
+    /// Whether a timer is running for the held drafts.
+    awaits_retry: bool,
     topics: ActiveTopics,
     maintenance: Maintenance,
     /// Drafts that topic actors returned because this node no longer leads. They are answered when
@@ -89,13 +92,15 @@ impl Actor for ShardActor {
         tasks.spawn(Arc::clone(&lead).run_pools());
         tasks.spawn(crate::history::sweep::run(Arc::clone(&lead)));
         let mut state = State {
-            drafts: Drafts::new(lead.term, lead.group.largest_entry()),
+            drafts: Drafts::new(lead.term, lead.group.largest_entry())
+                .with_max_bytes(lead.deps.options.shard_bytes as u64),
             topics: ActiveTopics::new(Arc::clone(&lead), watched, tasks.clone()),
             lead,
             tasks,
             proposer,
             rounds,
             awaits_turn: false,
+            awaits_retry: false,
             maintenance: Maintenance::default(),
             returned: Vec::new(),
             handover: Handover::default(),
@@ -129,6 +134,7 @@ impl Actor for ShardActor {
             Msg::Detach(link, gone) => state.on_detach(link, gone),
             Msg::Changes => state.topics.on_changes(&me).await,
             Msg::Tick => state.on_tick(&me).await,
+            Msg::RetryHeld => state.on_retry_held(&me).await,
             Msg::MaintenanceDone(done) => state.on_maintenance_done(done, &me).await,
             Msg::TopicIdle(idle) => state.topics.on_idle(&idle),
             Msg::Transfer(successor) => state.on_transfer(successor, &me),
@@ -144,6 +150,7 @@ impl Actor for ShardActor {
         if (state.topics.wants_epochs() || state.drafts.awaits_rules()) && !state.closing {
             state.maintain(&me);
         }
+        state.schedule_retry(&me);
         *state.lead.backlog_since.lock() = state.drafts.backlog_since();
         Ok(())
     }
@@ -195,8 +202,7 @@ impl State {
         }
         let view = self.lead.deps.view();
         self.drafts.want_rules(&view.rules);
-        let bytes = self.lead.replica.archive.tables().bytes();
-        self.lead.pools.lock().overrun.set_bytes(bytes);
+        self.update_file_bytes();
         let mut conditions = None;
         for work in works {
             if self.handover.is_under_way() && !work.ticket.must_reroute() {
@@ -220,7 +226,10 @@ impl State {
                     };
                     (self.drafts).admit(work, now, standing, &shard, &mut pools, charge)
                 }
-                Err(_) if work.ticket.must_reroute() => Some(Decision::Reroute(work)),
+                // A draft that has waited here may have been overtaken, so it must not be redirected.
+                Err(_) if work.ticket.must_reroute() && work.number == 0 => {
+                    Some(Decision::Reroute(work))
+                }
                 Err(_) => {
                     lead.note_refused(&work.draft.topic);
                     work.ticket.refuse(refusals::row_unreadable());
@@ -327,6 +336,7 @@ impl State {
                 self.execute(decision, me).await;
             }
         }
+        self.release_held(me).await;
         self.request_turn(me);
         self.advance_handover(me);
     }
@@ -337,6 +347,7 @@ impl State {
         self.lead.running_ms();
         let expired = self.drafts.expire(now);
         self.respond(expired);
+        self.note_held_writers();
         self.topics.on_tick(now, me).await;
         self.check_handover(now, me).await;
         self.readmit(me).await;
@@ -384,6 +395,7 @@ impl State {
             | Msg::Detach(..)
             | Msg::Changes
             | Msg::Tick
+            | Msg::RetryHeld
             | Msg::MaintenanceDone(_)
             | Msg::TopicIdle(_)
             | Msg::Transfer(_)

@@ -44,7 +44,9 @@ impl Leadership {
             let standing = self.standing();
             let budget = EventBudget {
                 bytes: MAX_ENTRY_BYTES.min(self.group.largest_entry() / 2),
-                allows_arrivals: standing.has_room && standing.history_limit.is_none(),
+                allows_arrivals: standing.has_room
+                    && !standing.is_history_full
+                    && !standing.are_buffers_full,
             };
             let must_poll = {
                 let shard = self.replica.read();

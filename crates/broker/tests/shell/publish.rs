@@ -1,5 +1,7 @@
 //! Tests for publishing on one replica: receipts, keys, expectations, batches, runs and permits.
 
+use std::time::Duration;
+
 use fanfare_core::code::Code;
 use fanfare_core::link::Verdict;
 use fanfare_core::message::Draft;
@@ -81,26 +83,70 @@ async fn a_redirected_run_stays_closed_when_the_node_becomes_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_draft_without_room_for_its_bytes_is_refused_and_not_placed() {
-    let shard_bytes = 1_000;
-    let world = World::tuned(1, |world| world.options.shard_bytes = shard_bytes).await;
+async fn drafts_beyond_the_limit_on_bytes_wait_and_keep_their_order() {
+    let world = World::tuned(1, |world| world.options.shard_bytes = 1_000).await;
     let mut alice = world.publisher(N1);
-    let large = alice.publish(draft("news", "x".repeat(2_000))).await;
+    for _ in 0..100 {
+        alice.send(draft("news", "x".repeat(2_000))).await;
+    }
+    for seq in 1..=100 {
+        let response = alice.next_response().await.unwrap();
+        let position = placed(response.verdict).position.unwrap();
+        assert_eq!((response.seq, position.offset.0), (seq, seq));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_held_draft_is_reported_and_then_refused_before_its_deadline() {
+    let world = World::tuned(3, |world| world.options.shard_bytes = 1_000).await;
+    let (leader, mut alice) = world.first_message().await;
+    let waited = async || world.peer(leader).saturation().await.unwrap().disk_writes;
+    world.net.cut(leader);
+    alice.send(draft("news", "x".repeat(2_000))).await;
+    assert!(waited().await < Duration::from_millis(1));
+    alice.timeout_ms = 200;
+    let held = alice.send(draft("news", "x")).await;
+    assert!(waited().await >= Duration::from_millis(20));
+    let response = alice.next_response().await.unwrap();
+    assert_eq!(response.seq, held);
+    assert_eq!(not_placed(response.verdict), Code::Overloaded);
+    assert_eq!(world.metrics(leader).overloaded.get(), 1);
+    assert!(waited().await < Duration::from_millis(1));
+}
+
+/// Starts a node whose shards share four times `shard_bytes` for further drafts.
+async fn with_little_memory(shard_bytes: usize) -> World {
+    World::tuned(1, |world| {
+        world.options.shard_bytes = shard_bytes;
+        world.options.history_budget = 16 * shard_bytes as u64;
+    })
+    .await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_draft_without_memory_for_its_bytes_is_refused_and_not_placed() {
+    let world = with_little_memory(1_000).await;
+    let mut alice = world.publisher(N1);
+    let large = alice.publish(draft("news", "x".repeat(5_000))).await;
     assert_eq!(not_placed(large), Code::Overloaded);
     alice.commit_numbers("news", 20).await;
     assert_eq!(world.metrics(N1).overloaded.get(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_neighbour_of_a_flood_may_exceed_the_limit_on_bytes() {
-    let world = World::tuned(1, |world| world.options.shard_bytes = 48_000).await;
+async fn the_neighbour_of_a_flood_has_memory_when_the_flood_has_none() {
+    let world = with_little_memory(48_000).await;
     let mut alice = world.publisher(N1);
-    let large = |topic| draft(topic, "x".repeat(50_000));
+    let sized = |topic, bytes| draft(topic, "x".repeat(bytes));
     for _ in 0..20 {
-        let verdict = alice.publish(large("t.noisy.log")).await;
+        let verdict = alice.publish(sized("t.noisy.log", 200_000)).await;
         assert_eq!(not_placed(verdict), Code::Overloaded);
     }
-    alice.publish_committed(large("t.quiet.chat")).await;
+    alice.send(sized("t.noisy.log", 190_000)).await;
+    alice.send(sized("t.quiet.chat", 50_000)).await;
+    for _ in 0..2 {
+        placed(alice.next_response().await.unwrap().verdict);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,8 @@
 //! - **A draft** enters through [`Drafts::admit`]. If its topic is durable, and its tenant's
 //!   [quota](accounting) and the shard's [`Pools`] have room for it, it is queued, batched by
 //!   [`Drafts::next_batch`] when the node's [`Scheduler`] starts a round, and acknowledged by
-//!   [`Drafts::next_responses`] once the batch is applied. If its topic is ephemeral, it goes through
+//!   [`Drafts::next_responses`] once the batch is applied. During a shortage that passes by itself,
+//!   it first waits for [`Drafts::release_held`]. If its topic is ephemeral, it goes through
 //!   [`ActiveTopics::access`] to [`Feed::publish`] and is acknowledged at once.
 //! - **A listener** goes through [`ActiveTopics::access`] to [`Feed::attach`]. After each applied
 //!   entry, [`Feed::offer_new_messages`] offers it the new messages. [`ListenerTimeout`] detaches

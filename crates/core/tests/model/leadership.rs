@@ -157,7 +157,8 @@ impl World {
     fn standing(&self, shard: ShardId, node: NodeId) -> Standing {
         let is_full = self.groups[&shard].replicas[&node].budget.is_full;
         Standing {
-            history_limit: is_full.then_some(refusals::history_full as fn() -> Refusal),
+            is_history_full: is_full,
+            are_buffers_full: false,
             leads: true,
             has_majority: self.has_lease(shard, node),
             replicas_differ: false,
@@ -196,6 +197,11 @@ impl World {
             if let Some(decision) = decision {
                 world.carry_out(shard, node, lead, decision);
             }
+            if world.sabotage == Some(Sabotage::PassLog) {
+                for held in lead.drafts.expire_held(Duration::MAX) {
+                    world.publish_ephemeral(shard, node, lead, held.work);
+                }
+            }
         });
         if let Some(work) = slot {
             self.reroute(shard, node, &work);
@@ -209,12 +215,7 @@ impl World {
         lead: &mut Leadership,
         decision: Decision<Origin>,
     ) {
-        let passes = self.sabotage == Some(Sabotage::PassLog);
-        let waits = Verdict::Refused(refusals::class_changing());
         match decision {
-            Decision::Response(Response { work, verdict }) if passes && verdict == waits => {
-                self.publish_ephemeral(shard, node, lead, work);
-            }
             Decision::Response(response) => self.respond(shard, node, response),
             Decision::Reroute(work) => self.reroute(shard, node, &work),
             Decision::Ephemeral(work) => self.publish_ephemeral(shard, node, lead, work),
@@ -355,7 +356,7 @@ impl World {
         self.readmit(shard, node);
     }
 
-    /// Admits the queued drafts again once the shard has begun, or has the rules that they need.
+    /// Admits drafts again once the shard has begun, or has the rules or the room that they need.
     fn readmit(&mut self, shard: ShardId, node: NodeId) {
         let group = &self.groups[&shard];
         let rows = &group.replicas[&node].rows;
@@ -366,7 +367,9 @@ impl World {
         let waiting = self.with_leadership(shard, node, |world, lead| {
             let mut waiting = lead.drafts.on_shard_ready();
             let rows = &world.groups[&shard].replicas[&node].rows;
-            waiting.extend(lead.drafts.check_rules(&world.standing(shard, node), rows));
+            let (standing, pools) = (world.standing(shard, node), &mut leader::Pools::default());
+            waiting.extend(lead.drafts.check_rules(&standing, rows));
+            waiting.extend(lead.drafts.release_held(&standing, pools));
             waiting
         });
         for work in waiting.unwrap_or_default() {

@@ -102,7 +102,9 @@ impl World {
             world.running_ms(lead, shard, node);
             lead.retry = true;
             lead.maintenance.on_tick();
-            for response in lead.drafts.expire(world.now) {
+            let mut expired = lead.drafts.expire(world.now);
+            expired.extend(lead.drafts.expire_held(world.now));
+            for response in expired {
                 world.respond(shard, node, response);
             }
         });

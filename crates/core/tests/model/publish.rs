@@ -281,6 +281,7 @@ impl World {
             draft: request.draft,
             ticket,
             probe: None,
+            number: 0,
             arrived: now,
             deadline: now + Duration::from_millis(request.timeout_ms.into()),
         };

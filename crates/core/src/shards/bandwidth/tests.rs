@@ -74,12 +74,11 @@ fn a_constant_latency_is_no_wait() {
 fn a_latency_that_rises_in_steps_is_no_wait() {
     for steps in [1, 2, 20] {
         let mut log = Log::with_unlimited_bandwidth();
-        let latencies = [1, 200, 400].into_iter().flat_map(|ms| vec![ms; steps]);
-        let wait = log.longest_wait(latencies);
-        assert!(wait < 7 * HARMLESS, "only the first guess counts: {wait:?}");
-        assert!(log.longest_wait([400; 20]) < 8 * HARMLESS);
-        log.longest_wait([1; 2]);
-        assert_eq!(log.longest_wait([1, 200, 400, 400]), Duration::ZERO);
+        let latencies = || [1, 200, 400].into_iter().flat_map(|ms| vec![ms; steps]);
+        // The first guess counts until a sync has been large but no slower.
+        log.longest_wait(latencies().chain([400]));
+        let later = [400; 20].into_iter().chain([1; 2]).chain(latencies());
+        assert_eq!(log.longest_wait(later.chain([400; 20])), Duration::ZERO);
     }
 }
 

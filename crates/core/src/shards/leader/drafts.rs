@@ -1,6 +1,8 @@
 //! The drafts of one shard at its leader: admission, batching into the log, and the responses to
 //! publishers once a batch has ended. The caller proposes the batches and sends the responses.
 
+mod admission;
+mod held;
 mod queue;
 
 use std::collections::VecDeque;
@@ -8,17 +10,14 @@ use std::time::Duration;
 
 use super::maintenance::takes_rules;
 use super::pending::Pending;
-use super::pools::{Ahead, Pools};
-use super::probe::Probe;
 use super::refusals;
 use super::work::{Decision, Response, Standing, Ticket, Work, refuse, verdict};
 use crate::id::Term;
 use crate::injected::bug;
-use crate::level::{ENDS, OUTBOUND};
 use crate::link::{Redirect, Verdict};
-use crate::receipt::Refusal;
 use crate::rule::{Class, RuleTable};
 use crate::shard::{Batch, DraftOutcome, Outcome, Shard};
+use held::Held;
 use queue::Queue;
 
 /// Identifies a proposed batch within one leadership.
@@ -51,7 +50,7 @@ pub enum BatchEnd {
 }
 
 /// The admitted drafts that have no response yet. Each is first queued and then part of a batch in
-/// flight.
+/// flight. Before that, it may be held until there is room for it.
 #[derive(Debug)]
 pub struct Drafts<T> {
     term: Term,
@@ -60,7 +59,15 @@ pub struct Drafts<T> {
     /// Drafts that have not been proposed yet.
     queue: Queue<T>,
     in_flight: VecDeque<InFlight<T>>,
+    /// This is dropped after `in_flight`, because its drafts may be older, and their redirects must
+    /// come last.
+    held: Held<T>,
     pending: Pending,
+    /// Durable drafts are held while those queued and in flight have this many bytes.
+    max_bytes: u64,
+    /// The highest [`Work::number`] that was assigned, and the highest that was proposed.
+    last_number: u64,
+    last_proposed: u64,
     next: u64,
     /// Drafts with an unknown outcome may still be stored until this batch, or a later one, is applied.
     in_doubt_until: Option<BatchId>,
@@ -106,7 +113,11 @@ impl<T: Ticket> Drafts<T> {
                 .max(crate::limit::PAYLOAD),
             queue: Queue::new(Self::MAX_BYTES.min(largest as u64 / 2)),
             in_flight: VecDeque::new(),
+            held: Held::default(),
             pending: Pending::default(),
+            max_bytes: u64::MAX,
+            last_number: 0,
+            last_proposed: 0,
             next: 0,
             in_doubt_until: None,
             is_ready: false,
@@ -114,6 +125,13 @@ impl<T: Ticket> Drafts<T> {
             wanted_rules: RuleTable::default(),
             awaited_rules: None,
         }
+    }
+
+    /// Limits the bytes that are queued or in flight, and with them the wait of a flood's neighbours,
+    /// which may exceed the limit.
+    #[must_use]
+    pub fn with_max_bytes(self, max_bytes: u64) -> Self {
+        Self { max_bytes, ..self }
     }
 
     /// Records the cluster's rules. No draft that is admitted from now on is stored by older ones.
@@ -139,94 +157,6 @@ impl<T: Ticket> Drafts<T> {
             |version: &mut u64| shard.rules_version() >= newest.min(*version) || !may_come;
         let ended = self.awaited_rules.take_if(is_over);
         ended.map(|_| self.take_queue()).unwrap_or_default()
-    }
-
-    /// Admits a new or retried draft. Returns `None` if it was queued.
-    ///
-    /// `charge` applies the quota to a durable draft, and is told whether others of its topic may
-    /// be stored ahead of it.
-    pub fn admit(
-        &mut self,
-        mut work: Work<T>,
-        now: Duration,
-        standing: &Standing,
-        shard: &Shard,
-        pools: &mut Pools,
-        charge: impl FnOnce(&mut Work<T>, bool) -> Result<(), Refusal>,
-    ) -> Option<Decision<T>> {
-        // This is normalized here and not on apply, where replicas of older releases must reach the
-        // same result.
-        work.draft.normalize_expectation();
-        work.probe = None;
-        if work.ticket.must_reroute() || !standing.leads {
-            return Some(Decision::Reroute(work));
-        }
-        if !standing.has_majority {
-            return Some(refuse(work, refusals::no_quorum(standing.replicas_differ)).into());
-        }
-        if let Err(refusal) = work.ticket.check_order() {
-            return Some(refuse(work, refusal).into());
-        }
-        if !self.is_ready {
-            self.queue.push(work);
-            return None;
-        }
-        let topic = &work.draft.topic;
-        if shard.lacks_rules_for(topic, &self.wanted_rules) {
-            let refusal = if !standing.has_room {
-                refusals::storage_full()
-            } else if !takes_rules(shard) {
-                refusals::rules_behind()
-            } else {
-                // The rules take one entry, which is too short a time to make a publisher retry.
-                self.awaited_rules.get_or_insert(self.wanted_rules.version);
-                self.pending.add(&work);
-                self.queue.push(work);
-                return None;
-            };
-            return Some(refuse(work, refusal).into());
-        }
-        let is_outbox_row = work.draft.outbox_row().is_some();
-        let key_can_expire = work.draft.key.is_some() && !is_outbox_row;
-        if key_can_expire && shard.key_has_expired(topic, work.key_age_ms(now)) {
-            let refusal = refusals::key_too_old(&work.draft);
-            return Some(refuse(work, refusal).into());
-        }
-        let has_action = work.draft.content.meta.action().is_some();
-        let refusal = match shard.class_of(topic) {
-            _ if is_outbox_row && shard.level() < OUTBOUND => refusals::outbox_not_ready(),
-            _ if has_action && shard.level() < ENDS => refusals::actions_not_ready(),
-            Class::Ephemeral if is_outbox_row => refusals::outbox_ephemeral(),
-            // An earlier draft, admitted while the topic was durable, would be overtaken (C3).
-            Class::Ephemeral if self.pending.topics.has(topic) => refusals::class_changing(),
-            Class::Ephemeral => return Some(Decision::Ephemeral(work)),
-            Class::Durable if !standing.has_room => refusals::storage_full(),
-            Class::Durable => match standing.history_limit {
-                Some(refusal) => refusal(),
-                None => {
-                    let ahead = Ahead {
-                        drafts: self.len() as u64,
-                        of_topic: self.pending.storable(topic),
-                        value_bytes: self.pending.value_bytes,
-                    };
-                    let charged = charge(&mut work, ahead.of_topic > 0);
-                    let admitted = charged.and_then(|()| pools.admit(&work.draft, ahead, shard));
-                    let admitted = admitted.or_else(|refusal| {
-                        let in_doubt = self.in_doubt_until.is_some();
-                        let probe = Probe::instead_of(refusal, &work.draft, shard, in_doubt)?;
-                        work.probe = Some(probe);
-                        Ok(())
-                    });
-                    let Err(refusal) = admitted else {
-                        self.pending.add(&work);
-                        self.queue.push(work);
-                        return None;
-                    };
-                    refusal
-                }
-            },
-        };
-        Some(refuse(work, refusal).into())
     }
 
     /// Records that the shard has its rules. Returns the drafts queued until then, which must be
@@ -284,6 +214,7 @@ impl<T: Ticket> Drafts<T> {
             within = within.max(work.deadline - now).min(Self::MAX_WAIT);
             drafts.push(work.aged(now));
             work.ticket.propose();
+            self.last_proposed = self.last_proposed.max(work.number);
             works.push(Some(work));
         }
         if drafts.is_empty() {
@@ -355,7 +286,7 @@ impl<T: Ticket> Drafts<T> {
         })
     }
 
-    /// Returns the responses for drafts that have timed out.
+    /// Returns the responses for queued and proposed drafts that have timed out.
     pub fn expire(&mut self, now: Duration) -> Vec<Response<T>> {
         let late = |work: &mut Work<T>| work.deadline <= now;
         let refused = |work| refuse(work, refusals::deadline_passed());
@@ -385,7 +316,7 @@ impl<T: Ticket> Drafts<T> {
         let proposed = proposed.collect();
         self.pending.clear();
         let mut all = unknown(proposed, "this node stopped leading the shard");
-        let others = returned.into_iter().chain(self.queue.take_all());
+        let others = returned.into_iter().chain(self.take_queue());
         let verdict = Verdict::Reroute(redirect);
         all.extend(others.map(|work| Response {
             work,
@@ -394,19 +325,22 @@ impl<T: Ticket> Drafts<T> {
         all
     }
 
-    /// Removes and returns the drafts that have not been proposed.
+    /// Removes and returns the drafts that have not been proposed, held ones too, in order of arrival.
     pub fn take_queue(&mut self) -> Vec<Work<T>> {
-        let queue = self.queue.take_all();
+        let mut queue = self.queue.take_all();
         for work in &queue {
             self.pending.remove(work);
         }
+        queue.extend(self.held.take_all());
+        queue.sort_by_key(|work| work.number);
         queue
     }
 
     /// Returns the arrival time of the first draft that waits because of the volume of earlier ones.
     /// The drafts of the next batch wait only for a sync, which fewer drafts would not shorten.
     pub fn backlog_since(&self) -> Option<Duration> {
-        self.queue.first_left_over().map(|work| work.arrived)
+        let queued = self.queue.first_left_over().map(|work| work.arrived);
+        queued.into_iter().chain(self.held.since()).min()
     }
 
     /// Returns true if no proposed batch is waiting for its responses.

@@ -66,7 +66,7 @@ impl Overrun {
         (self.target() / ALLOWANCE_DIVISOR).max(self.min_allowance)
     }
 
-    /// Returns the bytes above the ceiling. While there are any, messages are refused.
+    /// Returns the bytes above the ceiling. While there are any, messages wait.
     pub fn excess(&self) -> u64 {
         let ceiling = self.target().saturating_add(self.allowance());
         self.bytes.saturating_sub(ceiling)

@@ -12,6 +12,8 @@ pub(super) struct Pending {
     pub(super) topics: Counts,
     /// Those of them that are probes, and so have not been charged for their topic.
     probes: Counts,
+    /// The total of their `Draft::cost`.
+    pub(super) bytes: u64,
     /// The cost of the values that they set.
     pub(super) value_bytes: u64,
 }
@@ -19,6 +21,7 @@ pub(super) struct Pending {
 impl Pending {
     pub(super) fn add<T>(&mut self, Work { draft, probe, .. }: &Work<T>) {
         self.topics.add(&draft.topic);
+        self.bytes += draft.cost();
         if probe.is_some() {
             self.probes.add(&draft.topic);
         } else {
@@ -29,6 +32,7 @@ impl Pending {
     /// Takes a draft out. One that was queued before its shard was ready has never been added.
     pub(super) fn remove<T>(&mut self, Work { draft, probe, .. }: &Work<T>) {
         self.topics.remove(&draft.topic);
+        self.bytes = self.bytes.saturating_sub(draft.cost());
         if probe.is_some() {
             self.probes.remove(&draft.topic);
         } else {
@@ -44,7 +48,7 @@ impl Pending {
     pub(super) fn clear(&mut self) {
         self.probes.clear();
         self.topics.clear();
-        self.value_bytes = 0;
+        (self.bytes, self.value_bytes) = (0, 0);
     }
 }
 

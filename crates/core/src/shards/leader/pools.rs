@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::overrun::Overrun;
 use super::protected::Protected;
 use super::refusals;
-use crate::fair::{Crowded, Fill, Pool, Reserve, Tenants, Usage};
+use crate::fair::{Crowded, Fill, Pool, Reserve, Tenants, Traffic, Usage};
 use crate::level::{ENDS, FAIR_POOLS};
 use crate::message::Draft;
 use crate::name::TopicName;
@@ -46,6 +46,8 @@ pub struct Bytes {
 pub struct Pools {
     pub protected: Protected,
     pub overrun: Overrun,
+    /// The latest drafts, which show who fills the queue.
+    pub(super) traffic: Traffic,
     tenants: Tenants,
     topics: Reserve,
     keys: Reserve,
@@ -63,6 +65,7 @@ impl Pools {
 
     pub fn set_tenants(&mut self, tenants: Tenants) {
         self.overrun.set_tenants(tenants.clone());
+        self.traffic.set_tenants(tenants.clone());
         self.tenants = tenants;
         self.protected.invalidate();
         self.topics.invalidate();
@@ -75,6 +78,21 @@ impl Pools {
         self.protected.set_share(shares.disk);
         self.overrun.raise_share(shares.disk);
         self.ephemeral_share = Some(shares.ephemeral);
+    }
+
+    /// Returns true if a topic may add a draft of any size to a queue that has `bytes`.
+    pub(super) fn may_queue(&mut self, topic: &TopicName, bytes: u64, limit: u64) -> bool {
+        bytes < limit || bytes - limit < self.traffic.headroom(topic, limit)
+    }
+
+    /// Returns true if the topic gets no room until the files are trimmed.
+    pub(super) fn awaits_trim(&mut self, topic: &TopicName) -> bool {
+        !self.overrun.admit(topic, 0)
+    }
+
+    /// Returns true if the topic gets no protected bytes by an estimate that no count has confirmed.
+    pub(super) fn awaits_count(&mut self, topic: &TopicName) -> bool {
+        !self.protected.is_counted_full() && self.protected.admit(topic, 0, &self.tenants).is_err()
     }
 
     /// Decides whether a durable draft may be proposed. A refusal during apply would come too late to

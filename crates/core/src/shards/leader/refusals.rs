@@ -17,6 +17,9 @@ pub const REPLICAS_DIFFER: &str = "the shard's replicas differ, and it waits for
 pub(crate) const EXCEEDS_SEGMENT: &str =
     "the payload does not fit into the log: set `log.segment` to at least 2 MiB";
 
+const TRIMS_BEHIND: &str =
+    "messages arrive faster than the topic's shard is trimmed to its share of `history.disk`";
+
 /// The leader has no majority, so it may no longer be the leader.
 pub fn no_quorum(replicas_differ: bool) -> Refusal {
     let detail = match replicas_differ {
@@ -59,7 +62,7 @@ pub(super) fn topics_full(crowded: &Crowded) -> Refusal {
 }
 
 /// What `retain_last` protects exceeds the share of `history.disk` of a shard that has no reserve.
-pub fn history_full() -> Refusal {
+pub(super) fn history_full() -> Refusal {
     let detail = "the messages that `retain_last` keeps exceed the shard's share of `history.disk`: raise \
                   that, lower `retain_last`, or delete topics";
     Refusal::for_publish(Code::StorageFull, detail).retry_after(5_000)
@@ -96,16 +99,18 @@ pub fn outbox_ephemeral() -> Refusal {
 }
 
 /// The leader's write buffers are full.
-pub fn buffers_full() -> Refusal {
+pub(super) fn buffers_full() -> Refusal {
     let detail = "messages arrive faster than the topic's leader can write them to its files";
     Refusal::for_publish(Code::Overloaded, detail).retry_after(100)
 }
 
 /// The shard's files have reached their ceiling above its share.
 pub(super) fn trims_behind() -> Refusal {
-    let detail =
-        "messages arrive faster than the topic's shard is trimmed to its share of `history.disk`";
-    Refusal::for_publish(Code::Overloaded, detail).retry_after(1_000)
+    Refusal::for_publish(Code::Overloaded, TRIMS_BEHIND).retry_after(1_000)
+}
+
+pub(super) fn is_trims_behind(refusal: &Refusal) -> bool {
+    refusal.detail == TRIMS_BEHIND
 }
 
 /// The topic's row could not be read in time.

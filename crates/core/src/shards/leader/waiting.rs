@@ -2,7 +2,7 @@
 //!
 //! Requests wait in [`ActiveTopics`](super::ActiveTopics) until a [`Feed`](super::Feed) can serve
 //! their topic, and in [`Handover`](super::Handover) until the leader is known. Drafts that wait
-//! for a batch are in [`Drafts`](super::Drafts).
+//! for room or for a batch are in [`Drafts`](super::Drafts).
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -42,6 +42,8 @@ pub struct Work<T> {
     pub deadline: Duration,
     /// Admission sets this if the draft must not be stored.
     pub probe: Option<Probe>,
+    /// The draft's place in the order of arrival. It is 0 until the first admission sets it.
+    pub number: u64,
 }
 
 impl<T> Work<T> {
@@ -77,8 +79,10 @@ pub struct Standing {
     pub replicas_differ: bool,
     /// True if a majority has free disk space.
     pub has_room: bool,
-    /// Why the shard's history cannot take more messages now, if it cannot.
-    pub history_limit: Option<fn() -> Refusal>,
+    /// True if the protected bytes exceed the share of a shard that has no reserve for them.
+    pub is_history_full: bool,
+    /// True if the node's write buffers must be flushed before they take more messages.
+    pub are_buffers_full: bool,
 }
 
 /// The response to a publisher.

@@ -1,9 +1,12 @@
 //! Tests of drafts at a leader, without a log or publishers.
 
+mod holding;
 mod probes;
 
 use super::*;
 use crate::code::Code;
+use crate::leader::Pools;
+use crate::level::OUTBOUND;
 use crate::position::Position;
 use crate::receipt::Refusal;
 use crate::shard::tests::{World, durable, ephemeral, retain};
@@ -13,7 +16,8 @@ use crate::testing::{aged, keyed, outbox_row};
 const MS: Duration = Duration::from_millis(1);
 const TERM: Term = Term(3);
 const GOOD: Standing = Standing {
-    history_limit: None,
+    is_history_full: false,
+    are_buffers_full: false,
     leads: true,
     has_majority: true,
     replicas_differ: false,
@@ -57,6 +61,7 @@ fn work(nth: u64, bytes: usize, timeout_ms: u32) -> Work<Nth> {
         draft,
         ticket: Nth { nth, held: false },
         probe: None,
+        number: 0,
         arrived: Duration::ZERO,
         deadline: MS * timeout_ms,
     }
@@ -279,13 +284,14 @@ fn a_topic_that_became_ephemeral_waits_for_its_drafts_in_the_log() {
     assert!(take(&mut drafts, "s.score", &world.shard).is_none());
     // No rule changes, but without its own rules the topic is now ephemeral like the others.
     world.delete("s.score").unwrap();
-    let early = take(&mut drafts, "s.score", &world.shard);
-    assert_eq!(response_codes(early), [(1, Some(Code::Overloaded))]);
+    assert!(take(&mut drafts, "s.score", &world.shard).is_none());
+    assert!(drafts.release_held(&GOOD, &mut Pools::default()).is_empty());
     let other = take(&mut drafts, "s.other", &world.shard);
     assert!(matches!(other, Some(Decision::Ephemeral(_))));
     let closed = close(&mut drafts, MS).unwrap().0;
     drafts.record_end(closed.id, placed(1));
     drafts.next_responses(&GOOD).unwrap();
+    assert_eq!(drafts.release_held(&GOOD, &mut Pools::default()).len(), 1);
     let later = take(&mut drafts, "s.score", &world.shard);
     assert!(matches!(later, Some(Decision::Ephemeral(_))));
 }
