@@ -16,6 +16,7 @@ mod encoded;
 mod grpc;
 mod health;
 pub mod mercure;
+mod messages;
 mod middleware;
 mod older_library;
 mod origin_list;

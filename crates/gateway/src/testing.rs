@@ -2,6 +2,7 @@
 
 mod http;
 mod only_node;
+mod refusals;
 mod wait_budget;
 
 use std::ops::Deref;

@@ -141,7 +141,7 @@ export function call(node, method, params, key = API_KEY) {
   return until(`a response to ${method}`, async () => {
     const response = await post(node, method, params, { "X-API-Key": key });
     const text = await response.text();
-    if (response.status === 503) return false;
+    if (response.status === 503 || response.headers.has("retry-after")) return false;
     assert.equal(response.status, 200, text);
     const body = JSON.parse(text);
     return body.error?.code !== 100 && body;

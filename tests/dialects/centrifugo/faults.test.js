@@ -34,7 +34,8 @@ releaseTest("without a quorum every error is temporary, and clients continue whe
     const request = { channel: unique(), data: 1 };
     const [reply, response] = await Promise.all([raw.call("publish", request), post(survivor, "publish", request)]);
     assertHas(reply.error, { code: 100, temporary: true });
-    assert.equal(response.status, 200);
+    // The status is 200 if the message has reached a leader that had not noticed the loss, because it may then be stored.
+    assert.equal(response.status, response.headers.has("retry-after") ? 503 : 200);
     assertHas((await response.json()).error, { code: 100 });
 
     const token = sign({ sub: "anna", channels: [later] });

@@ -11,10 +11,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use fanfare_core::code::Code;
+use fanfare_core::code::{Code, WireCode};
 use fanfare_core::grant::Grants;
 use fanfare_core::limit::BATCH_BYTES;
 use fanfare_core::receipt::Refusal;
+use fanfare_edge::admission::checkpoint;
 use fanfare_edge::auth::{Principal, Validity};
 use fanfare_protocol::json::strip_bom;
 use futures_util::FutureExt as _;
@@ -28,6 +29,7 @@ use super::config::Settings;
 use super::errors::{TOO_MANY_REQUESTS, transport_status};
 use super::reply;
 use crate::call::Call;
+use crate::messages::with_delay;
 use crate::problem::{refusal_response, status_of, unauthenticated};
 use crate::route::{FailedRequest, Route};
 use crate::router::Routes;
@@ -74,6 +76,7 @@ async fn handle(settings: Arc<Settings>, call: Call, body: Body) -> Response {
 
 async fn read(settings: &Settings, call: &Call, body: Body) -> Result<(Principal, Bytes), Refusal> {
     let principal = authenticate(settings, call).await?;
+    checkpoint().await;
     Ok((principal, crate::body::read(call, body, BATCH_BYTES).await?))
 }
 
@@ -90,7 +93,15 @@ impl Backend {
             .begin(estimate_messages(method, body), 0, None)
             .await?;
         let commands = params::commands(method, body)?;
-        let outcomes = sequence::run(self, &commands, stream, begun).await;
+        let outcomes = match sequence::run(self, &commands, stream, begun).await {
+            Ok(outcomes) => outcomes,
+            Err(why) => {
+                let mut response = render_error(&self.call.failed(), &why);
+                // The refusal of each message has been counted already.
+                response.extensions_mut().remove::<WireCode>();
+                return Ok(response);
+            }
+        };
         let body = if method == params::BATCH {
             let replies = commands.iter().zip(outcomes);
             let replies = replies.map(|(command, outcome)| envelope(&command.method, outcome));
@@ -138,8 +149,11 @@ async fn authenticate(settings: &Settings, call: &Call) -> Result<Principal, Ref
             if key.len() < UNGUESSABLE_KEY_BYTES {
                 edge.limiter().check(edge.deps().clock.now(), &client)?;
             }
-            edge.access()
-                .principal(None, Grants::open().into(), Validity::default(), client)
+            let grants = Grants::open().into();
+            let principal = edge
+                .access()
+                .principal(None, grants, Validity::default(), client)?;
+            Ok(principal.as_backend("the Centrifugo API key"))
         }
         (Some(key), _) => {
             let native = edge.authenticate(Some(key), client).await;
@@ -212,10 +226,12 @@ fn wants_status(headers: &HeaderMap) -> bool {
     mode.is_some_and(|mode| mode.as_bytes().eq_ignore_ascii_case(b"transport"))
 }
 
-/// Renders the refusal of a whole request. Many backends take the status 200 for a success.
+/// Renders the refusal of a whole request. Many backends take the status 200 for a success, and
+/// cent.js ignores the status and looks only for `error`.
 fn render_error(request: &FailedRequest<'_>, why: &Refusal) -> Response {
+    let why = &with_delay(why.clone());
     let error = reply::Error::from(why.clone());
-    let body = if request.headers.is_some_and(wants_status) {
+    let mut body = if request.headers.is_some_and(wants_status) {
         to_json(&error)
     } else if why.code == Code::Overloaded {
         // Centrifugo's error cannot say that nothing was stored, or when to try again.
@@ -224,6 +240,9 @@ fn render_error(request: &FailedRequest<'_>, why: &Refusal) -> Response {
     } else {
         to_json(&member("error", &error))
     };
+    // A pipeline of cent.js ignores `error` too. It fails only on a line that is not JSON, such as the
+    // empty one after this line feed.
+    body.push(b'\n');
     refusal_response(why, respond(status_of(why), body))
 }
 

@@ -5,6 +5,7 @@ mod channels;
 mod client;
 mod proxies;
 mod refresh;
+mod refusals;
 mod restrictions;
 mod single_connection;
 mod uni_sse;

@@ -83,7 +83,8 @@ pub(super) fn render(request: &FailedRequest<'_>, refusal: &Refusal) -> Response
     if request.method == Method::POST && refusal.outcome == Outcome::None {
         refusal = refusal.as_publish();
     }
-    match refusal.code == Code::Internal {
+    // The status 503 asks for a repeat, which could store an update twice.
+    match refusal.code == Code::Internal && refusal.outcome != Outcome::Unknown {
         true => with_status(&refusal, StatusCode::SERVICE_UNAVAILABLE, request.id),
         false => problem(&refusal, request.id),
     }

@@ -66,11 +66,12 @@ impl Log {
         }]
     }
 
-    /// Stores an update. It has no author, so that a retry with another token is still a duplicate.
+    /// Stores an update. `writer` comes from [`principal`](Self::principal), so the update has no author,
+    /// and a retry with another token is still a duplicate.
     pub(super) async fn append(
         &self,
         edge: &Edge,
-        client: Client,
+        writer: &Principal,
         content: Content,
         key: Option<&[u8]>,
     ) -> Result<Position, Refusal> {
@@ -83,8 +84,7 @@ impl Log {
             ack: Ack::Committed,
             expect: None,
         };
-        let principal = self.principal(edge, client)?;
-        let receipt = edge.publish(&principal, draft, PUBLISH_TIMEOUT).await?;
+        let receipt = edge.publish(writer, draft, PUBLISH_TIMEOUT).await?;
         receipt
             .position
             .ok_or_else(|| Refusal::new(Code::Internal, "the update has no position"))

@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
+use fanfare_edge::admission::checkpoint;
 use fanfare_edge::auth::Principal;
 use fanfare_protocol::header::idempotency_key;
 use percent_encoding::percent_decode_str;
@@ -25,9 +26,8 @@ use crate::call::Call;
 
 pub(super) async fn publish(hub: &Hub, call: &Call, body: Body) -> Result<Response, Failure> {
     let (principal, scope) = call.count_if_refused(authenticate_publisher(hub, call))?;
-    if header_token(call)?.is_none() {
-        call.count()?;
-    }
+    let writer = writer(hub, call, principal)?;
+    checkpoint().await;
     let max = call.gateway().max_payload(&hub.log.topic);
     // Percent-encoding can triple the size of an update.
     let form = body::read(call, body, 3 * max + 1_024).await?;
@@ -41,14 +41,25 @@ pub(super) async fn publish(hub: &Hub, call: &Call, body: Body) -> Result<Respon
     let derived = derives.then(|| digest(&SHA256, &content.payload));
     let key = given.as_ref().map(|key| &key.as_bytes()[..]);
     let key = key.or(derived.as_ref().map(AsRef::as_ref));
-    let at = hub
-        .log
-        .append(call.edge(), principal.client, content, key)
-        .await?;
+    let at = hub.log.append(call.edge(), &writer, content, key).await?;
     Ok(update
         .id
         .map_or_else(|| id_of(at), Cow::into_owned)
         .into_response())
+}
+
+/// Returns the principal that stores a publisher's update. A request without `Authorization` comes from
+/// a page, and counts against its address.
+fn writer(hub: &Hub, call: &Call, publisher: Principal) -> Result<Principal, Failure> {
+    let writer = hub.log.principal(call.edge(), publisher.client)?;
+    if header_token(call)?.is_none() {
+        call.count()?;
+        return Ok(writer);
+    }
+    Ok(match &publisher.rights.subject {
+        Some(subject) => writer.as_backend(&format!("Mercure publisher {subject}")),
+        None => writer.as_backend("the Mercure publishers"),
+    })
 }
 
 /// Subscribers' tokens are often signed with the same secret, and must not pass for a backend's.

@@ -139,7 +139,7 @@ impl Announcer for Events {
             self.0
                 .append(
                     edge,
-                    Client::default(),
+                    &self.0.principal(edge, Client::default())?,
                     update.encode(fanfare_core::limit::PAYLOAD)?,
                     Some(key.as_bytes()),
                 )

@@ -289,3 +289,19 @@ async fn a_token_expires_whatever_the_letter_case_of_its_claim() {
     assert_eq!(fixture.send(request, "topic=a").await.status, 401);
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_an_update_that_was_not_stored_gets_503() {
+    let fixture = with_publishers(Fixture::start().await, false);
+    assert_eq!(fixture.send(signed("publish"), "topic=a").await.status, 200);
+    for (code, status) in [
+        (Code::Overloaded, 503),
+        (Code::OutcomeUnknown, 504),
+        (Code::Internal, 500),
+    ] {
+        fixture.refuse_with(code);
+        let response = fixture.send(signed("publish"), "topic=a&topic=b").await;
+        assert_eq!(response.status, status);
+    }
+    fixture.close().await;
+}

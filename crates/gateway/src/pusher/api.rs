@@ -13,6 +13,7 @@ use bytes::Bytes;
 use fanfare_core::code::Code;
 use fanfare_core::limit::BATCH_BYTES;
 use fanfare_core::receipt::Refusal;
+use fanfare_edge::admission::checkpoint;
 use fanfare_edge::auth::{Principal, Validity};
 use http::{StatusCode, header};
 use serde_json::{Value, json};
@@ -38,6 +39,22 @@ struct Request {
     principal: Principal,
     query: Query,
     body: Bytes,
+}
+
+/// The reason why a request has failed.
+enum Failure {
+    Refused(Refusal),
+    /// Some events were stored, and others were not or may not have been.
+    Partial {
+        why: Refusal,
+        stored: Vec<Value>,
+    },
+}
+
+impl From<Refusal> for Failure {
+    fn from(why: Refusal) -> Self {
+        Self::Refused(why)
+    }
 }
 
 pub(super) fn add_routes(routes: &mut Routes, prefix: &str, apps: Apps) {
@@ -66,9 +83,10 @@ struct Api<'a> {
 }
 
 impl Api<'_> {
-    fn add<F>(&mut self, methods: &'static str, path: &'static str, handler: fn(Request) -> F)
+    fn add<F, E>(&mut self, methods: &'static str, path: &'static str, handler: fn(Request) -> F)
     where
-        F: Future<Output = Result<Value, Refusal>> + Send + 'static,
+        F: Future<Output = Result<Value, E>> + Send + 'static,
+        E: Into<Failure> + 'static,
     {
         let route = Route {
             origins: OriginRule::Any,
@@ -82,7 +100,11 @@ impl Api<'_> {
                 let (apps, prefix) = (apps.clone(), prefix.clone());
                 async move {
                     let request = Request::authenticate(&apps, &prefix, call, body).await?;
-                    Ok(respond(StatusCode::OK, &handler(request).await?))
+                    match handler(request).await.map_err(E::into) {
+                        Ok(body) => Ok(respond(StatusCode::OK, &body)),
+                        Err(Failure::Refused(why)) => Err(why.into()),
+                        Err(Failure::Partial { why, stored }) => Ok(render_partial(&why, stored)),
+                    }
                 }
             },
         );
@@ -97,13 +119,15 @@ impl Request {
         body: Body,
     ) -> Result<Self, Refusal> {
         let query = Query::parse(call.query());
-        let (app, body) =
-            call.count_if_refused(read_signed(apps, prefix, &call, &query, body).await)?;
+        let app = call.count_if_refused(signer(apps, prefix, &call, &query))?;
         let (grants, client) = (app.backend_grants.clone(), call.client.clone());
-        let principal =
-            call.edge()
-                .access()
-                .principal(None, grants, Validity::default(), client)?;
+        let access = call.edge().access();
+        let principal = access.principal(None, grants, Validity::default(), client)?;
+        let principal = principal.as_backend(&format!("Pusher app {}", app.id()));
+        checkpoint().await;
+        let body = crate::body::read(&call, body, BATCH_BYTES).await;
+        let verified = body.and_then(|body| query.verify_body(&body).map(|()| body));
+        let body = call.count_if_refused(verified)?;
         Ok(Self {
             app,
             call,
@@ -118,22 +142,19 @@ impl Request {
     }
 }
 
-/// Returns the app that has signed a request, and the body.
-async fn read_signed(
+/// Returns the app that has signed a request. The signature covers the body's digest, so it can be
+/// verified before the body is read.
+fn signer(
     apps: &[Arc<App>],
     prefix: &str,
     call: &Call,
     query: &Query,
-    body: Body,
-) -> Result<(Arc<App>, Bytes), Refusal> {
+) -> Result<Arc<App>, Refusal> {
     let id = call.param("app");
     let unknown = || Refusal::new(Code::NoRoute, "no app has this id: check `pusher.app_id`");
     let app = apps.iter().find(|app| app.id() == id).ok_or_else(unknown)?;
-    // The signature covers the body's digest, so it can be verified before the body is read.
     query.verify(app, prefix, call)?;
-    let body = crate::body::read(call, body, BATCH_BYTES).await?;
-    query.verify_body(&body)?;
-    Ok((Arc::clone(app), body))
+    Ok(Arc::clone(app))
 }
 
 async fn connections(request: Request) -> Result<Value, Refusal> {
@@ -151,9 +172,24 @@ async fn terminate(request: Request) -> Result<Value, Refusal> {
     Ok(json!({}))
 }
 
+fn error_body(refusal: &Refusal) -> Value {
+    json!({"error": refusal.detail, "code": refusal.wire_code().as_str()})
+}
+
 fn render_error(_: &FailedRequest<'_>, refusal: &Refusal) -> Response {
-    let body = json!({"error": refusal.detail, "code": refusal.wire_code().as_str()});
-    refusal_response(refusal, respond(status(refusal), &body))
+    refusal_response(refusal, respond(status(refusal), &error_body(refusal)))
+}
+
+/// Renders the failure of a request that must not be repeated. SDKs raise an error for the status 424,
+/// and unlike 429 and 5xx it is in no proxy's list of statuses to retry.
+fn render_partial(why: &Refusal, stored: Vec<Value>) -> Response {
+    let mut body = error_body(why);
+    body["stored"] = stored.into();
+    let status = match why.is_retryable() {
+        true => StatusCode::FAILED_DEPENDENCY,
+        false => status(why),
+    };
+    refusal_response(why, respond(status, &body))
 }
 
 fn respond(status: StatusCode, body: &Value) -> Response {

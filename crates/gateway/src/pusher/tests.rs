@@ -1,6 +1,7 @@
 //! Tests of the adapter against a fake cluster. Those with real clients are in `tests/dialects`.
 
 mod client;
+mod refusals;
 mod settings;
 
 use std::sync::Arc;

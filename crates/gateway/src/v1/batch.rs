@@ -12,9 +12,10 @@ use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use fanfare_core::code::Code;
+use fanfare_core::message::Draft;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::auth::Principal;
-use fanfare_edge::publish::{Begun, PublishStream, Published};
+use fanfare_edge::publish::{Begun, PublishStream, Published, SMALL_BODY};
 use fanfare_edge::{Edge, Metrics};
 use fanfare_protocol::json::{draft, explain_bad_ndjson, strip_bom};
 use fanfare_protocol::limit::Limits;
@@ -24,7 +25,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream;
 use http::header;
 use http_body_util::BodyExt as _;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::publish::{content_length, reject_encoding, route, with_outcome};
 use crate::call::Call;
@@ -67,14 +68,23 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     let (lines, responses) = mpsc::channel(limits.batch_lines.saturating_add(1));
     let edge = call.edge();
     let stream = edge.publish_stream(&principal);
-    let bytes = content_length(&call.headers).unwrap_or(UNKNOWN_BYTES);
+    let length = content_length(&call.headers);
+    let bytes = length.unwrap_or(UNKNOWN_BYTES);
+    stream.limit_wait(timeout);
     let begun = stream.begin(bytes / LINE_BYTES, bytes, None).await?;
+    // A small batch is admitted with its first message. A page gets that refusal in each line, because
+    // older versions of the JavaScript library end their subscriptions after an error status.
+    let is_small = length.is_some_and(|length| length <= SMALL_BODY);
+    let wants_status = is_small && !call.headers.contains_key(header::ORIGIN);
+    let (refuse_all, refused) = wants_status.then(oneshot::channel).unzip();
     let reader = Reader {
+        refuse_all,
         edge: edge.clone(),
         stream,
         principal,
         limits,
         timeout,
+        since: edge.deps().clock.now(),
         count: 0,
         lines,
     };
@@ -82,6 +92,11 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         .tracker
         .without_panic_handler()
         .spawn(edge.deps().admission.task(reader.run(body, begun)));
+    if let Some(refused) = refused
+        && let Ok(why) = refused.await
+    {
+        return Err(why.into());
+    }
     let metrics = edge.deps().metrics.clone();
     let headers = [
         (header::CONTENT_TYPE, NDJSON),
@@ -123,12 +138,16 @@ struct Reader {
     principal: Principal,
     limits: Limits,
     timeout: Duration,
+    /// When the upload began.
+    since: Duration,
     /// The number of lines so far.
     count: usize,
     lines: mpsc::Sender<Line>,
+    /// Refuses the whole request. The response begins once this is dropped.
+    refuse_all: Option<oneshot::Sender<Refusal>>,
 }
 
-/// Reading must stop, because a limit was exceeded or the response was dropped.
+/// Reading must stop, because the request was refused, a limit was exceeded or the response was dropped.
 struct Stop;
 
 impl Reader {
@@ -190,17 +209,39 @@ impl Reader {
             self.lines.send(Err(too_large(&max))).await.ok();
             return Err(Stop);
         }
-        let sent = self.submit(line).await;
+        let sent = match draft::of_line(line, &self.limits) {
+            Ok(draft) => self.submit(draft).await?,
+            Err(refusal) => Err(refusal),
+        };
         self.lines.send(sent).await.map_err(|_| Stop)
     }
 
-    async fn submit(&self, line: &[u8]) -> Line {
-        let draft = draft::of_line(line, &self.limits)?;
+    async fn submit(&mut self, draft: Draft) -> Result<Line, Stop> {
+        if self.count == 1 {
+            // The time of the upload does not count as waiting.
+            let upload = self.edge.deps().clock.now().saturating_sub(self.since);
+            self.stream.limit_wait(self.timeout + upload);
+        }
         // Lines are always in order, so that a retried line is not overtaken by later ones of its
         // topic.
-        let room = self.stream.reserve_next(&draft, true).await?;
-        let rights = &self.principal.rights;
-        Ok(self.stream.submit(rights, room, draft, self.timeout, true))
+        let room = self.stream.reserve_next(&draft, true).await;
+        match (room, self.refuse_all.take()) {
+            (Ok(room), _) => {
+                let rights = &self.principal.rights;
+                Ok(Ok(self.stream.submit(
+                    rights,
+                    room,
+                    draft,
+                    self.timeout,
+                    true,
+                )))
+            }
+            (Err(refusal), Some(refuse_all)) => {
+                refuse_all.send(refusal).ok();
+                Err(Stop)
+            }
+            (Err(refusal), None) => Ok(Err(refusal)),
+        }
     }
 }
 

@@ -110,6 +110,14 @@ pub(crate) enum Method {
 }
 
 impl Method {
+    /// Returns true if running the method changes nothing.
+    pub(super) fn only_reads(self) -> bool {
+        matches!(
+            self,
+            Self::History | Self::Presence | Self::PresenceStats | Self::Channels | Self::Info
+        )
+    }
+
     pub(crate) fn by_name(name: &str) -> Option<Self> {
         serde_json::from_value(name.into()).ok()
     }

@@ -86,7 +86,7 @@ async fn the_transport_mode_gives_a_failed_command_a_status_and_no_envelope() {
     }
     fixture.cluster.elect(None);
     let (status, reply) = send("transport", "publish", r#"{"channel":"a","data":1}"#).await;
-    assert_eq!((status, &reply["code"]), (500, &json!(100)));
+    assert_eq!((status, &reply["code"]), (503, &json!(100)));
     fixture.close().await;
 }
 

@@ -10,7 +10,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::pusher::Config;
-use crate::testing::{Fixture, dialect_router, remote_post};
+use crate::testing::{Fixture, HttpResponse, dialect_router, remote_post};
 
 pub(super) fn config(json: Value) -> Config {
     serde_json::from_value(json).unwrap()
@@ -36,6 +36,10 @@ pub(super) fn sign(text: &str) -> String {
 
 /// Publishes a batch, and returns the status.
 pub(super) async fn trigger(fixture: &Fixture, batch: Value) -> u16 {
+    send_batch(fixture, batch).await.status
+}
+
+pub(super) async fn send_batch(fixture: &Fixture, batch: Value) -> HttpResponse {
     let (path, body) = ("/apps/7/batch_events", json!({"batch": batch}).to_string());
     let (now, md5) = (
         fixture.deps.clock.wall_ms() / 1_000,
@@ -44,7 +48,7 @@ pub(super) async fn trigger(fixture: &Fixture, batch: Value) -> u16 {
     let query = format!("auth_key=key&auth_timestamp={now}&auth_version=1.0&body_md5={md5}");
     let signature = sign(&format!("POST\n{path}\n{query}"));
     let request = remote_post(&format!("{path}?{query}&auth_signature={signature}"));
-    fixture.send(request, body).await.status
+    fixture.send(request, body).await
 }
 
 pub(super) struct Client<'a> {

@@ -107,3 +107,44 @@ async fn a_truncated_batch_publishes_no_partial_line() {
     assert_eq!(lines(&response).len(), 1);
     assert_eq!(fixture.cluster.placed("news"), ["whole"]);
 }
+
+/// Sends a batch of one line, with its length.
+async fn send_small(fixture: &Fixture, request: http::request::Builder) -> HttpResponse {
+    let line = r#"{"topic":"news","data":"small"}"#;
+    let request = request.header("Content-Length", line.len());
+    fixture.send(request, line).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_batch_that_is_not_admitted_gets_503_unless_a_page_sent_it() {
+    let fixture = Fixture::start().await;
+    fixture.fill_queue("news").await;
+    let response = send_small(&fixture, batch()).await;
+    assert_eq!(response.status, 503, "{}", response.body);
+    assert_contains(&response.problem(), " not_placed retry_later");
+    let page = batch().header("Origin", "https://edge.example");
+    let response = send_small(&fixture, page).await;
+    assert_eq!(response.status, 200);
+    assert_eq!(lines(&response)[0]["error"]["status"], 503);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_longer_timeout_lets_a_batch_wait_longer() {
+    let fixture = Fixture::start().await;
+    let body = "{\"topic\":\"news\",\"data\":\"large\"}\n".repeat(500);
+    let patient = batch().uri("/v1/publish/batch?timeout=30");
+    let request = fixture.send(patient.header("Content-Length", body.len()), body);
+    assert_eq!(fixture.after_waiting(20_000, request).await.status, 200);
+    assert_eq!(fixture.cluster.placed("news").len(), 500);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_upload_of_a_small_batch_does_not_count_as_waiting() {
+    let fixture = Fixture::start().await;
+    let line = r#"{"topic":"news","data":"slow"}"#;
+    let late = fixture.deps.clock.sleep(Duration::from_secs(8));
+    let body = stream::once(late.map(move |()| Ok::<_, std::io::Error>(line)));
+    let request = batch().header("Content-Length", line.len());
+    fixture.send(request, Body::from_stream(body)).await;
+    assert_eq!(fixture.cluster.placed("news"), ["slow"]);
+}
