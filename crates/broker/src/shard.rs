@@ -122,6 +122,10 @@ impl Actor for ShardActor {
             state.refuse(msg);
             return Ok(());
         }
+        // The requests that arrived during a pause of the process come before the renewed lease.
+        if matches!(msg, Msg::Ask(_) | Msg::Drafts(_) | Msg::Returned(_)) {
+            state.lead.group.wait_for_lease().await;
+        }
         match msg {
             Msg::Ask(request) => state.on_request(request, &me).await,
             Msg::Drafts(works) => state.on_drafts(works, &me).await,
