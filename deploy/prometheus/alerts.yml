@@ -170,7 +170,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is overloaded with {{ $labels.class }} work"
           description: "For minutes, this work has kept waiting or has been refused with `overloaded`. The busiest clients are affected first."
-          do: "`fanfare cluster status` and the node's log say whose work it is. Slow down those clients, or add CPU or nodes."
+          do: "`fanfare cluster status` and the node's log say whose work it is, and which resource it waits for. Slow down those clients, or add that resource."
           section: "A node is overloaded"
 
       # This covers the refusals that FanfareNodeOverloaded does not explain, such as those for lack of memory.

@@ -415,13 +415,13 @@ tests:
             exp_annotations:
               summary: "n1 is overloaded with publish work"
               description: "For minutes, this work has kept waiting or has been refused with `overloaded`. The busiest clients are affected first."
-              do: "`fanfare cluster status` and the node's log say whose work it is. Slow down those clients, or add CPU or nodes."
+              do: "`fanfare cluster status` and the node's log say whose work it is, and which resource it waits for. Slow down those clients, or add that resource."
               section: "A node is overloaded"
           - exp_labels: {severity: ticket, job: fanfare-edge, instance: e1, class: read}
             exp_annotations:
               summary: "e1 is overloaded with read work"
               description: "For minutes, this work has kept waiting or has been refused with `overloaded`. The busiest clients are affected first."
-              do: "`fanfare cluster status` and the node's log say whose work it is. Slow down those clients, or add CPU or nodes."
+              do: "`fanfare cluster status` and the node's log say whose work it is, and which resource it waits for. Slow down those clients, or add that resource."
               section: "A node is overloaded"
       - {eval_time: 22m, alertname: FanfareNodeOverloaded, exp_alerts: []}
       - {eval_time: 9m, alertname: FanfarePublishOverloaded, exp_alerts: []}

@@ -5,16 +5,20 @@
 
 mod current;
 mod places;
+mod saturation;
 mod turns;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use fanfare_core::admission::Class;
-use fanfare_core::admission::{Report, Windows};
+use fanfare_core::admission::{Flow, Report, TenantId, Windows};
+use fanfare_core::fair::Tenants;
+use fanfare_core::grant::{Grants, Rights};
 use fanfare_host::{Clock, Rng};
 use futures_util::future::{BoxFuture, FutureExt as _};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +28,12 @@ pub(crate) use current::{
 pub use current::{checkpoint, on_behalf, set_class, turn_is_over};
 pub(crate) use places::Entering;
 pub use places::{Place, SessionWait, is_refusal};
+pub(crate) use saturation::ask_for_saturation;
 use turns::Scheduler;
+
+/// A credential belongs to the first tenant among this many of its patterns, which bounds the cost of a
+/// request.
+const MAX_PATTERNS: usize = 16;
 
 /// Decides when client work runs. Clones share the same queue.
 #[derive(Clone)]
@@ -39,6 +48,9 @@ struct Shared {
     windows: Mutex<Windows<places::Notifier>>,
     /// Notified when a request begins to wait for a place.
     has_waiters: Notify,
+    /// Notified when the windows want to know the saturation of a node.
+    has_nodes_to_ask: Notify,
+    tenants: RwLock<Tenants>,
 }
 
 impl AdmissionQueue {
@@ -58,6 +70,8 @@ impl AdmissionQueue {
             scheduler: Scheduler::new(),
             windows: Mutex::new(Windows::new(target, publish_bytes)),
             has_waiters: Notify::new(),
+            has_nodes_to_ask: Notify::new(),
+            tenants: RwLock::default(),
         }));
         (queue.clone(), queue.run().boxed())
     }
@@ -70,6 +84,22 @@ impl AdmissionQueue {
             () = self.run_ticks() => {}
         }
         self.0.scheduler.stop(self.0.clock.now());
+    }
+
+    pub(crate) fn set_tenants(&self, tenants: &Tenants) {
+        *self.0.tenants.write() = tenants.clone();
+    }
+
+    /// Returns the tenant whose share the holder of these grants uses, until a topic names another one.
+    pub(crate) fn tenant_of(&self, grants: &Grants) -> TenantId {
+        let tenants = self.0.tenants.read();
+        let mut patterns = grants.own_patterns().take(MAX_PATTERNS);
+        let prefix = patterns.find_map(|pattern| tenants.tenant_of(pattern.as_str()));
+        prefix.map(TenantId::of).unwrap_or_default()
+    }
+
+    pub(crate) fn flow_of(&self, rights: &Rights, address: Option<IpAddr>) -> Flow {
+        Flow::new(rights.subject.as_ref(), address).in_tenant(self.tenant_of(&rights.grants))
     }
 
     /// Describes the time since the previous call.

@@ -11,6 +11,7 @@ pub(crate) mod withdrawals;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::admission::Flow;
 use fanfare_core::code::Code;
 use fanfare_core::credential::KeyDigest;
 use fanfare_core::grant::{Act, Grants, Rights};
@@ -21,6 +22,7 @@ use fanfare_core::view::View;
 use fanfare_host::{Clock, LogThrottle, escape_controls};
 use tokio::sync::watch;
 
+use crate::admission::{self, AdmissionQueue};
 use crate::config::{AuthConfig, EdgeDeps, Tokens};
 use crate::metrics::Metrics;
 use crate::presence::check_level;
@@ -41,6 +43,8 @@ type TrackedKeys = Vec<watch::Receiver<Arc<Keys>>>;
 pub struct Principal {
     pub rights: Rights,
     pub client: Client,
+    /// The flow in which the client's work waits.
+    pub(crate) flow: Flow,
     verified_with: CredentialsVersion,
 }
 
@@ -69,6 +73,7 @@ pub struct Access {
     /// Contains the API keys and the revoked subjects.
     view: watch::Receiver<Arc<View>>,
     clock: Arc<dyn Clock>,
+    admission: AdmissionQueue,
     metrics: Arc<Metrics>,
     refusals: LogThrottle,
     callers: LogThrottle,
@@ -92,6 +97,7 @@ impl Access {
             author: config.author,
             view: deps.view.clone(),
             clock: deps.clock.clone(),
+            admission: deps.admission.clone(),
             metrics: deps.metrics.clone(),
             refusals: LogThrottle::every(Duration::from_secs(1)),
             callers: LogThrottle::every(Duration::from_secs(60)),
@@ -221,8 +227,10 @@ impl Access {
         // The version is read first, so that a change during verification counts as a later one.
         let verified_with = self.credentials_version();
         let rights = self.rights(credential)?;
-        crate::admission::identify(rights.subject.as_ref(), client.address);
+        let flow = self.admission.flow_of(&rights, client.address);
+        admission::identify(&flow);
         Ok(Principal {
+            flow,
             rights,
             client,
             verified_with,
@@ -235,10 +243,13 @@ impl Access {
         credential: Option<&str>,
         client: Client,
     ) -> Result<Principal, Refusal> {
+        let verified_with = self.credentials_version();
+        let rights = self.verified_rights(credential)?;
         let principal = Principal {
-            verified_with: self.credentials_version(),
-            rights: self.verified_rights(credential)?,
+            flow: self.admission.flow_of(&rights, client.address),
+            rights,
             client,
+            verified_with,
         };
         self.check_admin(&principal)?;
         Ok(principal)
@@ -261,6 +272,7 @@ impl Access {
             let why = "the credential must be verified again";
             return Err(Refusal::new(Code::Unauthenticated, why));
         }
+        admission::identify(&principal.flow);
         self.check_still_valid(&principal.rights)
     }
 

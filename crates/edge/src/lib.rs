@@ -112,6 +112,8 @@ impl Edge {
             draining.clone(),
             access.clone(),
         );
+        let asking = admission::ask_for_saturation(deps.clone(), directory.clone());
+        deps.tracker.spawn(asking);
         let limiter = Limiter::new(config.requests, config.trusted_proxies.clone());
         let state = Arc::new(EdgeState {
             trace: trace::Trace::new(&config.trace, &deps),
@@ -287,7 +289,7 @@ impl Edge {
     pub fn publish_stream(&self, principal: &Principal) -> PublishStream {
         self.publisher()
             .stream()
-            .attributed_to(PublisherId::of(principal))
+            .attributed_to(PublisherId::of(principal), principal.flow.clone())
     }
 
     /// Lists the members of a topic.
@@ -411,6 +413,7 @@ impl Edge {
         self.state().presence.set_tenants(tenants);
         self.sessions.common().patterns.set_tenants(tenants);
         self.publisher().set_tenants(tenants);
+        self.deps().admission.set_tenants(tenants);
     }
 
     /// Describes the pools that the clients of this node share. Each is listed once.

@@ -197,10 +197,10 @@ impl StreamState {
 impl PublishStream {
     /// Attributes the stream's messages to a publisher.
     #[must_use]
-    pub(crate) fn attributed_to(mut self, who: PublisherId) -> Self {
+    pub(crate) fn attributed_to(mut self, who: PublisherId, flow: Flow) -> Self {
         let now = self.shared.deps.clock.now();
         self.client = who.client.clone();
-        self.flow = Flow::new(who.subject.as_ref(), who.client.address);
+        self.flow = flow;
         admission::set_class(admission::Class::Publish);
         self.sent = Some(self.shared.publishers.sent_by(now, who));
         self
@@ -357,6 +357,7 @@ impl PublishStream {
         let start = self.limit_wait(timeout);
         let room = self.reserve(&draft).await?;
         let waited = self.shared.deps.clock.now().saturating_sub(start);
+        // A message that has waited must not end with an unknown outcome for lack of time.
         let left = timeout.saturating_sub(waited).max(timeout / 2);
         let published = self.submit(rights, room, draft, left, false);
         if matches!(published.0, State::Waiting(..)) {

@@ -1,4 +1,4 @@
-//! Decides which client work a node does next, and which it refuses (V1 to V4 in docs/contract.md).
+//! Decides which client work a node does next, and which it refuses (V1 to V5 in docs/contract.md).
 //! docs/adr/028-one-admission-queue.md has the alternatives that were tried.
 //!
 //! # Terms
@@ -10,66 +10,76 @@
 //!   Work holds a [`Place`] there until its result arrives. [`Windows`] grants and refuses places.
 //! - A window's *limit* is a *weight*. A message or a read weighs 1, plus 1 for each 4 KiB.
 //! - A *light* flow has little in flight, and may take an *express* place in a full window.
-//! - The *target* is the response time that a window aims at: 100 ms by default. The *baseline* is
-//!   the time of a commit without a queue, and raises the target on slow disks and networks.
+//! - A resource is *saturated* if work waits for it because of other work. A node reports these waits
+//!   as a [`Saturation`], and the longest one names the [`Bottleneck`].
+//! - The *target* is the wait for a saturated resource that a window aims at: 100 ms by default.
 //! - A window adapts its limit after each *round*, which is about one round trip. A *period* is ten
 //!   targets, and a call that gets no response stops counting after one or two periods.
-//! - A publish request is *late* once it has waited for 2.5 targets, and *prompt* before that.
 //!
 //! # Invariants
 //!
 //! - Waiting work is not in the runtime's run queue, so its amount does not delay raft.
-//! - Every queue alternates between flows, however many requests each flow has.
+//! - The window of a node shrinks only while that node or this one reports a saturated resource.
+//! - Every queue alternates between tenants, and then between their flows, however many requests each
+//!   has. The only exception saves a bounded number of publishes from missing their deadlines.
 //! - A waiting request gets exactly one decision, by its deadline, unless it is cancelled.
-//! - A refused request has had no effect.
+//! - A refused request has had no effect, and nothing about it outlasts its flow's queue.
 //!
 //! # Example
 //!
 //! A backend sends 90 batches at once. A few begin, and the others wait unparsed. Their messages
-//! fill the windows of the leaders, which shrink until acks take about as long as the target.
-//! Another user's message takes an express place and waits for no batch. After 2 s the batches that
-//! still wait are refused, and the backend's next ones wait for only 0.25 s.
+//! fill the windows of the leaders, whose CPUs become saturated, so the windows shrink until acks take
+//! about as long as the target. Another user's message takes an express place and waits for no batch.
+//! Only the batches that still wait after 4.5 s are refused.
 //!
-//! A window starts with a limit of 128. If it is full and responses take 200 ms, a limit of 64
-//! would meet the target, and the window goes halfway, to 96. If they take 50 ms, 256 would meet
-//! the target, but a window grows by at most a quarter in a round, to 160.
+//! A window starts with a limit of 128. If it is full and its work waits 200 ms for the CPU, a limit
+//! of 64 would meet the target, and the window goes halfway, to 96. If responses take 200 ms because the
+//! replicas are far apart, the leader reports no wait, and the limit doubles with each such report.
 
-mod baseline;
 mod fair_queue;
 mod flow;
+mod read_sizes;
 mod refusals;
 mod report;
+mod request;
 mod saturation;
 mod session_gate;
 mod turns;
+mod waiters;
 mod window;
 mod windows;
 
 use std::time::Duration;
 
 pub use fair_queue::Ticket;
-pub use flow::Flow;
+pub use flow::{Flow, TenantId};
+pub use read_sizes::ReadKind;
 pub use refusals::{Overloaded, Wait};
 pub use report::{ClassReport, Report};
-pub use saturation::Saturation;
+pub use request::Request;
+pub use saturation::{Bottleneck, Saturation};
 pub use turns::Turns;
 pub use window::{Load, Place, QUANTUM, Response};
-pub use windows::{Entry, Request, Windows};
+pub use windows::{Entry, Windows};
 
 use crate::id::NodeId;
 
-/// Returns the target response time for a cluster with this election timeout.
+/// Returns the target for a cluster with this election timeout.
 ///
-/// The target is a fraction of the timeout, so that several round trips fit into the timeout. An
-/// operator who raises the timeout for distant nodes thereby raises the target too.
+/// The target is a fraction of the timeout, so that a saturated node still makes several round trips
+/// within the timeout.
 pub fn target(election: Duration) -> Duration {
     election / 5
 }
 
+/// Up to this many publishers may be served out of their fair order, so that all are served in time. That
+/// is more than the workers of a bulk job, and fewer than the clients of a flood.
+const BOUNDED_CALLERS: usize = 256;
+
 /// A kind of client work. Classes that have work get equal CPU time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
-    /// New connections, with their TLS handshakes and tokens.
+    /// New connections with their TLS handshakes, and requests whose heads have not been read.
     Handshake,
     Publish,
     /// Requests to subscribe, to join a room, or to read a topic's state or member list.
@@ -121,9 +131,12 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// Returns true if work at this stage is a request to one particular leader or replica.
-    fn is_call(self) -> bool {
-        matches!(self, Self::Publish(_) | Self::Read(_) | Self::Page(_))
+    /// Returns the leader or replica that work at this stage calls.
+    fn node(self) -> Option<NodeId> {
+        match self {
+            Self::Publish(node) | Self::Read(node) | Self::Page(node) => Some(node),
+            Self::Session | Self::Bulk | Self::Leaderless => None,
+        }
     }
 
     pub fn class(self) -> Class {

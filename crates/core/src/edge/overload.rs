@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::admission::{Class, ClassReport, Report};
+use crate::admission::{Bottleneck, Class, ClassReport, Report};
 use crate::id::NodeId;
 
 /// The time between reports, which is short enough to show an overload within seconds.
@@ -92,15 +92,7 @@ impl Overload {
         if classes.is_empty() {
             return None;
         }
-        let slow = Vec::from_iter(self.slow_leaders().map(name_of)).join(", ");
-        let remedy = if slow.is_empty() {
-            "If this lasts, slow down these clients, or add CPU or nodes".to_owned()
-        } else {
-            format!(
-                "Acks from {slow} are slow even with few publishes in flight. If this lasts, check \
-                 the disk and CPU there, or raise `raft.election` if the nodes are far apart"
-            )
-        };
+        let remedy = self.remedy(name_of);
         Some(format!("{REMARK_PREFIX}{classes}{remedy}"))
     }
 
@@ -125,13 +117,46 @@ impl Overload {
         format!("{work} wait up to {delay} ms{refusals}{source}. ")
     }
 
-    fn slow_leaders(&self) -> impl Iterator<Item = NodeId> {
-        let mut counts = BTreeMap::<NodeId, usize>::new();
-        for leader in self.reports.iter().flat_map(|report| &report.slow_leaders) {
-            *counts.entry(*leader).or_default() += 1;
+    /// Returns the bottleneck that the most reports name.
+    fn bottleneck(&self) -> Option<Bottleneck> {
+        let mut counts = BTreeMap::<Bottleneck, usize>::new();
+        for bottleneck in self.reports.iter().flat_map(|report| &report.bottlenecks) {
+            *counts.entry(*bottleneck).or_default() += 1;
         }
-        counts.retain(|_, count| *count >= MIN_REPORTS);
-        counts.into_keys()
+        let most_frequent = counts.into_iter().max_by_key(|(_, count)| *count);
+        most_frequent.map(|(bottleneck, _)| bottleneck)
+    }
+
+    /// Names the resource for which work waits, and what would help.
+    fn remedy(&self, name_of: impl Fn(NodeId) -> String) -> String {
+        let (resource, advice) = match self.bottleneck() {
+            Some(Bottleneck::OwnCpu) => ("this node's CPU".to_owned(), "add CPU or nodes"),
+            Some(Bottleneck::Cpu(node)) => (
+                format!("the CPU of {}", name_of(node)),
+                "add CPU or storage nodes",
+            ),
+            Some(Bottleneck::DiskWrites(node)) => (
+                format!("the rate at which {} can write", name_of(node)),
+                "use disks with more bandwidth, or spread the messages over more topics and nodes",
+            ),
+            Some(Bottleneck::DiskReads(node)) => (
+                format!("the rate at which {} can read from its disk", name_of(node)),
+                "use a faster disk, or raise `history.budget`",
+            ),
+            Some(Bottleneck::Memory(node)) => (
+                format!(
+                    "the memory for requests that await a response from {}",
+                    name_of(node)
+                ),
+                "check the network and the time of a sync. More CPU would not help",
+            ),
+            None => {
+                return "No CPU or disk is known to be saturated. If this lasts, look for a node \
+                        that does not respond, or a shard without a leader"
+                    .to_owned();
+            }
+        };
+        format!("The limit is {resource}. If this lasts, slow down these clients, or {advice}")
     }
 }
 
@@ -141,8 +166,7 @@ fn congested(reports: &VecDeque<Report>, at: usize) -> impl Iterator<Item = &Cla
     reports.iter().filter_map(move |report| {
         let class = &report.classes[at];
         let is_late = class.waiting > 0 && class.delay > report.target;
-        let is_held = matches!(Class::ALL[at], Class::Publish) && !report.slow_leaders.is_empty();
-        (is_late || is_held || class.refused > 0).then_some(class)
+        (is_late || class.refused > 0).then_some(class)
     })
 }
 

@@ -6,7 +6,6 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -31,6 +30,8 @@ pub(super) struct Label {
     pub(super) waited_ms: u32,
     /// When the task's session arrived, if it has not asked for anything yet.
     pub(super) unpaced_since: Option<Duration>,
+    /// The other end of the task's connection, if the task serves a whole connection.
+    pub(super) peer: Option<IpAddr>,
     /// The task's queue, and the time at which its turn began. `None` if it needs no turns.
     pub(super) turn: Option<(AdmissionQueue, Duration)>,
 }
@@ -43,6 +44,7 @@ impl Label {
             urgent_turns: 0,
             waited_ms: 0,
             unpaced_since: None,
+            peer: None,
             turn: None,
         }
     }
@@ -124,15 +126,23 @@ pub fn set_class(class: Class) {
 }
 
 /// Records whom the current task serves, which ends its handshake.
-pub(crate) fn identify(subject: Option<&Arc<str>>, address: Option<IpAddr>) {
+pub(crate) fn identify(flow: &Flow) {
     with(|label| {
-        let flow = Flow::new(subject, address);
         if label.class == Class::Handshake {
             (label.class, label.urgent_turns) = (Class::Read, 0);
         }
-        if !label.flow.has_client_of(&flow) {
-            label.flow = flow;
+        if !label.flow.has_client_of(flow) {
+            label.flow = flow.clone();
         }
+    });
+}
+
+/// Forgets whom a connection's task has served. On a proxy's connection, the next request may be any
+/// client's.
+pub(super) fn end_request() {
+    with(|label| {
+        (label.class, label.flow) = (Class::Handshake, Flow::new(None, label.peer));
+        (label.urgent_turns, label.waited_ms, label.unpaced_since) = (0, 0, None);
     });
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fanfare_core::admission::{
-    self, Class, Entry, Flow, Load, Overloaded, Request, Response, Stage, Ticket, Wait,
+    self, Class, Entry, Flow, Load, Overloaded, ReadKind, Request, Response, Stage, Ticket, Wait,
 };
 use fanfare_core::code::Code;
 use fanfare_core::id::NodeId;
@@ -36,25 +36,22 @@ pub struct Place {
 }
 
 impl Place {
-    /// Frees the place of work whose response time adapts the window.
-    pub fn finish(self) {
-        self.finish_read(false);
-    }
-
-    /// Like [`finish`](Self::finish). `is_confirmed` is true if a majority has confirmed the leader.
-    pub(crate) fn finish_read(self, is_confirmed: bool) {
-        let now = self.queue.0.clock.now();
+    /// Frees the place of a read that has its response. `read` is the kind and the size of the result,
+    /// if the read has succeeded.
+    pub(crate) fn finish_read(mut self, read: Option<(ReadKind, u64)>) {
         // The wait for a turn is not the fault of the node that has responded.
-        self.finish_at(current::arrival(now), is_confirmed);
+        self.finish(current::arrival(self.queue.0.clock.now()), read);
     }
 
-    pub(crate) fn finish_at(mut self, now: Duration, needed_majority: bool) {
+    /// Frees the place of a publish that got its response at `now`.
+    pub(crate) fn finish_at(mut self, now: Duration) {
+        self.finish(now, None);
+    }
+
+    fn finish(&mut self, now: Duration, read: Option<(ReadKind, u64)>) {
         if let Some(held) = self.held.take() {
             let sent = self.since;
-            let response = Some(Response {
-                sent,
-                needed_majority,
-            });
+            let response = Some(Response { sent, read });
             self.queue
                 .change(|windows| windows.leave(now, held, response));
         }
@@ -91,7 +88,8 @@ pub(crate) struct Waiting {
     queue: AdmissionQueue,
     stage: Stage,
     ticket: Ticket,
-    load: Load,
+    /// The part of a granted place that a publish keeps.
+    load: Option<Load>,
     decision: oneshot::Receiver<Result<Place, Overloaded>>,
 }
 
@@ -105,8 +103,8 @@ impl Waiting {
         };
         let mut place = decision.map_err(|why| self.queue.refusal(why))?;
         place.since = shared.clock.now();
-        if let Some(held) = &mut place.held {
-            shared.windows.lock().reduce(held, self.load);
+        if let (Some(held), Some(load)) = (&mut place.held, self.load) {
+            shared.windows.lock().reduce(held, load);
         }
         Ok(place)
     }
@@ -121,14 +119,17 @@ impl Drop for Waiting {
 }
 
 impl AdmissionQueue {
-    /// Waits for a place for a request to a node: for a page if the class is [`Class::CatchUp`].
-    pub async fn read(&self, class: Class, node: NodeId) -> Result<Place, Refusal> {
+    /// Waits for a place for a request to a node: for any replica if the class is [`Class::CatchUp`].
+    pub async fn read(&self, class: Class, kind: ReadKind, node: NodeId) -> Result<Place, Refusal> {
         let stage = match class == Class::CatchUp {
             true => Stage::Page(node),
             false => Stage::Read(node),
         };
         let (now, flow) = (self.0.clock.now(), current::flow());
-        let request = Request::new(stage, &flow, Wait::Long, now);
+        let request = Request {
+            read: Some(kind),
+            ..Request::new(stage, &flow, Wait::Read, now)
+        };
         let place = self.enter(now, &request)?.place().await?;
         current::make_urgent();
         Ok(place)
@@ -148,7 +149,10 @@ impl AdmissionQueue {
         let now = self.0.clock.now();
         let since = current::arrival(now);
         current::replace_unpaced(Some(since));
-        self.pace_session(now, &Request::new(Stage::Session, flow, Wait::Long, since))
+        self.pace_session(
+            now,
+            &Request::new(Stage::Session, flow, Wait::Session, since),
+        )
     }
 
     /// Returns the wait of a session's request, if that is the first of a new session. A whole storm
@@ -190,7 +194,7 @@ impl AdmissionQueue {
                     queue: self.clone(),
                     stage: request.stage,
                     ticket,
-                    load: request.load,
+                    load: request.read.is_none().then_some(request.load),
                     decision: receiver.expect("a request that waits has a notifier"),
                 }))
             }
@@ -210,10 +214,13 @@ impl AdmissionQueue {
     }
 
     /// Changes the windows, and delivers the decisions that follow.
-    fn change<T>(&self, act: impl FnOnce(&mut Windows) -> T) -> T {
+    pub(super) fn change<T>(&self, act: impl FnOnce(&mut Windows) -> T) -> T {
         let mut windows = self.0.windows.lock();
         let result = act(&mut windows);
         let decisions = windows.take_decisions();
+        if windows.has_nodes_to_ask() {
+            self.0.has_nodes_to_ask.notify_one();
+        }
         // A place that nobody receives is dropped, which takes the lock again.
         drop(windows);
         for (notifier, decision) in decisions {

@@ -62,7 +62,7 @@ impl Node {
             }
         };
         let spawn = async {
-            identify(Some(&subject.into()), None);
+            identify(&Flow::new(Some(&subject.into()), None));
             Some(self.tasks.spawn(self.queue.task(work)))
         };
         as_reader(spawn).unwrap()
@@ -100,7 +100,7 @@ async fn new_sessions_behind_a_proxy_do_not_wait_for_the_reads_of_all_users() {
         node.client(&format!("user{user}"));
     }
     let upgrade = async {
-        identify(None, Some([127, 0, 0, 1].into()));
+        identify(&Flow::new(None, Some([127, 0, 0, 1].into())));
         assert!(node.queue.session_wait(&current::flow()).is_none());
         Vec::from_iter((0..20).map(|_| node.tasks.spawn(node.queue.task(async {}))))
     };
@@ -108,6 +108,27 @@ async fn new_sessions_behind_a_proxy_do_not_wait_for_the_reads_of_all_users() {
         first_turn.await.unwrap();
     }
     assert!(node.steps.wall_ms() < 250, "{}", node.steps.wall_ms());
+}
+
+#[tokio::test]
+async fn a_request_does_not_wait_in_the_flow_of_the_previous_one_on_its_connection() {
+    let node = Node::start();
+    let (tasks, steps) = (node.queue.client_tasks(), node.steps.clone());
+    let (send_head, head) = tokio::sync::oneshot::channel();
+    let origin = fanfare_host::TaskOrigin::Connection([127, 0, 0, 1].into());
+    let hooks = tasks.clone();
+    let connection = async move {
+        identify(&Flow::new(Some(&"noisy".into()), None));
+        hooks.end_request();
+        let sent: u64 = head.await.unwrap();
+        assert!(steps.wall_ms() < sent + 100, "{}", steps.wall_ms() - sent);
+    };
+    let connection = node.tasks.spawn(tasks.wrap(origin, connection.boxed()));
+    yield_now().await;
+    node.flood();
+    node.client("quiet").await.unwrap();
+    send_head.send(node.steps.wall_ms()).unwrap();
+    connection.await.unwrap();
 }
 
 #[tokio::test]

@@ -139,11 +139,12 @@ impl AdmissionQueue {
     /// Returns [`task`](Self::task) in the form that the HTTP and gRPC servers take.
     pub fn client_tasks(&self) -> ClientTasks {
         let queue = self.clone();
-        ClientTasks::new(move |origin, work| {
+        let tasks = ClientTasks::new(move |origin, work| {
             let label = match origin {
-                TaskOrigin::Connection(from) => {
-                    Label::new(Class::Handshake, Flow::new(None, Some(from)))
-                }
+                TaskOrigin::Connection(from) => Label {
+                    peer: Some(from),
+                    ..Label::new(Class::Handshake, Flow::new(None, Some(from)))
+                },
                 TaskOrigin::Stream => {
                     // The connection's task only moves bytes from now on, possibly for many users.
                     current::set_class(Class::Live);
@@ -152,7 +153,8 @@ impl AdmissionQueue {
                 TaskOrigin::Spawner => Label::inherited(),
             };
             queue.labelled(label, work).boxed()
-        })
+        });
+        tasks.on_request_end(current::end_request)
     }
 
     fn labelled<T>(&self, mut label: Label, work: BoxFuture<'static, T>) -> ClientTask<T> {
@@ -254,8 +256,9 @@ impl<T> Future for ClientTask<T> {
         let took = shared.clock.now().saturating_sub(began);
         this.has_run = true;
         shared.scheduler.credit.fetch_sub(nanos(took), Relaxed);
-        if let Some(parked) = parked {
-            shared.scheduler.turns().on_turn(parked.class, took);
+        if let (Some(parked), Some(label)) = (parked, &this.label) {
+            let owner = (label.class, &label.flow);
+            shared.scheduler.turns().on_turn(parked.class, owner, took);
         }
         polled
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::admission::Flow;
 use fanfare_core::code::Code;
 use fanfare_core::credential::check_subject;
 use fanfare_core::grant::{Grants, Rights, SigningKeyId};
@@ -22,6 +23,14 @@ impl Principal {
     #[must_use]
     pub fn with_grace(mut self, grace: Duration) -> Self {
         self.rights.expires_ms = Validity::from(&self.rights).with_grace(grace).expires_ms;
+        self
+    }
+
+    /// Makes the holders of a dialect's shared secret one backend, which `cluster status` calls `name`.
+    #[must_use]
+    pub fn as_backend(mut self, name: &str) -> Self {
+        self.flow = Flow::of_secret(name).in_tenant(self.flow.tenant());
+        crate::admission::identify(&self.flow);
         self
     }
 }
@@ -57,8 +66,9 @@ impl Access {
         }
         self.check_not_held()?;
         let subject = subject.map(Arc::from);
-        crate::admission::identify(subject.as_ref(), client.address);
-        self.principal_of(validity.rights(subject, grants), client)
+        let principal = self.principal_of(validity.rights(subject, grants), client)?;
+        crate::admission::identify(&principal.flow);
+        Ok(principal)
     }
 
     pub(crate) fn principal_of(
@@ -69,6 +79,7 @@ impl Access {
         let verified_with = self.credentials_version();
         self.check_still_valid(&rights)?;
         Ok(Principal {
+            flow: self.admission.flow_of(&rights, client.address),
             rights,
             client,
             verified_with,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::admission::Class;
+use fanfare_core::admission::{Class, ReadKind};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::ReadError;
 use fanfare_core::pattern_link::{Baseline, MatchRequest, Matches, ShardPlace};
@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{PatternLease, PatternRelays, not_ready};
 use crate::admission;
-use crate::relay::reading::{READY_TIMEOUT, RESPONSE_TIMEOUT};
+use crate::relay::reading::{READY_TIMEOUT, RESPONSE_TIMEOUT, ReadResult};
 use crate::state::EdgeState;
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -75,7 +75,11 @@ impl PatternLease {
                 };
                 // A refusal by this node's own queue says nothing about the replica.
                 let place = loop {
-                    match deps.admission.read(Class::CatchUp, node).await {
+                    match deps
+                        .admission
+                        .read(Class::CatchUp, ReadKind::Page, node)
+                        .await
+                    {
                         Ok(place) => break place,
                         Err(_) if deps.stop.is_cancelled() => return None,
                         Err(_) => deps.clock.sleep(RETRY_DELAY).await,
@@ -85,7 +89,7 @@ impl PatternLease {
                 let Some(response) = within(&*deps.clock, timeout, call).await else {
                     continue;
                 };
-                place.finish();
+                place.finish_read(response.as_ref().ok().map(ReadResult::size));
                 if let Ok(page) = response {
                     return Some(page);
                 }

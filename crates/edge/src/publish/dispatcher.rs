@@ -321,8 +321,7 @@ impl Dispatcher {
             // A quick refusal says nothing about the leader's queue.
             let counts = result.is_ok() || took >= Publishing::LEADER_SILENCE_TIMEOUT;
             if let Some(place) = waiter.place.take().filter(|_| counts) {
-                let is_commit = |ack: &Receipt| ack.class == Class::Durable && !ack.duplicate;
-                place.finish_at(now, result.as_ref().is_ok_and(is_commit));
+                place.finish_at(now);
             }
         }
         match waiter.as_mut().and_then(|waiter| waiter.reply.take()) {

@@ -55,7 +55,7 @@ impl Begun {
 
     fn leave(&mut self) {
         if let Some((place, clock)) = self.place.take() {
-            place.finish_at(clock.now(), false);
+            place.finish_at(clock.now());
         }
     }
 }
@@ -77,8 +77,8 @@ pub(super) struct Progress {
     is_new_request: bool,
     /// When the next message arrived, if it has waited in its transport.
     message_since: Option<Duration>,
-    /// No message waits beyond this time.
-    latest: Option<Duration>,
+    /// The timeout that the client has chosen for its request.
+    timeout: Option<Duration>,
     /// The number of messages that are ready behind the next one.
     backlog: u64,
     /// The weight that the stream may still submit before other waiting streams.
@@ -93,20 +93,21 @@ pub(super) struct Progress {
 impl Progress {
     fn request<'a>(&self, now: Duration, stage: Stage, flow: &'a Flow, load: Load) -> Request<'a> {
         let since = self.since(now);
-        let (wait, from) = match self.is_new_request {
-            true => (Wait::Request, since),
-            false => (Wait::Long, self.message_since.unwrap_or(now)),
+        let wait = match (self.request_since, self.is_new_request) {
+            (Some(_), true) => Wait::Request,
+            (Some(_), false) => Wait::Admitted,
+            (None, _) => Wait::Stream,
         };
-        let latest = if self.overdue > 0 {
-            Some(now)
-        } else {
-            self.latest
-        };
+        let limit = self.timeout.map_or(Wait::Request.limit(), Wait::within);
         Request {
             load,
             backlog: self.backlog,
             has_quantum: self.quantum >= load.weight,
-            deadline: (from + wait.limit()).min(latest.unwrap_or(Duration::MAX)),
+            deadline: if self.overdue > 0 {
+                now
+            } else {
+                since.saturating_add(limit)
+            },
             ..Request::new(stage, flow, wait, since)
         }
     }
@@ -134,7 +135,8 @@ impl Progress {
 
 impl PublishStream {
     /// Declares that the stream is one request, with about this many messages and bytes. A large
-    /// request waits here, before it is parsed. `topic` is one of its topics, if any is known.
+    /// request waits here, before it is parsed, and a small one with its first message. The other messages
+    /// are then not refused for waiting. `topic` is one of the request's topics, if any is known.
     pub async fn begin(
         &self,
         messages: u64,
@@ -174,13 +176,11 @@ impl PublishStream {
         }
     }
 
-    /// Lets the stream's messages wait for at most half of `timeout` from now on. The other half is
-    /// left for storing them, so that waiting does not make their outcome unknown.
-    /// Returns the current time.
+    /// Lets the stream's request wait for most of `timeout`, instead of the default timeout. Returns the
+    /// current time.
     pub fn limit_wait(&self, timeout: Duration) -> Duration {
-        let now = self.shared.deps.clock.now();
-        self.opened.progress.lock().latest = Some(now.saturating_add(timeout / 2));
-        now
+        self.opened.progress.lock().timeout = Some(timeout);
+        self.shared.deps.clock.now()
     }
 
     /// Says how many messages are ready behind the next one, and when that one arrived.
@@ -274,9 +274,14 @@ impl PublishStream {
 
     /// Returns the flow of a message, which also becomes that of the current task.
     fn flow_of(&self, progress: &mut Progress, topic: Option<&TopicName>) -> Flow {
-        let prefix = topic.and_then(|topic| self.shared.traffic.lock().prefix(topic));
+        let mut traffic = self.shared.traffic.lock();
+        let prefix = topic.and_then(|topic| traffic.prefix(topic));
         progress.flow.take_if(|flow| flow.prefix() != prefix);
-        let flow = progress.flow.get_or_insert_with(|| self.flow.under(prefix));
+        let flow = progress.flow.get_or_insert_with(|| match prefix {
+            Some(prefix) => self.flow.under(prefix, traffic.tenants().tenant_of(prefix)),
+            None => self.flow.clone(),
+        });
+        drop(traffic);
         admission::set_publisher(flow);
         flow.clone()
     }

@@ -6,6 +6,7 @@
 mod pages;
 mod resumes;
 mod seek;
+mod sizes;
 mod values;
 
 use std::future::Future;
@@ -34,6 +35,7 @@ use crate::state::EdgeState;
 pub(crate) use pages::{PageRead, is_unreadable};
 use resumes::{OnDelay, ResumeCalls};
 pub(crate) use resumes::{PendingResume, shared_position};
+pub(crate) use sizes::ReadResult;
 
 /// How long a read waits while no leader is known (protocol section 2).
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -203,7 +205,7 @@ impl Reading {
 
     /// Retries `call` until a node responds or `within` has passed. `call` returns `None` if it did
     /// not reach the node, and may take `extra_wait` longer than usual.
-    async fn call_with_retries<T, F>(
+    async fn call_with_retries<T: ReadResult, F>(
         &self,
         topic: &TopicName,
         leader: bool,
@@ -224,7 +226,7 @@ impl Reading {
                 && let Some(peer) = self.state.directory.peer(node)
             {
                 let queued = clock.now();
-                let place = self.state.deps.admission.read(class, node).await?;
+                let place = self.state.deps.admission.read(class, T::KIND, node).await?;
                 let sent = clock.now();
                 deadline += sent.saturating_sub(queued);
                 // A request that the leader holds back costs nothing meanwhile.
@@ -242,7 +244,8 @@ impl Reading {
                 // A redirect is quick however busy its sender is.
                 let is_redirect = matches!(response, Some(Err(ReadError::Reroute(_))));
                 if let Some(place) = place.filter(|_| !is_redirect) {
-                    place.finish_read(leader && matches!(response, Some(Ok(_))));
+                    let result = response.as_ref().and_then(|result| result.as_ref().ok());
+                    place.finish_read(result.map(T::size));
                 }
                 match response {
                     Some(Ok(read)) => return Ok(read),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use fanfare_core::admission::{Flow, TenantId};
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::millis;
 use fanfare_core::name::TopicName;
@@ -42,6 +43,8 @@ pub(crate) struct SessionStats {
     /// The authenticated subject, and the session's slot among those of that subject.
     subject: Mutex<Option<Arc<str>>>,
     place: Mutex<SubjectSlot>,
+    /// The tenant whose share of the admission queue the session uses.
+    tenant: Mutex<TenantId>,
     /// The current grants, from which the transport learns how much the client may send.
     pub(super) grants: Mutex<Arc<Grants>>,
     labels: Mutex<Labels>,
@@ -83,6 +86,7 @@ impl SessionStats {
             opened: now,
             subject: Mutex::new(rights.subject.clone()),
             place: Mutex::default(),
+            tenant: Mutex::new(opening.principal.flow.tenant()),
             grants: Mutex::new(Arc::clone(&rights.grants)),
             labels: Mutex::new(Labels {
                 name: opening
@@ -95,7 +99,8 @@ impl SessionStats {
     }
 
     /// Updates the subject, the grants and the expiry.
-    pub(crate) fn set_rights(&self, rights: &Rights) {
+    pub(crate) fn set_rights(&self, deps: &EdgeDeps, rights: &Rights) {
+        *self.tenant.lock() = deps.admission.tenant_of(&rights.grants);
         self.subject.lock().clone_from(&rights.subject);
         self.grants.lock().clone_from(&rights.grants);
         let end = rights.expires_ms.unwrap_or(u64::MAX);
@@ -134,7 +139,12 @@ impl SessionStats {
 
     /// Attributes the current task to the session's user, who may have logged in since it began.
     pub(super) fn claim_task(&self) {
-        crate::admission::identify(self.subject.lock().as_ref(), self.client.address);
+        crate::admission::identify(&self.flow());
+    }
+
+    pub(crate) fn flow(&self) -> Flow {
+        let flow = Flow::new(self.subject.lock().as_ref(), self.client.address);
+        flow.in_tenant(*self.tenant.lock())
     }
 
     /// Returns the identity under which the session's publishes are counted.

@@ -18,8 +18,8 @@ use crate::secs;
 const SHARDS: u32 = 6;
 /// The delay that admission aims at, which is a fifth of `raft.election`.
 const TARGET_DELAY: Duration = Duration::from_millis(100);
-/// A flood's responses may take 0.3 of the publish timeout.
-const RESPONSE_LIMIT: Duration = Duration::from_millis(1_500);
+/// A flood's request may wait for 0.9 of the publish timeout, and then take another 0.3.
+const RESPONSE_LIMIT: Duration = secs(6);
 /// The time that a failover may take, and the recovery after a load.
 const GRACE: Duration = secs(2);
 /// After an outage, a backend offers more than twice the capacity.

@@ -1,136 +1,50 @@
 //! Decides how long work may wait, and when a refused client should retry.
-//!
-//! A flow's publish requests may be late for a limited time, so that a *burst* succeeds. If the flow
-//! stays late for longer, its requests are refused as soon as they become late.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
-use foldhash::fast::FixedState;
-
-use super::flow::FlowId;
-
-/// The longest wait of a publish request. A burst of requests succeeds if the node can process the
-/// whole burst in this time.
-const BURST: Duration = Duration::from_secs(2);
-/// Once a flow has had no late request for this long, its requests may again wait for the whole of
-/// [`BURST`].
-const PROMPT_FOR: Duration = Duration::from_secs(1);
-/// For this long after a refusal, a flow's requests are refused as soon as they become late. The time
-/// covers the longest retry delay, so that the retries do not count as a new burst.
-const REFUSED_FOR: Duration = Duration::from_secs(10);
-/// The most flows with late requests that are tracked. The requests of further flows are not refused
-/// early, and may wait for the whole of [`BURST`].
-const MAX_LATE_FLOWS: usize = 16_384;
-/// A publish request can wait so long for the CPU that it is due to be refused before it is even parsed.
-///
-/// This many such requests of each flow are spared. The number exceeds the connections that a
-/// modest backend opens during one spike of load.
-const FEW_UNREAD: u32 = 64;
+/// The timeout of a publish whose client has not chosen one.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest retry delay. An earlier retry would find the queue just as full.
 const MIN_RETRY_MS: u64 = 250;
 /// The shortest and the longest interval over which retries are spread at random. The client libraries
 /// add their own backoff.
 const RETRY_SPREAD_MS: (u64, u64) = (750, 9_750);
-/// Retries of publishes are spread so that about one arrives in this many milliseconds. Frequent
+/// Retries of publishes are spread so that at most about one arrives in this many milliseconds. Frequent
 /// retries would add to the overload, because refusing a publish costs a third as much as storing it.
 const MS_PER_PUBLISH_RETRY: u64 = 16;
-/// Retries of other work than publish requests are spread so that about one arrives in this many
-/// milliseconds. One core serves reconnecting users at about that rate.
-const MS_PER_OTHER_RETRY: u64 = 4;
 
 /// The kinds of work, by how long they may wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// A publish request that has not submitted any of its messages yet.
+    /// A publish request of which nothing has been admitted yet.
     Request,
-    /// Work that is more expensive to retry, and so may wait longer: a session, a read, or the next
-    /// message of a publish stream or of a partly submitted request.
-    Long,
+    /// A further message of a publish request that has been admitted.
+    Admitted,
+    /// The next message of a WebSocket or a gRPC stream.
+    Stream,
+    Read,
+    Session,
 }
 
 impl Wait {
-    /// Returns the longest wait before a refusal.
-    ///
-    /// The refusal must arrive before the client libraries time out. The libraries allow 5 s for a
-    /// handshake, and 10 s for a publish, of which storing the message may take 5 s.
+    /// Returns the longest wait before a refusal, if the client has not chosen a timeout.
     pub fn limit(self) -> Duration {
         match self {
-            Self::Request => BURST,
-            Self::Long => Duration::from_secs(4),
+            Self::Request | Self::Stream => Self::within(PUBLISH_TIMEOUT),
+            // Refusing a part of a request would make its retry unsafe. Every message in flight ends
+            // within its timeout, so only a node that stores nothing reaches this limit.
+            Self::Admitted => Duration::from_secs(60),
+            // The read itself must also fit into its timeout of 5 s.
+            Self::Read => Duration::from_secs(4),
+            // Clients give up a connection that has not responded for 10 s.
+            Self::Session => Duration::from_secs(9),
         }
     }
-}
 
-/// The flows that have recently had late publish requests. A queue that never drains adds delay but no
-/// throughput, so a flow that stays late is refused before its requests' deadlines.
-#[derive(Debug, Default)]
-pub(super) struct LateFlows(HashMap<FlowId, Late, FixedState>);
-
-#[derive(Debug)]
-struct Late {
-    since: Duration,
-    forget_at: Duration,
-    /// The number of the flow's requests that waited so long for the CPU that they were due to be
-    /// refused before they reached a window. The first [`FEW_UNREAD`] of them are spared.
-    unread: u32,
-}
-
-impl LateFlows {
-    /// Returns true if a publish request that arrived at `since` must be refused, because it is late and
-    /// its flow has had late requests for [`BURST`]. Also records that the flow is late, if it is.
-    ///
-    /// `is_first` is true for the oldest request of a flow that has no work in flight. Such a
-    /// request may wait longer, because only other flows delay it.
-    pub(super) fn refuses(
-        &mut self,
-        now: Duration,
-        target: Duration,
-        (flow, since): (FlowId, Duration),
-        is_first: bool,
-    ) -> bool {
-        // A request counts as late only after 2.5 targets. A full window takes about one target to free
-        // its places, so a shorter wait is normal.
-        let prompt = (target * 5 / 2).max(if is_first { BURST / 2 } else { Duration::ZERO });
-        let is_unknown = || self.0.len() >= MAX_LATE_FLOWS && !self.0.contains_key(&flow);
-        if now < since + prompt || is_unknown() {
-            return false;
-        }
-        let forget_at = now;
-        let late = self.0.entry(flow).or_insert(Late {
-            since,
-            forget_at,
-            unread: 0,
-        });
-        if late.forget_at < now {
-            (late.since, late.unread) = (since, 0);
-        }
-        let refuses = now >= late.since + BURST;
-        let memory = if refuses { REFUSED_FOR } else { PROMPT_FOR };
-        late.forget_at = late.forget_at.max(now + memory);
-        refuses
-    }
-
-    /// Like [`refuses`](Self::refuses), for a request that has waited for the CPU and only now asks for
-    /// a place.
-    ///
-    /// A flow's first [`FEW_UNREAD`] such refusals are waived, because a flow with so few requests has
-    /// not caused the delay.
-    pub(super) fn refuses_unread(
-        &mut self,
-        now: Duration,
-        target: Duration,
-        request: (FlowId, Duration),
-    ) -> bool {
-        self.refuses(now, target, request, false)
-            && self.0.get_mut(&request.0).is_some_and(|late| {
-                late.unread = late.unread.saturating_add(1);
-                late.unread > FEW_UNREAD
-            })
-    }
-
-    pub(super) fn forget_old(&mut self, now: Duration) {
-        self.0.retain(|_, late| now <= late.forget_at);
+    /// Returns the longest wait of a publish with this timeout. The rest of the timeout is several
+    /// times what a window allows for storing a message.
+    pub fn within(timeout: Duration) -> Duration {
+        timeout - timeout / 10
     }
 }
 
@@ -178,11 +92,11 @@ impl Demand {
         self.refused += 1;
         self.unreported += 1;
         let unserved = self.refused + waiting as u64;
-        let interval_ms = match wait {
-            Wait::Request => MS_PER_PUBLISH_RETRY,
-            Wait::Long => MS_PER_OTHER_RETRY,
+        let least_ms = match wait {
+            Wait::Request => unserved * MS_PER_PUBLISH_RETRY,
+            Wait::Admitted | Wait::Stream | Wait::Read | Wait::Session => 0,
         };
-        let needed_ms = (1_000 * unserved / self.admitted.max(1)).max(unserved * interval_ms);
+        let needed_ms = (1_000 * unserved / self.admitted.max(1)).max(least_ms);
         Overloaded {
             spread_ms: needed_ms.clamp(RETRY_SPREAD_MS.0, RETRY_SPREAD_MS.1),
         }

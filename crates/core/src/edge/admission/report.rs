@@ -1,12 +1,12 @@
 //! Tells an operator which classes of work are waiting, and for which clients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Class;
 use super::fair_queue::FairQueue;
 use super::flow::{Flow, FlowId};
-use crate::id::NodeId;
+use super::saturation::Bottleneck;
 
 /// The state of the admission queue, and its events since the previous report.
 #[derive(Clone, Debug, Default)]
@@ -14,8 +14,8 @@ pub struct Report {
     /// One report for each class, in the order of [`Class::ALL`].
     pub classes: [ClassReport; Class::ALL.len()],
     pub target: Duration,
-    /// The leaders for which publishes wait, because even the smallest window misses the target.
-    pub slow_leaders: Vec<NodeId>,
+    /// The resources for which work has waited.
+    pub bottlenecks: BTreeSet<Bottleneck>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ pub struct ClassReport {
 /// Adds up the queues of one class.
 #[derive(Default)]
 pub(super) struct Tally {
-    delay: Duration,
+    pub(super) delay: Duration,
     flows: BTreeMap<FlowId, (Flow, usize)>,
     pub(super) refused: u64,
 }
@@ -42,7 +42,10 @@ impl Tally {
     /// Adds a queue to the totals. `longest_wait` is the longest wait among the items that have left
     /// the queue since the previous report.
     pub(super) fn add<T>(&mut self, now: Duration, queue: &FairQueue<T>, longest_wait: Duration) {
-        self.delay = self.delay.max(longest_wait).max(queue.round_time(now));
+        self.delay = self
+            .delay
+            .max(longest_wait)
+            .max(queue.longest_unserved(now));
         for (flow, count) in queue.flows() {
             let row = self.flows.entry(flow.id());
             row.or_insert_with(|| (flow.clone(), 0)).1 += count;

@@ -4,16 +4,17 @@
 //! pass, and the tasks that do not fit wait in [`Turns`]. Client tasks therefore delay a raft task by
 //! one time budget at most.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::fair_queue::{FairQueue, Ticket};
 use super::report::Tally;
-use super::{Class, Flow};
+use super::{BOUNDED_CALLERS, Class, Flow};
 
 /// The least and the most time that a thread gives client tasks in a pass. Longer passes delay raft
 /// commits, which take dozens of passes. Shorter passes collect fewer messages for each batch.
 const BUDGET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(7));
-/// The assumed length of a turn before any has been measured.
+/// The assumed length of a turn before it has been measured.
 const TYPICAL_TURN: Duration = Duration::from_micros(50);
 /// A turn counts as at least this long, which limits the number of tasks in a pass.
 const SHORTEST_TURN: Duration = Duration::from_micros(10);
@@ -22,6 +23,18 @@ const LONGEST_TURN: Duration = Duration::from_millis(10);
 /// The moving average of a class's turn length covers about this many turns, so that a turn which the
 /// kernel interrupted has little effect.
 const AVERAGED_TURNS: u32 = 64;
+/// A publisher's task that has waited this long may pass other flows. A request needs several turns, and
+/// all of them must fit into its timeout, also if many workers share its flow.
+const LONG_WAIT: Duration = Duration::from_millis(200);
+/// Every this-many-th turn of a publisher goes in fair order, however long others have waited.
+const FAIR_EVERY: u32 = 4;
+/// A batch has one task that reads its lines, and one that writes their results.
+const TASKS_PER_CALLER: usize = 2;
+
+/// Returns the cost of a turn in its class's queue.
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
 
 /// The tasks that wait for a turn. `T` is the handle that wakes a task.
 #[derive(Debug)]
@@ -41,18 +54,37 @@ struct ClassQueue<T> {
     served: Duration,
     average_turn: Duration,
     longest_wait: Duration,
-    /// Some classes take a flow's newest and oldest task alternately. For those, the field says whether
-    /// the newest was taken last. It is `None` for a class that always takes the oldest task.
-    took_newest: Option<bool>,
+    /// The number of tasks that have been taken.
+    taken: u32,
+    /// The waiting tasks of [`Class::Publish`], in the order of [`Ticket::arrival`].
+    arrivals: BTreeMap<(Option<Duration>, u64), Ticket>,
+    class: Class,
 }
 
 impl<T> ClassQueue<T> {
     fn pop(&mut self, now: Duration) -> Option<(Ticket, T)> {
-        self.took_newest = self.took_newest.map(|took| !took);
-        match self.took_newest {
-            Some(true) => self.tasks.pop_newest(now),
-            Some(false) | None => self.tasks.pop(now),
-        }
+        self.taken = self.taken.wrapping_add(1);
+        let (ticket, task) = match self.out_of_turn(now) {
+            Some(ticket) => (ticket, self.tasks.remove(ticket)?),
+            // Behind a proxy all handshakes are one flow. The queue alternates between the flow's oldest
+            // and newest handshake, so that a client that connects after a burst does not wait for the
+            // whole burst.
+            None if self.class == Class::Handshake && self.taken.is_multiple_of(2) => {
+                self.tasks.pop_newest(now)?
+            }
+            None => self.tasks.pop(now)?,
+        };
+        self.arrivals.remove(&ticket.arrival());
+        Some((ticket, task))
+    }
+
+    /// Returns a task that may pass other flows while the waiting callers are few. It has waited long,
+    /// or it is urgent, in which case a window has chosen it and may be holding a place for it.
+    fn out_of_turn(&self, now: Duration) -> Option<Ticket> {
+        let (_, &ticket) = self.arrivals.first_key_value()?;
+        let are_few = self.tasks.len() <= TASKS_PER_CALLER * BOUNDED_CALLERS;
+        let is_due = ticket.since.is_none_or(|since| now >= since + LONG_WAIT);
+        (are_few && is_due && !self.taken.is_multiple_of(FAIR_EVERY)).then_some(ticket)
     }
 }
 
@@ -60,10 +92,9 @@ impl<T> Default for Turns<T> {
     fn default() -> Self {
         Self {
             classes: Class::ALL.map(|class| ClassQueue {
-                // Behind a proxy all handshakes are one flow. The queue alternates between the
-                // flow's oldest and newest handshake, so that a client that connects after a burst
-                // does not wait for the whole burst.
-                took_newest: (class == Class::Handshake).then_some(true),
+                class,
+                taken: 0,
+                arrivals: BTreeMap::new(),
                 tasks: FairQueue::default(),
                 served: Duration::ZERO,
                 average_turn: TYPICAL_TURN,
@@ -103,7 +134,11 @@ impl<T> Turns<T> {
         // save up its idle time, and then starve the other classes.
         queue.served = queue.served.max(self.virtual_time);
         let since = (!is_urgent).then_some(now);
-        queue.tasks.push(now, flow, since, 1, task)
+        let ticket = (queue.tasks).push(now, flow, since, micros(TYPICAL_TURN), task);
+        if class == Class::Publish {
+            queue.arrivals.insert(ticket.arrival(), ticket);
+        }
+        ticket
     }
 
     /// Dequeues and returns the tasks to run in the next pass. Tasks are added until their estimated
@@ -125,20 +160,36 @@ impl<T> Turns<T> {
         tasks
     }
 
-    /// Records how long a task of a pass took.
-    pub fn on_turn(&mut self, class: Class, took: Duration) {
-        let average = &mut self.classes[class as usize].average_turn;
+    /// Records how long a task of a pass took. The task had waited in `class`, and has ended its turn
+    /// as work of `owner`.
+    pub fn on_turn(&mut self, class: Class, owner: (Class, &Flow), took: Duration) {
         let took = took.clamp(SHORTEST_TURN, LONGEST_TURN);
-        *average = (*average * (AVERAGED_TURNS - 1) + took) / AVERAGED_TURNS;
+        let queue = &mut self.classes[class as usize];
+        let assumed = queue.average_turn;
+        queue.average_turn = (assumed * (AVERAGED_TURNS - 1) + took) / AVERAGED_TURNS;
+        // A request waits as a handshake until its head has been read. Its own class pays for that
+        // turn, so that a flood's heads do not pile up before another client's on a shared proxy.
+        // Sessions are excepted, because their reads must keep up with their handshakes.
+        if class == Class::Handshake && !matches!(owner.0, Class::Handshake | Class::Read) {
+            queue.served = queue.served.saturating_sub(assumed);
+            let payer = &mut self.classes[owner.0 as usize];
+            payer.served = payer.served.max(self.virtual_time) + took;
+        }
+        if took > 2 * TYPICAL_TURN {
+            let tasks = &mut self.classes[owner.0 as usize].tasks;
+            tasks.charge(owner.1.id(), micros(took - TYPICAL_TURN));
+        }
     }
 
     pub fn is_waiting(&self, class: Class, ticket: Ticket) -> bool {
-        self.queue(class).contains(ticket)
+        self.queue(class).get(ticket).is_some()
     }
 
     /// Removes a task. Returns `None` if a pass has already taken it.
     pub fn cancel(&mut self, class: Class, ticket: Ticket) -> Option<T> {
-        self.classes[class as usize].tasks.remove(ticket)
+        let queue = &mut self.classes[class as usize];
+        queue.arrivals.remove(&ticket.arrival());
+        queue.tasks.remove(ticket)
     }
 
     pub fn is_empty(&self) -> bool {

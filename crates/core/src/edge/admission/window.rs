@@ -1,12 +1,12 @@
-//! Counts the work in flight at one stage, and adapts its limit to the response time.
+//! Counts the work in flight at one stage, and adapts its limit to the wait for a saturated resource.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use foldhash::fast::FixedState;
 
-use super::baseline::Baseline;
 use super::flow::FlowId;
+use super::read_sizes::ReadKind;
 use super::{Class, Stage};
 use crate::injected::bug;
 
@@ -26,6 +26,9 @@ const INITIAL_LIMIT: u64 = 128;
 /// The highest limit of a window. A leader stops reading an edge's publishes once twice this many
 /// are waiting.
 const MAX_LIMIT: u64 = 4_096;
+/// The bytes that may be in flight to a node beyond those that it has recently served. No node reports
+/// the bandwidth of the network, and a thin link must not get more than it can carry within a timeout.
+const UNPROVEN_BYTES: u64 = 1 << 20;
 /// The weight that a client's publish stream may submit in a row after waiting for a place, so that the
 /// stream's task is not woken for each message.
 pub const QUANTUM: u64 = 64;
@@ -46,6 +49,9 @@ impl Load {
     /// large it is, because it submits only as many messages at a time as the leaders' windows admit.
     pub const MAX_BULK: u64 = 512;
 
+    /// The size of the largest piece of work that may take an express place.
+    pub(super) const LIGHT_BYTES: u64 = LIGHT * BYTES_PER_WEIGHT - 1;
+
     /// Returns the load of one message or read.
     pub fn of(bytes: u64) -> Self {
         let weight = 1 + bytes / BYTES_PER_WEIGHT;
@@ -53,12 +59,12 @@ impl Load {
     }
 }
 
-/// Describes a finished piece of work. The window adapts its limit to the time since `sent`.
+/// Describes a finished piece of work.
 #[derive(Clone, Copy, Debug)]
 pub struct Response {
     pub sent: Duration,
-    /// True if the work has waited for a majority of the replicas.
-    pub needed_majority: bool,
+    /// The size of a read's result, if the read has succeeded.
+    pub read: Option<(ReadKind, u64)>,
 }
 
 /// The part of a window that a piece of work holds. A place must be returned to its window exactly
@@ -66,8 +72,8 @@ pub struct Response {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Place {
     pub(super) stage: Stage,
-    flow: FlowId,
-    load: Load,
+    pub(super) flow: FlowId,
+    pub(super) load: Load,
     period: u64,
     is_express: bool,
 }
@@ -88,10 +94,13 @@ pub(super) struct Window {
     express: u64,
     by_flow: HashMap<FlowId, u64, FixedState>,
     round: Round,
-    baseline: Baseline,
-    /// True if, since the last report, the window was full at [`MIN_LIMIT`] and its responses still
-    /// missed the target.
-    pub(super) was_too_slow: bool,
+    /// The mean response time of the last round.
+    mean: Duration,
+    /// The bytes of all places, however old.
+    all_bytes: u64,
+    /// The bytes that have had a response. A third is forgotten in each period, so the sum covers two
+    /// to three periods.
+    served_bytes: u64,
 }
 
 /// The responses since the limit was last adapted.
@@ -124,8 +133,9 @@ impl Window {
             express: 0,
             by_flow: HashMap::default(),
             round: Round::default(),
-            baseline: Baseline::default(),
-            was_too_slow: false,
+            mean: Duration::ZERO,
+            all_bytes: 0,
+            served_bytes: 0,
         }
     }
 
@@ -139,10 +149,11 @@ impl Window {
             // Reset the limit after an idle period. A limit that was adapted to the earlier load says
             // nothing about the next load.
             (self.limit, self.round) = (initial_limit(self.stage), Round::default());
+            (self.mean, self.served_bytes) = (Duration::ZERO, 0);
         }
         self.period_end = now + length;
-        if self.stage.is_call() {
-            self.baseline.on_period();
+        if self.stage.node().is_some() {
+            self.served_bytes -= self.served_bytes / 3;
             self.held = [Load::default(), self.held[0]];
             self.period += 1;
         }
@@ -153,33 +164,61 @@ impl Window {
     }
 
     /// Returns true if the weight in flight is below the limit plus `slack`, and the bytes in flight
-    /// are below `max_bytes`. The window then has room for one more piece of work of any size.
+    /// are below theirs. The window then has room for one more piece of work of any size.
     pub(super) fn has_room(&self, slack: u64) -> bool {
-        let bytes = self.held[0].bytes + self.held[1].bytes;
-        self.weight() < self.limit + slack && bytes < self.max_bytes
+        self.weight() < self.limit + slack && self.has_room_for_bytes()
+    }
+
+    fn has_room_for_bytes(&self) -> bool {
+        // If all responses are slow, an old place is probably on its way, and not stuck at one shard.
+        let bytes = match self.mean >= self.target * TARGETS_PER_PERIOD {
+            true => self.all_bytes,
+            false => self.held[0].bytes + self.held[1].bytes,
+        };
+        let is_proven = self.stage.node().is_none() || bytes < UNPROVEN_BYTES + self.served_bytes;
+        bytes < self.max_bytes && is_proven
+    }
+
+    /// Returns true if a higher limit would admit more work.
+    pub(super) fn may_grow(&self) -> bool {
+        self.limit < MAX_LIMIT && self.has_room_for_bytes()
+    }
+
+    /// Doubles the limit, without waiting for responses that distance or a sync may delay.
+    pub(super) fn open(&mut self) {
+        self.limit = (2 * self.limit).min(MAX_LIMIT);
+    }
+
+    /// Returns true if the window would shrink, should its slow responses be due to saturation.
+    pub(super) fn is_slow(&self) -> bool {
+        self.mean > self.target && self.weight() > CONTENDED_MIN_LIMIT
     }
 
     /// Returns true if the flow may take an express place: the flow is light even with `load` added,
     /// and the window has express places left.
-    pub(super) fn has_express_room(&self, flow: FlowId, load: Load) -> bool {
-        let (of_flow, of_all) = match self.stage.is_call() {
-            true => (LIGHT, 4 * LIGHT),
-            false => (Load::MAX_BULK / 8, Load::MAX_BULK),
+    ///
+    /// Express places count towards the limit, so they must leave most of it to the waiting requests,
+    /// and nearly all of it if those are `hurried` by their deadlines.
+    pub(super) fn has_express_room(&self, flow: FlowId, load: Load, hurried: bool) -> bool {
+        let (of_flow, of_all) = match self.stage.node().is_some() {
+            true => (LIGHT, MIN_LIMIT / 2),
+            false => (Load::MAX_BULK / 8, Load::MAX_BULK.min(self.limit / 2)),
         };
+        let of_all = if hurried { of_all / 4 } else { of_all };
         self.held_by(flow) + load.weight <= of_flow && self.express < of_all
     }
 
-    pub(super) fn held_by(&self, flow: FlowId) -> u64 {
+    fn held_by(&self, flow: FlowId) -> u64 {
         self.by_flow.get(&flow).copied().unwrap_or(0)
     }
 
     pub(super) fn take(&mut self, flow: FlowId, load: Load, is_express: bool) -> Place {
         self.held[0].weight += load.weight;
         self.held[0].bytes += load.bytes;
+        self.all_bytes += load.bytes;
         self.express += if is_express { load.weight } else { 0 };
         *self.by_flow.entry(flow).or_default() += load.weight;
         self.round.peak = self.round.peak.max(self.weight());
-        self.baseline.was_full |= !self.has_room(0);
         Place {
             stage: self.stage,
             flow,
@@ -198,6 +237,7 @@ impl Window {
             held.weight -= weight;
             held.bytes -= before.bytes - kept.bytes;
         }
+        self.all_bytes -= before.bytes - kept.bytes;
         self.express -= if place.is_express { weight } else { 0 };
         if let Some(held) = self.by_flow.get_mut(&place.flow) {
             *held -= weight;
@@ -207,38 +247,42 @@ impl Window {
         }
     }
 
-    /// Records a response, and adapts the limit if a round has ended.
-    ///
-    /// The limit follows the round's mean response time. The minimum would hide a queue, because a busy
-    /// leader may also have an idle, fast shard.
-    pub(super) fn on_response(&mut self, now: Duration, response: Response, sessions_wait: bool) {
-        let sent = response.sent;
-        if response.needed_majority {
-            self.baseline.on_response(now.saturating_sub(sent));
-        }
+    /// Records the response to `bytes` that were sent at `sent`. Returns true if a round has ended, so
+    /// that [`adapt`](Self::adapt) is due.
+    pub(super) fn on_response(&mut self, now: Duration, sent: Duration, bytes: u64) -> bool {
+        self.served_bytes += bytes;
         let round = &mut self.round;
         round.total_time += now.saturating_sub(sent);
         round.responses += 1;
-        if sent < round.start || now < round.start + self.target / 2 {
-            return;
-        }
-        let (mean, peak) = (round.total_time / round.responses, round.peak);
-        let target = match self.stage == Stage::Bulk {
-            // The window for large publish requests aims at a longer response time, because submitting
-            // all messages of one request may take a few round trips.
-            true => self.target * 4,
-            false => self.baseline.target(self.target),
+        sent >= round.start && now >= round.start + self.target / 2
+    }
+
+    /// Adapts the limit at the end of a round. `saturated` is the wait for a saturated resource, if the
+    /// window's node has recently reported one.
+    ///
+    /// The limit follows that wait, or the round's mean response time if that is shorter.
+    pub(super) fn adapt(
+        &mut self,
+        now: Duration,
+        saturated: Option<Duration>,
+        sessions_wait: bool,
+    ) {
+        self.mean = self.round.total_time / self.round.responses.max(1);
+        let (waited, target) = match self.stage == Stage::Bulk {
+            // A large request holds its place only while it waits for turns and for the other windows.
+            // Submitting all of its messages may take a few round trips.
+            true => (self.mean, self.target * 4),
+            // Until the node has answered, slow responses leave the limit as it is.
+            false => (self.mean.min(saturated.unwrap_or(self.target)), self.target),
         };
         let least = match sessions_wait && self.stage.class() == Class::Publish {
             true => CONTENDED_MIN_LIMIT,
             false => MIN_LIMIT,
         };
-        self.was_too_slow |=
-            peak >= self.limit && mean > target && self.limit == MIN_LIMIT && !sessions_wait;
-        // Injected: the window grows however slow the responses are.
-        let mean = if bug("O2") { Duration::ZERO } else { mean };
-        let fitting = (self.limit as f64 * target.div_duration_f64(mean)) as u64;
-        self.limit = self.next_limit(fitting, peak).clamp(least, MAX_LIMIT);
+        // Injected: the window grows however saturated the node is.
+        let waited = if bug("O2") { Duration::ZERO } else { waited };
+        let fitting = (self.limit as f64 * target.div_duration_f64(waited)) as u64;
+        self.limit = (self.next_limit(fitting, self.round.peak)).clamp(least, MAX_LIMIT);
         self.round = Round {
             start: now,
             peak: self.weight(),

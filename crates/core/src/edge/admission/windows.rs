@@ -1,75 +1,26 @@
 //! Grants and refuses the places in all windows of a node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::fair_queue::{FairQueue, Ticket};
-use super::flow::{Flow, FlowId};
-use super::refusals::{Demand, LateFlows, Overloaded, Wait};
+use super::fair_queue::Ticket;
+use super::flow::Flow;
+use super::read_sizes::ReadSizes;
+use super::refusals::{Demand, Overloaded, Wait};
 use super::report::{Report, Tally};
+use super::request::Request;
+use super::saturation::{Bottleneck, Saturation, Saturations};
 use super::session_gate::SessionGate;
+use super::waiters::{Waiter, Waiters};
 use super::window::{Load, Place, QUANTUM, Response, Window};
-use super::{Class, Stage, Turns};
+use super::{BOUNDED_CALLERS, Class, Stage, Turns};
+use crate::id::NodeId;
 use crate::injected::bug;
 
 /// Once this many requests wait at a stage, a flow that already has a waiting request is refused
 /// further ones. Any other flow may still queue one request, because the limit on connections
 /// bounds the number of flows.
 const MAX_WAITING: usize = 32_768;
-/// A session's first request may wait at least this long, even if the handshake has used up the 4 s of
-/// [`Wait::Long`]. Both waits together stay below the client libraries' timeout of 5 s.
-const FIRST_REQUEST_WAIT: Duration = Duration::from_millis(750);
-
-/// A request for a place.
-#[derive(Clone, Copy, Debug)]
-pub struct Request<'a> {
-    pub stage: Stage,
-    pub flow: &'a Flow,
-    pub load: Load,
-    /// The number of further messages that the same stream of publishes has ready.
-    pub backlog: u64,
-    /// True if the request may go ahead of waiting requests. A publish stream that has waited for a
-    /// place gets this right for its next messages, up to a total weight of [`QUANTUM`].
-    pub has_quantum: bool,
-    pub wait: Wait,
-    /// When the work arrived at the node, which decides its order within the flow.
-    pub since: Duration,
-    /// The request is refused if it still waits at this time.
-    pub deadline: Duration,
-}
-
-impl<'a> Request<'a> {
-    /// Creates the request of one small piece of work.
-    pub fn new(stage: Stage, flow: &'a Flow, wait: Wait, since: Duration) -> Self {
-        Self {
-            stage,
-            flow,
-            load: Load::of(0),
-            backlog: 0,
-            has_quantum: false,
-            wait,
-            since,
-            deadline: since + wait.limit(),
-        }
-    }
-
-    /// Creates the request that admits a new connection's first piece of work. Its order in the
-    /// queue and its deadline count from `since`, when the connection arrived.
-    pub fn first_of_session(flow: &'a Flow, since: Duration, now: Duration) -> Self {
-        let request = Self::new(Stage::Session, flow, Wait::Long, since);
-        Self {
-            deadline: request.deadline.max(now + FIRST_REQUEST_WAIT),
-            ..request
-        }
-    }
-
-    /// Returns the weight of the place that the request gets if it has to wait. The place also has
-    /// room for further messages that the same publish stream has ready, up to [`QUANTUM`].
-    pub fn quantum(&self) -> u64 {
-        let all = self.load.weight.saturating_mul(1 + self.backlog);
-        all.min(QUANTUM).max(self.load.weight)
-    }
-}
 
 /// The immediate result of a request.
 #[derive(Debug, PartialEq, Eq)]
@@ -91,7 +42,10 @@ pub struct Windows<T> {
     /// The window and queue of each stage. Stages are never removed, but the map stays small: each node
     /// that has ever been in the cluster adds at most three stages.
     stages: BTreeMap<Stage, StageQueue<T>>,
-    late: LateFlows,
+    saturations: Saturations,
+    /// The resources for which requests have waited since the last report.
+    bottlenecks: BTreeSet<Bottleneck>,
+    read_sizes: ReadSizes,
     gate: SessionGate,
     decisions: Vec<Decision<T>>,
 }
@@ -99,22 +53,13 @@ pub struct Windows<T> {
 #[derive(Debug)]
 struct StageQueue<T> {
     window: Window,
-    waiters: FairQueue<Waiter<T>>,
+    waiters: Waiters<T>,
     demand: Demand,
     longest_wait: Duration,
 }
 
-#[derive(Debug)]
-struct Waiter<T> {
-    load: Load,
-    wait: Wait,
-    queued_at: Duration,
-    deadline: Duration,
-    notify: T,
-}
-
 impl<T> Windows<T> {
-    /// The interval of [`tick`](Self::tick), which is a tenth of the shortest wait before a refusal.
+    /// The interval of [`tick`](Self::tick), which is short compared with the target.
     pub const TICK: Duration = Duration::from_millis(25);
 
     /// `publish_bytes` is the node's memory budget for messages in flight.
@@ -125,7 +70,9 @@ impl<T> Windows<T> {
             // at a full window well before the node's memory budget refuses publishes.
             max_bytes: (publish_bytes / 8).max(1),
             stages: BTreeMap::new(),
-            late: LateFlows::default(),
+            saturations: Saturations::default(),
+            bottlenecks: BTreeSet::new(),
+            read_sizes: ReadSizes::default(),
             gate: SessionGate::default(),
             decisions: Vec::new(),
         }
@@ -140,41 +87,47 @@ impl<T> Windows<T> {
     ) -> Entry {
         let Request {
             stage,
-            load,
             wait,
-            since,
             deadline,
             ..
         } = *request;
         let flow = request.flow.id();
+        let load = request.read.map_or(request.load, |kind| {
+            // A flow's first read may take an express place, however much other flows read.
+            let of_others = || self.read_sizes.predict(flow, kind).min(Load::LIGHT_BYTES);
+            Load::of(
+                self.read_sizes
+                    .of_flow(flow, kind)
+                    .unwrap_or_else(of_others),
+            )
+        });
+        let request = &Request { load, ..*request };
         let queue = self.stages.entry(stage).or_insert_with(|| StageQueue {
             window: Window::new(stage, self.target, self.max_bytes),
-            waiters: FairQueue::default(),
+            waiters: Waiters::default(),
             demand: Demand::default(),
             longest_wait: Duration::ZERO,
         });
         queue.window.advance(now);
-        let is_late =
-            wait == Wait::Request && self.late.refuses_unread(now, self.target, (flow, since));
-        if !is_late && let Some(place) = queue.try_admit(request) {
+        // The client of a request that has spent its timeout waiting for turns may have given up.
+        let has_expired = wait == Wait::Request && deadline <= now;
+        if !has_expired && let Some(place) = queue.try_admit(request) {
             queue.demand.on_admitted(now);
             return Entry::Admitted(place);
         }
-        let is_crowded = queue.waiters.len() >= MAX_WAITING && queue.waiters.has_flow(flow);
-        // If the window for shards without a leader is full, refuse the message instead of queueing it.
-        // A waiting message would block the client's later messages, even those for healthy shards.
-        if is_late || is_crowded || stage == Stage::Leaderless || deadline <= now {
-            return Entry::Refused(queue.demand.refuse(now, wait, queue.waiters.len()));
+        if !queue.may_wait(now, request) {
+            return Entry::Refused(queue.refuse(now, wait));
         }
         let weight = request.quantum();
         let waiter = Waiter {
             load: Load { weight, ..load },
+            read: request.read,
             wait,
             queued_at: now,
             deadline,
             notify: notify(),
         };
-        let ticket = (queue.waiters).push(now, request.flow, Some(since), weight, waiter);
+        let ticket = queue.waiters.push(request.flow, request.since, waiter);
         self.fill(now, stage);
         Entry::Waiting(ticket)
     }
@@ -183,9 +136,9 @@ impl<T> Windows<T> {
     /// are queued at any stage outside [`Class::Publish`], and otherwise `None`.
     pub fn refuse_if_queued(&mut self, now: Duration) -> Option<Overloaded> {
         let mut stages = self.stages.iter_mut();
-        let (_, queue) = stages
-            .find(|(stage, queue)| stage.class() != Class::Publish && !queue.waiters.is_empty())?;
-        Some(queue.demand.refuse(now, Wait::Long, queue.waiters.len()))
+        let (_, queue) =
+            stages.find(|(stage, queue)| stage.class() != Class::Publish && queue.has_waiters())?;
+        Some(queue.refuse(now, Wait::Read))
     }
 
     /// Withdraws a request, unless it has been decided.
@@ -211,33 +164,88 @@ impl<T> Windows<T> {
         let Some(queue) = self.stages.get_mut(&place.stage) else {
             return;
         };
+        let (stage, bytes) = (place.stage, place.load.bytes);
         queue.window.reduce(&mut place, Load::default());
-        if let Some(response) = response.filter(|_| place.stage != Stage::Leaderless) {
-            queue.window.on_response(now, response, sessions_wait);
+        if let Some(Response { sent, read }) = response.filter(|_| stage != Stage::Leaderless) {
+            if let Some((kind, bytes)) = read {
+                self.read_sizes.on_response(place.flow, kind, bytes);
+            }
+            if queue.window.on_response(now, sent, bytes) {
+                let saturated = self.saturations.wait(now, stage).map(|(time, _)| time);
+                queue.window.adapt(now, saturated, sessions_wait);
+                if queue.window.is_slow() {
+                    self.saturations.ask(now, stage);
+                }
+            }
         }
-        if !queue.waiters.is_empty() {
-            self.fill(now, place.stage);
+        if queue.has_waiters() {
+            self.fill(now, stage);
+        }
+    }
+
+    /// Returns true if [`take_nodes_to_ask`](Self::take_nodes_to_ask) would return any.
+    pub fn has_nodes_to_ask(&self) -> bool {
+        !self.saturations.to_ask.is_empty()
+    }
+
+    /// Returns the nodes to ask for their saturation. Call [`on_saturation`](Self::on_saturation) once
+    /// for each.
+    pub fn take_nodes_to_ask(&mut self) -> Vec<NodeId> {
+        std::mem::take(&mut self.saturations.to_ask)
+    }
+
+    /// Takes a node's answer, or `None` if the node has not responded, and opens the node's full windows
+    /// unless a resource is saturated. `own_cpu` is this node's [`Saturation::cpu`] during the call.
+    pub fn on_saturation(
+        &mut self,
+        now: Duration,
+        node: NodeId,
+        answer: Option<Saturation>,
+        own_cpu: Duration,
+    ) {
+        self.saturations.on_answer(now, node, answer, own_cpu);
+        for stage in [Stage::Publish, Stage::Read, Stage::Page].map(|stage| stage(node)) {
+            let Some(queue) = self.stages.get_mut(&stage).filter(|one| one.has_waiters()) else {
+                continue;
+            };
+            match answer.and(self.saturations.wait(now, stage)) {
+                // Twice the window could double the wait, which must still meet the target.
+                Some((time, bottleneck)) if time >= self.target / 2 => {
+                    self.bottlenecks.insert(bottleneck);
+                }
+                Some(_) if queue.window.may_grow() => {
+                    queue.window.open();
+                    self.saturations.expire_interval(node);
+                    self.fill(now, stage);
+                }
+                Some(_) => drop(self.bottlenecks.insert(Bottleneck::Memory(node))),
+                None => {}
+            }
         }
     }
 
     /// Returns true if a new session of this flow has to enter [`Stage::Session`].
     pub fn must_session_wait<W>(&self, now: Duration, turns: &Turns<W>, flow: &Flow) -> bool {
-        self.do_sessions_wait() || self.are_reads_slow(now, turns, flow.id())
+        self.do_sessions_wait() || self.are_reads_slow(now, turns, flow)
     }
 
     /// Opens waiting sessions, and refuses the requests that have waited too long. Call this at
     /// every [`TICK`](Self::TICK) unless [`is_idle`](Self::is_idle).
     pub fn tick<W>(&mut self, now: Duration, turns: &Turns<W>) {
         self.open_sessions(now, turns);
+        self.choose_order(now);
         for stage in Vec::from_iter(self.stages.keys().copied()) {
             self.fill(now, stage);
             self.refuse_overdue(now, stage);
+            if self.stages.get(&stage).is_some_and(StageQueue::has_waiters) {
+                self.saturations.ask(now, stage);
+            }
         }
     }
 
     /// Returns true if no request waits.
     pub fn is_idle(&self) -> bool {
-        self.stages.values().all(|queue| queue.waiters.is_empty())
+        !self.stages.values().any(StageQueue::has_waiters)
     }
 
     pub fn take_decisions(&mut self) -> Vec<Decision<T>> {
@@ -246,32 +254,48 @@ impl<T> Windows<T> {
 
     /// Reports the waits and the refusals since the previous call.
     pub fn take_report<W>(&mut self, now: Duration, turns: &mut Turns<W>) -> Report {
-        self.late.forget_old(now);
         let mut tallies = Class::ALL.map(|_| Tally::default());
-        let mut slow_leaders = Vec::new();
-        for (stage, queue) in &mut self.stages {
-            let tally = &mut tallies[stage.class() as usize];
-            tally.add(now, &queue.waiters, std::mem::take(&mut queue.longest_wait));
-            tally.refused += std::mem::take(&mut queue.demand.unreported);
-            if let Stage::Publish(leader) = stage
-                && std::mem::take(&mut queue.window.was_too_slow)
-            {
-                slow_leaders.push(*leader);
-            }
-        }
+        let mut bottlenecks = std::mem::take(&mut self.bottlenecks);
         for (class, tally) in Class::ALL.into_iter().zip(&mut tallies) {
             turns.report(now, class, tally);
+            bottlenecks.extend((tally.delay > self.target / 2).then_some(Bottleneck::OwnCpu));
+        }
+        for (stage, queue) in &mut self.stages {
+            let tally = &mut tallies[stage.class() as usize];
+            tally.add(
+                now,
+                queue.waiters.queue(),
+                std::mem::take(&mut queue.longest_wait),
+            );
+            tally.refused += std::mem::take(&mut queue.demand.unreported);
         }
         Report {
             classes: tallies.map(Tally::finish),
             target: self.target,
-            slow_leaders,
+            bottlenecks,
         }
     }
 
     fn do_sessions_wait(&self) -> bool {
         let sessions = self.stages.get(&Stage::Session);
-        sessions.is_some_and(|queue| !queue.waiters.is_empty())
+        sessions.is_some_and(StageQueue::has_waiters)
+    }
+
+    /// Lets a bounded number of publishes go by their deadlines while time is tight. All their stages
+    /// do so together, because large requests advance only as fast as the messages of earlier ones.
+    fn choose_order(&mut self, now: Duration) {
+        let is_publish = |stage: &Stage| stage.class() == Class::Publish;
+        let publishes = || {
+            let stages = self.stages.iter().filter(|(stage, _)| is_publish(stage));
+            stages.map(|(_, queue)| &queue.waiters)
+        };
+        let waiting: usize = publishes().map(|waiters| waiters.queue().len()).sum();
+        let hurries = waiting <= BOUNDED_CALLERS
+            && !publishes().any(Waiters::has_overrun)
+            && publishes().any(|one| one.is_tight(now));
+        for (stage, queue) in &mut self.stages {
+            queue.waiters.hurries = hurries && is_publish(stage);
+        }
     }
 
     /// Admits waiting requests for as long as the stage's window has room.
@@ -282,18 +306,19 @@ impl<T> Windows<T> {
         queue.window.advance(now);
         while stage != Stage::Session
             && queue.window.has_room(0)
-            && let Some(next) = queue.waiters.pop(now)
+            && let Some(next) = queue.waiters.pop_among(now, |_| true)
         {
-            self.decisions.push(queue.admit(now, next));
+            self.decisions
+                .push(queue.admit(now, next, &self.read_sizes));
         }
     }
 
     /// Returns true if a read of this flow would wait for over half a target, for a turn or for a
     /// place. The threshold is low because a new session needs several turns and reads in a row.
-    fn are_reads_slow<W>(&self, now: Duration, turns: &Turns<W>, flow: FlowId) -> bool {
+    fn are_reads_slow<W>(&self, now: Duration, turns: &Turns<W>, flow: &Flow) -> bool {
         let is_read = |(stage, _): &(&Stage, _)| stage.class() == Class::Read;
         let reads = self.stages.iter().filter(is_read);
-        let delays = reads.map(|(_, queue)| queue.waiters.delay_for(now, flow));
+        let delays = reads.map(|(_, queue)| queue.waiters.queue().delay_for(now, flow));
         let for_turn = turns.queue(Class::Read).delay_for(now, flow);
         delays.fold(for_turn, Duration::max) > self.target / 2
     }
@@ -308,18 +333,19 @@ impl<T> Windows<T> {
         }
         let mut opened = 0;
         while opened < self.gate.quota() {
-            let may_open = |flow| {
+            let may_open = |flow: &Flow| {
                 (opened == 0 && self.gate.is_starved()) || !self.are_reads_slow(now, turns, flow)
             };
             let Some(next) = queue.waiters.pop_among(now, may_open) else {
                 break;
             };
-            self.decisions.push(queue.admit(now, next));
+            self.decisions
+                .push(queue.admit(now, next, &self.read_sizes));
             opened += 1;
         }
-        match queue.waiters.is_empty() {
-            true => self.gate = SessionGate::default(),
-            false => self.gate.on_tick(opened),
+        match queue.has_waiters() {
+            true => self.gate.on_tick(opened),
+            false => self.gate = SessionGate::default(),
         }
         self.stages.insert(Stage::Session, queue);
     }
@@ -328,47 +354,68 @@ impl<T> Windows<T> {
         let Some(queue) = self.stages.get_mut(&stage) else {
             return;
         };
-        let (mut overdue, mut previous) = (Vec::new(), None);
-        for (ticket, waiter) in queue.waiters.iter() {
-            let is_first = previous.replace(ticket.flow) != Some(ticket.flow)
-                && queue.window.held_by(ticket.flow) == 0;
-            let request = (ticket.flow, ticket.since.unwrap_or(now));
-            let is_late = waiter.wait == Wait::Request
-                && self.late.refuses(now, self.target, request, is_first);
-            if is_late || waiter.deadline <= now {
-                overdue.push(ticket);
-            }
-        }
-        for ticket in overdue {
-            if let Some(waiter) = queue.waiters.remove(ticket) {
-                queue.note_wait(now, &waiter);
-                let refusal = queue.demand.refuse(now, waiter.wait, queue.waiters.len());
-                self.decisions.push((waiter.notify, Err(refusal)));
-            }
+        let mut waiting = queue.waiters.queue().len();
+        for waiter in queue.waiters.take_overdue(now) {
+            queue.note_wait(now, &waiter);
+            waiting -= 1;
+            let refusal = queue.demand.refuse(now, waiter.wait, waiting);
+            self.decisions.push((waiter.notify, Err(refusal)));
         }
     }
 }
 
 impl<T> StageQueue<T> {
+    fn has_waiters(&self) -> bool {
+        !self.waiters.queue().is_empty()
+    }
+
     fn try_admit(&mut self, request: &Request<'_>) -> Option<Place> {
-        let (flow, window) = (request.flow.id(), &mut self.window);
+        let (flow, window, waiting) = (request.flow.id(), &mut self.window, self.waiters.queue());
         let is_next = match request.has_quantum {
             true => window.has_room(QUANTUM.min(window.limit / 2)),
-            false => window.has_room(0) && self.waiters.is_empty(),
+            false => window.has_room(0) && waiting.is_empty(),
         };
         // Injected: nothing waits.
         let is_next = is_next || bug("O4");
+        let hurried = self.waiters.hurries && !waiting.is_empty();
         let is_light =
-            || window.has_express_room(flow, request.load) && !self.waiters.has_flow(flow);
+            || window.has_express_room(flow, request.load, hurried) && !waiting.has_flow(flow);
         let admits = request.stage != Stage::Session && (is_next || is_light());
         admits.then(|| window.take(flow, request.load, !is_next))
     }
 
-    fn admit(&mut self, now: Duration, (ticket, waiter): (Ticket, Waiter<T>)) -> Decision<T> {
+    /// Returns false if a request that has found no place must be refused at once.
+    fn may_wait(&self, now: Duration, request: &Request<'_>) -> bool {
+        let (flow, waiting) = (request.flow.id(), self.waiters.queue());
+        let is_crowded = waiting.len() >= MAX_WAITING && waiting.has_flow(flow);
+        match request.wait {
+            Wait::Admitted => true,
+            // A message that waits for a leader would block the client's later messages, even those
+            // for healthy shards.
+            Wait::Stream if request.stage == Stage::Leaderless => false,
+            _ if is_crowded || request.deadline <= now => false,
+            Wait::Request => !self.waiters.is_hopeless(now, flow, request.deadline),
+            Wait::Stream | Wait::Read | Wait::Session => true,
+        }
+    }
+
+    fn admit(
+        &mut self,
+        now: Duration,
+        (ticket, waiter): (Ticket, Waiter<T>),
+        sizes: &ReadSizes,
+    ) -> Decision<T> {
         self.note_wait(now, &waiter);
         self.demand.on_admitted(now);
-        let place = self.window.take(ticket.flow, waiter.load, false);
+        // Responses that have arrived during the wait may have revealed the size of the flow's reads.
+        let predicted = |kind| Load::of(sizes.predict(ticket.flow, kind));
+        let load = waiter.read.map_or(waiter.load, predicted);
+        let place = self.window.take(ticket.flow, load, false);
         (waiter.notify, Ok(place))
+    }
+
+    fn refuse(&mut self, now: Duration, wait: Wait) -> Overloaded {
+        self.demand.refuse(now, wait, self.waiters.queue().len())
     }
 
     fn note_wait(&mut self, now: Duration, waiter: &Waiter<T>) {

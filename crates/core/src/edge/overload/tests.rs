@@ -29,7 +29,10 @@ fn queue(name: &str, count: usize, waiting: usize) -> ClassReport {
 fn flood() -> Report {
     let mut queue = queue(NOISY, 89, 90);
     queue.refused = 7;
-    report(Class::Publish, queue)
+    Report {
+        bottlenecks: [Bottleneck::OwnCpu].into(),
+        ..report(Class::Publish, queue)
+    }
 }
 
 fn remark_after(reports: Vec<Report>) -> Option<String> {
@@ -87,7 +90,8 @@ fn the_remark_names_the_flood_and_not_the_latest_waiter() {
     assert_eq!(
         remark_after(vec![flood(), flood(), bystander]).unwrap(),
         "it is overloaded. Publishes wait up to 250 ms, and some are refused (90 waiting, 89 from \
-         `subject noisy on t.noisy.>`). If this lasts, slow down these clients, or add CPU or nodes"
+         `subject noisy on t.noisy.>`). The limit is this node's CPU. If this lasts, slow down these \
+         clients, or add CPU or nodes"
     );
 }
 
@@ -108,14 +112,20 @@ fn a_name_is_shortened_and_stays_within_its_quotes() {
 }
 
 #[test]
-fn only_a_leader_that_stays_slow_is_named() {
-    let slow = |nodes: &[NodeId]| Report {
-        slow_leaders: nodes.to_vec(),
-        ..idle()
-    };
-    let [n2, n3] = [NodeId(2), NodeId(3)];
-    let remark = remark_after(vec![slow(&[n2]), slow(&[n2]), slow(&[n2, n3])]).unwrap();
-    for part in ["Publishes wait", "from n2 are slow", "`raft.election`"] {
-        assert!(remark.contains(part), "{remark}");
+fn the_remark_names_the_usual_bottleneck_and_advises_more_cpu_only_for_the_cpu() {
+    let n2 = NodeId(2);
+    for (bottleneck, resource, needs_cpu) in [
+        (Bottleneck::Cpu(n2), "the CPU of n2", true),
+        (Bottleneck::DiskWrites(n2), "n2 can write", false),
+        (Bottleneck::DiskReads(n2), "n2 can read", false),
+        (Bottleneck::Memory(n2), "a response from n2", false),
+    ] {
+        let limited = Report {
+            bottlenecks: [bottleneck].into(),
+            ..flood()
+        };
+        let remark = remark_after(vec![limited.clone(), limited, flood()]).unwrap();
+        assert!(remark.contains(resource), "{remark}");
+        assert_eq!(remark.contains("add CPU"), needs_cpu, "{remark}");
     }
 }

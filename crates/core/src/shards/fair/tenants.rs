@@ -95,8 +95,8 @@ impl Tenants {
             .map(move |end| &name[..end])
     }
 
-    /// Returns the prefix of the declared tenant that a topic belongs to.
-    pub(super) fn tenant_of<'a>(&self, topic: &'a str) -> Option<&'a str> {
+    /// Returns the prefix of the declared tenant that a topic or a pattern belongs to.
+    pub fn tenant_of<'a>(&self, topic: &'a str) -> Option<&'a str> {
         self.patterns.matched_len(topic).map(|len| &topic[..len])
     }
 

@@ -75,6 +75,10 @@ impl Traffic {
         heavy.or_else(|| self.tenants.tenant_of(topic.as_str()))
     }
 
+    pub fn tenants(&self) -> &Tenants {
+        &self.tenants
+    }
+
     fn refresh(&mut self) {
         if self.new_samples >= REFRESH_SAMPLES {
             let holders = self.samples.iter().map(|name| (name.as_str(), 1));

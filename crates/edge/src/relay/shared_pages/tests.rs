@@ -1,5 +1,6 @@
 //! Readers that are behind on one topic, on a fake cluster.
 
+use fanfare_core::admission::ReadKind;
 use fanfare_core::gap::{LastDeletion, Since};
 use fanfare_core::relay::Follow as _;
 use fanfare_core::rule::Slow;
@@ -156,7 +157,8 @@ async fn a_call_outlives_the_reader_that_began_it_and_fails_once_for_all() {
 async fn a_full_window_of_reads_delays_a_session_without_sending_it_to_other_replicas() {
     let (fixture, at) = history().await;
     let mut subscriber = resume(&fixture, at(990)).await;
-    let enter = || (fixture.deps.admission).read(admission::Class::CatchUp, NODES[0]);
+    let enter =
+        || (fixture.deps.admission).read(admission::Class::CatchUp, ReadKind::Page, NODES[0]);
     // Places stop counting after a while, so more reads wait than can ever be served in time.
     let mut places = Vec::from_iter((0..2_000).map(|_| Box::pin(enter())));
     let held = Vec::from_iter(places.iter_mut().filter_map(|read| read.now_or_never()));

@@ -63,7 +63,7 @@ impl State {
         if let Err(refusal) = self.common.state.access.check_hold(rights) {
             return self.end(refusal);
         }
-        self.stats.set_rights(rights);
+        self.stats.set_rights(&self.common.state.deps, rights);
         self.stats.set_name(hello.name.as_deref());
         self.logged_in(place);
         self.update_tracer();
@@ -136,7 +136,7 @@ impl State {
         self.stats.keep(place);
         // Later publishes are attributed to the new subject.
         let stream = self.stream.take().map(Arc::unwrap_or_clone);
-        self.stream = stream.map(|stream| Arc::new(stream.attributed_to(self.stats.who())));
+        self.stream = stream.map(|stream| self.attribute(stream));
     }
 
     pub(super) fn refresh(&mut self, id: u64, rights: Rights) {
@@ -157,7 +157,8 @@ impl State {
 
     /// Applies the session's new rights. `lost` are the topics that they no longer allow.
     pub(super) fn on_rights_changed(&mut self, place: Option<SubjectSlot>, lost: Vec<TopicName>) {
-        self.stats.set_rights(self.control.rights());
+        self.stats
+            .set_rights(&self.common.state.deps, self.control.rights());
         self.stats.set_deadlines(&self.control);
         self.logged_in(place);
         self.update_tracer();

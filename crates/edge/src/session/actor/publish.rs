@@ -10,7 +10,7 @@ use futures_util::FutureExt as _;
 
 use super::{Event, Msg, SessionRef, State};
 use crate::admission::{arrival, continuation};
-use crate::publish::{Published, Reservation};
+use crate::publish::{PublishStream, Published, Reservation};
 
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -36,12 +36,18 @@ impl State {
         }
     }
 
+    /// Attributes the messages of a stream to the session's current user.
+    pub(super) fn attribute(&self, stream: PublishStream) -> Arc<PublishStream> {
+        Arc::new(stream.attributed_to(self.stats.who(), self.stats.flow()))
+    }
+
     /// Submits messages until one has to wait, which it then does in a task.
     fn submit_waiting(&mut self, myself: &SessionRef) {
         while let Some(next) = self.drafts.front() {
             let state = &self.common.state;
-            let open = || Arc::new(state.publisher.stream().attributed_to(self.stats.who()));
-            let stream = self.stream.get_or_insert_with(open).clone();
+            let open = || self.attribute(state.publisher.stream());
+            let stream = self.stream.clone().unwrap_or_else(open);
+            self.stream.get_or_insert_with(|| Arc::clone(&stream));
             stream.set_backlog(self.drafts.len() - 1, Some(next.since));
             let (draft, in_order) = (next.draft.clone(), next.in_order);
             let mut reserving = async move { stream.reserve_next(&draft, in_order).await }.boxed();

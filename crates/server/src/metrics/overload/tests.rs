@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fanfare_core::admission::{Class, ClassReport};
+use fanfare_core::admission::{Bottleneck, Class, ClassReport};
 use fanfare_core::testing::running_cluster;
 
 use super::*;
@@ -58,9 +58,11 @@ fn the_name_of_a_flow_cannot_control_a_terminal() {
 }
 
 #[test]
-fn a_slow_leader_is_shown_by_its_name() {
-    let mut report = flood("subject noisy");
-    report.slow_leaders = vec![NodeId(2), NodeId(9)];
-    let (remark, _) = after(&Arc::default(), report);
-    assert!(remark.contains("Acks from n2, node 9 are slow"), "{remark}");
+fn a_saturated_leader_is_shown_by_its_name() {
+    for (id, name) in [(2, "the CPU of n2."), (9, "the CPU of node 9.")] {
+        let mut report = flood("subject noisy");
+        report.bottlenecks = [Bottleneck::Cpu(NodeId(id))].into();
+        let (remark, _) = after(&Arc::default(), report);
+        assert!(remark.contains(name), "{remark}");
+    }
 }

@@ -1,0 +1,33 @@
+//! Asks the nodes whose windows are full or slow how long work waits for their resources.
+
+use std::sync::Arc;
+
+use fanfare_core::id::NodeId;
+use fanfare_host::cpu_delay;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+
+use crate::config::EdgeDeps;
+use crate::directory::Directory;
+
+/// Runs until the node stops.
+pub(crate) async fn ask_for_saturation(deps: EdgeDeps, directory: Arc<Directory>) {
+    let (shared, mut calls) = (&deps.admission.0, FuturesUnordered::new());
+    loop {
+        tokio::select! {
+            biased;
+            () = deps.stop.cancelled() => return,
+            Some(()) = calls.next() => {}
+            () = shared.has_nodes_to_ask.notified() => {
+                let nodes = shared.windows.lock().take_nodes_to_ask();
+                calls.extend(nodes.into_iter().map(|node| ask(&deps, &directory, node)));
+            }
+        }
+    }
+}
+
+async fn ask(deps: &EdgeDeps, directory: &Directory, node: NodeId) {
+    let call = async { directory.peer(node)?.saturation().await };
+    let (answer, own_cpu) = tokio::join!(call, cpu_delay(&*deps.clock));
+    let now = deps.clock.now();
+    (deps.admission).change(|windows| windows.on_saturation(now, node, answer, own_cpu));
+}
