@@ -10,6 +10,7 @@ mod turns;
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 pub use fanfare_core::admission::Class;
@@ -50,6 +51,8 @@ struct Shared {
     has_waiters: Notify,
     /// Notified when the windows want to know the saturation of a node.
     has_nodes_to_ask: Notify,
+    /// The result of [`Windows::must_small_requests_queue`] at the last tick.
+    must_small_requests_queue: AtomicBool,
     tenants: RwLock<Tenants>,
 }
 
@@ -71,6 +74,7 @@ impl AdmissionQueue {
             windows: Mutex::new(Windows::new(target, publish_bytes)),
             has_waiters: Notify::new(),
             has_nodes_to_ask: Notify::new(),
+            must_small_requests_queue: AtomicBool::new(false),
             tenants: RwLock::default(),
         }));
         (queue.clone(), queue.run().boxed())

@@ -1,5 +1,6 @@
 //! Waits for places in the windows, and returns them when they are dropped.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use fanfare_core::admission::{
@@ -201,6 +202,10 @@ impl AdmissionQueue {
         }
     }
 
+    pub(crate) fn must_small_requests_queue(&self) -> bool {
+        self.0.must_small_requests_queue.load(Relaxed)
+    }
+
     pub(super) async fn run_ticks(&self) {
         let shared = &self.0;
         loop {
@@ -208,8 +213,13 @@ impl AdmissionQueue {
             while !shared.windows.lock().is_idle() {
                 shared.clock.sleep(Windows::TICK).await;
                 let now = shared.clock.now();
-                self.change(|windows| windows.tick(now, &shared.scheduler.turns()));
+                let must_queue = self.change(|windows| {
+                    windows.tick(now, &shared.scheduler.turns());
+                    windows.must_small_requests_queue()
+                });
+                shared.must_small_requests_queue.store(must_queue, Relaxed);
             }
+            shared.must_small_requests_queue.store(false, Relaxed);
         }
     }
 

@@ -17,6 +17,8 @@ use crate::admission::{self, Entering, Place};
 /// A request within both of these sizes costs too little to wait before it is parsed.
 const SMALL_MESSAGES: u64 = 16;
 pub const SMALL_BODY: u64 = 16 << 10;
+/// Reading a request and writing its response costs about as much as this many messages.
+const REQUEST_WEIGHT: u64 = 3;
 /// A request gives up its place once it has waited this long for its body, so that a slow link does
 /// not keep other requests waiting.
 const UPLOAD_TIME: Duration = Duration::from_millis(150);
@@ -143,28 +145,53 @@ impl PublishStream {
         bytes: u64,
         topic: Option<&TopicName>,
     ) -> Result<Begun, Refusal> {
-        let deps = &self.shared.deps;
         self.on_request();
+        self.opened.progress.lock().backlog = messages.saturating_sub(1);
         let mut begun = Begun {
             place: None,
             upload_time: UPLOAD_TIME,
         };
+        if messages > SMALL_MESSAGES || bytes > SMALL_BODY {
+            let weight = messages.max(Load::of(bytes).weight).min(Load::MAX_BULK);
+            let place = self.admit_request(weight, topic).await;
+            let place = place.map_err(|why| self.count_refusal(why, topic))?;
+            begun.place = Some((place, Arc::clone(&self.shared.deps.clock)));
+        }
+        Ok(begun)
+    }
+
+    /// Waits until the stream's request is admitted as a whole.
+    async fn admit_request(
+        &self,
+        weight: u64,
+        topic: Option<&TopicName>,
+    ) -> Result<Place, Refusal> {
+        let deps = &self.shared.deps;
         let entering = {
             let mut progress = self.opened.progress.lock();
-            progress.backlog = messages.saturating_sub(1);
-            if messages <= SMALL_MESSAGES && bytes <= SMALL_BODY {
-                return Ok(begun);
-            }
             let (now, flow) = (deps.clock.now(), self.flow_of(&mut progress, topic));
-            let weight = messages.max(Load::of(bytes).weight).min(Load::MAX_BULK);
-            let request = progress.request(now, Stage::Bulk, &flow, Load { weight, bytes: 0 });
+            let request = Request {
+                backlog: 0,
+                ..progress.request(now, Stage::Bulk, &flow, Load { weight, bytes: 0 })
+            };
             deps.admission.enter(now, &request)
         };
-        let place = async { entering?.place().await }.await;
-        let place = place.map_err(|why| self.count_refusal(why, topic))?;
+        let place = entering?.place().await?;
         self.opened.progress.lock().is_new_request = false;
-        begun.place = Some((place, Arc::clone(&deps.clock)));
-        Ok(begun)
+        Ok(place)
+    }
+
+    /// Lets a small request wait among the large ones, unless it has been admitted or refused already.
+    async fn queue_small_request(&self, topic: &TopicName) -> Result<(), Refusal> {
+        let messages = {
+            let progress = self.opened.progress.lock();
+            if !progress.is_new_request || progress.refusal.is_some() {
+                return Ok(());
+            }
+            1 + progress.backlog
+        };
+        let admitted = self.admit_request(REQUEST_WEIGHT + messages, Some(topic));
+        admitted.await.map(drop)
     }
 
     /// Records that the stream's request has arrived now, unless it has been admitted already.
@@ -197,7 +224,15 @@ impl PublishStream {
         let shard = self.shared.directory.shard_of(&draft.topic);
         let start = deps.clock.now();
         let mut now = start;
+        let mut queued = Ok(());
+        if deps.admission.must_small_requests_queue() {
+            queued = Box::pin(self.queue_small_request(&draft.topic)).await;
+            now = deps.clock.now();
+        }
         let place = loop {
+            if let Err(refusal) = queued {
+                break Err(refusal);
+            }
             let stage = self.stage_of(shard);
             match self.enter(now, stage, &draft.topic, load) {
                 Ok(Some(Entering::Admitted(place))) => break Ok(Some(place)),

@@ -29,6 +29,11 @@ const HOPELESS: f64 = 2.0;
 const SLOWDOWN: f64 = 1.25;
 /// While time is tight, every this-many-th request still goes in fair order.
 const FAIR_EVERY: u32 = 8;
+/// While time is tight, light flows may pass the queue with one unit of weight for this many that the
+/// queue has served. That suits a few quiet clients, but not a crowd of callers with quick requests.
+const SERVED_PER_PASSING: u64 = 6;
+/// The most weight that light flows can save up for passing the queue.
+const MAX_PASSING: u64 = 64;
 /// The rate at which a queue advances is measured over at least the first, and about the second of
 /// these times.
 const RATE_SPAN: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
@@ -96,6 +101,8 @@ pub(super) struct Waiters<T> {
     steady_since: Duration,
     /// True if requests go by their deadlines.
     pub(super) hurries: bool,
+    /// The served weight that light flows have not used for passing the queue.
+    passing_credit: u64,
     pops: u32,
 }
 
@@ -109,6 +116,7 @@ impl<T> Default for Waiters<T> {
             advanced_at: Duration::ZERO,
             steady_since: Duration::ZERO,
             hurries: false,
+            passing_credit: SERVED_PER_PASSING * MAX_PASSING,
             pops: 0,
         }
     }
@@ -152,11 +160,22 @@ impl<T> Waiters<T> {
         self.note_stall(now);
         self.advanced_at = now;
         self.pace.add(now, waiter.load.weight);
+        let credit = self.passing_credit + waiter.load.weight;
+        self.passing_credit = credit.min(SERVED_PER_PASSING * MAX_PASSING);
         if let Some(backlog) = self.backlogs.get_mut(&ticket.flow) {
             backlog.pace.add(now, waiter.load.weight);
         }
         self.forget(ticket, &waiter);
         Some((ticket, waiter))
+    }
+
+    /// Returns true if a light flow's request may pass the queue, and records that it does.
+    pub(super) fn try_pass(&mut self, weight: u64) -> bool {
+        if !self.hurries || self.queue.is_empty() {
+            return true;
+        }
+        let left = self.passing_credit.checked_sub(SERVED_PER_PASSING * weight);
+        left.inspect(|left| self.passing_credit = *left).is_some()
     }
 
     pub(super) fn remove(&mut self, ticket: Ticket) -> Option<Waiter<T>> {

@@ -197,14 +197,12 @@ impl Window {
     /// Returns true if the flow may take an express place: the flow is light even with `load` added,
     /// and the window has express places left.
     ///
-    /// Express places count towards the limit, so they must leave most of it to the waiting requests,
-    /// and nearly all of it if those are `hurried` by their deadlines.
-    pub(super) fn has_express_room(&self, flow: FlowId, load: Load, hurried: bool) -> bool {
+    /// Express places count towards the limit, so they must leave half of it to the waiting requests.
+    pub(super) fn has_express_room(&self, flow: FlowId, load: Load) -> bool {
         let (of_flow, of_all) = match self.stage.node().is_some() {
             true => (LIGHT, MIN_LIMIT / 2),
             false => (Load::MAX_BULK / 8, Load::MAX_BULK.min(self.limit / 2)),
         };
-        let of_all = if hurried { of_all / 4 } else { of_all };
         self.held_by(flow) + load.weight <= of_flow && self.express < of_all
     }
 

@@ -22,6 +22,10 @@ use crate::injected::bug;
 /// bounds the number of flows.
 const MAX_WAITING: usize = 32_768;
 
+/// Publishes go by their deadlines for at least this long, because the queue's rate would otherwise
+/// fall again before the requests at risk have been served.
+const MIN_HURRY: Duration = Duration::from_millis(500);
+
 /// The immediate result of a request.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Entry {
@@ -46,6 +50,8 @@ pub struct Windows<T> {
     /// The resources for which requests have waited since the last report.
     bottlenecks: BTreeSet<Bottleneck>,
     read_sizes: ReadSizes,
+    /// When publishes may return to their fair order.
+    hurry_end: Duration,
     gate: SessionGate,
     decisions: Vec<Decision<T>>,
 }
@@ -73,6 +79,7 @@ impl<T> Windows<T> {
             saturations: Saturations::default(),
             bottlenecks: BTreeSet::new(),
             read_sizes: ReadSizes::default(),
+            hurry_end: Duration::ZERO,
             gate: SessionGate::default(),
             decisions: Vec::new(),
         }
@@ -243,6 +250,13 @@ impl<T> Windows<T> {
         }
     }
 
+    /// Returns true if small publish requests must enter [`Stage::Bulk`] too. Their callers would
+    /// otherwise send one after another, and use the time that the large requests need.
+    pub fn must_small_requests_queue(&self) -> bool {
+        let bulk = self.stages.get(&Stage::Bulk);
+        bulk.is_some_and(|queue| queue.waiters.hurries && queue.has_waiters())
+    }
+
     /// Returns true if no request waits.
     pub fn is_idle(&self) -> bool {
         !self.stages.values().any(StageQueue::has_waiters)
@@ -290,9 +304,11 @@ impl<T> Windows<T> {
             stages.map(|(_, queue)| &queue.waiters)
         };
         let waiting: usize = publishes().map(|waiters| waiters.queue().len()).sum();
-        let hurries = waiting <= BOUNDED_CALLERS
-            && !publishes().any(Waiters::has_overrun)
-            && publishes().any(|one| one.is_tight(now));
+        let may_hurry = waiting <= BOUNDED_CALLERS && !publishes().any(Waiters::has_overrun);
+        if may_hurry && publishes().any(|one| one.is_tight(now)) {
+            self.hurry_end = now + MIN_HURRY;
+        }
+        let hurries = may_hurry && now < self.hurry_end;
         for (stage, queue) in &mut self.stages {
             queue.waiters.hurries = hurries && is_publish(stage);
         }
@@ -370,17 +386,19 @@ impl<T> StageQueue<T> {
     }
 
     fn try_admit(&mut self, request: &Request<'_>) -> Option<Place> {
-        let (flow, window, waiting) = (request.flow.id(), &mut self.window, self.waiters.queue());
+        let (flow, window, waiters) = (request.flow.id(), &mut self.window, &mut self.waiters);
         let is_next = match request.has_quantum {
             true => window.has_room(QUANTUM.min(window.limit / 2)),
-            false => window.has_room(0) && waiting.is_empty(),
+            false => window.has_room(0) && waiters.queue().is_empty(),
         };
         // Injected: nothing waits.
         let is_next = is_next || bug("O4");
-        let hurried = self.waiters.hurries && !waiting.is_empty();
-        let is_light =
-            || window.has_express_room(flow, request.load, hurried) && !waiting.has_flow(flow);
-        let admits = request.stage != Stage::Session && (is_next || is_light());
+        let mut may_pass = || {
+            window.has_express_room(flow, request.load)
+                && !waiters.queue().has_flow(flow)
+                && waiters.try_pass(request.load.weight)
+        };
+        let admits = request.stage != Stage::Session && (is_next || may_pass());
         admits.then(|| window.take(flow, request.load, !is_next))
     }
 
