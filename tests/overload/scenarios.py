@@ -16,7 +16,7 @@ from .credentials import RsaKey, token
 from .flood import Flood
 from .readers import SlowReaders
 from .storm import Storm, Stormed, User, history
-from .verdict import FAILOVER, GOODPUT, NEVER, QUIET, RESPONSE, STORM, Failed, Service, Verdict, counts, ms
+from .verdict import FAILOVER, GOODPUT, LAG, NEVER, QUIET, RESPONSE, STORM, Failed, Service, Verdict, counts, ms
 from .wire import Address
 
 PACED = 64  # So many users at a time keep the nodes busy, but do not overload them.
@@ -188,7 +188,7 @@ async def celebrity(cluster: Cluster, verdict: Verdict) -> None:
     verdict.check("slow readers", not read.disconnected and read.bytes_per_second > 0,
                   f"slow readers got {read.bytes_per_second / 1e6:.0f} MB/s in {growth['pages_total']:.0f} pages, "
                   f"{read.disconnected} disconnected")
-    verdict.check("fast reader", feed.lag_p90() <= RESPONSE, f"a fast reader's lag p90 {ms(feed.lag_p90())}")
+    verdict.check("fast reader", feed.lag_p90() <= LAG, f"a fast reader's lag p90 {ms(feed.lag_p90())}")
     verdict.quiet(idle, quiet.during(over.began, over.ended))
     verdict.elections(growth["elections_total"])
     verdict.recovery(idle, afterwards)

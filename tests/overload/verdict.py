@@ -7,8 +7,9 @@ from typing import NamedTuple
 GOODPUT = 0.8  # Messages a second under overload, relative to full load.
 QUIET = 3  # The quiet user's latency under overload, relative to its p90 under full load.
 QUIET_FLOOR = 0.1  # That p90 counts as at least the target delay of admission, a fifth of `raft.election`.
-RESPONSE = 0.3 * 5  # The p99 of a flood's HTTP responses, as a share of the publish timeout.
-BURST = 2.5  # In so many first seconds of a flood, a request may wait longer, so that a burst succeeds.
+RESPONSE = 1.2 * 5  # The p99 of a flood's HTTP responses, which may wait for 0.9 of the publish timeout.
+LAG = 0.3 * 5  # The p90 of a fast reader's lag beside slow ones.
+BURST = 2.5  # The first seconds of a flood, in which its queue builds up.
 STORM = 1.5  # The time until 95 % of a storm's users have caught up, relative to connecting them in small groups.
 FAILOVER = 2  # The seconds after a kill that belong to electing leaders.
 RECOVERY = 2  # The seconds after a load from which service is normal.

@@ -221,6 +221,8 @@ impl State {
                 Ok(shard) => {
                     let (now, mut pools) = (*now, lead.pools.lock());
                     let charge = |work: &mut Work, is_behind: bool| -> Result<(), Refusal> {
+                        // A draft that was held has been charged before.
+                        work.ticket.charge = None;
                         if let Some(tenant) = view.quotas.tenant_of(&work.draft.topic) {
                             let charge = |claim| lead.quotas.charge(now, tenant, claim);
                             work.ticket.charge =

@@ -94,11 +94,12 @@ impl AdmissionQueue {
         *self.0.tenants.write() = tenants.clone();
     }
 
-    /// Returns the tenant whose share the holder of these grants uses, until a topic names another one.
+    /// Returns the tenant whose share the holder of these grants uses. A grant for all tenants names none.
     pub(crate) fn tenant_of(&self, grants: &Grants) -> TenantId {
         let tenants = self.0.tenants.read();
-        let mut patterns = grants.own_patterns().take(MAX_PATTERNS);
-        let prefix = patterns.find_map(|pattern| tenants.tenant_of(pattern.as_str()));
+        let patterns = grants.own_patterns().take(MAX_PATTERNS);
+        let mut prefixes = patterns.filter_map(|pattern| tenants.tenant_of(pattern.as_str()));
+        let prefix = prefixes.find(|prefix| !prefix.contains('*'));
         prefix.map(TenantId::of).unwrap_or_default()
     }
 

@@ -352,9 +352,7 @@ impl PublishStream {
         draft: Draft,
         timeout: Duration,
     ) -> Result<Published, Refusal> {
-        // The time of the upload does not count as waiting.
-        self.on_request();
-        let start = self.limit_wait(timeout);
+        let start = self.on_only_message(timeout);
         let room = self.reserve(&draft).await?;
         let waited = self.shared.deps.clock.now().saturating_sub(start);
         // A message that has waited must not end with an unknown outcome for lack of time.

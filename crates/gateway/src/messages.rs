@@ -3,7 +3,7 @@
 //! The dialects' SDKs cannot repeat a part of a request. Once one message may have been stored, the
 //! node therefore retries those that were refused for a temporary reason.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -162,7 +162,14 @@ impl<'a> Messages<'a> {
     /// Returns the messages that may be submitted again, and the delay of the first one.
     fn retries<'m>(&self, pending: &'m mut [Message]) -> (Vec<&'m mut Message>, Duration) {
         let (mut open, mut pause_ms, mut stopped) = (Vec::new(), None, HashSet::new());
-        for message in pending {
+        // The stream remembers only so many refused topics, so a later message may have passed.
+        let mut last_stored = HashMap::new();
+        for (index, message) in pending.iter_mut().enumerate() {
+            if message.effect() != Effect::Nothing {
+                last_stored.extend(message.draft.as_ref().map(|one| (one.topic.clone(), index)));
+            }
+        }
+        for (index, message) in pending.iter_mut().enumerate() {
             let Some(why) = message.temporary_failure() else {
                 continue;
             };
@@ -172,7 +179,7 @@ impl<'a> Messages<'a> {
             let Some(Draft { topic, .. }) = &message.draft else {
                 continue;
             };
-            if is_final {
+            if is_final || last_stored.get(topic).is_some_and(|last| *last > index) {
                 stopped.insert(topic.clone());
             } else if !stopped.contains(topic) && !self.blocked.contains(topic) {
                 pause_ms.get_or_insert(delay_ms);
@@ -235,3 +242,6 @@ pub(crate) fn with_delay(mut why: Refusal) -> Refusal {
     }
     why
 }
+
+#[cfg(test)]
+mod tests;

@@ -34,6 +34,7 @@ impl State {
         if !self.drafts.holds_drafts() {
             return;
         }
+        self.lead.group.wait_for_lease().await;
         self.update_file_bytes();
         let standing = self.lead.standing();
         let works = (self.drafts).release_held(&standing, &mut self.lead.pools.lock());

@@ -131,7 +131,10 @@ pub(crate) fn identify(flow: &Flow) {
         if label.class == Class::Handshake {
             (label.class, label.urgent_turns) = (Class::Read, 0);
         }
-        if !label.flow.has_client_of(flow) {
+        // A publisher's flow has a prefix, which the client's own flow lacks.
+        let is_known = label.flow == *flow
+            || (label.flow.prefix().is_some() && label.flow.has_client_of(flow));
+        if !is_known {
             label.flow = flow.clone();
         }
     });

@@ -41,18 +41,23 @@ impl Place {
     /// if the read has succeeded.
     pub(crate) fn finish_read(mut self, read: Option<(ReadKind, u64)>) {
         // The wait for a turn is not the fault of the node that has responded.
-        self.finish(current::arrival(self.queue.0.clock.now()), read);
+        let now = current::arrival(self.queue.0.clock.now());
+        self.finish(now, read.is_some(), read);
     }
 
     /// Frees the place of a publish that got its response at `now`.
-    pub(crate) fn finish_at(mut self, now: Duration) {
-        self.finish(now, None);
+    pub(crate) fn finish_at(mut self, now: Duration, has_succeeded: bool) {
+        self.finish(now, has_succeeded, None);
     }
 
-    fn finish(&mut self, now: Duration, read: Option<(ReadKind, u64)>) {
+    fn finish(&mut self, now: Duration, has_succeeded: bool, read: Option<(ReadKind, u64)>) {
         if let Some(held) = self.held.take() {
             let sent = self.since;
-            let response = Some(Response { sent, read });
+            let response = Some(Response {
+                sent,
+                has_succeeded,
+                read,
+            });
             self.queue
                 .change(|windows| windows.leave(now, held, response));
         }

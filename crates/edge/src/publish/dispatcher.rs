@@ -321,7 +321,7 @@ impl Dispatcher {
             // A quick refusal says nothing about the leader's queue.
             let counts = result.is_ok() || took >= Publishing::LEADER_SILENCE_TIMEOUT;
             if let Some(place) = waiter.place.take().filter(|_| counts) {
-                place.finish_at(now);
+                place.finish_at(now, result.is_ok());
             }
         }
         match waiter.as_mut().and_then(|waiter| waiter.reply.take()) {

@@ -57,7 +57,7 @@ impl Begun {
 
     fn leave(&mut self) {
         if let Some((place, clock)) = self.place.take() {
-            place.finish_at(clock.now());
+            place.finish_at(clock.now(), true);
         }
     }
 }
@@ -81,6 +81,10 @@ pub(super) struct Progress {
     message_since: Option<Duration>,
     /// The timeout that the client has chosen for its request.
     timeout: Option<Duration>,
+    /// How long the request has waited before it was parsed.
+    waited_unparsed: Duration,
+    /// Set if the request has only one message: the time from which its timeout counts.
+    only_since: Option<Duration>,
     /// The number of messages that are ready behind the next one.
     backlog: u64,
     /// The weight that the stream may still submit before other waiting streams.
@@ -95,21 +99,24 @@ pub(super) struct Progress {
 impl Progress {
     fn request<'a>(&self, now: Duration, stage: Stage, flow: &'a Flow, load: Load) -> Request<'a> {
         let since = self.since(now);
-        let wait = match (self.request_since, self.is_new_request) {
-            (Some(_), true) => Wait::Request,
-            (Some(_), false) => Wait::Admitted,
-            (None, _) => Wait::Stream,
-        };
         let limit = self.timeout.map_or(Wait::Request.limit(), Wait::within);
+        let deadline = self.only_since.unwrap_or(since).saturating_add(limit);
+        let (wait, deadline) = match (self.request_since, self.is_new_request) {
+            (Some(_), true) => (Wait::Request, deadline),
+            // A lone message can still be refused safely. It gets some more time, so that the work of
+            // reading it is not wasted.
+            (Some(_), false) if self.only_since.is_some() => {
+                (Wait::Stream, deadline.max(now + limit / 5))
+            }
+            (Some(_), false) => (Wait::Admitted, deadline),
+            (None, _) if self.overdue > 0 => (Wait::Stream, now),
+            (None, _) => (Wait::Stream, deadline),
+        };
         Request {
             load,
             backlog: self.backlog,
             has_quantum: self.quantum >= load.weight,
-            deadline: if self.overdue > 0 {
-                now
-            } else {
-                since.saturating_add(limit)
-            },
+            deadline,
             ..Request::new(stage, flow, wait, since)
         }
     }
@@ -177,7 +184,10 @@ impl PublishStream {
             deps.admission.enter(now, &request)
         };
         let place = entering?.place().await?;
-        self.opened.progress.lock().is_new_request = false;
+        let mut progress = self.opened.progress.lock();
+        let now = deps.clock.now();
+        progress.waited_unparsed = now.saturating_sub(progress.since(now));
+        progress.is_new_request = false;
         Ok(place)
     }
 
@@ -195,12 +205,28 @@ impl PublishStream {
     }
 
     /// Records that the stream's request has arrived now, unless it has been admitted already.
-    pub(super) fn on_request(&self) {
+    fn on_request(&self) {
         let since = admission::arrival(self.shared.deps.clock.now());
         let mut progress = self.opened.progress.lock();
         if progress.is_new_request || progress.request_since.is_none() {
             (progress.request_since, progress.is_new_request) = (Some(since), true);
         }
+    }
+
+    /// Records that the only message of a request has been read. Returns the time from which `timeout`
+    /// counts, which leaves out the upload.
+    pub(super) fn on_only_message(&self, timeout: Duration) -> Duration {
+        self.on_request();
+        let arrival = admission::arrival(self.limit_wait(timeout));
+        let mut progress = self.opened.progress.lock();
+        let since = arrival.saturating_sub(progress.waited_unparsed);
+        *progress.only_since.insert(since)
+    }
+
+    /// Lets a stream's next messages wait for most of `timeout`, if that is longer than usual.
+    pub fn extend_wait(&self, timeout: Duration) {
+        let is_longer = Wait::within(timeout) > Wait::Stream.limit();
+        self.opened.progress.lock().timeout = is_longer.then_some(timeout);
     }
 
     /// Lets the stream's request wait for most of `timeout`, instead of the default timeout. Returns the

@@ -436,6 +436,15 @@ async fn a_request_whose_first_message_is_refused_stores_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_large_message_keeps_its_timeout_after_its_request_has_begun() {
+    let (fixture, _, request) = start().await;
+    let large = fill_window(&fixture, "news");
+    let _begun = request.begin(1, 60_000, None).await.unwrap();
+    let refusal = request.submit_only(&open(), large, SECONDS(1)).await.err();
+    assert_eq!(refusal.map(|why| why.code), Some(Code::Overloaded));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stalled_upload_gives_its_place_to_the_next_request() {
     let (fixture, _, next) = start().await;
     let begin = || {

@@ -172,6 +172,7 @@ impl Streaming {
             in_order,
         } = draft;
         let topic = draft.topic.clone();
+        self.stream.extend_wait(within);
         let published = match check_json(&mut draft) {
             Ok(()) => match self.reserve(&draft, in_order).await {
                 Ok(room) => {

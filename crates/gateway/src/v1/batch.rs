@@ -84,7 +84,7 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         principal,
         limits,
         timeout,
-        since: edge.deps().clock.now(),
+        since: Some(edge.deps().clock.now()),
         count: 0,
         lines,
     };
@@ -138,8 +138,8 @@ struct Reader {
     principal: Principal,
     limits: Limits,
     timeout: Duration,
-    /// When the upload began.
-    since: Duration,
+    /// When the upload began, until the first message is submitted.
+    since: Option<Duration>,
     /// The number of lines so far.
     count: usize,
     lines: mpsc::Sender<Line>,
@@ -217,9 +217,9 @@ impl Reader {
     }
 
     async fn submit(&mut self, draft: Draft) -> Result<Line, Stop> {
-        if self.count == 1 {
+        if let Some(since) = self.since.take() {
             // The time of the upload does not count as waiting.
-            let upload = self.edge.deps().clock.now().saturating_sub(self.since);
+            let upload = self.edge.deps().clock.now().saturating_sub(since);
             self.stream.limit_wait(self.timeout + upload);
         }
         // Lines are always in order, so that a retried line is not overtaken by later ones of its

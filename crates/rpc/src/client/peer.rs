@@ -234,7 +234,8 @@ impl Peer for Remote {
     fn saturation(&self) -> BoxFuture<'static, Option<Saturation>> {
         let (remote, within) = (self.clone(), self.dialer.settings.short_timeout);
         let send = async |to: Self, call| {
-            or_if_unknown(to.links().saturation(call).await, Default::default)
+            let unknown = || Saturation::UNKNOWN.to_wire();
+            or_if_unknown(to.links().saturation(call).await, unknown)
         };
         Box::pin(async move {
             let call = remote.call(pb::SaturationRequest {}, within, send);

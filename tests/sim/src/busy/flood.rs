@@ -10,7 +10,7 @@ use super::wire::{Errors, Failure, Http, token};
 use super::{NODES, percentile, setting};
 use crate::clock::now;
 
-/// A request that is sent this early may wait longer, so that a burst succeeds.
+/// The first part of a flood, in which its queue builds up.
 const BURST: Duration = Duration::from_millis(2_500);
 /// With this many messages in flight, the nodes are busy but have no reason to refuse any.
 pub(super) const FULL_LOAD: u32 = 600;

@@ -110,7 +110,12 @@ impl Flow {
     #[must_use]
     pub fn under(&self, prefix: &str, tenant: Option<&str>) -> Self {
         let own = Some(self.tenant).filter(|own| *own != TenantId::default());
-        let tenant = tenant.map(TenantId::of).or(own);
+        let of_topic = tenant.map(TenantId::of);
+        // Permissions are checked later, and a user must not be able to draw on another tenant's share.
+        let tenant = match self.is_backend() {
+            true => of_topic.or(own),
+            false => own.or(of_topic),
+        };
         Self {
             hash: xxh3_64_with_seed(prefix.as_bytes(), self.hash.into()) as u32,
             tenant: tenant.unwrap_or_else(|| TenantId::of(prefix)),

@@ -32,6 +32,16 @@ pub struct Saturation {
     pub disk_reads: Duration,
 }
 
+impl Saturation {
+    /// Stands for a node of a release that reports nothing. The wait equals the default target, so that
+    /// slow responses neither shrink nor open the node's windows.
+    pub const UNKNOWN: Self = Self {
+        cpu: Duration::from_micros(100_000 / CPU_WAITS as u64),
+        disk_writes: Duration::ZERO,
+        disk_reads: Duration::ZERO,
+    };
+}
+
 /// A resource for which work waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bottleneck {

@@ -17,7 +17,11 @@ fn flow(name: &str) -> Flow {
 }
 
 fn response(sent: Duration) -> Option<Response> {
-    Some(Response { sent, read: None })
+    Some(Response {
+        sent,
+        has_succeeded: true,
+        read: None,
+    })
 }
 
 /// A node whose waiters are named after their subjects.

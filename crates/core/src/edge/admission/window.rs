@@ -63,6 +63,8 @@ impl Load {
 #[derive(Clone, Copy, Debug)]
 pub struct Response {
     pub sent: Duration,
+    /// False if the work has failed or timed out, and so proves nothing about the network.
+    pub has_succeeded: bool,
     /// The size of a read's result, if the read has succeeded.
     pub read: Option<(ReadKind, u64)>,
 }
@@ -245,7 +247,7 @@ impl Window {
         }
     }
 
-    /// Records the response to `bytes` that were sent at `sent`. Returns true if a round has ended, so
+    /// Records the response to work that was sent at `sent`, and has served `bytes`. Returns true if a round has ended, so
     /// that [`adapt`](Self::adapt) is due.
     pub(super) fn on_response(&mut self, now: Duration, sent: Duration, bytes: u64) -> bool {
         self.served_bytes += bytes;

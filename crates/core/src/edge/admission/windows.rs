@@ -173,11 +173,12 @@ impl<T> Windows<T> {
         };
         let (stage, bytes) = (place.stage, place.load.bytes);
         queue.window.reduce(&mut place, Load::default());
-        if let Some(Response { sent, read }) = response.filter(|_| stage != Stage::Leaderless) {
-            if let Some((kind, bytes)) = read {
+        if let Some(response) = response.filter(|_| stage != Stage::Leaderless) {
+            if let Some((kind, bytes)) = response.read {
                 self.read_sizes.on_response(place.flow, kind, bytes);
             }
-            if queue.window.on_response(now, sent, bytes) {
+            let served = if response.has_succeeded { bytes } else { 0 };
+            if queue.window.on_response(now, response.sent, served) {
                 let saturated = self.saturations.wait(now, stage).map(|(time, _)| time);
                 queue.window.adapt(now, saturated, sessions_wait);
                 if queue.window.is_slow() {
@@ -407,10 +408,10 @@ impl<T> StageQueue<T> {
         let (flow, waiting) = (request.flow.id(), self.waiters.queue());
         let is_crowded = waiting.len() >= MAX_WAITING && waiting.has_flow(flow);
         match request.wait {
+            // A message that waits for a leader would block later messages for healthy shards: those of its
+            // stream, or those of the large requests behind its own.
+            Wait::Stream | Wait::Admitted if request.stage == Stage::Leaderless => false,
             Wait::Admitted => true,
-            // A message that waits for a leader would block the client's later messages, even those
-            // for healthy shards.
-            Wait::Stream if request.stage == Stage::Leaderless => false,
             _ if is_crowded || request.deadline <= now => false,
             Wait::Request => !self.waiters.is_hopeless(now, flow, request.deadline),
             Wait::Stream | Wait::Read | Wait::Session => true,

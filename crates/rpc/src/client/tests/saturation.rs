@@ -26,14 +26,14 @@ async fn a_silent_node_reports_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_an_older_release_is_unsaturated_and_keeps_its_connection() {
+async fn a_node_of_an_older_release_has_an_unknown_saturation_and_keeps_its_connection() {
     let old = serve(Routes::default());
     let caller = local_state(1, view(&[(1, nowhere()), (2, old.address.clone())]));
     let dns = Arc::new(Dns(Mutex::new(old.address.clone())));
     let clients = clients(&caller, dns.clone());
     let peer = clients.peer(NodeId(2)).unwrap();
     for _ in 0..3 {
-        assert_eq!(peer.saturation().await, Some(Saturation::default()));
+        assert_eq!(peer.saturation().await, Some(Saturation::UNKNOWN));
         *dns.0.lock() = nowhere();
         tokio::time::advance(Duration::from_secs(1)).await;
     }

@@ -88,8 +88,8 @@ fn a_request_waits_for_nine_tenths_of_its_timeout() {
 #[test]
 fn the_rest_of_an_admitted_request_outwaits_the_timeout() {
     let mut node = Node::new();
-    let mut places = node.fill(Stage::Leaderless);
-    node.enter(Stage::Leaderless, "noisy", Wait::Admitted, 1);
+    let mut places = node.fill(Stage::Bulk);
+    node.enter(Stage::Bulk, "noisy", Wait::Admitted, 1);
     assert_eq!(node.pass(20_000), []);
     node.windows.leave(node.now, places.remove(0), None);
     assert_eq!(node.decided(), [("noisy", true)]);
@@ -145,13 +145,15 @@ fn a_request_that_has_spent_its_timeout_waiting_for_turns_is_refused() {
 }
 
 #[test]
-fn a_stream_cannot_pile_up_messages_for_the_next_leader() {
+fn a_flood_cannot_pile_up_messages_for_the_next_leader() {
     let mut node = Node::new();
     let mut enter = |who| node.enter(Stage::Leaderless, who, Wait::Stream, 64);
     let admitted = (0..100).filter(|_| matches!(enter("noisy"), Entry::Admitted(_)));
     assert_eq!(admitted.count(), 64);
     assert!(matches!(enter("noisy"), Entry::Refused(_)));
     assert!(matches!(enter("quiet"), Entry::Admitted(_)));
+    let of_batch = node.enter(Stage::Leaderless, "noisy", Wait::Admitted, 1);
+    assert!(matches!(of_batch, Entry::Refused(_)));
 }
 
 #[test]

@@ -37,14 +37,13 @@ fn the_backends_of_a_tenant_get_twice_the_share_of_its_users() {
 }
 
 #[test]
-fn a_prefix_without_a_declared_tenant_has_one_share() {
+fn a_message_counts_for_its_users_tenant_or_else_for_its_topics() {
     let tenant = |who, prefix, declared| flow(who).under(prefix, declared).tenant();
+    let [a, b] = ["t.a.", "t.b."].map(TenantId::of);
+    assert_eq!(tenant("t.a./ann", "t.b.x.", Some("t.b.")), a);
+    assert_eq!(tenant("t.a./$key.all", "t.b.x.", Some("t.b.")), b);
+    assert_eq!(tenant("ann", "t.b.x.", Some("t.b.")), b);
     assert_eq!(tenant("ann", "chat.", None), tenant("bob", "chat.", None));
-    assert_eq!(tenant("t.a./ann", "chat.", None), TenantId::of("t.a."));
-    assert_eq!(
-        tenant("t.a./ann", "t.b.x.", Some("t.b.")),
-        TenantId::of("t.b.")
-    );
 }
 
 #[test]
@@ -62,8 +61,15 @@ fn a_reader_of_large_states_has_few_in_flight_and_delays_no_other_reader() {
         panic!("an empty window has room");
     };
     let (sent, size) = (node.now, Some((ReadKind::State, 1 << 20)));
-    node.windows
-        .leave(node.now, first, Some(Response { sent, read: size }));
+    node.windows.leave(
+        node.now,
+        first,
+        Some(Response {
+            sent,
+            has_succeeded: true,
+            read: size,
+        }),
+    );
 
     let mut is_admitted = |who| matches!(read(&mut node, who), Entry::Admitted(_));
     assert_eq!((0..100).filter(|_| is_admitted("greedy")).count(), 1);
@@ -133,17 +139,12 @@ fn a_full_window_delays_neither_a_light_flow_nor_another_leader() {
 }
 
 #[test]
-fn express_places_leave_room_for_the_waiting_requests() {
+fn express_places_leave_half_of_the_window_to_the_waiting_requests() {
     let mut node = Node::new();
-    let mut places = node.fill(Stage::Bulk);
-    node.enter(Stage::Bulk, "shared", Wait::Request, 100);
-    for user in 0..100 {
-        node.enter(Stage::Bulk, &format!("user{user}"), Wait::Request, 50);
-    }
-    for place in places.drain(..) {
-        node.windows.leave(node.now, place, None);
-    }
-    assert_ne!(node.decided(), []);
+    node.fill(Stage::Bulk);
+    let mut enter = |user| node.enter(Stage::Bulk, &format!("user{user}"), Wait::Request, 32);
+    let passed = (0..100).filter(|user| matches!(enter(*user), Entry::Admitted(_)));
+    assert_eq!(passed.count(), 8);
 }
 
 #[test]

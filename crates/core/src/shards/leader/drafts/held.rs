@@ -82,10 +82,12 @@ impl<T: Ticket> Held<T> {
         (*first < work.number).then_some(*shortage)
     }
 
-    /// Returns the arrival time of the oldest draft that waits for the disk.
+    /// Returns the arrival time of the oldest draft that waits for the disk's bandwidth. A trim concerns
+    /// only one tenant or shard, and must not shrink the windows of the whole node.
     pub(super) fn since(&self) -> Option<Duration> {
         let mut all = self.works.values();
-        let oldest = all.find(|(_, shortage)| *shortage != Shortage::ClassChange);
+        let oldest =
+            all.find(|(_, shortage)| matches!(shortage, Shortage::Bytes | Shortage::Buffers));
         oldest.map(|(work, _)| work.arrived)
     }
 
