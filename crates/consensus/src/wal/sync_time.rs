@@ -86,7 +86,7 @@ impl SyncTime {
 
     /// Returns the time that the disk needs for `bytes`, apart from its latency.
     pub(super) fn time_for(&self, bytes: u64) -> Duration {
-        self.known.lock().bandwidth.time_for(bytes)
+        self.known.lock().bandwidth.wait_for(bytes)
     }
 
     /// Returns the average sync latency, or `None` if no sync has ended within `MAX_AGE`.

@@ -16,7 +16,7 @@ const KEPT_REPORTS: usize = 5;
 /// A burst of one second can appear in two reports, so an overload needs three.
 const MIN_REPORTS: usize = 3;
 /// A flow with less than this share of the waiters is one of a crowd, and is not named.
-const MIN_NAMED_PERCENT: usize = 10;
+const MIN_NAMED_PERCENT: usize = 25;
 /// Users choose the names of flows, and a remark must stay readable.
 const MAX_NAME_CHARS: usize = 160;
 

@@ -15,6 +15,9 @@ const DIFFERENCE_DIVISOR: u64 = 4;
 const MAX_SLOPES: usize = 8;
 /// An unknown disk is assumed to write 10 MB a second, in seconds per byte.
 const FIRST_SLOPE: f64 = 1e-7;
+/// The longest wait that one slope alone can show. It is between half the default target of admission
+/// and the target, so that a window stops doubling but does not shrink.
+const MAX_SUSPECTED: Duration = Duration::from_millis(90);
 
 /// One sync of the log.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +53,8 @@ pub struct Bandwidth {
     last: Option<LogSync>,
     /// The latest slopes in seconds per byte, oldest first.
     slopes: VecDeque<f64>,
+    /// The slope of the last sync, or 0 if it gave none.
+    latest_slope: f64,
 }
 
 impl Default for Bandwidth {
@@ -57,6 +62,7 @@ impl Default for Bandwidth {
         Self {
             last: None,
             slopes: VecDeque::from([FIRST_SLOPE]),
+            latest_slope: 0.0,
         }
     }
 }
@@ -64,7 +70,9 @@ impl Default for Bandwidth {
 impl Bandwidth {
     pub fn record(&mut self, sync: LogSync) {
         let previous = self.last.replace(sync);
-        if let Some(slope) = previous.and_then(|previous| sync.slope_since(previous)) {
+        let slope = previous.and_then(|previous| sync.slope_since(previous));
+        self.latest_slope = slope.unwrap_or(0.0).min(sync.seconds_per_byte());
+        if let Some(slope) = slope {
             if self.slopes.len() == MAX_SLOPES {
                 self.slopes.pop_front();
             }
@@ -72,8 +80,15 @@ impl Bandwidth {
         }
     }
 
+    /// Returns the wait to report for `bytes`. A disk that has just been throttled needs many seconds for
+    /// the syncs that prove it, and must not be sent ever more meanwhile.
+    pub fn wait_for(&self, bytes: u64) -> Duration {
+        let suspected = Duration::from_secs_f64(self.latest_slope * bytes as f64);
+        self.time_for(bytes).max(suspected.min(MAX_SUSPECTED))
+    }
+
     /// Returns the time that the disk needs for `bytes`, apart from its latency.
-    pub fn time_for(&self, bytes: u64) -> Duration {
+    fn time_for(&self, bytes: u64) -> Duration {
         let mut slopes = Vec::from(self.slopes.clone());
         slopes.sort_by(f64::total_cmp);
         let quartile = slopes[(slopes.len() - 1) / 4];

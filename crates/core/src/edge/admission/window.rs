@@ -32,6 +32,9 @@ const UNPROVEN_BYTES: u64 = 1 << 20;
 /// The weight that a client's publish stream may submit in a row after waiting for a place, so that the
 /// stream's task is not woken for each message.
 pub const QUANTUM: u64 = 64;
+/// A window takes this much more than would meet the target. The windows of several edges at one leader
+/// then converge to similar limits, instead of keeping the ratio that they happen to have.
+const EXTRA: u64 = 32;
 /// A period is this multiple of the target response time. It is then as long as a raft leader's
 /// lease: the time for which followers wait for a silent leader.
 const TARGETS_PER_PERIOD: u32 = 10;
@@ -67,6 +70,16 @@ pub struct Response {
     pub has_succeeded: bool,
     /// The size of a read's result, if the read has succeeded.
     pub read: Option<(ReadKind, u64)>,
+}
+
+/// What else waits on the node, as far as that changes a window's target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Urgency {
+    Usual,
+    /// Sessions wait to open, so publishes make way.
+    Sessions,
+    /// Publishes are about to miss their deadlines, so this edge takes more of a leader than others do.
+    Deadlines,
 }
 
 /// The part of a window that a piece of work holds. A place must be returned to its window exactly
@@ -261,27 +274,30 @@ impl Window {
     /// window's node has recently reported one.
     ///
     /// The limit follows that wait, or the round's mean response time if that is shorter.
-    pub(super) fn adapt(
-        &mut self,
-        now: Duration,
-        saturated: Option<Duration>,
-        sessions_wait: bool,
-    ) {
+    pub(super) fn adapt(&mut self, now: Duration, saturated: Option<Duration>, urgency: Urgency) {
         self.mean = self.round.total_time / self.round.responses.max(1);
-        let (waited, target) = match self.stage == Stage::Bulk {
+        let urgency = match self.stage.class() == Class::Publish {
+            true => urgency,
+            false => Urgency::Usual,
+        };
+        // Until the node has answered, slow responses leave the limit as it is.
+        let waited = |factor| (self.mean).min(saturated.map_or(self.target, |time| time * factor));
+        let (waited, target) = match urgency {
             // A large request holds its place only while it waits for turns and for the other windows.
             // Submitting all of its messages may take a few round trips.
-            true => (self.mean, self.target * 4),
-            // Until the node has answered, slow responses leave the limit as it is.
-            false => (self.mean.min(saturated.unwrap_or(self.target)), self.target),
+            _ if self.stage == Stage::Bulk => (self.mean, self.target * 4),
+            Urgency::Usual => (waited(1), self.target),
+            Urgency::Sessions => (waited(4), self.target),
+            Urgency::Deadlines => (waited(1), self.target * 3 / 2),
         };
-        let least = match sessions_wait && self.stage.class() == Class::Publish {
-            true => CONTENDED_MIN_LIMIT,
-            false => MIN_LIMIT,
+        let (least, extra) = match urgency {
+            Urgency::Sessions => (CONTENDED_MIN_LIMIT, 0),
+            Urgency::Usual | Urgency::Deadlines => (MIN_LIMIT, EXTRA),
         };
         // Injected: the window grows however saturated the node is.
         let waited = if bug("O2") { Duration::ZERO } else { waited };
         let fitting = (self.limit as f64 * target.div_duration_f64(waited)) as u64;
+        let fitting = fitting.saturating_add(if fitting > MIN_LIMIT { extra } else { 0 });
         self.limit = (self.next_limit(fitting, self.round.peak)).clamp(least, MAX_LIMIT);
         self.round = Round {
             start: now,

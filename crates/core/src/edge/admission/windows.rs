@@ -12,7 +12,7 @@ use super::request::Request;
 use super::saturation::{Bottleneck, Saturation, Saturations};
 use super::session_gate::SessionGate;
 use super::waiters::{Waiter, Waiters};
-use super::window::{Load, Place, QUANTUM, Response, Window};
+use super::window::{Load, Place, QUANTUM, Response, Urgency, Window};
 use super::{BOUNDED_CALLERS, Class, Stage, Turns};
 use crate::id::NodeId;
 use crate::injected::bug;
@@ -180,7 +180,12 @@ impl<T> Windows<T> {
             let served = if response.has_succeeded { bytes } else { 0 };
             if queue.window.on_response(now, response.sent, served) {
                 let saturated = self.saturations.wait(now, stage).map(|(time, _)| time);
-                queue.window.adapt(now, saturated, sessions_wait);
+                let urgency = match (sessions_wait, queue.waiters.hurries) {
+                    (true, _) => Urgency::Sessions,
+                    (false, true) => Urgency::Deadlines,
+                    (false, false) => Urgency::Usual,
+                };
+                queue.window.adapt(now, saturated, urgency);
                 if queue.window.is_slow() {
                     self.saturations.ask(now, stage);
                 }

@@ -135,3 +135,16 @@ fn a_disk_that_is_throttled_shows_its_new_bandwidth_in_full_syncs() {
     log.sync(1);
     log.assert_knows_its_disk();
 }
+
+#[test]
+fn a_throttled_disk_is_suspected_at_once_and_a_slow_sync_only_briefly() {
+    let mut log = Log::with_unlimited_bandwidth();
+    log.longest_wait((0..10).flat_map(|_| [50, 1, 1]).chain([50]));
+    log.disk = MB / 2.0;
+    log.sync(1);
+    assert_eq!(log.estimate.wait_for(log.queued), MAX_SUSPECTED);
+
+    log.disk = f64::INFINITY;
+    log.longest_wait([200; 3]);
+    assert_eq!(log.estimate.wait_for(log.queued), Duration::ZERO);
+}
