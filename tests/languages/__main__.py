@@ -83,7 +83,7 @@ async def main(args: argparse.Namespace) -> bool:
             return False
         options = Options(os.environ["FANFARE_BIN"], sorted(os.sched_getaffinity(0)), scale=1, edge=False,
                           many_tokens=False, control=False, settings={})
-        cluster = Cluster(stack, options, logs=None)
+        cluster = Cluster(stack, options, size=3, logs=None)
         cluster.enable_tls_and_rsa()
         await cluster.start()
         for pattern, rule in RULES.items():

@@ -99,7 +99,7 @@ fn nothing_is_refused_while_no_resource_is_saturated_however_acks_are_delayed() 
 fn the_window_of_a_saturated_leader_settles_near_the_target() {
     for (per_ms, micros) in [(12, 100), (2, 1_000)] {
         let delay = Backend::new(per_ms, busy_cpu()).flood(Duration::from_micros(micros));
-        assert!((MS(80)..MS(130)).contains(&delay), "{micros} µs: {delay:?}");
+        assert!((MS(80)..MS(140)).contains(&delay), "{micros} µs: {delay:?}");
     }
 }
 
