@@ -5,7 +5,6 @@
 
 mod current;
 mod places;
-mod saturation;
 mod turns;
 
 use std::net::IpAddr;
@@ -29,7 +28,6 @@ pub(crate) use current::{
 pub use current::{checkpoint, on_behalf, set_class, turn_is_over};
 pub(crate) use places::Entering;
 pub use places::{Place, SessionWait, is_refusal};
-pub(crate) use saturation::ask_for_saturation;
 use turns::Scheduler;
 
 /// A credential belongs to the first tenant among this many of its patterns, which bounds the cost of a

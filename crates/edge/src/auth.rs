@@ -4,6 +4,7 @@
 
 pub(crate) mod client;
 mod drafts;
+mod exemption;
 mod external;
 pub mod token;
 pub(crate) mod withdrawals;

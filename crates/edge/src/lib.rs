@@ -24,6 +24,7 @@ pub mod publish;
 mod push;
 mod relay;
 mod rooms;
+mod saturation;
 pub mod session;
 mod state;
 #[cfg(any(test, feature = "testing"))]
@@ -112,7 +113,7 @@ impl Edge {
             draining.clone(),
             access.clone(),
         );
-        let asking = admission::ask_for_saturation(deps.clone(), directory.clone());
+        let asking = saturation::ask_nodes(deps.clone(), directory.clone());
         deps.tracker.spawn(asking);
         let limiter = Limiter::new(config.requests, config.trusted_proxies.clone());
         let state = Arc::new(EdgeState {

@@ -23,8 +23,6 @@ use fanfare_core::receipt::Refusal;
 use parking_lot::Mutex;
 
 use crate::auth::client::Client;
-use crate::auth::token::{key_digest, looks_like_key};
-use crate::config::EdgeDeps;
 
 pub use admission::Admission;
 use buckets::Buckets;
@@ -43,27 +41,6 @@ fn parse_forwarded(text: &str) -> Option<IpAddr> {
         .and_then(|rest| rest.strip_suffix(']'));
     let with_port = || text.parse().map(|address: SocketAddr| address.ip());
     bare.unwrap_or(text).parse().or_else(|_| with_port()).ok()
-}
-
-/// Frees a client from the limits per address if its credential is a valid API key. A backend often
-/// shares its address, and `edge.per_key` limits it instead.
-///
-/// This runs before the request is counted. It therefore costs at most one short hash and a lookup,
-/// and never verifies a token.
-pub fn exempt_api_key(deps: &EdgeDeps, client: Client, credential: &str) -> Client {
-    if client.exclusive_address().is_none() || !looks_like_key(credential) {
-        return client;
-    }
-    let is_valid = key_digest(credential).is_some_and(|digest| {
-        let view = deps.view.borrow();
-        let key = view.credentials.keys.get(&digest);
-        key.is_some_and(|key| !key.is_over(deps.clock.wall_ms()))
-    });
-    if !is_valid {
-        return client;
-    }
-    let agent = client.agent.as_deref().map(str::as_bytes);
-    Client::new(client.address, true, agent)
 }
 
 /// Limits the request rate of each address.

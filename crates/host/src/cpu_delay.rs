@@ -6,13 +6,12 @@
 use std::time::Duration;
 
 use crate::Clock;
+use crate::system::TIMER_RESOLUTION;
 
 /// The number and the length of the sleeps of one measurement. Together they span several of the
 /// kernel's time slices, and are short enough for a window to follow a flood.
 const SLEEPS: u32 = 4;
 const SLEEP: Duration = Duration::from_millis(6);
-/// A timer may be this late on an idle machine, because the runtime and the kernel both round it up.
-const TIMER_RESOLUTION: Duration = Duration::from_millis(if cfg!(windows) { 17 } else { 2 });
 
 /// Returns the mean time for which the calling task has waited to run. This takes about 25 ms.
 pub async fn cpu_delay(clock: &dyn Clock) -> Duration {

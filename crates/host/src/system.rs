@@ -16,6 +16,8 @@ mod usage;
 #[cfg(windows)]
 mod windows;
 
+use std::time::Duration;
+
 #[cfg(not(target_os = "linux"))]
 pub use elsewhere::*;
 #[cfg(target_os = "linux")]
@@ -29,6 +31,9 @@ pub use usage::{MemoryUse, memory_use};
 pub use windows::*;
 
 pub const IS_LINUX: bool = cfg!(target_os = "linux");
+/// A timer may be this late on an idle machine, because the runtime and the kernel both round it up.
+pub(crate) const TIMER_RESOLUTION: Duration =
+    Duration::from_millis(if cfg!(windows) { 17 } else { 2 });
 
 /// Starts to listen for Ctrl-C and [`terminated`], and returns a future that waits for either.
 pub fn stop_requested() -> std::io::Result<impl Future<Output = ()>> {

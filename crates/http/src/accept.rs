@@ -27,8 +27,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Throttles the log lines of one listener.
-pub(crate) struct ListenerLog {
-    pub(crate) rejected_peers: LogThrottle,
+struct ListenerLog {
+    rejected_peers: LogThrottle,
     header_timeouts: LogThrottle,
     /// The connections that the header timeout has closed since the listener started.
     timed_out: Counter,
@@ -166,7 +166,13 @@ async fn serve_requests<S: HttpService, P: PollShortcut>(
     };
     // This future is large and most connections never need it, so it is boxed.
     Box::pin(hyper_server::serve(
-        name, &stream, buffered, service, limits, connection, log,
+        name,
+        &stream,
+        buffered,
+        service,
+        limits,
+        connection,
+        &log.rejected_peers,
     ))
     .await;
     None

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use bytes::Bytes;
-use fanfare_host::Stream;
+use fanfare_host::{LogThrottle, Stream};
 use futures_util::future::FutureExt as _;
 use http::header::TRANSFER_ENCODING;
 use http::{HeaderMap, Request, Response, StatusCode, Version};
@@ -20,7 +20,6 @@ use hyper_util::server::conn::auto;
 use tower::ServiceExt as _;
 use tracing::{debug, warn};
 
-use crate::accept::ListenerLog;
 use crate::close::linger;
 use crate::connection::Connection;
 use crate::drain;
@@ -37,7 +36,7 @@ pub(crate) async fn serve(
     service: impl HttpService,
     limits: Limits,
     connection: Arc<Connection>,
-    log: &ListenerLog,
+    warnings: &LogThrottle,
 ) {
     let (from, context) = (connection.from, &connection.context);
     let stream = detect_preface(stream, buffered, {
@@ -70,7 +69,7 @@ pub(crate) async fn serve(
     if let Err(e) = &result {
         // An operator may be waiting for this node to join, and needs to know why it cannot.
         let rejected_peer = limits.warn_of_invalid_data && is_invalid_data(&**e);
-        match rejected_peer && log.rejected_peers.is_due(context.clock.now()) {
+        match rejected_peer && warnings.is_due(context.clock.now()) {
             true => warn!(listener = name, %from, error = %e, "not accepted as a node"),
             false => debug!(listener = name, %from, error = %e, "connection ended"),
         }

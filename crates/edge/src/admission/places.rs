@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use fanfare_core::admission::{
-    self, Class, Entry, Flow, Load, Overloaded, ReadKind, Request, Response, Stage, Ticket, Wait,
+    self, Class, Entry, Flow, Load, Overloaded, ReadKind, Request, Response, Saturation, Stage,
+    Ticket, Wait,
 };
 use fanfare_core::code::Code;
 use fanfare_core::id::NodeId;
@@ -211,6 +212,23 @@ impl AdmissionQueue {
         self.0.must_small_requests_queue.load(Relaxed)
     }
 
+    /// Waits for nodes whose saturation the windows need. Call [`on_saturation`](Self::on_saturation)
+    /// once for each.
+    pub(crate) async fn nodes_to_ask(&self) -> Vec<NodeId> {
+        self.0.has_nodes_to_ask.notified().await;
+        self.0.windows.lock().take_nodes_to_ask()
+    }
+
+    pub(crate) fn on_saturation(
+        &self,
+        node: NodeId,
+        answer: Option<Saturation>,
+        own_cpu: Duration,
+    ) {
+        let now = self.0.clock.now();
+        self.change(|windows| windows.on_saturation(now, node, answer, own_cpu));
+    }
+
     pub(super) async fn run_ticks(&self) {
         let shared = &self.0;
         loop {
@@ -229,7 +247,7 @@ impl AdmissionQueue {
     }
 
     /// Changes the windows, and delivers the decisions that follow.
-    pub(super) fn change<T>(&self, act: impl FnOnce(&mut Windows) -> T) -> T {
+    fn change<T>(&self, act: impl FnOnce(&mut Windows) -> T) -> T {
         let mut windows = self.0.windows.lock();
         let result = act(&mut windows);
         let decisions = windows.take_decisions();

@@ -13,7 +13,6 @@ use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::Edge;
 use fanfare_edge::auth::{Client, Principal};
-use fanfare_edge::limits::exempt_api_key;
 use fanfare_protocol::header::bearer;
 use http::Method;
 use http::header::{self, HeaderName, HeaderValue};
@@ -190,7 +189,7 @@ fn client_of(edge: &Edge, route: &Route, request: &Request) -> Client {
         .get(header::AUTHORIZATION)
         .filter(|_| !route.is_dialect);
     match authorization.and_then(|value| bearer(value.as_bytes()).ok()?) {
-        Some(credential) => exempt_api_key(edge.deps(), client, credential.expose()),
+        Some(credential) => edge.access().exempt_api_key(client, credential.expose()),
         None => client,
     }
 }

@@ -10,15 +10,14 @@ use crate::config::EdgeDeps;
 use crate::directory::Directory;
 
 /// Runs until the node stops.
-pub(crate) async fn ask_for_saturation(deps: EdgeDeps, directory: Arc<Directory>) {
-    let (shared, mut calls) = (&deps.admission.0, FuturesUnordered::new());
+pub(crate) async fn ask_nodes(deps: EdgeDeps, directory: Arc<Directory>) {
+    let mut calls = FuturesUnordered::new();
     loop {
         tokio::select! {
             biased;
             () = deps.stop.cancelled() => return,
             Some(()) = calls.next() => {}
-            () = shared.has_nodes_to_ask.notified() => {
-                let nodes = shared.windows.lock().take_nodes_to_ask();
+            nodes = deps.admission.nodes_to_ask() => {
                 calls.extend(nodes.into_iter().map(|node| ask(&deps, &directory, node)));
             }
         }
@@ -28,6 +27,5 @@ pub(crate) async fn ask_for_saturation(deps: EdgeDeps, directory: Arc<Directory>
 async fn ask(deps: &EdgeDeps, directory: &Directory, node: NodeId) {
     let call = async { directory.peer(node)?.saturation().await };
     let (answer, own_cpu) = tokio::join!(call, cpu_delay(&*deps.clock));
-    let now = deps.clock.now();
-    (deps.admission).change(|windows| windows.on_saturation(now, node, answer, own_cpu));
+    deps.admission.on_saturation(node, answer, own_cpu);
 }
