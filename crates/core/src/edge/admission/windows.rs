@@ -310,7 +310,10 @@ impl<T> Windows<T> {
             stages.map(|(_, queue)| &queue.waiters)
         };
         let waiting: usize = publishes().map(|waiters| waiters.queue().len()).sum();
-        let may_hurry = waiting <= BOUNDED_CALLERS && !publishes().any(Waiters::has_overrun);
+        // Publishes advance slowly while sessions wait, and could not spare a part for quiet clients.
+        let may_hurry = waiting <= BOUNDED_CALLERS
+            && !self.do_sessions_wait()
+            && !publishes().any(Waiters::has_overrun);
         if may_hurry && publishes().any(|one| one.is_tight(now)) {
             self.hurry_end = now + MIN_HURRY;
         }
