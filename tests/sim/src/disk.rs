@@ -14,6 +14,7 @@ use fanfare_host::{
 };
 use parking_lot::Mutex;
 
+use crate::clock::now;
 use crate::history::Activity;
 
 /// The bytes of log that must follow a corrupted spot. They include a list of the replicas that had
@@ -40,6 +41,18 @@ pub enum Fullness {
     FailingWrites,
 }
 
+/// The calls that wait while a disk hangs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hang {
+    /// Only the syncs of the log.
+    Syncs,
+    /// All calls except reads, so flushes and checkpoints wait too.
+    Writes,
+}
+
+/// The last hang of a disk, and the time at which it ends.
+type Hanging = Arc<Mutex<Option<(Hang, Duration)>>>;
+
 /// The state of the history files that persists across restarts.
 #[derive(Default)]
 struct Tables {
@@ -61,6 +74,7 @@ pub struct SimDisk {
     /// The normal maximum latency in microseconds. `is_slow` is set while anything is slower.
     usual: u64,
     is_slow: AtomicBool,
+    hanging: Hanging,
     /// Extra latency for syncs of the log, and for reads of any file.
     of_log: Faults,
     of_all: Faults,
@@ -78,6 +92,7 @@ impl SimDisk {
             durable,
             usual: micros(lag),
             is_slow: AtomicBool::new(false),
+            hanging: Arc::default(),
             lag: Arc::new(AtomicU64::new(micros(lag))),
             of_log: Faults::default(),
             of_all: Faults::default(),
@@ -94,6 +109,7 @@ impl SimDisk {
         let disk = Lagging {
             inner: disk,
             lag: Arc::clone(&self.lag),
+            hanging: Arc::clone(&self.hanging),
             blocking_call: self.blocking_call.clone(),
             chance: Arc::clone(&self.chance),
             tables: Arc::clone(&self.tables),
@@ -243,6 +259,16 @@ impl SimDisk {
         self.is_slow.load(Ordering::Relaxed)
     }
 
+    /// Makes calls wait until the simulated time is `until`.
+    pub(crate) fn hang(&self, hang: Hang, until: Duration) {
+        *self.hanging.lock() = Some((hang, until));
+    }
+
+    /// Returns whether the disk hangs at this simulated time.
+    pub fn hangs_at(&self, now: Duration) -> bool {
+        self.hanging.lock().is_some_and(|(_, until)| now < until)
+    }
+
     /// Adds latency to syncs of the log only.
     pub fn slow_log(&self, by: Duration) {
         self.of_log.slow(Operation::Sync, by);
@@ -303,15 +329,27 @@ impl BlockingCall {
 struct Lagging {
     inner: VolatileDisk,
     lag: Arc<AtomicU64>,
+    hanging: Hanging,
     blocking_call: BlockingCall,
     chance: Arc<SeededRng>,
     tables: Arc<Mutex<Tables>>,
 }
 
+impl Lagging {
+    fn latency(&self, is_hit: impl Fn(Hang) -> bool) -> Duration {
+        let hanging = self.hanging.lock().filter(|(hang, _)| is_hit(*hang));
+        let rest = hanging.map_or(Duration::ZERO, |(_, until)| until.saturating_sub(now()));
+        let most = self.lag.load(Ordering::Relaxed);
+        rest + Duration::from_micros(self.chance.below(most + 1))
+    }
+}
+
 impl Disk for Lagging {
     fn lag(&self) -> Option<Duration> {
-        let most = self.lag.load(Ordering::Relaxed);
-        Some(Duration::from_micros(self.chance.below(most + 1)))
+        Some(self.latency(|hang| hang == Hang::Writes))
+    }
+    fn lag_of(&self, operation: Operation, _: &Path) -> Option<Duration> {
+        Some(self.latency(|_| operation != Operation::Read))
     }
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>> {
         self.blocking_call.see("opening", path);

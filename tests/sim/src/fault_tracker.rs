@@ -43,6 +43,7 @@ impl FaultTracker {
             let is_cut = self.hung_up
                 || self.callers.contains(&at)
                 || place.disk.is_slow()
+                || place.disk.hangs_at(now)
                 || place.disk.is_full()
                 || self.lacks_link(at, places.len());
             for (what, is) in [(Trouble::Down, !place.serves()), (Trouble::Cut, is_cut)] {

@@ -9,6 +9,7 @@ mod cpu;
 pub mod disk;
 mod fault_tracker;
 pub mod history;
+pub mod links;
 pub mod logs;
 pub mod net;
 mod outbound;

@@ -5,12 +5,13 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use fanfare_host::Listener;
 use fanfare_workload::peer_calls;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use turmoil::net::{TcpListener, TcpStream};
+use turmoil::net::TcpStream;
 
-use crate::place::{PEER, PROXY};
+use crate::place::PEER;
 
 pub use peer_calls::Rule;
 
@@ -60,8 +61,7 @@ impl PeerProxy {
     }
 
     /// Serves on the calling host until that host stops.
-    pub(crate) async fn serve(self: Arc<Self>) -> std::io::Result<()> {
-        let listener = TcpListener::bind(("0.0.0.0", PROXY)).await?;
+    pub(crate) async fn serve(self: Arc<Self>, listener: impl Listener) -> std::io::Result<()> {
         loop {
             let (caller, from) = listener.accept().await?;
             let Now { rule, of, over } = self.now.lock().clone();

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use fanfare_host::{PowerLost, SeededRng};
 use fanfare_server::barrier::Barriers;
-use fanfare_server::config::Config;
+use fanfare_server::config::{Config, Role};
+use fanfare_server::health::Health;
 use fanfare_server::node::{Deps, Listeners, Mode, Node, NodeInspector, Removed};
 use fanfare_workload::outbound::service_account;
 use parking_lot::Mutex;
@@ -19,7 +20,8 @@ use tokio::sync::watch;
 use crate::clock::SimClock;
 use crate::disk::{SimDisk, Taken};
 use crate::history::Activity;
-use crate::net::{SimConnector, SimListener};
+use crate::links::Links;
+use crate::net::SimListener;
 use crate::outbound;
 use crate::peer_proxy::PeerProxy;
 use crate::plan::{FLOODED_SHARE, Plan};
@@ -52,6 +54,7 @@ pub struct Place {
     pub proxy: Option<Arc<PeerProxy>>,
     config: Config,
     barriers: Barriers,
+    links: Links,
     init: Option<u32>,
     /// Once the cluster has been destroyed, the number of nodes that it is restored onto.
     restored_onto: Mutex<Option<usize>>,
@@ -63,6 +66,7 @@ pub struct Place {
     ended: Mutex<Option<String>>,
     /// A handle for inspecting the running node.
     inspector: Mutex<Option<NodeInspector>>,
+    health: Mutex<Option<Health>>,
     /// What the node's metrics had counted when they were last read, for each start.
     counted: Mutex<BTreeMap<u64, Activity>>,
     /// The data that is temporarily missing from the disk. The node may refuse to run without it.
@@ -76,7 +80,7 @@ pub fn name(at: usize) -> String {
 
 impl Place {
     /// Creates a host whose node has never run.
-    pub fn new(at: usize, plan: &Plan, barriers: Barriers) -> Self {
+    pub(crate) fn new(at: usize, plan: &Plan, barriers: Barriers, links: &Links) -> Self {
         let name = name(at);
         let peer = if plan.proxies { PROXY } else { PEER };
         let mut config = Config {
@@ -90,6 +94,9 @@ impl Place {
             insecure_open: true,
             ..Config::default()
         };
+        if at >= plan.nodes {
+            config.role = Role::Edge;
+        }
         config.edge.advertise = format!("{name}:{EDGE}");
         config.grpc.advertise = format!("{name}:{GRPC}");
         config.peer.advertise = format!("{name}:{peer}");
@@ -115,6 +122,7 @@ impl Place {
             proxy: plan.proxies.then(Arc::default),
             config,
             barriers,
+            links: links.clone(),
             init: (at == 0).then_some(plan.shards),
             restored_onto: Mutex::default(),
             log_cache: plan.log_cache,
@@ -123,6 +131,7 @@ impl Place {
             desired: watch::Sender::new(Desired::Off),
             ended: Mutex::default(),
             inspector: Mutex::default(),
+            health: Mutex::default(),
             counted: Mutex::default(),
             taken: Mutex::default(),
             name,
@@ -143,6 +152,7 @@ impl Place {
     pub(crate) fn power_off(&self) {
         self.desired.send_replace(Desired::Off);
         *self.inspector.lock() = None;
+        *self.health.lock() = None;
         self.disk.power_off();
     }
 
@@ -154,6 +164,12 @@ impl Place {
     /// Returns whether the node is running with all its data, and is not being stopped.
     pub fn serves(&self) -> bool {
         self.is_on() && self.inspector.lock().is_some() && !self.lacks_data()
+    }
+
+    /// Returns whether a load balancer would send clients to the node.
+    pub fn is_ready(&self) -> bool {
+        let health = self.health.lock();
+        health.as_ref().is_some_and(|health| health.ready().is_ok())
     }
 
     /// Returns whether the node was turned off and is no longer running.
@@ -239,7 +255,8 @@ impl Place {
     pub(crate) async fn run(self: Arc<Self>) -> turmoil::Result {
         if let Some(proxy) = &self.proxy {
             // The task ends with its host.
-            drop(tokio::spawn(Arc::clone(proxy).serve()));
+            let listener = self.links.listen(&self.name, PROXY).await?;
+            drop(tokio::spawn(Arc::clone(proxy).serve(listener)));
         }
         let mut desired = self.desired.subscribe();
         loop {
@@ -253,6 +270,7 @@ impl Place {
                 }
             };
             *self.inspector.lock() = Some(node.inspector());
+            *self.health.lock() = Some(node.health().clone());
             let stopped = async {
                 desired
                     .wait_for(|desired| *desired == Desired::Stop)
@@ -264,6 +282,7 @@ impl Place {
                 _ = stopped => None,
             };
             *self.inspector.lock() = None;
+            *self.health.lock() = None;
             match fatal {
                 // The process has exited, and the host must be killed before another can start.
                 Some(fatal) => {
@@ -289,7 +308,7 @@ impl Place {
         let listeners = Listeners {
             edge: Box::new(SimListener::bind(EDGE).await?),
             grpc: Box::new(SimListener::bind(GRPC).await?),
-            peer: Box::new(SimListener::bind(PEER).await?),
+            peer: Box::new(self.links.listen(&self.name, PEER).await?),
             ops: Box::new(SimListener::bind(OPS).await?),
         };
         let path = &self.config.push.fcm.account_file;
@@ -300,7 +319,7 @@ impl Place {
             clock: Arc::new(self.clock.clone()),
             rng: Arc::new(SeededRng::new(self.seed.wrapping_add(start))),
             disk: self.disk.power_on(),
-            connector: Arc::new(SimConnector),
+            connector: Arc::new(self.links.connector(&self.name)),
             listeners,
         };
         let (mut config, restored_onto) = (self.config.clone(), *self.restored_onto.lock());

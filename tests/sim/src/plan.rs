@@ -84,7 +84,10 @@ impl Kind {
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub seed: u64,
+    /// The number of storage nodes.
     pub nodes: usize,
+    /// The number of edge nodes.
+    pub edges: usize,
     /// How many of the nodes, counted from the last, do not found the cluster. A scenario starts
     /// them.
     pub spare: usize,
@@ -149,6 +152,7 @@ impl Plan {
         Self {
             seed,
             nodes,
+            edges: 0,
             spare: 0,
             zones: Vec::new(),
             proxies: false,

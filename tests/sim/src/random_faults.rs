@@ -152,6 +152,9 @@ pub fn heal(world: &mut World) -> Result<()> {
     }
     for at in 0..world.places.len() {
         let place = world.places[at].clone();
+        while place.disk.hangs_at(world.now()) {
+            world.step()?;
+        }
         place.disk.set_lag(world.plan.disk_lag);
         place.disk.set_fullness(Fullness::Roomy);
         if place.lacks_data() {

@@ -30,7 +30,7 @@ const CLOCK_SYNC: Duration = Duration::from_secs(2);
 /// Destroys and restores the cluster. `lines` have the final dumps of the run.
 pub(crate) fn check(world: &mut World, lines: &[Line]) -> Result<()> {
     // The first nodes may have been removed.
-    let (backups, member) = (Backups::default(), world.places.len() - 1);
+    let (backups, member) = (Backups::default(), world.plan.nodes - 1);
     correct_clocks(world)?;
     world.shard_states.start();
     add_metadata(world, member)?;

@@ -223,7 +223,7 @@ fn put_rules(world: &mut World) -> Result<()> {
 /// shard.
 fn dump(world: &mut World) -> Result<usize> {
     // The first nodes may have been removed.
-    let member = world.places.last().expect("a node");
+    let member = &world.places[world.plan.nodes - 1];
     let (events, from) = (Arc::clone(&world.events), endpoint(member));
     let dumped = async move {
         let mut tries = 0;

@@ -1,6 +1,8 @@
 //! A simulated cluster: hosts on one network that the test steps forward. Faults are injected
 //! between steps, and requests are sent from client hosts.
 
+mod partial;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,6 +18,7 @@ use crate::client::{connector, endpoints, machine};
 use crate::clock::SimClock;
 use crate::fault_tracker::FaultTracker;
 use crate::history::History;
+use crate::links::Links;
 use crate::pb;
 use crate::peer_proxy::Rule;
 use crate::place::{GRPC, Place};
@@ -35,6 +38,7 @@ const CHECK_TICKS: u64 = 10;
 /// A simulated cluster with its clients and observations.
 pub struct World {
     pub plan: Plan,
+    /// The storage nodes, followed by the edge nodes.
     pub places: Vec<Arc<Place>>,
     pub events: Arc<EventLog>,
     sim: Sim<'static>,
@@ -43,6 +47,7 @@ pub struct World {
     pub safety: Safety,
     pub(crate) shard_states: ShardStates,
     faults: FaultTracker,
+    links: Links,
     /// The highest network latency that was set in this run.
     latency: Duration,
     ticks: u64,
@@ -62,8 +67,9 @@ impl World {
             .enable_random_order();
         let mut sim = builder.build();
         let shard_states = ShardStates::default();
-        let places: Vec<Arc<Place>> = (0..plan.nodes)
-            .map(|at| Arc::new(Place::new(at, &plan, shard_states.barriers())))
+        let links = Links::default();
+        let places: Vec<Arc<Place>> = (0..plan.nodes + plan.edges)
+            .map(|at| Arc::new(Place::new(at, &plan, shard_states.barriers(), &links)))
             .collect();
         for place in &places {
             let of_host = Arc::clone(place);
@@ -71,6 +77,7 @@ impl World {
         }
         Self {
             faults: FaultTracker::default(),
+            links,
             latency: plan.latency,
             plan,
             places,
@@ -188,7 +195,8 @@ impl World {
     pub fn start(&mut self) -> Result<()> {
         let founders = self.plan.nodes - self.plan.spare;
         let founders = self.places.iter().take(founders);
-        founders.for_each(|place| place.start());
+        let edges = self.places.iter().skip(self.plan.nodes);
+        founders.chain(edges).for_each(|place| place.start());
         self.led()
     }
 
@@ -413,6 +421,8 @@ impl World {
         self.faults.set_link(a, b, false);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
         self.fault("link", &format!("{a} {b}"), "healed");
+        self.links.set(&a, &b, None);
+        self.links.set(&b, &a, None);
         self.sim.release(a.as_str(), b.as_str());
         self.sim.repair(a, b);
     }
