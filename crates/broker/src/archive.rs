@@ -98,6 +98,8 @@ pub(crate) struct Archive {
     /// The tables of a checkpoint that is being opened from the disk or pulled from another
     /// replica. Reads do not use these tables until the checkpoint has been restored.
     staged: Mutex<Option<Staged>>,
+    /// While a checkpoint is pulled from another replica, the bytes that are still to come.
+    pub(crate) to_copy: Mutex<Option<u64>>,
     /// The damaged tables that are known. A key has `true` for a table of rows or `false` for a
     /// table of messages, and a log entry that the table covers.
     damage: Mutex<BTreeMap<(bool, u64), Damage>>,
@@ -137,6 +139,7 @@ impl Archive {
             listed: Mutex::default(),
             pinned: Mutex::default(),
             staged: Mutex::default(),
+            to_copy: Mutex::default(),
             damage: Mutex::default(),
             healing: tokio::sync::Mutex::default(),
             is_healing_rows: AtomicBool::new(false),

@@ -12,6 +12,7 @@ use fanfare_core::leader::accounting::{Finding, Order};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::outbound::call::OutboundStatus;
 use fanfare_core::repair::{Copies, Copy};
+use fanfare_core::replica_lag::Replication;
 use fanfare_core::shard::{At, TopicDump};
 use fanfare_rpc::inspect::ShardCommit;
 use fanfare_rpc::peer::Peer;
@@ -55,6 +56,8 @@ pub struct ShardStatus {
     pub replica: ReplicaId,
     /// The Raft status: role, term, members, applied index and follower lag.
     pub group: Status,
+    /// The bytes that this replica, or its followers, still have to receive.
+    pub replication: Replication,
     /// Whether this replica serves as leader, has a running actor and is in contact with a
     /// majority. A leader that has lost its majority keeps its Raft role but does not count.
     pub leads: bool,
@@ -193,6 +196,11 @@ impl Broker {
             let ephemeral_bytes = ledger.map_or(0, |ledger| ledger.total());
             let serving = lead.filter(|_| leads);
             let pools = serving.map_or_else(Vec::new, |lead| lead.pool_usage());
+            let replication = Replication {
+                purged: group.purged,
+                lacking: local.group.lacking_bytes(&group),
+                to_copy: *local.replica.archive.to_copy.lock(),
+            };
             // Under the lock, a flush cannot hide messages from both the buffer and the files.
             let state = local.replica.read();
             let tables = local.replica.archive.tables();
@@ -202,6 +210,7 @@ impl Broker {
                 shard,
                 replica: local.id,
                 group,
+                replication,
                 leads,
                 begun: state.begun(),
                 topics: state.topic_count(),

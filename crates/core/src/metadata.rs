@@ -10,6 +10,7 @@ pub mod pause;
 pub mod placement;
 pub mod readiness;
 pub mod repair;
+pub mod replica_lag;
 pub mod restore;
 pub mod slow_disks;
 pub mod view;

@@ -1,4 +1,7 @@
-//! What a node reports about a replica, and whether its group can be repaired from such a copy.
+//! What a node reports about a replica, whether its group can be repaired from such a copy, and how
+//! far the replicas of a node are behind.
+
+use std::fmt;
 
 use crate::id::{NodeId, ReplicaId, ShardId, Term};
 
@@ -73,5 +76,36 @@ impl Findings {
                 let voters = &copy.voters;
                 voters.iter().filter(reached).count() * 2 <= voters.len()
             })
+    }
+}
+
+/// What the replicas of one node still have to receive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// The number of replicas that are behind.
+    pub replicas: u32,
+    /// How many of those copy the history, or wait to, because the leader's log is too short.
+    pub copies: u32,
+    /// An estimate of the missing bytes. Older releases report no sizes, so it may be 0.
+    pub bytes: u64,
+}
+
+impl fmt::Display for Backlog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.replicas {
+            1 => f.write_str("1 replica is behind")?,
+            replicas => write!(f, "{replicas} replicas are behind")?,
+        }
+        match self.bytes {
+            0 => {}
+            bytes @ ..0x10_0000 => write!(f, " by about {} KiB", bytes.div_ceil(1 << 10))?,
+            bytes => write!(f, " by about {} MiB", bytes >> 20)?,
+        }
+        match self.copies {
+            0 => Ok(()),
+            1 => f.write_str(", and the history of 1 shard is being copied"),
+            copies => write!(f, ", and the history of {copies} shards is being copied"),
+        }
     }
 }

@@ -74,6 +74,26 @@ impl Pull {
     }
 }
 
+/// Shows in `Archive::to_copy` that a checkpoint is being pulled, until it is dropped.
+struct Copying<'a>(&'a Archive);
+
+impl<'a> Copying<'a> {
+    /// `through` is the last entry whose messages the replica already has.
+    fn begin(archive: &'a Archive, listed: &Listed, through: Option<u64>) -> Self {
+        let tables = listed.tables.iter();
+        let lacking =
+            tables.filter(|one| one.kind == Kind::Rows || Some(*one.entries.end()) > through);
+        *archive.to_copy.lock() = Some(lacking.map(|one| one.length).sum());
+        Self(archive)
+    }
+}
+
+impl Drop for Copying<'_> {
+    fn drop(&mut self) {
+        *self.0.to_copy.lock() = None;
+    }
+}
+
 /// Returns a request for the messages of `entries` that are retained at a checkpoint.
 pub(super) fn retained_in(
     entries: &RangeInclusive<u64>,
@@ -174,6 +194,9 @@ impl Archive {
             if let Some(staged) = &mut *self.staged.lock() {
                 staged.used_at = clock.now();
             }
+            if let Some(left) = &mut *self.to_copy.lock() {
+                *left = left.saturating_sub(bytes);
+            }
             self.storage.metrics.history_received.add(bytes);
             self.storage.transfers.pace(clock, bytes, since).await;
             match response.resume_after {
@@ -263,6 +286,7 @@ impl Archive {
         let staged = staged.map(|staged| staged.tables);
         let mut tables = staged.unwrap_or_else(|| Tables::clone(&own));
         let retained_only = self.check_room((listed, tables.through), &sender).await?;
+        let _copying = Copying::begin(self, listed, tables.through);
         tables.rows.clear();
         tables.scrubbed_wall_ms = match tables.messages.is_empty() {
             true => listed.scrubbed_wall_ms,

@@ -202,6 +202,20 @@ impl<M: StateMachine> Group<M> {
         self.0.log.extent(self.0.config.replica.0).last
     }
 
+    /// Returns the bytes of this leader's log that each follower lacks, if it lacks any entries.
+    #[must_use]
+    pub fn lacking_bytes(&self, status: &Status) -> Vec<(ReplicaId, u64)> {
+        let bytes = |&(follower, entries): &(ReplicaId, u64)| {
+            let from = (status.last_index + 1).saturating_sub(entries);
+            (
+                follower,
+                self.0.log.bytes_from(self.0.config.replica.0, from),
+            )
+        };
+        let behind = status.behind.iter().filter(|(_, entries)| *entries > 0);
+        behind.map(bytes).collect()
+    }
+
     /// Returns the status of the group as this replica sees it.
     #[must_use]
     pub fn status(&self) -> Status {

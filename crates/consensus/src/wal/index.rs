@@ -18,6 +18,8 @@ use crate::LogPosition;
 
 /// The memory overhead of a replica, excluding its entries.
 const REPLICA: usize = 512;
+/// The most entries that `Index::bytes_from` looks at, which takes a few microseconds.
+const SAMPLED_ENTRIES: u64 = 1_024;
 
 /// One replica's log.
 #[derive(Default)]
@@ -302,6 +304,23 @@ impl Index {
             kept += size;
         }
         None
+    }
+
+    /// Returns the size of a replica's entries from `from` on. The lock on the index must be short,
+    /// so the size of a long range is estimated from its newest entries.
+    pub(super) fn bytes_from(&self, replica: u64, from: u64) -> u64 {
+        let Some(slots) = self.replicas.get(&replica).map(|log| &log.slots) else {
+            return 0;
+        };
+        let (Some((first, _)), Some((last, _))) = (slots.first(), slots.last()) else {
+            return 0;
+        };
+        let entries = (last + 1).saturating_sub(from.max(first));
+        let sampled = entries.min(SAMPLED_ENTRIES);
+        let newest = slots.range(last + 1 - sampled, last + 1);
+        let places = newest.filter_map(|(_, slot)| slot.place());
+        let bytes: u64 = places.map(|place| u64::from(place.size)).sum();
+        bytes.saturating_mul(entries) / sampled.max(1)
     }
 
     /// Adds a record that was read during recovery.

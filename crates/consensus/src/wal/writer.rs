@@ -277,6 +277,11 @@ impl Log {
         self.0.index.lock().last_before(replica, upto, keep)
     }
 
+    /// Returns the approximate size of the replica's entries from `from` on.
+    pub(crate) fn bytes_from(&self, replica: u64, from: u64) -> u64 {
+        self.0.index.lock().bytes_from(replica, from)
+    }
+
     /// Returns false if the free space is below the reserve or the directory is gone.
     ///
     /// This is cheap, because the disk is sampled only once a second and as the log grows. A volume

@@ -53,3 +53,20 @@ fn an_entry_rewritten_while_its_old_record_is_copied_does_not_point_to_the_copy(
     index.settle(&[(1, &later[0], new), (1, &later[1], new)]);
     assert_eq!(place(&index), Some(new));
 }
+
+#[test]
+fn the_size_of_the_newest_entries_is_known() {
+    let mut index = Index::new(usize::MAX);
+    let slots = &mut index.replicas.entry(1).or_default().slots;
+    for at in 10..5_010 {
+        let place = Place {
+            segment: 1,
+            offset: 0,
+            size: 100,
+        };
+        slots.insert(at, Slot::written(1, place));
+    }
+    let sizes = [0, 2_010, 5_007, 5_010, 9_000].map(|from| index.bytes_from(1, from));
+    assert_eq!(sizes, [500_000, 300_000, 300, 0, 0]);
+    assert_eq!(index.bytes_from(2, 0), 0);
+}
