@@ -68,7 +68,7 @@ fn warn_if_two_nodes(overview: &Overview) {
 }
 
 /// Returns the first reason why the cluster is not healthy, if any.
-fn first_problem(survey: &Survey) -> Option<String> {
+pub fn first_problem(survey: &Survey) -> Option<String> {
     let overview = &survey.overview;
     if storage_nodes(overview).next().is_none() {
         return Some("the cluster has no nodes".to_owned());

@@ -69,6 +69,8 @@ use std::process::ExitCode;
 use clap::Parser as _;
 
 use args::{Args, Command};
+/// For the simulation, which reads the status as the command does.
+pub use cluster_health::first_problem;
 use failure::Failure;
 #[cfg(any(test, fuzzing))]
 pub use import::fuzzing::fuzz_import;
