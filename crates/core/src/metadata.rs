@@ -6,6 +6,7 @@ pub mod edge_nodes;
 pub mod failures;
 pub mod grant;
 pub mod lost_shard;
+pub mod old_cluster;
 pub mod pause;
 pub mod placement;
 pub mod readiness;
