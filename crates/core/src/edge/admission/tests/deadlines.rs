@@ -76,6 +76,28 @@ fn callers_that_wait_lose_nothing_whichever_credentials_they_share() {
     }
 }
 
+/// The 60 large requests take 6 s, so the last ones are about to miss their deadlines.
+#[test]
+fn publishes_keep_their_fair_order_while_sessions_wait() {
+    let served_before_quiet = |do_sessions_wait: bool| {
+        let mut server = Server::new(100);
+        if do_sessions_wait {
+            server.node.park(Class::Read, "storm", 1);
+            for _ in 0..1_000 {
+                server.node.enter(Stage::Session, "storm", Wait::Session, 1);
+            }
+        }
+        (0..60).for_each(|_| server.send("noisy"));
+        (0..8).for_each(|_| drop(server.serve()));
+        server.send("quiet");
+        let mut callers = std::iter::from_fn(|| server.serve());
+        callers.position(|caller| caller == "quiet").unwrap()
+    };
+    let [hurried, fair] = [false, true].map(served_before_quiet);
+    assert!(hurried > 4, "the earlier deadlines go first: {hurried}");
+    assert!(fair <= 2, "the flows alternate: {fair}");
+}
+
 #[test]
 fn a_request_waits_for_nine_tenths_of_its_timeout() {
     let mut node = Node::new();
