@@ -8,6 +8,7 @@ use fanfare_consensus::barrier::{Barrier, Barriers};
 use fanfare_consensus::{GroupConfig, GroupDeps};
 use fanfare_core::checksums::Reports;
 use fanfare_core::fair::NodePool;
+use fanfare_core::fitness::Verdict;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::presence;
 use fanfare_core::shard::{capacity_factor, max_keys};
@@ -40,6 +41,8 @@ pub struct BrokerDeps {
     pub superseded: watch::Receiver<bool>,
     /// The nodes that are known to have a full disk.
     pub full: watch::Receiver<BTreeSet<NodeId>>,
+    /// Says which nodes should take over from this one.
+    pub verdict: watch::Receiver<Arc<Verdict>>,
     /// The latest reports from other nodes about the state of their replicas.
     pub reports: watch::Receiver<Arc<Reports>>,
     /// Returns the edge nodes that may have presence members.

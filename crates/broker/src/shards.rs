@@ -104,8 +104,6 @@ pub(crate) struct State {
 struct LeaderActorHandle {
     leader: LeaderHandle,
     ended: JoinHandle<()>,
-    /// The time at which the leadership started.
-    since: Duration,
     /// The time at which the leadership was handed over, while the new leader is still unknown.
     handed_over_at: Option<Duration>,
 }
@@ -401,7 +399,6 @@ impl State {
             // The next upkeep tries again.
             Err(error) => return self.note_failure(shard, &error.to_string()),
         };
-        let since = shared.deps.now();
         let tasks = shard::essential_tasks(&actor, shared.deps.tasks());
         let metrics = Arc::clone(&shared.deps.metrics);
         let confirmer = Confirmer::new(local.group.clone(), tasks, metrics);
@@ -423,7 +420,6 @@ impl State {
             LeaderActorHandle {
                 leader,
                 ended,
-                since,
                 handed_over_at: None,
             },
         );

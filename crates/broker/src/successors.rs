@@ -1,11 +1,12 @@
-//! Chooses successors for the shards of a departing node, spread over the other nodes, and hands
-//! the shards over a few at a time. The callers decide whether and when a node departs.
+//! Chooses successors for the shards that a node gives up, spread over the other nodes, and hands
+//! the shards over a few at a time. The callers decide whether and when a node does that.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_consensus::Group;
+use fanfare_core::fitness::Verdict;
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::view::{NodeState, ShardRow, View};
@@ -23,14 +24,23 @@ const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Counts the shards given to each node, so that they are spread evenly.
 #[derive(Debug, Default)]
 pub(crate) struct Successors {
+    verdict: Arc<Verdict>,
     given: BTreeMap<NodeId, usize>,
 }
 
 impl Successors {
+    pub(crate) fn new(shared: &Shared) -> Self {
+        Self {
+            verdict: Arc::clone(&shared.deps.verdict.borrow()),
+            given: BTreeMap::new(),
+        }
+    }
+
     /// Chooses the replica that should take over from node `me`.
     ///
-    /// It must be on a node that stays, and `near` must report that it has caught up. The preferred
-    /// leader wins if it qualifies, and otherwise the node that has been given the fewest shards.
+    /// It must be on a node that stays, and `near` must report that it has caught up. Among the nodes
+    /// that are the fittest to lead, the preferred leader wins, and otherwise the node that has been given
+    /// the fewest shards.
     pub(crate) fn choose(
         &mut self,
         view: &View,
@@ -49,7 +59,8 @@ impl Successors {
         let given = |node| self.given.get(&node).copied().unwrap_or_default();
         let successor = fit.min_by_key(|replica| {
             let is_preferred = row.preferred == Some(replica.node);
-            (!is_preferred, given(replica.node), replica.id)
+            let rank = self.verdict.successors.rank(replica.node);
+            (rank, !is_preferred, given(replica.node), replica.id)
         })?;
         *self.given.entry(successor.node).or_default() += 1;
         Some(successor.id)
@@ -81,7 +92,7 @@ pub(crate) fn is_fit(
 /// Hands over every shard that this node leads and another node could lead. Shards without a
 /// suitable successor stay.
 pub(crate) async fn hand_over_all(shared: &Shared) {
-    let mut successors = Successors::default();
+    let mut successors = Successors::new(shared);
     loop {
         let view = shared.deps.view.borrow().clone();
         let (mut out, mut open) = (0, Vec::new());

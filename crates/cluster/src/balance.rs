@@ -1,9 +1,8 @@
-//! Decides which shard leaderships to transfer, either back to the view's preferred node or away
-//! from a node with a slow disk.
+//! Decides which shard leaderships to return to the view's preferred node. The shards of a node that
+//! should not lead are spread evenly over the other nodes instead.
 //!
-//! It picks at most one in each round, and only if the successor has nearly caught up. Unless the
-//! leader's disk is slow, it waits until the cluster is stable. This module does no I/O: it learns
-//! the leaders and the outcomes from the nodes' reports.
+//! It picks at most one in each round, and only if the successor has nearly caught up and the cluster is
+//! stable. This module does no I/O: it learns the leaders and the outcomes from the nodes' reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,10 +20,8 @@ pub(crate) struct Observation<'a> {
     pub(crate) reports: &'a [ReplicaStatus],
     /// The nodes in the view that are not responding.
     pub(crate) silent: &'a BTreeSet<NodeId>,
-    /// The nodes whose disks are full. They would give leadership away again.
-    pub(crate) full: &'a BTreeSet<NodeId>,
-    /// The nodes whose disks are slow. They should not lead a shard that another node can lead.
-    pub(crate) slow: &'a BTreeSet<NodeId>,
+    /// The nodes that should not lead. They would give leadership away again.
+    pub(crate) unfit: &'a BTreeSet<NodeId>,
 }
 
 /// The state that must stay unchanged for the cluster to count as stable.
@@ -85,20 +82,18 @@ impl Balance {
             Some(_) | None => now,
         };
         self.seen = Some((cluster_state, since));
-        let is_stable = now.saturating_sub(since) >= self.stable_period;
-        // Do not wait for stability if the leader is slow. A stalling node keeps causing elections,
-        // and its clients are delayed meanwhile.
-        let urgent = |leader: &ReplicaStatus| {
-            let node = observed.view.node_of(leader.replica);
-            node.is_some_and(|node| observed.slow.contains(&node))
-        };
+        if now.saturating_sub(since) < self.stable_period {
+            return None;
+        }
         let requested = &self.requested;
-        let led = led(observed, &leaders);
+        // The counts are wrong while a transfer is under way.
+        let is_counted = leaders.len() == observed.view.shards.len();
+        let led = Some(led(observed, &leaders))
+            .filter(|_| is_counted)
+            .unwrap_or_default();
         let hand_over = leaders
             .values()
-            .filter(|leader| {
-                !requested.contains_key(&leader.shard) && (is_stable || urgent(leader))
-            })
+            .filter(|leader| !requested.contains_key(&leader.shard))
             .find_map(|leader| hand_over(observed, leader, &led))?;
         let requested = PendingTransfer {
             term: hand_over.term,
@@ -182,33 +177,30 @@ fn led(
 /// Returns the transfer that moves a shard to its preferred node, if that node can take over
 /// immediately.
 ///
-/// If there is no preferred node or its disk is slow, a slow leader transfers to the healthy node
-/// that leads the fewest shards.
+/// If the preferred node should not lead, the shard moves to the node that leads the fewest shards, as
+/// long as that evens out the leaderships.
 fn hand_over(
     observed: &Observation<'_>,
     leader: &ReplicaStatus,
     led: &BTreeMap<NodeId, usize>,
 ) -> Option<HandOver> {
-    let Observation {
-        view, full, slow, ..
-    } = observed;
+    let Observation { view, unfit, .. } = observed;
     let row = view.shard(leader.shard)?;
     let near = |replica: &&Replica| {
         let behind = leader.behind.iter().find(|(id, _)| *id == replica.id);
         behind.is_some_and(|(_, entries)| *entries < MAX_BEHIND)
     };
-    let may_lead = |replica: &&Replica| !full.contains(&replica.node);
+    let may_lead = |replica: &&Replica| !unfit.contains(&replica.node);
     let others = row.replicas.iter().filter(|r| r.id != leader.replica);
     let mut successors = others.filter(may_lead).filter(near);
-    let successor = match row.preferred {
-        Some(wanted) if !slow.contains(&wanted) => {
-            successors.find(|successor| successor.node == wanted)?
-        }
-        Some(_) | None => {
-            let here = view.node_of(leader.replica)?;
-            let quick = successors.filter(|r| slow.contains(&here) && !slow.contains(&r.node));
-            quick.min_by_key(|r| (led.get(&r.node).copied().unwrap_or(0), r.node))?
-        }
+    let wanted = row.preferred?;
+    let successor = if unfit.contains(&wanted) {
+        let count = |node: NodeId| led.get(&node).copied().unwrap_or(0);
+        let here = count(view.node_of(leader.replica)?);
+        let lighter = successors.filter(|r| count(r.node) + 1 < here);
+        lighter.min_by_key(|r| (count(r.node), r.node))?
+    } else {
+        successors.find(|successor| successor.node == wanted)?
     };
     Some(HandOver {
         shard: leader.shard,

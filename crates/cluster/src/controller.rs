@@ -14,7 +14,6 @@ use fanfare_core::id::{Generation, NodeId, ReplicaId, ShardId};
 use fanfare_core::level;
 use fanfare_core::membership::{self, CAUGHT_UP, Members, MembershipChange, Wanted};
 use fanfare_core::placement;
-use fanfare_core::slow_disks::SlowDisks;
 use fanfare_core::view::{Command, Node, Outcome, Replica, StoreState, View};
 use fanfare_host::within;
 use fanfare_rpc::members::ReplicaStatus;
@@ -23,7 +22,7 @@ use tokio::task::JoinHandle;
 use crate::MetaMachine;
 use crate::balance::{Balance, Observation};
 use crate::moves;
-use crate::shared::{Shared, publish_if_changed};
+use crate::shared::Shared;
 
 /// The nodes that are not responding.
 struct Unresponsive<'a> {
@@ -38,18 +37,16 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// A new leader uses this empty set of down nodes until it has observed the cluster for a while.
 static NO_NODES: BTreeSet<NodeId> = BTreeSet::new();
 
-/// Runs the controller until it is cancelled. Every node checks disks and clocks and writes
+/// Runs the controller until it is cancelled. Every node checks clocks and writes
 /// snapshots, but only the leader does the rest.
 pub(crate) async fn control(shared: Arc<Shared>) {
     let mut away: BTreeSet<NodeId> = BTreeSet::new();
     let mut led_since: Option<Duration> = None;
     let mut writing: Option<JoinHandle<()>> = None;
     let mut balance = Balance::new(shared.config.times.stable_period);
-    let mut disks = SlowDisks::new(shared.config.times.stable_period);
     let mut clocks = BTreeSet::new();
     loop {
         shared.deps.clock().sleep(shared.config.times.round).await;
-        shared.check_disks(&mut disks);
         shared.check_clocks(&mut clocks);
         // There is no group during a repair. This loop ends by cancellation when the node stops.
         let Some(group) = shared.group() else {
@@ -198,31 +195,15 @@ impl Shared {
         }
     }
 
-    /// Updates the set of nodes with slow disks. Every node does this, and gets the same result
-    /// from the same heartbeats.
-    fn check_disks(&self, disks: &mut SlowDisks) {
-        let syncs = self.syncs();
-        let slow = disks.round(self.deps.clock().now(), &syncs);
-        let known = self.slow.borrow().clone();
-        for node in slow.difference(&known) {
-            let sync = syncs.get(node).copied().flatten().unwrap_or_default();
-            tracing::warn!(%node, ?sync, "a disk, or the process of its node, is much slower than most: other \
-                                          nodes lead its shards");
-        }
-        for node in known.difference(&slow) {
-            tracing::info!(%node, "a node is as fast as the others again");
-        }
-        publish_if_changed(&self.slow, slow);
-    }
-
     /// Requests the next leadership transfer, if one is due.
     fn balance(&self, balance: &mut Balance, view: &View) {
+        let mut unfit = self.full();
+        unfit.extend(self.verdict.borrow().unfit.keys());
         let observed = Observation {
             view,
             reports: &self.reports(),
             silent: &self.silent(view),
-            full: &self.full(),
-            slow: &self.slow.borrow().clone(),
+            unfit: &unfit,
         };
         let hand_over = balance.round(self.deps.clock().now(), &observed);
         if let Some(request) = hand_over {

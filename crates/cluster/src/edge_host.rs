@@ -102,7 +102,7 @@ pub(crate) async fn publish_status(handle: ClusterHandle) {
             led.map(|replica| (replica.shard, replica.term)).collect()
         };
         let view = views.borrow_and_update().version;
-        let reach = *shared.deps.reach.borrow();
+        let reach = shared.deps.reach.borrow().clone();
         let status = StorageStatus {
             view,
             metadata_leader: handle.leader().filter(|_| is_current),

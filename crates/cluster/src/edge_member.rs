@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::edge_nodes::{
-    Admission, EdgeNode, EdgeReport, EdgeState, EdgeStatus, LinkError, StorageLinks, StorageStatus,
+    Admission, EdgeNode, EdgeReport, EdgeState, EdgeStatus, LINK_TIMEOUT, LinkError, StorageLinks,
+    StorageStatus,
 };
 use fanfare_core::id::NodeId;
 use fanfare_core::view::View;
@@ -105,6 +106,8 @@ struct Inner {
     drain: CancellationToken,
     /// How many milliseconds each storage node's wall clock is ahead of this one's.
     ahead: Mutex<BTreeMap<NodeId, i64>>,
+    /// When each storage node whose link is closed last responded, or was first tried.
+    silent_since: Mutex<BTreeMap<NodeId, Duration>>,
     /// The reason why the node has not joined yet.
     waiting: Mutex<String>,
     started: Duration,
@@ -124,6 +127,7 @@ impl EdgeMember {
             closed: watch::Sender::default(),
             drain: CancellationToken::new(),
             ahead: Mutex::default(),
+            silent_since: Mutex::default(),
             waiting: Mutex::new("connecting to the storage nodes".to_owned()),
             warnings: LogThrottle::every(WARN_INTERVAL),
         }))
@@ -287,7 +291,12 @@ impl Inner {
         let mut ahead: Vec<i64> = self.ahead.lock().values().copied().collect();
         ahead.sort_unstable();
         let median = ahead.get(ahead.len() / 2);
+        let (now, silent) = (self.deps.clock.now(), self.silent_since.lock().clone());
+        let unreached = silent
+            .into_iter()
+            .filter(|(_, since)| now >= *since + LINK_TIMEOUT);
         EdgeReport {
+            unreached: unreached.map(|(node, _)| node).collect(),
             state: *self.state.borrow(),
             clock_ahead_ms: median.map(|ahead| ahead.saturating_neg()),
         }

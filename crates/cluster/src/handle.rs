@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_consensus::{Identity, Status};
-use fanfare_core::id::{NodeId, ReplicaId};
+use fanfare_core::id::NodeId;
 use fanfare_core::placement;
-use fanfare_core::view::{Command, NodeState, Outcome, Refusal, Replica, View};
-use fanfare_host::{Clock, within};
+use fanfare_core::view::{Command, Outcome, Refusal, Replica, View};
+use fanfare_host::Clock;
 use fanfare_rpc::members::{HandOver, Heartbeat, ProposeError};
 use tokio::sync::watch;
 
@@ -17,11 +17,6 @@ use crate::heartbeats::PeerState;
 use crate::registration::Registration;
 use crate::shared::Shared;
 use crate::{ProposeFailed, StartError};
-
-/// A voter must be fewer than this many entries behind to take over the metadata group.
-const MAX_SUCCESSOR_LAG: u64 = 64;
-/// The timeout for the transfer, and again for the successor's election.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A running node's handle to the cluster metadata. Clones share the same state.
 #[derive(Clone)]
@@ -82,7 +77,7 @@ impl ClusterHandle {
     }
 
     /// Returns true if metadata changes reach this node: either it is the leader and has a
-    /// majority, or the leader that it knows is alive.
+    /// majority, or the calls of the leader that it knows arrive.
     #[must_use]
     pub fn has_leader_contact(&self) -> bool {
         let shared = &self.shared;
@@ -92,7 +87,7 @@ impl ClusterHandle {
             }
             (Some(leader), _) => {
                 let now = shared.deps.clock().now();
-                shared.detector.lock().is_alive(leader, now)
+                shared.callers.lock().is_alive(leader, now)
             }
             (None, _) => false,
         }
@@ -151,13 +146,6 @@ impl ClusterHandle {
         self.shared.full()
     }
 
-    /// Returns the nodes whose measured disk latency is much higher than most. They should not lead
-    /// any shard.
-    #[must_use]
-    pub fn slow(&self) -> BTreeSet<NodeId> {
-        self.shared.slow.borrow().clone()
-    }
-
     /// Returns how many milliseconds each live node's clock, including this one's, is ahead of the
     /// majority.
     #[must_use]
@@ -182,36 +170,6 @@ impl ClusterHandle {
     #[must_use]
     pub fn handovers(&self) -> watch::Receiver<Option<HandOver>> {
         self.shared.hand_over_request.subscribe()
-    }
-
-    /// Transfers the metadata leadership, if this node has it and a voter on an active node can
-    /// take over immediately. Later proposals then need not wait for an election timeout.
-    pub async fn hand_over(&self) {
-        let Some(group) = self.shared.group() else {
-            return;
-        };
-        let view = Arc::clone(&self.shared.views.borrow());
-        let stays = |replica: ReplicaId| {
-            let node = view.node_of(replica).and_then(|node| view.nodes.get(&node));
-            node.is_some_and(|node| node.state == NodeState::Active)
-        };
-        let voters = group.status().voters;
-        let mut candidates = voters.into_iter().filter(|id| stays(*id));
-        let Some(successor) = candidates.find(|id| group.could_take_over(*id, MAX_SUCCESSOR_LAG))
-        else {
-            return;
-        };
-        match group.hand_over(successor, HAND_OVER_TIMEOUT).await {
-            Ok(()) => {
-                let mut role = group.role();
-                // An error means that the group has stopped, so it is not the leader either.
-                let led = role.wait_for(|role| role.leader.is_some() && !role.leads);
-                within(&**self.shared.deps.clock(), HAND_OVER_TIMEOUT, led).await;
-            }
-            Err(why) => {
-                tracing::debug!(heir = %successor, %why, "the metadata group was not handed over")
-            }
-        }
     }
 
     /// Waits until this node must exit without having been asked to stop. There are two causes:

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::checksums::RULES;
+use fanfare_core::fitness::latency;
 use fanfare_core::id::NodeId;
 use fanfare_core::readiness::Store;
-use fanfare_core::slow_disks::latency;
 use fanfare_rpc::members::{CallError, HandOver, Heartbeat};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
@@ -21,10 +21,12 @@ use crate::shared::{Shared, publish_if_changed};
 pub struct PeerState {
     /// Its latest heartbeat, which is empty if there has been none.
     pub heartbeat: Heartbeat,
-    /// The time since its last message, or since this node started to monitor it.
+    /// The time since its last response, or since this node started to monitor it.
     pub silence: Duration,
-    /// False once it is suspected to have failed.
+    /// False once this node's own calls have got no response for a while.
     pub alive: bool,
+    /// True if it is alive, or at least its own calls arrive, so that its heartbeat is recent.
+    pub is_heard: bool,
     /// True once its replicas should be rebuilt elsewhere.
     pub away: bool,
 }
@@ -71,7 +73,7 @@ async fn call(shared: Arc<Shared>, node: NodeId) -> NodeId {
             let took = clock.now().saturating_sub(began);
             shared.note_clock(node, heartbeat.wall_ms, took);
             shared.misrouted.lock().remove(&node);
-            shared.on_response(node, &heartbeat);
+            shared.on_response(node, heartbeat, took);
         }
         Err(CallError::NotForMe {
             cluster: Some(cluster),
@@ -97,7 +99,12 @@ impl Shared {
         let nodes = self.deps.routes.nodes().into_iter();
         let others = nodes.map(|target| target.node);
         let others: BTreeSet<NodeId> = others.filter(|node| Some(*node) != me).collect();
-        self.detector.lock().tick(&others, self.deps.clock().now());
+        let now = self.deps.clock().now();
+        self.detector.lock().tick(&others, now);
+        self.callers.lock().tick(&others, now);
+        self.round_trips
+            .lock()
+            .retain(|node, _| others.contains(node));
         self.heartbeats
             .lock()
             .retain(|node, _| others.contains(node));
@@ -106,13 +113,50 @@ impl Shared {
         others
     }
 
-    /// Records a message from `node`, with its heartbeat if there is one.
-    pub(crate) fn record_contact(&self, node: NodeId, heartbeat: Option<Heartbeat>) {
+    /// Records the heartbeat that `node` has sent, and returns the response.
+    pub(crate) fn on_heartbeat(&self, node: NodeId, heartbeat: Heartbeat) -> Heartbeat {
         let now = self.deps.clock().now();
-        let mut detector = self.detector.lock();
-        detector.record_message(node, now);
+        let me = self.member().map(|me| me.node);
+        let link = (heartbeat.condition.as_ref().zip(me)).and_then(|(its, me)| its.links.get(&me));
+        let hears_this_node = link.is_none_or(|link| link.unheard < self.config.times.suspect / 2);
+        self.callers.lock().record_message(node, now);
+        self.record(node, heartbeat);
+        let mut response = self.own_heartbeat();
+        // The replicas are most of a heartbeat, so they are sent twice only while one direction is broken.
+        if hears_this_node {
+            response.replicas.clear();
+        }
+        response
+    }
+
+    /// Records the response to a heartbeat. It lists replicas only while the node's own heartbeats do
+    /// not arrive. Peers send no heartbeats to a removed node, which finds out in this way.
+    fn on_response(&self, node: NodeId, mut response: Heartbeat, took: Duration) {
+        let now = self.deps.clock().now();
+        if self.callers.lock().silence(node, now).is_none() {
+            return;
+        }
+        self.detector.lock().record_message(node, now);
+        self.round_trips
+            .lock()
+            .entry(node)
+            .or_default()
+            .record(took);
+        let mut heartbeats = self.heartbeats.lock();
+        let known = heartbeats.entry(node).or_default();
+        if response.replicas.is_empty() {
+            response.replicas = std::mem::take(&mut known.replicas);
+            *known = response;
+        } else {
+            drop(heartbeats);
+            self.record(node, response);
+        }
+    }
+
+    fn record(&self, node: NodeId, heartbeat: Heartbeat) {
         // Keep no state for nodes that are not monitored.
-        if let Some(heartbeat) = heartbeat.filter(|_| detector.silence(node, now).is_some()) {
+        let now = self.deps.clock().now();
+        if self.callers.lock().silence(node, now).is_some() {
             self.publish_transfer_request(heartbeat.hand_over);
             self.renewals
                 .note(node, heartbeat.generation, heartbeat.renewals);
@@ -120,20 +164,20 @@ impl Shared {
         }
     }
 
-    /// Records the response to a heartbeat. Peers send no heartbeats to a removed node, so the view
-    /// version in this response is how it finds out.
-    fn on_response(&self, node: NodeId, response: &Heartbeat) {
-        self.record_contact(node, None);
-        let now = self.deps.clock().now();
-        let detector = self.detector.lock();
-        if detector.silence(node, now).is_some() {
-            self.heartbeats.lock().entry(node).or_default().view = response.view;
-        }
+    /// Returns true if `node` responds to this node, or at least calls it.
+    pub(crate) fn is_heard(&self, node: NodeId, now: Duration) -> bool {
+        let responds = self.detector.lock().is_alive(node, now);
+        responds || self.callers.lock().is_alive(node, now)
     }
 
-    /// Publishes the metadata leader's transfer request, in case this node leads that shard.
+    /// Publishes the metadata leader's transfer request, in case this node leads that shard. A metadata
+    /// leader of an earlier release may choose a node that should not lead, which is ignored.
     pub(crate) fn publish_transfer_request(&self, hand_over: Option<HandOver>) {
-        if hand_over.is_some() {
+        let Some(request) = hand_over else {
+            return;
+        };
+        let successor = self.views.borrow().node_of(request.successor);
+        if successor.is_none_or(|node| !self.verdict.borrow().unfit.contains_key(&node)) {
             publish_if_changed(&self.hand_over_request, hand_over);
         }
     }
@@ -146,6 +190,7 @@ impl Shared {
         // A borrow inside the struct below would last until its end. Borrowing the view again
         // meanwhile, as `view_hash` does, deadlocks if a new view is waiting to be published.
         let view = self.views.borrow().version;
+        let reach = self.deps.reach.borrow().clone();
         Heartbeat {
             generation: self.member().map(|me| me.generation).unwrap_or_default(),
             view,
@@ -155,7 +200,7 @@ impl Shared {
             store_gone: store == Store::Gone,
             hand_over: *self.hand_over.borrow(),
             sync: self.sync(),
-            reach: *self.deps.reach.borrow(),
+            reach,
             rules: RULES,
             version: self.config.version.clone(),
             wall_ms: self.deps.clock().wall_ms(),
@@ -164,6 +209,7 @@ impl Shared {
             key_digests: self.deps.key_digests.current(),
             view_hash: self.view_hash(),
             free_bytes: self.deps.groups.store.free_bytes(),
+            condition: Some(self.condition()),
         }
     }
 
@@ -183,19 +229,11 @@ impl Shared {
         (!names.is_empty()).then(|| list(&names))
     }
 
-    fn sync(&self) -> Option<Duration> {
+    pub(crate) fn sync(&self) -> Option<Duration> {
         let me = self.member().map(|me| me.node);
-        let is_slow = me.is_some_and(|me| self.slow.borrow().contains(&me));
+        let is_slow = me.is_some_and(|me| self.verdict.borrow().slow.contains(&me));
         let sync = self.deps.groups.store.log().sync_time();
         latency(sync, *self.deps.pause_delay.borrow(), is_slow)
-    }
-
-    /// Returns the sync latency of each live node, including this one, where it is known.
-    pub(crate) fn syncs(&self) -> BTreeMap<NodeId, Option<Duration>> {
-        let seen = self.seen().into_iter().filter(|(_, seen)| seen.alive);
-        let seen = seen.map(|(node, seen)| (node, seen.heartbeat.sync));
-        let own = self.member().map(|me| (me.node, self.sync()));
-        seen.chain(own).collect()
     }
 
     /// Returns the live nodes whose disks are full, which may include this one.
@@ -210,6 +248,7 @@ impl Shared {
     pub(crate) fn seen(&self) -> BTreeMap<NodeId, PeerState> {
         let now = self.deps.clock().now();
         let detector = self.detector.lock().clone();
+        let callers = self.callers.lock().clone();
         let away = detector.away(now);
         let heartbeats = self.heartbeats.lock().clone();
         let row = |target: crate::Target| {
@@ -218,6 +257,7 @@ impl Shared {
                 heartbeat: heartbeats.get(&node).cloned().unwrap_or_default(),
                 silence: detector.silence(node, now)?,
                 alive: detector.is_alive(node, now),
+                is_heard: detector.is_alive(node, now) || callers.is_alive(node, now),
                 away: away.contains(&node),
             };
             Some((node, seen))

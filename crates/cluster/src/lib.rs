@@ -22,6 +22,7 @@ mod duplicates;
 mod edge_host;
 mod edge_member;
 mod error;
+mod fitness;
 mod foreign_seeds;
 mod handle;
 mod heartbeats;

@@ -88,13 +88,10 @@ impl Members for Cluster {
         envelope: Envelope,
         heartbeat: Heartbeat,
     ) -> BoxFuture<'static, Result<Heartbeat, CallError>> {
-        let response = self.shared.check(&envelope, false).map(|()| {
-            self.shared.record_contact(envelope.from, Some(heartbeat));
-            Heartbeat {
-                replicas: Vec::new(),
-                ..self.shared.own_heartbeat()
-            }
-        });
+        let response = self
+            .shared
+            .check(&envelope, false)
+            .map(|()| self.shared.on_heartbeat(envelope.from, heartbeat));
         async move { response }.boxed()
     }
 
@@ -148,7 +145,7 @@ impl Shared {
             disk: node.disk,
             store: node.store,
             state: node.state,
-            alive: Some(node.id) == me || self.detector.lock().is_alive(node.id, now),
+            alive: Some(node.id) == me || self.is_heard(node.id, now),
             renewals: self.renewals.of(node.id, node.generation),
         });
         Some(NodeInfo {

@@ -36,6 +36,8 @@ pub struct Config {
     pub name: String,
     /// The zone of the node. It is unused below feature level 11.
     pub zone: Option<String>,
+    /// True if the node should lead only while no other node can.
+    pub votes_only: bool,
     pub addresses: Addresses,
     /// The peer addresses of the founding nodes, which may include this one. If this is empty, the
     /// node forms a cluster by itself.
@@ -72,6 +74,7 @@ impl Config {
             cluster: String::new(),
             name,
             zone: None,
+            votes_only: false,
             addresses,
             seeds,
             level,

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use fanfare_consensus::{Group, GroupId, Identity, IdentityError};
 use fanfare_core::budget::lowering::Unconfirmed;
 use fanfare_core::edge_nodes::{RecentChanges, Registry, StorageStatus};
+use fanfare_core::fitness::{RoundTrips, Verdict};
 use fanfare_core::id::{ClusterId, Generation, NodeId, ReplicaId};
 use fanfare_core::view::View;
 use fanfare_host::{Counter, Disk};
@@ -46,8 +47,8 @@ pub(crate) struct Shared {
     pub(crate) hand_over: watch::Sender<Option<HandOver>>,
     /// The latest transfer that any node has requested.
     pub(crate) hand_over_request: watch::Sender<Option<HandOver>>,
-    /// The nodes whose disks are much slower than most.
-    pub(crate) slow: watch::Sender<BTreeSet<NodeId>>,
+    /// Which nodes should not lead, and which should take over from this one.
+    pub(crate) verdict: watch::Sender<Arc<Verdict>>,
     pub(crate) group: watch::Sender<Option<Group<MetaMachine>>>,
     pub(crate) registration: watch::Sender<Registration>,
     /// Allows one `init` at a time.
@@ -60,7 +61,12 @@ pub(crate) struct Shared {
     hint: Mutex<Option<Hint>>,
     /// Held while the hint is written, because concurrent writes would use the same temporary file.
     hint_file: WriteLock,
+    /// Records the responses to this node's own heartbeats, which alone show that a node is reachable.
     pub(crate) detector: Mutex<Detector>,
+    /// Records the heartbeats that arrive from other nodes.
+    pub(crate) callers: Mutex<Detector>,
+    /// The round trips to each node that has responded.
+    pub(crate) round_trips: Mutex<BTreeMap<NodeId, RoundTrips>>,
     /// The last heartbeat of each node.
     pub(crate) heartbeats: Mutex<BTreeMap<NodeId, Heartbeat>>,
     pub(crate) view_hash: Mutex<CachedHash>,
@@ -126,7 +132,7 @@ impl Shared {
             views: watch::Sender::new(Arc::new(View::empty())),
             hand_over: watch::Sender::new(None),
             hand_over_request: watch::Sender::new(None),
-            slow: watch::Sender::new(BTreeSet::new()),
+            verdict: watch::Sender::default(),
             group: watch::Sender::new(None),
             registration: watch::Sender::new(Registration::Pending),
             init: tokio::sync::Mutex::new(()),
@@ -135,7 +141,9 @@ impl Shared {
             started: AtomicBool::new(false),
             hint: Mutex::new(None),
             hint_file: WriteLock::default(),
+            callers: Mutex::new(detector.clone()),
             detector: Mutex::new(detector),
+            round_trips: Mutex::default(),
             heartbeats: Mutex::new(BTreeMap::new()),
             view_hash: Mutex::default(),
             misrouted: Mutex::default(),

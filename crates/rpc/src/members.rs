@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::checksums::StateChecksums;
+use fanfare_core::fitness::Condition;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::readiness::Reach;
 use fanfare_core::repair::Copies;
@@ -163,6 +164,8 @@ pub struct Heartbeat {
     pub view_hash: Option<ViewHash>,
     /// The free space of its volume above the reserve. `None` if unknown, and from older versions.
     pub free_bytes: Option<u64>,
+    /// The state of its links and its disk, or `None` from older versions.
+    pub condition: Option<Condition>,
 }
 
 /// A checksum of one version of the view.

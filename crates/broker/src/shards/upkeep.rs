@@ -28,10 +28,10 @@ use crate::successors::{Successors, is_fit};
 const MAX_MOVES: usize = 2;
 /// The timeout for a step. A step that times out is retried later.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The minimum time that a node with a full disk leads a shard before handing it over.
-const FULL_DISK_HANDOVER_DELAY: Duration = Duration::from_secs(2);
-/// The maximum handovers per round on a node that is leaving or full. Otherwise the limit is one.
-const MAX_HANDOVERS_PER_ROUND: usize = 8;
+/// The maximum handovers per round. A node with 85 of 256 shards gives them up in three seconds.
+const MAX_HANDOVERS_PER_ROUND: usize = 32;
+/// The same for a node that is leaving, which still serves its shards meanwhile.
+const MAX_PLANNED_HANDOVERS_PER_ROUND: usize = 8;
 
 impl State {
     pub(super) fn upkeep(&mut self, me: &ShardsRef) {
@@ -52,7 +52,7 @@ impl State {
         }
         self.compare(&view, now);
         self.move_replicas(&view, me);
-        self.shed_leaderships(&view, now);
+        self.shed_leaderships(&view);
         self.retire(&view, me);
     }
 
@@ -191,30 +191,34 @@ impl State {
             });
     }
 
-    /// Hands over leaderships if this node is leaving or its disk is full.
-    fn shed_leaderships(&self, view: &View, now: Duration) {
+    /// Hands over leaderships if this node is leaving, or if another node is a better leader.
+    fn shed_leaderships(&self, view: &View) {
         let node = self.shared.deps.node;
         let row = view.nodes.get(&node);
         let leaving = row.is_some_and(|row| row.state != NodeState::Active)
             || view.departing.contains_key(&node);
-        let urgent = leaving || !self.shared.deps.groups.store.log().has_room();
-        let mut left = if urgent { MAX_HANDOVERS_PER_ROUND } else { 1 };
-        let full_nodes = self.shared.deps.full.borrow().clone();
-        let mut successors = Successors::default();
+        let verdict = Arc::clone(&self.shared.deps.verdict.borrow());
+        let mut left = match (verdict.successors.any_is_better(), leaving) {
+            (true, _) => MAX_HANDOVERS_PER_ROUND,
+            (false, true) => MAX_PLANNED_HANDOVERS_PER_ROUND,
+            (false, false) => return,
+        };
+        let mut successors = Successors::new(&self.shared);
         for (shard, active) in &self.leaderships {
-            let group = &active.leader.lead.group;
-            let led_for = now.saturating_sub(active.since);
-            // A node that cannot store drafts should not lead, unless no other node can store them
-            // either.
-            let full = !group.has_room() && led_for >= FULL_DISK_HANDOVER_DELAY;
-            let takes = |to: NodeId| leaving || !full_nodes.contains(&to);
-            let Some(row) = view.shard(*shard).filter(|_| (leaving || full) && left > 0) else {
+            let lead = &active.leader.lead;
+            let is_due = left > 0 && !lead.is_handing_over();
+            let Some(row) = view.shard(*shard).filter(|_| is_due) else {
                 continue;
             };
-            let joint = group.status().joint;
+            let status = lead.group.status();
+            let voters = row
+                .present()
+                .filter(|replica| status.voters.contains(&replica.id));
+            let voters: Vec<NodeId> = voters.map(|replica| replica.node).collect();
+            let should = |to| leaving || verdict.successors.should_take_over(to, &voters);
             let near = |id: ReplicaId| {
-                let takes = view.node_of(id).is_some_and(takes);
-                takes && !joint && is_fit(&self.shared, group, id, MAX_BEHIND)
+                let should = view.node_of(id).is_some_and(should);
+                should && !status.joint && is_fit(&self.shared, &lead.group, id, MAX_BEHIND)
             };
             if let Some(successor) = successors.choose(view, row, node, near) {
                 left -= 1;

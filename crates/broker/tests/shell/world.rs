@@ -346,6 +346,7 @@ impl World {
             propose: Arc::new(propose),
             stopping: self.stopping.clone(),
             full: watch::channel(BTreeSet::new()).1,
+            verdict: watch::channel(Arc::default()).1,
             reports: self.reports.subscribe(),
             barriers: Barriers::new(move |barrier, _| {
                 if barrier == Barrier::ReplicaStarted {

@@ -20,8 +20,7 @@ struct Scenario {
     between: BTreeSet<ShardId>,
     behind: u64,
     silent: BTreeSet<NodeId>,
-    full: BTreeSet<NodeId>,
-    slow: BTreeSet<NodeId>,
+    unfit: BTreeSet<NodeId>,
     balance: Balance,
 }
 
@@ -38,8 +37,7 @@ impl Scenario {
             between: BTreeSet::new(),
             behind: 0,
             silent: BTreeSet::new(),
-            full: BTreeSet::new(),
-            slow: BTreeSet::new(),
+            unfit: BTreeSet::new(),
             balance: Balance::new(STABLE_PERIOD),
         }
     }
@@ -67,8 +65,7 @@ impl Scenario {
             view: &self.view,
             reports: &reports,
             silent: &self.silent,
-            full: &self.full,
-            slow: &self.slow,
+            unfit: &self.unfit,
         };
         self.balance.round(now, &observed)
     }
@@ -169,7 +166,7 @@ fn a_leadership_that_does_not_stick_is_not_moved_repeatedly() {
 }
 
 #[test]
-fn a_node_with_a_slow_disk_hands_its_shards_to_the_least_loaded_nodes_and_gets_them_back() {
+fn the_shards_of_a_node_that_should_not_lead_are_spread_evenly_until_it_gets_them_back() {
     let mut story = Scenario::of(12);
     let lead = |story: &Scenario| {
         let mut led = [0; 3];
@@ -180,40 +177,35 @@ fn a_node_with_a_slow_disk_hands_its_shards_to_the_least_loaded_nodes_and_gets_t
         led
     };
     assert_eq!(lead(&story), [4, 4, 4]);
-    story.slow.insert(NodeId(1));
-    assert_eq!(story.rounds(0, 10).len(), 4, "at once, and each once");
-    assert_eq!(story.rounds(10, 100), []);
-    assert_eq!(lead(&story), [0, 6, 6]);
-    // An election makes the slow node a leader again.
-    let shard = story.led.iter().find(|(id, _)| {
-        let row = story.view.shard(**id).unwrap();
-        row.preferred != Some(NodeId(1))
-    });
-    let shard = *shard.unwrap().0;
-    let slow = story
+    story.unfit.insert(NodeId(1));
+    for row in story
         .view
-        .shard(shard)
-        .unwrap()
-        .replica_on(NodeId(1))
-        .unwrap();
-    story.led.insert(shard, (slow, Term(99)));
-    assert_eq!(story.rounds(100, 200).len(), 1);
+        .shards
+        .iter()
+        .filter(|row| row.preferred == Some(NodeId(1)))
+    {
+        story
+            .led
+            .insert(row.id, (row.replica_on(NodeId(2)).unwrap(), Term(2)));
+    }
+    assert_eq!(lead(&story), [0, 8, 4]);
+    assert_eq!(story.rounds(0, 200).len(), 2);
     assert_eq!(lead(&story), [0, 6, 6]);
-    story.slow.clear();
+    story.unfit.clear();
     assert_eq!(story.rounds(200, 300).len(), 4);
     assert_eq!(lead(&story), [4, 4, 4]);
 }
 
 #[test]
-fn a_lagging_or_full_node_is_not_chosen_as_successor() {
+fn a_lagging_or_unfit_node_is_not_chosen_as_successor() {
     let mut story = Scenario::of(1);
     story.elect_other(0);
     story.behind = MAX_BEHIND;
     assert_eq!(story.rounds(0, 60), []);
     story.behind = 0;
-    story.full = (1..=3).map(NodeId).collect();
+    story.unfit = (1..=3).map(NodeId).collect();
     assert_eq!(story.rounds(60, 120), []);
-    story.full.clear();
+    story.unfit.clear();
     assert_eq!(story.rounds(120, 125), [(120, 0)]);
 }
 

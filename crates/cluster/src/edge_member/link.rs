@@ -44,7 +44,11 @@ impl Inner {
     async fn keep_link(&self, node: NodeId) -> NodeId {
         let mut backoff = MIN_BACKOFF;
         while self.deps.clients.at(node).is_some() {
-            let Err(error) = self.run_link(node).await;
+            let mut responded_at = self.deps.clock.now();
+            let Err(error) = self.run_link(node, &mut responded_at).await;
+            if matches!(error, LinkError::Unreachable(_)) {
+                self.silent_since.lock().entry(node).or_insert(responded_at);
+            }
             let was_open = self.links.borrow().is_open(node);
             if was_open {
                 backoff = MIN_BACKOFF;
@@ -59,6 +63,7 @@ impl Inner {
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
         self.links.send_modify(|links| links.remove(node));
+        self.silent_since.lock().remove(&node);
         self.update_closed();
         node
     }
@@ -74,7 +79,11 @@ impl Inner {
     }
 
     /// Runs one link until it ends.
-    async fn run_link(&self, node: NodeId) -> Result<Infallible, LinkError> {
+    async fn run_link(
+        &self,
+        node: NodeId,
+        responded_at: &mut Duration,
+    ) -> Result<Infallible, LinkError> {
         let clock = &*self.deps.clock;
         let unreachable = |why: &str| LinkError::Unreachable(why.to_owned());
         let mut state = self.state.subscribe();
@@ -89,7 +98,10 @@ impl Inner {
             let timeout = unanswered.unwrap_or(sent + HEARTBEAT) + LINK_TIMEOUT;
             tokio::select! { biased;
                 response = responses.next() => {
-                    match response.ok_or_else(|| unreachable("the connection was closed"))? {
+                    let response = response.ok_or_else(|| unreachable("the connection was closed"))?;
+                    *responded_at = clock.now();
+                    self.silent_since.lock().remove(&node);
+                    match response {
                         StorageReport::Refused(why) => return Err(LinkError::Refused(why)),
                         StorageReport::Status(status) => self.set_link(node, Ok(status)),
                         StorageReport::Heartbeat { wall_ms, drain } => {

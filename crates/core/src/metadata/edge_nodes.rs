@@ -9,6 +9,7 @@ mod registry;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub use changes::{RecentChanges, ViewUpdate};
@@ -52,11 +53,13 @@ pub enum EdgeState {
 }
 
 /// The periodic report of an edge node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EdgeReport {
     pub state: EdgeState,
     /// How far its wall clock is ahead of most storage nodes in milliseconds, if known.
     pub clock_ahead_ms: Option<i64>,
+    /// The storage nodes that have not responded to it for [`LINK_TIMEOUT`].
+    pub unreached: BTreeSet<NodeId>,
 }
 
 /// An edge node as operators see it.

@@ -6,7 +6,8 @@
 //! - A shard without a leader, an election or a change of leader affects every node equally. All
 //!   nodes stay ready, since otherwise none would be left.
 //! - A node that reaches clearly fewer leaders than another one becomes unready. The node that
-//!   reaches the most stays ready, so this rule never removes all nodes.
+//!   reaches the most stays ready, so this rule never removes all nodes. Of two nodes that only miss
+//!   each other, one stays ready too.
 //! - If almost no shard has a leader, or fewer than half do for a long time, all nodes become
 //!   unready. Most requests then fail on any node. A load balancer can fail them at once or switch
 //!   to another cluster, and the operator sees that the cluster is not serving.
@@ -18,9 +19,12 @@
 //! A node becomes unready once a problem has persisted, and ready again after it has been healthy
 //! for a while.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
+
+use crate::id::ShardId;
+use crate::outage::ServedElsewhere;
 
 /// Whether a node's log accepts messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,17 +40,19 @@ pub enum Store {
 }
 
 /// Which leaders a node reaches, and so what it can serve.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reach {
     /// The number of shards whose leader is serving and is reachable or on this node. Those that a
     /// restore has not loaded count too, because their files may come through a load balancer.
     pub led: u32,
     /// True if the same holds for the metadata leader.
     pub informed: bool,
+    /// The shards that `led` does not count. Earlier releases do not report them.
+    pub missed: BTreeSet<ShardId>,
 }
 
 /// The state of another reachable node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Other {
     /// True if its log accepts messages.
     pub takes: bool,
@@ -64,6 +70,8 @@ pub struct ReadinessInput {
     pub shards: u32,
     pub reach: Reach,
     pub others: Vec<Other>,
+    /// True if this node misses only one other, and is the one of the two that stays ready.
+    pub is_spared: bool,
 }
 
 /// Why a node is unready, from the most to the least severe.
@@ -254,26 +262,44 @@ impl Readiness {
 }
 
 impl ReadinessInput {
+    /// Returns the shards whose leader another ready node reaches, in a cluster of `nodes` storage nodes
+    /// of which this node hears `heard`, itself included.
+    #[must_use]
+    pub fn served_elsewhere(&self, heard: usize, nodes: usize) -> ServedElsewhere {
+        let ready = self.others.iter().filter_map(|other| other.reach.as_ref());
+        let lists_missed =
+            |its: &&Reach| its.led as usize + its.missed.len() >= self.shards as usize;
+        let ready: Vec<&Reach> = ready.filter(lists_missed).collect();
+        let is_served = |shard: &ShardId| ready.iter().any(|its| !its.missed.contains(shard));
+        match ready.is_empty() && heard * 2 <= nodes {
+            true => ServedElsewhere::Unknown,
+            false => {
+                ServedElsewhere::Shards((0..self.shards).map(ShardId).filter(is_served).collect())
+            }
+        }
+    }
+
     /// Returns all current problems, the most severe first.
     fn problems(&self) -> Vec<Reason> {
         let Self {
             store,
             writing,
             shards,
-            reach,
+            ref reach,
             ref others,
+            is_spared,
         } = *self;
         // In a large cluster, one broken link between two nodes affects only a few shards.
         let clearly = (shards / 4).max(1);
         let ready = || {
             others
                 .iter()
-                .filter_map(|other| Some((other, other.reach?)))
+                .filter_map(|other| Some((other, other.reach.as_ref()?)))
         };
         // A node defers only to one that reaches at least as many leaders, so the best one stays
         // ready.
-        let more = |(_, its): (_, Reach)| its.led >= reach.led.saturating_add(clearly);
-        let knows = |(_, its): (_, Reach)| its.informed && its.led >= reach.led;
+        let more = |(_, its): (_, &Reach)| its.led >= reach.led.saturating_add(clearly);
+        let knows = |(_, its): (_, &Reach)| its.informed && its.led >= reach.led;
         let takes = |(other, _): (&Other, _)| other.takes;
         // Storing a message needs a majority of the shard's replicas.
         let taking = others.iter().filter(|other| other.takes).count();
@@ -285,7 +311,10 @@ impl ReadinessInput {
             (writing >= Readiness::DISK_HANG_TIMEOUT, Reason::StoreHangs),
             (reach.led < shards.div_ceil(4).max(1), Reason::NoLeader),
             (reach.led < shards.div_ceil(2), Reason::FewLeaders),
-            (ready().any(more), Reason::CutOff),
+            (
+                !(is_spared && reach.informed) && ready().any(more),
+                Reason::CutOff,
+            ),
             (
                 !reach.informed && ready().any(knows),
                 Reason::MetadataUnreachable,

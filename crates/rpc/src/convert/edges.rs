@@ -19,8 +19,8 @@ use crate::received::{NodeOverview, ShardOverview, Survey};
 
 wire! {
     EdgeNode = pb::EdgeNode { id, name, addresses, version, level }
-    (Option<EdgeNode>, EdgeReport) as (node, EdgeReport { state, clock_ahead_ms })
-        = pb::EdgeReport { node, state, clock_ahead_ms }
+    (Option<EdgeNode>, EdgeReport) as (node, EdgeReport { state, clock_ahead_ms, unreached })
+        = pb::EdgeReport { node, state, clock_ahead_ms, unreached }
     StorageReport as report = pb::StorageReport { report in Required }
     StorageStatus = pb::StorageStatus { view, metadata_leader, leads, reach, version, access, key_digests, is_closed }
     (ShardId, Term) as (shard, term) = pb::storage_status::Lead { shard, term }

@@ -1,11 +1,12 @@
 //! Conversions for the heartbeats between nodes.
 
 use fanfare_core::checksums::{Mark, StateChecksums};
-use fanfare_core::id::ReplicaId;
+use fanfare_core::fitness::{Condition, EdgeFault, Link, Unfit};
+use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::readiness::Reach;
 
 use super::Malformed;
-use super::wire::{Micros, Wire, wire};
+use super::wire::{Micros, Millis, Wire, wire};
 use crate::members::{HandOver, Heartbeat, ReplicaStatus, ViewHash};
 use crate::pb::peer as pb;
 use crate::pb::peer::replica_status::{Behind, Mark as Marked, Voters};
@@ -13,15 +14,20 @@ use crate::pb::peer::replica_status::{Behind, Mark as Marked, Voters};
 wire! {
     Heartbeat as {
         generation, view, leader, replicas, full, hand_over, sync: sync_us, reach, rules, store_gone, version, wall_ms, renewals,
-        access, view_hash, free_bytes, key_digests
+        access, view_hash, free_bytes, key_digests, condition
     } = pb::Beat {
         generation, view, leader, replicas in Bounded, full, hand_over, sync_us in Micros, reach, rules, store_gone, version,
-        wall_ms, renewals, access, view_hash, free_bytes, key_digests
+        wall_ms, renewals, access, view_hash, free_bytes, key_digests, condition
     }
+    Condition as { links, edge_faults, stall: stall_ms, votes_only, unfit }
+        = pb::Condition { links, edge_faults, stall_ms in Millis, votes_only, unfit }
+    (NodeId, Link) as (node, Link { unanswered: unanswered_ms, unheard: unheard_ms, round_trip: round_trip_us })
+        = pb::condition::Link { node, unanswered_ms in Millis, unheard_ms in Millis, round_trip_us in Micros }
+    EdgeFault = pb::condition::EdgeFault { target, edge, edge_name }
     (String, u32) as (section, digest) = pb::SectionDigest { section, digest }
     HandOver = pb::HandOver { shard, term, successor }
     ViewHash = pb::ViewHash { version, crc }
-    Reach = pb::Reach { led, informed }
+    Reach = pb::Reach { led, informed, missed }
     ReplicaStatus as {
         shard, replica, term, leads, applied, behind, checksums: StateChecksums { marks, diverged: unlike },
         voters, bytes, damaged
@@ -32,6 +38,17 @@ wire! {
     (ReplicaId, u64) as (replica, entries) = Behind { replica, entries }
     Mark = Marked { index, chain }
     Vec<ReplicaId> as replicas = Voters { replicas }
+}
+
+/// A later release may know more reasons, and its heartbeats must still be accepted.
+impl Wire<String> for Option<Unfit> {
+    fn to_wire(&self) -> String {
+        self.map_or("", Unfit::name).to_owned()
+    }
+
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
+        Ok(Unfit::ALL.into_iter().find(|reason| reason.name() == raw))
+    }
 }
 
 /// The wire form of a list whose length is limited when it is decoded.

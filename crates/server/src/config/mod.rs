@@ -64,6 +64,8 @@ pub struct Config {
     pub name: String,
     /// The zone or rack of this storage node, or empty for none. Replicas are spread over zones.
     pub zone: String,
+    /// Whether this storage node leaves leadership to the others, as a tie-breaker in another region should.
+    pub votes_only: bool,
     /// Whether this node stores data, or only serves clients.
     pub role: Role,
     /// Directory of this node's data. Required, except on an edge node.

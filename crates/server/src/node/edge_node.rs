@@ -8,6 +8,7 @@ use fanfare_cluster::{EdgeDeps, EdgeMember, EdgeSettings};
 use fanfare_core::edge_nodes;
 use fanfare_core::id::NodeId;
 use fanfare_core::link::Redirect;
+use fanfare_core::outage::Coverage;
 use fanfare_core::view::{Addresses, View};
 use fanfare_edge::Edge;
 use fanfare_edge::config::Tokens;
@@ -148,7 +149,13 @@ impl EdgeNode {
             base.metrics.gauges.clock_off.set(ahead.unsigned_abs());
             base.metrics.gauges.shards.set(view.shards.len() as u64);
             base.metrics.gauges.update_zones(&view);
-            links.borrow().readiness(&view)
+            let links = links.borrow().clone();
+            let input = links.readiness(&view);
+            edge.set_coverage(Coverage {
+                here: links.leaders(),
+                elsewhere: input.served_elsewhere(input.others.len(), view.member_nodes().count()),
+            });
+            input
         };
         let drain = async {
             member.drain_requested().await;

@@ -1,11 +1,15 @@
 //! Checks readiness several times a second, and publishes the result to the ops port, the metrics,
 //! gRPC health and the other nodes. `core::readiness` makes the decision.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_cluster::ClusterHandle;
+use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::outage::Coverage;
 use fanfare_core::readiness::{Other, Reach, Readiness, ReadinessInput, Reason};
+use fanfare_edge::Edge;
 use fanfare_rpc::server;
 
 use super::base::NodeContext;
@@ -15,12 +19,24 @@ use crate::admin::leaders;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Checks the readiness of a storage node until it stops.
-pub(super) async fn follow(shared: Arc<Shared>, handle: ClusterHandle, grpc: server::Health) {
+pub(super) async fn follow(
+    shared: Arc<Shared>,
+    handle: ClusterHandle,
+    edge: Arc<Edge>,
+    grpc: server::Health,
+) {
     let election = shared.config.raft.election;
     let report = |reach| {
         shared.reach.send_replace(reach);
     };
-    check(&shared, election, &grpc, || facts(&shared, &handle), report).await;
+    check(
+        &shared,
+        election,
+        &grpc,
+        || facts(&shared, &handle, &edge),
+        report,
+    )
+    .await;
 }
 
 /// Checks readiness until the node stops. `report` receives what the node can serve while it is ready.
@@ -67,27 +83,46 @@ pub(super) async fn check(
     }
 }
 
-fn facts(shared: &Shared, handle: &ClusterHandle) -> ReadinessInput {
+/// Gathers the input of a storage node, and tells its edge what can be served where.
+fn facts(shared: &Shared, handle: &ClusterHandle, edge: &Edge) -> ReadinessInput {
     let view = Arc::clone(&shared.views.borrow());
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let own = shared.replicas.borrow().clone();
     let shards = leaders(handle, &own, &view);
-    let led = shards.iter().filter(|shard| shard.leader.is_some());
-    let reachable = handle.seen().into_values().filter(|seen| seen.alive);
+    let unled = view.shards.iter().zip(&shards);
+    let unled = unled.filter(|(row, its)| its.leader.is_none() && !view.is_unloaded(row.id));
+    let missed: BTreeSet<ShardId> = unled.map(|(row, _)| row.id).collect();
+    let seen = handle.seen();
+    let me = handle.identity().node;
+    let unreached = seen.iter().filter(|(_, seen)| !seen.alive);
+    let unreached: Vec<NodeId> = unreached.map(|(node, _)| *node).collect();
+    // The node with the lower ID may miss the metadata leader, which then stays ready in its place.
+    let is_spared = matches!(unreached[..], [other] if me < other || handle.leader() == Some(me));
+    let nodes = view.member_nodes().count();
+    let heard = seen.into_values().filter(|seen| seen.is_heard);
     let log = shared.groups.store.log();
-    ReadinessInput {
+    let input = ReadinessInput {
         store: log.store(),
         writing: log.waits_for(),
         shards: count(shards.len()),
         reach: Reach {
-            led: count(led.count() + view.unloaded_shards().count()),
+            led: count(shards.len() - missed.len()),
             informed: handle.has_leader_contact(),
+            missed,
         },
-        others: reachable
+        is_spared,
+        others: heard
             .map(|seen| Other {
                 takes: !seen.heartbeat.full,
                 reach: seen.heartbeat.reach,
             })
             .collect(),
-    }
+    };
+    let led = view.shards.iter().zip(&shards);
+    let led = led.filter_map(|(row, its)| Some((row.id, (its.term, its.leader?))));
+    edge.set_coverage(Coverage {
+        here: led.collect(),
+        elsewhere: input.served_elsewhere(input.others.len() + 1, nodes),
+    });
+    input
 }

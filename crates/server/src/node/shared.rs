@@ -150,6 +150,7 @@ impl Shared {
         );
         membership.cluster.clone_from(&config.cluster);
         membership.zone = Some(config.zone.clone()).filter(|zone| !zone.is_empty());
+        membership.votes_only = config.votes_only;
         membership.history_budget = config.history.budget;
         membership.history_disk = config.history.disk;
         membership.max_edges = config.peer.max_edges;

@@ -127,6 +127,7 @@ async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Opti
     shared.run(readiness::follow(
         Arc::clone(shared),
         handle.clone(),
+        Arc::clone(&edge),
         health.clone(),
     ));
     let ready = async {
@@ -366,6 +367,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle, public: &Public) -
         stopping: shared.leave.clone(),
         superseded: shared.superseded(),
         full: shared.full.subscribe(),
+        verdict: handle.verdict(),
         reports: shared.reports.subscribe(),
         edge_nodes: Arc::new(move || edges.edge_nodes_with_members()),
         ephemeral_topics: shared.ephemeral_topics.clone(),

@@ -148,17 +148,23 @@ impl StorageLinks {
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
         let other = |(_, status): (_, &StorageStatus)| Other {
             takes: true,
-            reach: status.reach,
+            reach: status.reach.clone(),
         };
+        let leaders = self.leaders();
+        let is_missed = |shard: &ShardId| !leaders.contains_key(shard) && !view.is_unloaded(*shard);
+        let shards = view.shards.iter().map(|row| row.id);
+        let missed: BTreeSet<ShardId> = shards.filter(is_missed).collect();
         ReadinessInput {
             store: Store::Takes,
             writing: Duration::ZERO,
             shards: count(view.shards.len()),
             reach: Reach {
-                led: count(self.leaders().len() + view.unloaded_shards().count()),
+                led: count(view.shards.len() - missed.len()),
                 informed: self.reaches_cluster() && self.ahead_of(view.version).is_empty(),
+                missed,
             },
             others: self.open().map(other).collect(),
+            is_spared: false,
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{EdgeNode, EdgeReport, EdgeState, EdgeStatus, LINK_TIMEOUT};
+use crate::fitness::EdgeFault;
 use crate::id::NodeId;
 use crate::presence::GRACE_MS;
 use crate::presence::link::LEASE;
@@ -163,7 +164,7 @@ impl Registry {
     pub fn report(&mut self, link: EdgeLink, report: EdgeReport, now: Duration) -> Option<bool> {
         let row = self.row_of(link)?;
         (row.report, row.reported_at) = (report, now);
-        (report.state != EdgeState::Stopped).then_some(row.drain)
+        (row.report.state != EdgeState::Stopped).then_some(row.drain)
     }
 
     /// Records that a link has closed. A node that never had clients is forgotten at once.
@@ -197,6 +198,31 @@ impl Registry {
     /// Returns the number of nodes that are connected.
     pub fn alive(&self, now: Duration) -> usize {
         self.rows.values().filter(|row| row.is_alive(now)).count()
+    }
+
+    /// Lists the storage nodes of `view` that the serving edge nodes cannot call.
+    pub fn faults(&self, view: &View, now: Duration) -> Vec<EdgeFault> {
+        let serving = self.rows.values().filter(|row| {
+            row.is_alive(now)
+                && row.report.state == EdgeState::Serving
+                && !row.report.unreached.is_empty()
+        });
+        let serving: Vec<&Row> = serving.collect();
+        let of_target = |target: NodeId| {
+            let missing = serving
+                .iter()
+                .filter(move |row| row.report.unreached.contains(&target));
+            missing
+                .take(EdgeFault::MAX_PER_TARGET)
+                .map(move |row| EdgeFault {
+                    target,
+                    edge: row.node.id,
+                    edge_name: row.node.name.clone(),
+                })
+        };
+        view.member_nodes()
+            .flat_map(|node| of_target(node.id))
+            .collect()
     }
 
     /// Lists the nodes for operators, by name. A silent node is left out once a later one has its

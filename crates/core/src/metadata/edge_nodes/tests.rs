@@ -24,7 +24,7 @@ fn edge(number: u64, name: &str) -> EdgeNode {
 fn report(state: EdgeState) -> EdgeReport {
     EdgeReport {
         state,
-        clock_ahead_ms: None,
+        ..EdgeReport::default()
     }
 }
 

@@ -9,6 +9,7 @@ const fn reach(led: u32) -> Reach {
     Reach {
         led,
         informed: true,
+        missed: BTreeSet::new(),
     }
 }
 
@@ -27,6 +28,7 @@ fn facts(own: Reach) -> ReadinessInput {
         shards: 16,
         reach: own,
         others: vec![other(ALL); 2],
+        is_spared: false,
     }
 }
 
@@ -175,8 +177,8 @@ fn a_node_cut_off_from_leaders_that_others_reach_is_unready() {
 #[test]
 fn a_node_without_a_metadata_leader_is_unready_only_if_others_can_replace_it() {
     let uninformed = |led| Reach {
-        led,
         informed: false,
+        ..reach(led)
     };
     let unknown_to_all = ReadinessInput {
         others: vec![other(uninformed(16)); 2],
@@ -197,20 +199,73 @@ fn a_node_without_a_metadata_leader_is_unready_only_if_others_can_replace_it() {
     assert_eq!(node.run_for(20, &facts(uninformed(16))), cut);
 }
 
+#[test]
+fn one_of_two_nodes_that_miss_each_other_stays_ready_if_it_knows_the_metadata() {
+    let spared = |own| ReadinessInput {
+        is_spared: true,
+        ..facts(own)
+    };
+    assert_eq!(Node::ready().run_for(60, &spared(reach(11))), (None, None));
+    let uninformed = Reach {
+        informed: false,
+        ..reach(11)
+    };
+    let (reason, _) = Node::ready().run_for(60, &spared(uninformed));
+    assert_eq!(reason, Some(Reason::CutOff));
+}
+
+#[test]
+fn a_shard_is_served_elsewhere_only_if_a_ready_node_says_so() {
+    let missing = |shards: &[u32]| Reach {
+        missed: shards.iter().copied().map(ShardId).collect(),
+        ..reach(16 - u32::try_from(shards.len()).unwrap())
+    };
+    let unserved = |others| {
+        let input = ReadinessInput {
+            others,
+            ..facts(reach(10))
+        };
+        let ServedElsewhere::Shards(served) = input.served_elsewhere(3, 3) else {
+            panic!("the node hears a majority");
+        };
+        let unserved = (0..16).filter(|id| !served.contains(&ShardId(*id)));
+        unserved.collect::<Vec<u32>>()
+    };
+    let two = vec![other(missing(&[1, 2])), other(missing(&[2, 3]))];
+    assert_eq!(unserved(two), [2]);
+    assert_eq!(unserved(vec![other(ALL)]), [0; 0]);
+    let of_earlier_release = other(reach(15));
+    assert_eq!(unserved(vec![of_earlier_release]).len(), 16);
+    let alone = ReadinessInput {
+        others: Vec::new(),
+        ..facts(reach(0))
+    };
+    assert_eq!(alone.served_elsewhere(1, 3), ServedElsewhere::Unknown);
+    let nothing = ServedElsewhere::Shards(BTreeSet::new());
+    assert_eq!(alone.served_elsewhere(1, 1), nothing);
+}
+
 /// Whichever leaders the nodes reach, deferring to each other always leaves one of them ready.
 #[test]
 fn nodes_never_all_defer_to_each_other() {
-    let reaches = (8..=16).flat_map(|led| [true, false].map(|informed| Reach { led, informed }));
+    let reaches = (8..=16).flat_map(|led| {
+        [true, false].map(|informed| Reach {
+            informed,
+            ..reach(led)
+        })
+    });
     let reaches: Vec<Reach> = reaches.collect();
     for first in &reaches {
         for second in &reaches {
             for third in &reaches {
-                let all = [*first, *second, *third];
+                let all = [first, second, third];
                 let leaves = |me: usize| {
-                    let others = (0..3).filter(|at| *at != me).map(|at| other(all[at]));
+                    let others = (0..3)
+                        .filter(|at| *at != me)
+                        .map(|at| other(all[at].clone()));
                     let facts = ReadinessInput {
                         others: others.collect(),
-                        ..facts(all[me])
+                        ..facts(all[me].clone())
                     };
                     !facts.problems().is_empty()
                 };

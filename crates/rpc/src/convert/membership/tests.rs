@@ -162,7 +162,9 @@ fn heartbeats_carry_every_replica_field_and_are_bounded() {
         reach: Some(Reach {
             led: 14,
             informed: true,
+            missed: [fanfare_core::id::ShardId(3)].into(),
         }),
+        condition: Some(condition()),
         rules: u64::MAX,
         store_gone: true,
         version: "0.1.0".to_owned(),
@@ -231,4 +233,25 @@ fn a_malformed_field_is_named_by_its_path() {
     };
     let bad = Heartbeat::try_from(raw).unwrap_err();
     assert_eq!(bad.field, "replicas[1].marks[1].chain");
+}
+
+fn condition() -> fanfare_core::fitness::Condition {
+    use fanfare_core::fitness::{Condition, EdgeFault, Link, Unfit};
+    use fanfare_core::id::NodeId;
+    let link = Link {
+        unanswered: Duration::from_millis(17),
+        unheard: Duration::from_millis(18),
+        round_trip: Some(Duration::from_micros(19)),
+    };
+    Condition {
+        links: [(NodeId(2), link), (NodeId(3), Link::default())].into(),
+        edge_faults: vec![EdgeFault {
+            target: NodeId(2),
+            edge: NodeId(20),
+            edge_name: "e1".to_owned(),
+        }],
+        stall: Duration::from_millis(21),
+        votes_only: true,
+        unfit: Some(Unfit::BrokenLink),
+    }
 }

@@ -1,9 +1,10 @@
 use super::*;
+use crate::fitness::{FAST_SYNC, latency};
 
 /// Runs rounds of one second with the given sync times in milliseconds. Returns each change of
 /// the set of slow nodes, with its time.
 fn rounds(
-    disks: &mut SlowDisks,
+    disks: &mut Outliers,
     seconds: std::ops::Range<u64>,
     ms: &[Option<u64>],
 ) -> Vec<(u64, Vec<u64>)> {
@@ -21,8 +22,8 @@ fn rounds(
     changes
 }
 
-fn disks() -> SlowDisks {
-    SlowDisks::new(Duration::from_secs(30))
+fn disks() -> Outliers {
+    Outliers::new(Duration::from_secs(30), FAST_SYNC)
 }
 
 #[test]
