@@ -43,6 +43,8 @@ pub struct EdgeConfig {
     pub push: Option<Arc<dyn PushProviders>>,
     /// The name of the node, if it is an edge node and therefore not in the view.
     pub node_name: Option<String>,
+    /// The election timeout, which says how long a shard may be without a leader.
+    pub election: Duration,
 }
 
 impl Default for EdgeConfig {
@@ -57,6 +59,7 @@ impl Default for EdgeConfig {
             trace: TraceConfig::default(),
             push: None,
             node_name: None,
+            election: Duration::from_millis(500),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Tracks which node leads each shard and which nodes have a replica of it.
 //!
 //! The view gives a first guess, redirects correct it, and a search asks the replicas when both are
-//! wrong.
+//! wrong, or when the presumed leader refuses or is silent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ShardId, Term};
 use fanfare_core::link::Redirect;
 use fanfare_core::name::TopicName;
+use fanfare_core::outage::may_be_deposed;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{NodeState, ShardRow, View};
 use fanfare_rpc::peer::Peer;
@@ -25,10 +26,15 @@ use crate::config::EdgeDeps;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a search waits for a newer term after it has found a leader.
 const SETTLE_TIME: Duration = Duration::from_millis(20);
-/// The number of leader changes that a subscriber may lag behind. It learns about missed ones from
-/// redirects.
+/// The shortest time between two searches that a shard's refusals or silence start. An overloaded
+/// leader refuses thousands of requests in this time.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a slow call checks whether its leader has been replaced. Most calls end before that.
+const REPLACEMENT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The number of leader changes that a subscriber may lag behind.
 const CHANGES_CAPACITY: usize = 256;
 
+type Responses = FuturesUnordered<BoxFuture<'static, Redirect>>;
 type Search = Shared<BoxFuture<'static, Option<Redirect>>>;
 
 /// Maps topics to shards, and shards to nodes. Its size is bounded by the number of shards.
@@ -36,6 +42,10 @@ pub struct Directory {
     deps: EdgeDeps,
     learnt: Mutex<BTreeMap<ShardId, Redirect>>,
     searches: Mutex<BTreeMap<ShardId, Search>>,
+    /// When [`recheck`](Self::recheck) last started a search for each shard.
+    rechecked: Mutex<BTreeMap<ShardId, Duration>>,
+    /// The shards for which a task awaits the responses that came too late for their search.
+    awaited: Mutex<BTreeSet<ShardId>>,
     leader_changes: broadcast::Sender<(ShardId, Redirect)>,
 }
 
@@ -45,6 +55,8 @@ impl Directory {
             deps: deps.clone(),
             learnt: Mutex::default(),
             searches: Mutex::default(),
+            rechecked: Mutex::default(),
+            awaited: Mutex::default(),
             leader_changes: broadcast::Sender::new(CHANGES_CAPACITY),
         }
     }
@@ -107,9 +119,57 @@ impl Directory {
         self.leader_changes.subscribe()
     }
 
-    /// Asks the shard's replicas, this node's first, for their leader, and records the one with the
-    /// newest term. Returns `None` if none is reported within a second. Concurrent callers share
-    /// one search.
+    /// Calls [`recheck`](Self::recheck) if a former leader would give this refusal.
+    pub(crate) fn on_refusal(self: &Arc<Self>, shard: ShardId, refusal: &Refusal) {
+        if may_be_deposed(refusal.code) {
+            self.recheck(shard);
+        }
+    }
+
+    /// Searches in the background for a newer leader than the presumed one, unless that was just done.
+    pub(crate) fn recheck(self: &Arc<Self>, shard: ShardId) {
+        let now = self.deps.clock.now();
+        let mut rechecked = self.rechecked.lock();
+        if (rechecked.get(&shard)).is_some_and(|at| now < *at + RECHECK_INTERVAL) {
+            return;
+        }
+        rechecked.insert(shard, now);
+        drop(rechecked);
+        self.deps.metrics.leader_searches.inc();
+        let directory = Arc::clone(self);
+        let tasks = self.deps.tracker.without_panic_handler();
+        tasks.spawn(async move { directory.seek(shard).await });
+    }
+
+    /// Awaits a call to `node`, or returns `None` once another node is known to lead any of the shards.
+    pub(crate) async fn unless_replaced<T>(
+        &self,
+        node: NodeId,
+        shards: &[ShardId],
+        call: impl Future<Output = T>,
+    ) -> Option<T> {
+        let is_replaced = |shard: &ShardId| {
+            let known = self.known_leader(*shard);
+            known.term > Term(0) && known.leader != Some(node)
+        };
+        let replaced = async {
+            loop {
+                self.deps.clock.sleep(REPLACEMENT_CHECK_INTERVAL).await;
+                if shards.iter().any(is_replaced) {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            response = call => Some(response),
+            () = replaced => None,
+        }
+    }
+
+    /// Asks the shard's replicas, this node's first, for their leader, and returns the one with the
+    /// newest term that is known. Returns `None` if none is reported within a second. Concurrent
+    /// callers share one search.
     pub async fn seek(self: &Arc<Self>, shard: ShardId) -> Option<Redirect> {
         let search = {
             let mut searches = self.searches.lock();
@@ -128,15 +188,16 @@ impl Directory {
         search.await
     }
 
-    async fn search(&self, shard: ShardId) -> Option<Redirect> {
-        let mut responses: FuturesUnordered<_> = self
+    async fn search(self: Arc<Self>, shard: ShardId) -> Option<Redirect> {
+        let deadline = self.deps.clock.now() + SEARCH_TIMEOUT;
+        let mut responses: Responses = self
             .readers(shard)
             .into_iter()
             .filter_map(|node| self.deps.peers.peer(node))
-            .map(|peer| async move { peer.leader(shard).await })
+            .map(|peer| peer.leader(shard))
             .collect();
         let mut best: Option<Redirect> = None;
-        let mut end = self.deps.clock.sleep(SEARCH_TIMEOUT);
+        let mut end = self.deps.clock.sleep_until(deadline);
         loop {
             let response = tokio::select! {
                 biased;
@@ -152,10 +213,36 @@ impl Directory {
             }
             best = Some(response);
         }
-        if let Some(best) = best {
-            self.learn(shard, best);
+        let best = best?;
+        self.learn(shard, best);
+        let known = self.known_leader(shard);
+        self.await_late_responses(shard, responses, deadline);
+        Some(if known.term > best.term { known } else { best })
+    }
+
+    /// Records the responses that a search has not waited for. The quickest replica may be a former
+    /// leader, above all this node's own.
+    fn await_late_responses(
+        self: Arc<Self>,
+        shard: ShardId,
+        responses: Responses,
+        deadline: Duration,
+    ) {
+        if responses.is_empty() || !self.awaited.lock().insert(shard) {
+            return;
         }
-        best
+        let (directory, tasks) = (Arc::clone(&self), self.deps.tracker.without_panic_handler());
+        let mut responses = responses.take_until(self.deps.clock.sleep_until(deadline));
+        let learning = async move {
+            while let Some(response) = responses.next().await {
+                if response.leader.is_some() {
+                    directory.learn(shard, response);
+                }
+            }
+        };
+        tasks.spawn_with_callback(learning, move |_| {
+            self.awaited.lock().remove(&shard);
+        });
     }
 
     /// Returns the nodes with a replica of the shard: this node, then the leader, then the others.

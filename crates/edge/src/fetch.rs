@@ -22,6 +22,7 @@ use fanfare_core::gap::{Answer, GapReason, Item, Resumed, Since};
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::millis;
 use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::outage::Interest;
 use fanfare_core::presence::Join;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::Html;
@@ -81,6 +82,16 @@ impl FetchRequest<'_> {
     fn trace_key(&self, tracer: &Tracer) -> u64 {
         let topics = self.topics.iter().map(|start| start.topic.hash64());
         tracer.key((topics.fold(0, u64::wrapping_add), self.patterns))
+    }
+
+    fn interest(&self, state: &EdgeState) -> Interest {
+        let topics = self.topics.iter().map(|start| start.topic.clone());
+        let topics = topics.chain(self.joins.iter().filter_map(|join| join.topic.members()));
+        Interest {
+            shards: Vec::from_iter(topics.filter_map(|topic| state.directory.shard_of(&topic))),
+            has_patterns: !self.patterns.is_empty(),
+            is_one_request: true,
+        }
     }
 
     fn attach_requests(&self) -> impl ExactSizeIterator<Item = AttachRequest> {
@@ -398,6 +409,7 @@ async fn gather(
     let mut draining = sessions.state.draining.clone();
     let now = deps.clock.now();
     let deadline = until.map_or(now + READY_TIMEOUT, |until| until.max(now + MIN_READ_TIME));
+    let (state, mut moved) = (&sessions.state, None);
     let in_time = tokio::select! {
         biased;
         () = done => true,
@@ -407,6 +419,10 @@ async fn gather(
         never = recheck_stalled(&*deps.clock, &delivery) => match never {},
         () = deps.stop.cancelled() => long,
         _ = draining.wait_for(Option::is_some), if long => true,
+        why = state.outages.until_moved(|| request.interest(state)), if long => {
+            moved = Some(why);
+            true
+        }
     };
     if let Some(why) = lost.0.get() {
         return Err(why.clone());
@@ -430,6 +446,9 @@ async fn gather(
         }
     }
     let is_empty = items.is_empty() && pattern_gaps.is_empty();
+    if let Some(why) = moved.filter(|_| is_empty) {
+        return Err(why);
+    }
     let is_overloaded = matches!(unreadable, Some((_, Code::Overloaded)));
     let has_failed = is_empty && (is_overloaded || (!in_time && patterns.is_empty()));
     if has_failed && let Some(refusal) = deps.admission.refuse_if_queued() {

@@ -17,6 +17,7 @@ mod leader_call;
 mod level;
 pub mod limits;
 mod metrics;
+mod outage;
 mod outbound;
 mod pattern;
 mod presence;
@@ -57,8 +58,10 @@ use fanfare_core::code::Code;
 use fanfare_core::credential::check_subject;
 use fanfare_core::fair::{Tenants, Usage};
 use fanfare_core::grant::Act;
+use fanfare_core::link::Redirect;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
+use fanfare_core::outage::Coverage;
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::presence::{MemberList, MemberQuery, members_of};
 use fanfare_core::receipt::{Receipt, Refusal};
@@ -118,6 +121,7 @@ impl Edge {
         let limiter = Limiter::new(config.requests, config.trusted_proxies.clone());
         let state = Arc::new(EdgeState {
             trace: trace::Trace::new(&config.trace, &deps),
+            outages: outage::Outages::new(&config, &deps),
             presence: Presence::start(&config.presence, &deps),
             registrations: limits::Registrations::new(config.publish.per_subject),
             config,
@@ -394,6 +398,16 @@ impl Edge {
             self.deps().clock.sleep(DRAIN_CHECK_INTERVAL).await;
         }
         self.publisher().idle().await;
+    }
+
+    /// Tells the edge which shards this node and the others can serve. Call it several times a second.
+    /// The edge follows the leaders in it, and disconnects the clients that other nodes serve better.
+    pub fn set_coverage(&self, coverage: Coverage) {
+        for (&shard, &(term, node)) in &coverage.here {
+            let leader = Some(node);
+            self.directory().learn(shard, Redirect { leader, term });
+        }
+        self.state().outages.set_coverage(coverage);
     }
 
     /// Returns the cluster's feature level, once this node knows it.

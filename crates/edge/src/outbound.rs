@@ -396,7 +396,10 @@ impl Leaders {
             if let Some(peer) = self.directory.peer(node) {
                 let shards: Vec<ShardId> = list.iter().map(|(shard, _)| *shard).collect();
                 let results = peer.outbound_calls(list);
-                responses.push(async move { shards.into_iter().zip(results.await) });
+                responses.push(async move {
+                    let results = self.directory.unless_replaced(node, &shards, results).await;
+                    shards.into_iter().zip(results.unwrap_or_default())
+                });
             }
         }
         while let Some(results) = responses.next().await {
@@ -412,7 +415,10 @@ impl Leaders {
                     }
                     Ok(reply) => calls.replies.push(reply),
                     Err(ReadError::Refused(why)) if why.code == Code::NotReady => continue,
-                    Err(ReadError::Refused(why)) => calls.refusal = Some(why),
+                    Err(ReadError::Refused(why)) => {
+                        self.directory.on_refusal(shard, &why);
+                        calls.refusal = Some(why);
+                    }
                     Err(ReadError::Reroute(redirect)) => {
                         self.directory.learn(shard, redirect);
                         continue;

@@ -7,7 +7,7 @@ mod subscribers;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
@@ -19,10 +19,12 @@ use fanfare_core::cursor::PatternPlace;
 use fanfare_core::fair::{Tenants, Usage};
 use fanfare_core::gap::Gap;
 use fanfare_core::grant::{Act, Rights};
+use fanfare_core::id::ShardId;
 use fanfare_core::level::PATTERN_REPLAYS;
 use fanfare_core::link::Run;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::network::host;
+use fanfare_core::outage::SILENCE;
 use fanfare_core::pattern::{self, FollowedPatterns, Leases, MAX_SHARDS, Reader, Starter};
 use fanfare_core::pattern_link::{self, Matched, MatchedItem, ShardPlace};
 use fanfare_core::receipt::Refusal;
@@ -111,6 +113,8 @@ struct PatternRelay {
     responded: Notify,
     /// Why a leader has refused the patterns, until all leaders serve them.
     refusal: Mutex<Option<Refusal>>,
+    /// When each shard's leader last sent anything but a redirect.
+    heard: Mutex<Vec<Duration>>,
 }
 
 impl PatternRelay {
@@ -126,6 +130,7 @@ impl PatternRelay {
             changed: Notify::new(),
             responded: Notify::new(),
             refusal: Mutex::default(),
+            heard: Mutex::new(vec![state.deps.clock.now(); shards]),
         });
         let stop = state.deps.stop.child_token();
         let (guard, task) = (stop.clone().drop_guard(), follower::run(Arc::clone(&relay)));
@@ -273,9 +278,15 @@ impl PatternRelays {
                        upgrade every node, then run `fanfare cluster upgrade`";
             return Err(about(Refusal::new(Code::NotReady, why)));
         }
+        let outages = &self.state.outages;
+        let outage = outages.current().filter(|outage| outage.strands_patterns);
+        if let Some(outage) = &outage {
+            outages.refuse_if_certain(outage).map_err(about)?;
+        }
         let heads = async {
             lease.until_current().await;
-            if recovered && !is_short_poll && !is_replay {
+            // During an outage the reports may come from a deposed leader, which cannot give a head.
+            if recovered && !is_short_poll && !is_replay && outage.is_none() {
                 return Ok((Vec::new(), None));
             }
             let heads = self.heads().await?;
@@ -388,6 +399,16 @@ impl PatternRelays {
             Some((relay, _)) => relay.leases.lock().usage(),
             None => Leases::new(self.state.config.sessions.patterns).usage(),
         }
+    }
+
+    /// Returns the shards whose leaders have been silent, while any pattern is followed.
+    pub(crate) fn silent_shards(&self, now: Duration) -> BTreeSet<ShardId> {
+        let heard = match &*self.running.lock() {
+            Some((relay, _)) => relay.heard.lock().clone(),
+            None => Vec::new(),
+        };
+        let silent = (0..).zip(heard).filter(|(_, at)| now >= *at + SILENCE);
+        silent.map(|(shard, _)| ShardId(shard)).collect()
     }
 
     /// Empties all tails.

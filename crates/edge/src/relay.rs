@@ -258,12 +258,6 @@ impl Relays {
                 continue;
             }
             self.reattach_shards(&link, silent);
-            for shard in link.deposed(|shard| self.state.directory.known_leader(shard)) {
-                tracing::debug!(%shard, leader = %link.node(), "another node leads now: attaching there");
-                for (id, relay) in link.drop_shard(shard) {
-                    self.push(&relay, Work::Lost(link.clone(), relay.clone(), id));
-                }
-            }
             for (id, relay) in link.drop_all(late) {
                 tracing::debug!(
                     topic = %relay.topic(),
@@ -271,6 +265,18 @@ impl Relays {
                     "an attachment got no response, or its topic was missing for a long time: attaching again"
                 );
                 self.push(&relay, Work::Lost(link.clone(), relay.clone(), id));
+            }
+        }
+    }
+
+    /// Attaches relays at the new leader if the directory knows one, whatever the old leader still sends.
+    pub(crate) fn leave_deposed_leaders(&self) {
+        for link in self.attacher.links() {
+            for shard in link.deposed(|shard| self.state.directory.known_leader(shard)) {
+                tracing::debug!(%shard, leader = %link.node(), "another node leads now: attaching there");
+                for (id, relay) in link.drop_shard(shard) {
+                    self.push(&relay, Work::Lost(link.clone(), relay.clone(), id));
+                }
             }
         }
     }

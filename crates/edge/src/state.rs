@@ -12,6 +12,7 @@ use crate::auth::{Access, Client, token};
 use crate::config::{EdgeConfig, EdgeDeps};
 use crate::directory::Directory;
 use crate::limits::{Limiter, Registrations};
+use crate::outage::Outages;
 use crate::presence::Presence;
 use crate::publish::Publisher;
 use crate::trace::Trace;
@@ -20,6 +21,7 @@ pub(crate) struct EdgeState {
     pub(crate) config: EdgeConfig,
     pub(crate) deps: EdgeDeps,
     pub(crate) directory: Arc<Directory>,
+    pub(crate) outages: Outages,
     pub(crate) publisher: Publisher,
     pub(crate) presence: Arc<Presence>,
     pub(crate) access: Arc<Access>,

@@ -19,6 +19,7 @@ mod many;
 mod names;
 mod older_libraries;
 mod opening;
+mod outage;
 mod outside;
 mod patterns;
 mod payloads;

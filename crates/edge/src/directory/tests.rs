@@ -69,3 +69,12 @@ async fn a_lookup_asks_all_nodes_and_does_not_wait_for_silent_ones() {
     fixture.cluster.mute(NODES[2]);
     assert_eq!(directory.seek(SHARD).await, None, "after a second");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_never_returns_an_older_leader_than_the_known_one() {
+    let fixture = Fixture::start().await;
+    let directory = fixture.edge.directory();
+    fixture.cluster.depose_hung_leader(NODES[1]);
+    directory.learn(SHARD, leads(NODES[1], 2));
+    assert_eq!(directory.seek(SHARD).await, Some(leads(NODES[1], 2)));
+}

@@ -144,6 +144,7 @@ impl Follower {
     }
 
     fn on_batches(&mut self, batches: Vec<(NodeId, Vec<Followed>)>, now: Duration) {
+        self.note_heard(batches.iter().flat_map(|(_, events)| events), now);
         let (mut closed, mut ended) = (Vec::new(), Vec::new());
         let mut followed = self.relay.followed.write();
         let before = followed.current_through(now);
@@ -170,6 +171,26 @@ impl Follower {
         }
         for node in closed {
             self.close(node);
+        }
+    }
+
+    /// A refusal counts, because the leader would give every other node the same one.
+    fn note_heard<'a>(&self, events: impl Iterator<Item = &'a Followed>, now: Duration) {
+        let mut heard = self.relay.heard.lock();
+        for event in events {
+            let shard = match event {
+                Followed::Ended {
+                    why: ReadError::Reroute(_),
+                    ..
+                } => continue,
+                Followed::Run(run) => run.shard,
+                Followed::Start { shard, .. }
+                | Followed::Erased { shard, .. }
+                | Followed::Ended { shard, .. } => *shard,
+            };
+            if let Some(at) = heard.get_mut(shard.0 as usize) {
+                *at = now;
+            }
         }
     }
 

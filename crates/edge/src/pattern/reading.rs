@@ -132,7 +132,8 @@ async fn read_heads(state: Arc<EdgeState>) -> Result<Vec<ShardPlace>, Refusal> {
         }
         let calls = by_leader.into_iter().map(|(leader, shards)| async move {
             let call = directory.peer(leader?)?.heads(shards.clone());
-            let results = within(&*deps.clock, RESPONSE_TIMEOUT, call).await?;
+            let call = directory.unless_replaced(leader?, &shards, call);
+            let results = within(&*deps.clock, RESPONSE_TIMEOUT, call).await??;
             Some(shards.into_iter().zip(results))
         });
         for (shard, result) in join_all(calls).await.into_iter().flatten().flatten() {

@@ -163,8 +163,13 @@ pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<In
                     dispatcher.publishing.leader(now, shard, Some(redirect));
                     inbox.leaders_changed.notify_waiters();
                 }
-                // Missed changes are learned from redirects.
-                Err(RecvError::Lagged(_)) => {}
+                // A former leader may never send the redirect that would replace a missed change.
+                Err(RecvError::Lagged(_)) => {
+                    let Dispatcher { deps, directory, publishing, .. } = &mut dispatcher;
+                    for shard in directory.shards() {
+                        publishing.leader(deps.clock.now(), shard, Some(directory.known_leader(shard)));
+                    }
+                }
                 Err(RecvError::Closed) => break,
             },
             () = alarm => timer = None,
@@ -244,11 +249,7 @@ impl Dispatcher {
                     open.pending_since = None;
                 }
                 for response in responses {
-                    if let Verdict::Reroute(redirect) = &response.verdict
-                        && let Some(shard) = self.publishing.shard_of(response.seq)
-                    {
-                        self.directory.learn(shard, *redirect);
-                    }
+                    self.inform_directory(&response);
                     self.publishing.on_response(now, response);
                 }
             }
@@ -263,6 +264,16 @@ impl Dispatcher {
                 }
                 self.publishing.leader(now, shard, leader);
             }
+        }
+    }
+
+    fn inform_directory(&self, response: &PublishReply) {
+        match (&response.verdict, self.publishing.shard_of(response.seq)) {
+            (Verdict::Reroute(redirect), Some(shard)) => {
+                self.directory.learn(shard, *redirect);
+            }
+            (Verdict::Refused(why), Some(shard)) => self.directory.on_refusal(shard, why),
+            (Verdict::Placed(_), _) | (_, None) => {}
         }
     }
 

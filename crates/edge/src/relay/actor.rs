@@ -153,6 +153,7 @@ impl Relays {
                     link,
                     id: attached.id,
                 };
+                self.note_heard(&relay, now);
                 relay.change(&self.room, |topic| {
                     topic.attached(&on, attached, &*relay, now, effects);
                 });
@@ -168,6 +169,9 @@ impl Relays {
                 batch.hold(&relay, credit);
             }
             Work::Ended(link, relay, id, why) => {
+                if !matches!(why, Ended::NotLeader(_)) {
+                    self.note_heard(&relay, now);
+                }
                 let (node, known) = (link.node(), self.known_leader(&relay, &why));
                 let on = Attachment { link, id };
                 relay.change(&self.room, |topic| {
@@ -184,6 +188,8 @@ impl Relays {
                 if let Err(refusal) = &result {
                     tracing::debug!(topic = %relay.topic(), code = %refusal.code, "a gap could not be filled \
                                                                                    from history");
+                } else {
+                    self.note_heard(&relay, now);
                 }
                 relay.change(&self.room, |topic| {
                     topic.page(pages, result, &*relay, now, effects);
@@ -191,6 +197,12 @@ impl Relays {
                 self.perform(&relay, effects, batch);
             }
             Work::Update(relay, update) => rounds.add(relay, update),
+        }
+    }
+
+    fn note_heard(&self, relay: &Relay, now: Duration) {
+        if let Some(shard) = self.state.directory.shard_of(relay.topic()) {
+            self.attacher.note_heard(shard, now);
         }
     }
 
@@ -202,6 +214,8 @@ impl Relays {
         };
         if let Ended::NotLeader(redirect) = why {
             directory.learn(shard, *redirect);
+        } else if matches!(why, Ended::Overloaded) {
+            directory.recheck(shard);
         }
         directory.known_leader(shard)
     }

@@ -3,11 +3,12 @@
 //! Each shard with waiting relays has one task, which finds the leader and attaches them in
 //! batches. It backs off while the shard has no leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::id::{NodeId, ShardId, Term};
+use fanfare_core::outage::SILENCE;
 use parking_lot::Mutex;
 
 use super::Relays;
@@ -26,6 +27,8 @@ pub(super) struct Attacher {
     shards: Mutex<BTreeMap<ShardId, Waiting>>,
     /// Relays that were created while the view had no shards.
     unrouted: Mutex<Vec<Arc<Relay>>>,
+    /// When each shard's leader last sent anything but a redirect, or the shard last had no relay.
+    heard: Mutex<BTreeMap<ShardId, Duration>>,
 }
 
 #[derive(Default)]
@@ -48,6 +51,12 @@ impl Attacher {
     #[cfg(any(test, feature = "testing"))]
     pub(super) fn attachments(&self) -> usize {
         self.links().iter().map(|link| link.attachments()).sum()
+    }
+
+    /// Records that the shard's leader has responded. A refusal counts, because the leader would give
+    /// every other node the same one.
+    pub(super) fn note_heard(&self, shard: ShardId, now: Duration) {
+        self.heard.lock().insert(shard, now);
     }
 
     /// Resets the shard's backoff after a successful attachment.
@@ -101,6 +110,31 @@ impl Relays {
         }
     }
 
+    /// Returns the shards that have relays, but whose leaders have been silent.
+    pub(crate) fn silent_shards(&self, now: Duration) -> BTreeSet<ShardId> {
+        let view = Arc::clone(&self.state.deps.view.borrow());
+        let mut quiet: BTreeSet<ShardId> = view.shards.iter().map(|row| row.id).collect();
+        let mut heard = self.attacher.heard.lock();
+        quiet.retain(|shard| now >= *heard.entry(*shard).or_insert(now) + SILENCE);
+        drop(heard);
+        let mut silent = BTreeSet::new();
+        for worker in &self.workers {
+            let rows = worker.rows.lock();
+            for relay in rows.values() {
+                if quiet.is_empty() {
+                    break;
+                }
+                let shard = view.shard_of(relay.topic());
+                let shard = shard.filter(|shard| quiet.contains(shard) && !relay.is_refused());
+                silent.extend(shard.and_then(|shard| quiet.take(&shard)));
+            }
+        }
+        for unused in quiet {
+            self.attacher.note_heard(unused, now);
+        }
+        silent
+    }
+
     /// Retries the relays whose shard was not known.
     pub(crate) fn retry_unrouted(self: &Arc<Self>) {
         let unrouted = std::mem::take(&mut *self.attacher.unrouted.lock());
@@ -123,38 +157,37 @@ impl Relays {
                 }
             }
             let link = self.leader_link(shard, failures).await;
-            let attached = link.is_some_and(|link| link.attach(shard, &relays, deps.clock.now()));
+            let attach = |(link, term): (Arc<Link>, Term)| {
+                link.attach(shard, term, &relays, deps.clock.now())
+            };
+            let attached = link.is_some_and(attach);
             if !attached {
                 self.attacher.requeue(shard, relays);
             }
         }
     }
 
-    /// Returns the link to the shard's leader. After repeated failures, it asks the replicas first.
-    async fn leader_link(self: &Arc<Self>, shard: ShardId, failures: u32) -> Option<Arc<Link>> {
+    /// Returns the link to the shard's leader, and the term in which it leads. After repeated failures,
+    /// it asks the replicas first.
+    async fn leader_link(
+        self: &Arc<Self>,
+        shard: ShardId,
+        failures: u32,
+    ) -> Option<(Arc<Link>, Term)> {
         let directory = &self.state.directory;
-        let known = if failures > 1 {
-            None
-        } else {
-            directory.leader(shard)
-        };
-        let leader = match known {
-            Some(leader) => leader,
-            // The search may return an older term than the directory already has, so the directory
-            // decides.
-            None => {
-                directory.seek(shard).await;
-                directory.leader(shard)?
-            }
-        };
+        if failures > 1 || directory.leader(shard).is_none() {
+            directory.seek(shard).await;
+        }
+        let known = directory.known_leader(shard);
+        let leader = known.leader?;
         let peer = directory.peer(leader)?;
         let mut links = self.attacher.links.lock();
         if let Some(link) = links.get(&leader).filter(|link| !link.is_over()) {
-            return Some(link.clone());
+            return Some((link.clone(), known.term));
         }
         let link = Link::open(self, leader, &peer);
         links.insert(leader, link.clone());
-        Some(link)
+        Some((link, known.term))
     }
 }
 

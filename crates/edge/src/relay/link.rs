@@ -49,7 +49,7 @@ struct State {
     over: bool,
     next: u64,
     following: AttachmentTracker<Arc<Relay>>,
-    /// The term in which the node last confirmed that it leads each shard.
+    /// The last term in which the node was known to lead each shard.
     terms: BTreeMap<ShardId, Term>,
     /// When the last message arrived.
     received: Duration,
@@ -103,10 +103,12 @@ impl Link {
         self.state.lock().following.count()
     }
 
-    /// Attaches relays of one shard at their last positions. Returns false if the link has closed.
+    /// Attaches relays of one shard at their last positions. The node is presumed to lead in `term`.
+    /// Returns false if the link has closed.
     pub(super) fn attach(
         self: &Arc<Self>,
         shard: ShardId,
+        term: Term,
         relays: &[Arc<Relay>],
         now: Duration,
     ) -> bool {
@@ -114,6 +116,9 @@ impl Link {
         if state.over {
             return false;
         }
+        // A deposed leader may never respond, so the term cannot wait for its response.
+        let known = state.terms.entry(shard).or_default();
+        *known = term.max(*known);
         for relay in relays {
             let id = AttachId(state.next);
             let link = self.clone();
@@ -302,6 +307,7 @@ impl Link {
                     work.extend(relay.map(|relay| Work::Ended(link(), relay, id, why)));
                 }
                 LeaderMessage::Digest { shard, count, sum } => {
+                    relays.attacher.note_heard(shard, now);
                     if following.digest(shard, count, sum, now) {
                         wrong.push(shard);
                     }

@@ -10,6 +10,7 @@ mod sizes;
 mod values;
 
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -236,9 +237,12 @@ impl Reading {
                     clock.sleep_until(respond_by.min(deadline)).await;
                     Box::pin(self.replaced(shard, node, leader, deadline)).await;
                 };
+                // Any replica can serve a page, whichever node leads.
+                let (directory, led) = (&self.state.directory, leader.then_some(shard));
+                let calling = pin!(call(shard, node, peer));
                 let response = tokio::select! {
                     biased;
-                    response = call(shard, node, peer) => response,
+                    response = directory.unless_replaced(node, led.as_slice(), calling) => response.flatten(),
                     () = replaced => None,
                 };
                 // A redirect is quick however busy its sender is.
@@ -249,7 +253,12 @@ impl Reading {
                 }
                 match response {
                     Some(Ok(read)) => return Ok(read),
-                    Some(Err(ReadError::Refused(refusal))) => return Err(refusal),
+                    Some(Err(ReadError::Refused(refusal))) => {
+                        if leader {
+                            directory.on_refusal(shard, &refusal);
+                        }
+                        return Err(refusal);
+                    }
                     Some(Err(ReadError::Reroute(redirect))) => {
                         let news = self.state.directory.learn(shard, redirect);
                         // A replica may not have a new topic yet, so the next node is tried without

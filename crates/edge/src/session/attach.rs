@@ -100,6 +100,12 @@ pub(crate) struct Attached {
 pub(crate) async fn attach(common: &Common, request: AttachRequest) -> Result<Attached, Refusal> {
     common.state.deps.clock.spend(ATTACH_COST);
     let relay = common.relays.lease(&request.topic);
+    // The lease comes first, because only a relay that keeps trying notices the end of an outage.
+    let outages = &common.state.outages;
+    if let Some(outage) = outages.of_topic(&request.topic) {
+        let admitted = outages.refuse_if_certain(&outage);
+        admitted.map_err(|why| why.topic(request.topic.clone()))?;
+    }
     let resumed = match known_start(common, &relay, &request) {
         Some(resumed) => resumed,
         None => resume_from(common, &request).await?,
@@ -128,6 +134,8 @@ fn known_start(common: &Common, relay: &Lease, request: &AttachRequest) -> Optio
     };
     match (since, request.min_position) {
         _ if request.ask_leader => None,
+        // The tail may come from a leader that was deposed.
+        _ if common.state.outages.of_topic(&request.topic).is_some() => None,
         (Since::After(at), None) if since != Since::FIRST && common.relays.are_current() => {
             relay.resume_from(at)
         }

@@ -13,7 +13,9 @@ use super::actor::{Options, SessionRef, State};
 use super::handle::{Session, SessionHandle};
 use super::prepare::{Prepared, Start, attach_at};
 use super::wire::Wire;
+use crate::Edge;
 use crate::auth::Principal;
+use crate::state::EdgeState;
 
 /// Controls an interactive session, but does not keep it open.
 ///
@@ -78,12 +80,32 @@ impl<W: Wire> Control<W> {
         // Boxed, so that the future of an idle connection stays small.
         let (attached, lost) = Box::pin(attach_at(&common, &topic, start))
             .await
-            .inspect_err(|why| self.refused(Some(&topic), why))?;
+            .inspect_err(|why| {
+                self.refused(Some(&topic), why);
+                // The clients of adapters retry on the same connection, so only its end moves them.
+                if why.code == Code::NotReady {
+                    self.depend_on(&common.state, &topic);
+                }
+            })?;
         let attached = Box::new(attached);
         if let Some(gap) = lost {
             self.handle.delivery.counts().note_gap(&topic, &gap);
         }
         Ok(Prepared { attached, permit })
+    }
+
+    /// Records that the client is told about a topic's members, which the caller reads for it. The
+    /// session then ends if only other nodes can read them.
+    pub fn depend_on_members(&self, edge: &Edge, topic: &TopicName) {
+        if let Some(members) = topic.members() {
+            self.depend_on(edge.state(), &members);
+        }
+    }
+
+    fn depend_on(&self, state: &EdgeState, topic: &TopicName) {
+        if let Some(shard) = state.directory.shard_of(topic) {
+            self.handle.stats.add_other_shard(shard);
+        }
     }
 
     /// Starts delivery. If that succeeds, `reply` can queue something before the first message.

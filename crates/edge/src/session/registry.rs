@@ -1,6 +1,7 @@
 //! The registry of this edge's sessions. It admits and opens them, runs their timers, and
 //! disconnects them when the node drains.
 
+mod moving;
 mod roster;
 
 use std::collections::BTreeMap;
@@ -111,6 +112,7 @@ impl Sessions {
         tracker.spawn(sessions.clone().run_timers(relay_supervisor));
         let stop = || sessions.state.deps.stop.clone();
         tracker.spawn(stop().run_until_cancelled_owned(sessions.clone().disconnect_on_drain()));
+        tracker.spawn(stop().run_until_cancelled_owned(sessions.clone().move_on_outage()));
         // The watcher must be older than the first session, which may open before the task starts.
         let withdrawals = sessions.state.access.withdrawals();
         let recheck = sessions.clone().recheck_rights(withdrawals);

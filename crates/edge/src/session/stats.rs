@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::admission::{Flow, TenantId};
 use fanfare_core::grant::{Grants, Rights};
+use fanfare_core::id::ShardId;
 use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::session::{IoTimes, Session};
@@ -58,11 +59,13 @@ pub(crate) struct SessionStats {
     anonymous: AnonymousSessionGuard,
 }
 
-/// Information that only operators use.
+/// Information that delivery does not need.
 #[derive(Default)]
 struct Labels {
     name: Option<Arc<str>>,
     joins: Box<[TopicName]>,
+    /// The shards that an adapter needs for its client, without a subscription in them.
+    other_shards: Box<[ShardId]>,
 }
 
 impl SessionStats {
@@ -93,7 +96,7 @@ impl SessionStats {
                     .name
                     .as_ref()
                     .and_then(|name| agent_of(name.as_bytes())),
-                joins: Box::default(),
+                ..Labels::default()
             }),
         }
     }
@@ -183,6 +186,17 @@ impl SessionStats {
 
     pub(crate) fn set_joins(&self, joins: Box<[TopicName]>) {
         self.labels.lock().joins = joins;
+    }
+
+    pub(super) fn other_shards(&self) -> Vec<ShardId> {
+        self.labels.lock().other_shards.to_vec()
+    }
+
+    pub(super) fn add_other_shard(&self, shard: ShardId) {
+        let shards = &mut self.labels.lock().other_shards;
+        if !shards.contains(&shard) {
+            *shards = shards.iter().copied().chain([shard]).collect();
+        }
     }
 
     pub(crate) fn subject(&self) -> Option<Arc<str>> {

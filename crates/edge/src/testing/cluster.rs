@@ -90,6 +90,10 @@ struct Inner {
     key_age: Duration,
     /// The nodes that do not respond to resume requests and leader searches.
     mute: Vec<NodeId>,
+    /// The former leader that never learns of its successor, and the term in which it led.
+    deposed: Redirect,
+    /// The number of times that a node was asked for its leader.
+    leader_requests: usize,
     /// True if the next resume request panics.
     crashes: bool,
     /// The topic whose resume requests take a second.
@@ -207,6 +211,20 @@ impl FakeCluster {
     /// Changes the leader without the old one noticing.
     pub fn replace_leader_silently(&self, leader: NodeId) -> Redirect {
         self.with(|inner| inner.begin_term(Some(leader)))
+    }
+
+    /// Changes the leader as if the old one's disk hung. The old leader then refuses publishes and
+    /// resumes, and still names itself, sooner than the other nodes name the new one.
+    pub fn depose_hung_leader(&self, successor: NodeId) {
+        self.with(|inner| {
+            inner.deposed = inner.lead;
+            inner.begin_term(Some(successor));
+        });
+    }
+
+    /// Returns the number of times that a node was asked for its leader.
+    pub fn leader_requests(&self) -> usize {
+        self.with(|inner| inner.leader_requests)
     }
 
     /// Sets how the leader handles publishes and topic commands.
@@ -386,6 +404,11 @@ impl Inner {
     fn reads(&self, node: NodeId, shard: ShardId) -> Result<&Shard, ReadError> {
         if self.lead.leader == Some(node) {
             Ok(&self.shards[&shard])
+        } else if self.deposed.leader == Some(node) {
+            Err(ReadError::Refused(Refusal::new(
+                Code::Overloaded,
+                "the disk hangs",
+            )))
         } else {
             Err(ReadError::Reroute(self.lead))
         }

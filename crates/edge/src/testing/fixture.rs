@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::id::Term;
+use fanfare_core::outage::{Coverage, ServedElsewhere};
 use fanfare_core::testing::running_cluster;
 use fanfare_core::view::View;
 use fanfare_host::simulated::PausedClock;
@@ -90,6 +92,25 @@ impl Fixture {
     pub fn hold(&self) {
         self.view
             .send_modify(|view| Arc::make_mut(view).begin_hold(500, None));
+    }
+
+    /// Reports that node 1 leads all shards, and that only other nodes reach it for those of `topics`.
+    pub fn cut_off(&self, topics: &[&str]) {
+        let mut coverage = self.coverage();
+        for topic in topics {
+            let shard = self.edge.directory().shard_of(&topic.parse().unwrap());
+            coverage.here.remove(&shard.unwrap());
+        }
+        self.edge.set_coverage(coverage);
+    }
+
+    /// Returns the coverage of a healthy cluster whose first leader has not changed.
+    pub fn coverage(&self) -> Coverage {
+        let shards = self.edge.directory().shards();
+        Coverage {
+            here: (shards.iter().map(|shard| (*shard, (Term(1), NODES[0])))).collect(),
+            elsewhere: ServedElsewhere::Shards(shards.into_iter().collect()),
+        }
     }
 
     pub fn now(&self) -> Duration {

@@ -65,13 +65,18 @@ impl Subscriber {
     /// Returns the next message as `POSITION PAYLOAD`, or else `gap` or `disconnect CODE`. Panics
     /// if it takes a timer to produce it.
     pub async fn next_line(&mut self) -> String {
+        let line = self.line_within(Duration::from_secs(1)).await;
+        line.expect("a line arrives promptly")
+    }
+
+    /// Like [`next_line`](Self::next_line), or `None` if no line arrives in this time.
+    pub async fn line_within(&mut self, time: Duration) -> Option<String> {
         let next = poll_fn(|cx| {
             self.0.poll_pump(cx);
             let line = self.0.handle().with_wire(|wire| wire.0.pop_front());
             line.map_or(Poll::Pending, Poll::Ready)
         });
-        let next = tokio::time::timeout(Duration::from_secs(1), next);
-        next.await.expect("a line arrives promptly")
+        tokio::time::timeout(time, next).await.ok()
     }
 }
 

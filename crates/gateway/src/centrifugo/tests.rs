@@ -244,3 +244,21 @@ async fn a_channel_that_has_ended_stays_subscribed_and_refuses_publications_for_
     drop(client);
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_cannot_serve_a_channel_makes_its_clients_reconnect() {
+    let fixture = start().await;
+    let (claims, news) = (json!({}), json!({"channel": "news"}));
+    let mut client = Client::connect(&fixture, claims.clone()).await;
+    let reply = client.call("subscribe", news.clone()).await;
+    assert_eq!(reply.get("error"), None);
+    fixture.cut_off(&["news"]);
+    assert_eq!(client.next().await, 3004);
+    // A client that comes back would repeat its subscription on the same connection for ever.
+    client = Client::connect(&fixture, claims).await;
+    let reply = client.call("subscribe", news).await;
+    assert_eq!(reply["error"]["temporary"], true);
+    assert_eq!(client.next().await, 3004);
+    drop(client);
+    fixture.close().await;
+}

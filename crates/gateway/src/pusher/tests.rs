@@ -58,6 +58,23 @@ async fn a_bad_handshake_is_refused_after_the_upgrade() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_cannot_serve_a_channel_makes_its_clients_reconnect() {
+    let fixture = start().await;
+    fixture.allow_waiting(15);
+    let mut client = Client::connect(&fixture).await;
+    client.subscribe(json!({"channel": "news"})).await;
+    fixture.cut_off(&[NEWS]);
+    client.expect_close(4100).await;
+    // A client that comes back would not reconnect after an error of its subscription.
+    let mut client = Client::connect(&fixture).await;
+    client
+        .send("pusher:subscribe", json!({"channel": "news"}))
+        .await;
+    client.expect_close(4100).await;
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_held_cluster_makes_clients_and_backends_try_again() {
     let fixture = start().await;
     fixture.hold();

@@ -63,8 +63,9 @@ pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
         log: config.trace.log,
     };
     let node_name = (config.role == Role::Edge).then(|| config.name.clone());
-    let config = &config.edge;
+    let (election, config) = (config.raft.election, &config.edge);
     Ok(EdgeConfig {
+        election,
         push: None,
         auth,
         presence,

@@ -24,6 +24,10 @@ impl Inner {
         if request.draft.key.is_some() {
             self.key_age = Duration::from_millis(request.draft.key_age_ms);
         }
+        if self.deposed.leader == Some(node) {
+            let refusal = Refusal::for_publish(Code::NoQuorum, "the disk hangs");
+            return Some(Verdict::Refused(refusal));
+        }
         let (run, rerouted) = runs.entry((request.stream, request.shard)).or_default();
         assert!(request.run >= *run, "runs only grow");
         if request.run > *run {
@@ -222,8 +226,16 @@ impl Peer for FakeNode {
     }
 
     fn leader(&self, _shard: ShardId) -> BoxFuture<'static, Redirect> {
-        let inner = self.cluster.0.lock();
-        respond_unless(inner.mute.contains(&self.node), inner.lead)
+        let mut inner = self.cluster.0.lock();
+        inner.leader_requests += 1;
+        let (is_mute, lead) = (inner.mute.contains(&self.node), inner.lead);
+        match inner.deposed.leader {
+            Some(deposed) if deposed == self.node => respond_unless(is_mute, inner.deposed),
+            Some(_) => tokio::time::sleep(Duration::from_millis(100))
+                .then(move |()| respond_unless(is_mute, lead))
+                .boxed(),
+            None => respond_unless(is_mute, lead),
+        }
     }
 
     fn topics(

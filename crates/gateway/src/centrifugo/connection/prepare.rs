@@ -188,10 +188,11 @@ impl Preparer {
         };
         let (topic, role) = (&plan.topic, self.role(&plan));
         let watches = role.wants_joins && (role.may_watch || grants.may(Act::Presence, topic));
-        let watch = match watches {
-            true => Some(self.gateway.cluster().watch(topic, None).await?.1),
-            false => None,
-        };
+        let mut watch = None;
+        if watches {
+            self.control.depend_on_members(self.gateway.edge(), topic);
+            watch = Some(self.gateway.cluster().watch(topic, None).await?.1);
+        }
         Ok(Ready {
             plan,
             prepared,

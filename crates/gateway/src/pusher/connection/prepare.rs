@@ -116,6 +116,7 @@ impl Plan {
             ready.prepared = Some(prepared);
         }
         if self.member.is_some() {
+            control.depend_on_members(gateway.edge(), topic);
             ready.presence = Some(gateway.cluster().watch(topic, self.member.clone()).await?);
         }
         Ok(ready)

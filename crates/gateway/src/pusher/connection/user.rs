@@ -78,6 +78,10 @@ impl Connection {
             if link.count(watched.len() as u32) != PaceVerdict::Fine {
                 return Err(too_many());
             }
+            let control = link.control();
+            for (channel, _) in &watched {
+                control.depend_on_members(link.edge(), channel.topic());
+            }
             let online = go_online(link.gateway().clone(), id.clone(), channel.clone(), watched);
             link.spawn(online.map(move |online| Done(serial, Work::Watchlist(Box::new(online)))));
         }

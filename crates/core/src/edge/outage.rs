@@ -1,0 +1,206 @@
+//! Decides when an edge makes the subscribers of a shard move to another node.
+//!
+//! A shard *fails* at an edge while the node cannot call its leader, or while the leader is silent on
+//! the links that should deliver its messages. It is *stranded* once it has failed for longer than an
+//! election or a handover takes, and another node serves it. A shard that no node serves is never
+//! stranded, because its subscribers would gain nothing from reconnecting.
+//!
+//! A node that hears no majority cannot know what the others serve, so it presumes that they serve
+//! everything. If that is wrong, its clients come back, and each of their sessions is kept for longer
+//! than the previous one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::code::Code;
+use crate::id::{NodeId, ShardId, Term};
+use crate::receipt::Refusal;
+
+/// A leader reports on each shard every second, so it is silent once a report is a second overdue.
+pub const SILENCE: Duration = Duration::from_secs(2);
+
+/// Which shards this node can serve, and which ones the other nodes can.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Coverage {
+    /// The serving leader of each shard, if this node can call that leader or is that leader.
+    pub here: BTreeMap<ShardId, (Term, NodeId)>,
+    pub elsewhere: ServedElsewhere,
+}
+
+/// What a client would find at other nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServedElsewhere {
+    /// These shards have a leader that another ready node reaches.
+    Shards(BTreeSet<ShardId>),
+    /// This node hears no majority.
+    Unknown,
+}
+
+/// The shards that the edge follows, but whose leaders have sent nothing for [`SILENCE`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SilentShards {
+    /// The shards that are silent on the delivery links.
+    pub topics: BTreeSet<ShardId>,
+    /// The shards that are silent on the links for patterns.
+    pub patterns: BTreeSet<ShardId>,
+}
+
+/// What a session or a long poll reads.
+#[derive(Clone, Debug, Default)]
+pub struct Interest {
+    pub shards: Vec<ShardId>,
+    pub has_patterns: bool,
+    /// True if the client asks for all of its topics at once, and gets none if one is refused.
+    pub is_one_request: bool,
+}
+
+/// Returns true if a leader that refuses with this code may have been replaced without knowing it. A
+/// replica whose disk hangs cannot record a new term, and so never redirects.
+pub fn may_be_deposed(code: Code) -> bool {
+    matches!(code, Code::NoQuorum | Code::Overloaded | Code::NotReady)
+}
+
+/// Measures for how long each shard has failed.
+#[derive(Debug)]
+pub struct OutageDetector {
+    grace: Duration,
+    last_check: Option<Duration>,
+    /// The elapsed time, excluding pauses of the process.
+    time: Duration,
+    shards: BTreeMap<ShardId, ShardTimes>,
+    /// When the current outage was first reported, by the caller's clock.
+    began: Option<Duration>,
+}
+
+#[derive(Debug, Default)]
+struct ShardTimes {
+    leader: Option<(Term, NodeId)>,
+    topics_fail_since: Option<Duration>,
+    patterns_fail_since: Option<Duration>,
+    /// Since when other nodes have served the shard, without this node finding a new leader.
+    settled_since: Option<Duration>,
+}
+
+impl OutageDetector {
+    /// How long a shard may fail. Noticing the failure takes up to three more seconds. Leaders need
+    /// about six seconds to move away from a broken link, which must not cost any session.
+    const MIN_GRACE: Duration = Duration::from_secs(7);
+    /// The same in election timeouts, for clusters that have raised that timeout.
+    const GRACE_ELECTIONS: u32 = 14;
+    /// A longer interval between checks is a process pause, during which no leader could be heard.
+    const PAUSE: Duration = Duration::from_secs(1);
+
+    /// `election` is the election timeout.
+    pub fn new(election: Duration) -> Self {
+        Self {
+            grace: Self::MIN_GRACE.max(election.saturating_mul(Self::GRACE_ELECTIONS)),
+            last_check: None,
+            time: Duration::ZERO,
+            shards: BTreeMap::new(),
+            began: None,
+        }
+    }
+
+    /// Returns the current outage, if any of `shards` is stranded. Call this several times a second.
+    pub fn observe(
+        &mut self,
+        now: Duration,
+        shards: &[ShardId],
+        coverage: &Coverage,
+        silent: &SilentShards,
+    ) -> Option<Outage> {
+        let before = self.last_check.replace(now).unwrap_or(now);
+        self.time += now.saturating_sub(before).min(Self::PAUSE);
+        let (time, grace) = (self.time, self.grace);
+        let lasted = |since: &mut Option<Duration>, holds: bool, span: Duration| {
+            *since = holds.then(|| since.unwrap_or(time));
+            since.is_some_and(|since| time - since >= span)
+        };
+        let mut outage = Outage {
+            stranded: BTreeSet::new(),
+            strands_patterns: false,
+            unserved: BTreeSet::new(),
+            is_presumed: coverage.elsewhere == ServedElsewhere::Unknown,
+            began: self.began.unwrap_or(now),
+        };
+        for shard in shards {
+            let times = self.shards.entry(*shard).or_default();
+            let leader = coverage.here.get(shard).copied();
+            let is_served = match &coverage.elsewhere {
+                ServedElsewhere::Shards(served) => served.contains(shard),
+                ServedElsewhere::Unknown => true,
+            };
+            // After a long failure, the edge needs a moment to attach to the leader that has appeared.
+            if std::mem::replace(&mut times.leader, leader) != leader && leader.is_some() {
+                times.settled_since = None;
+            }
+            let is_settled = lasted(&mut times.settled_since, is_served, grace / 2);
+            let fails = |silent: &BTreeSet<ShardId>| leader.is_none() || silent.contains(shard);
+            if lasted(&mut times.topics_fail_since, fails(&silent.topics), grace) && is_settled {
+                outage.stranded.insert(*shard);
+            }
+            let since = &mut times.patterns_fail_since;
+            outage.strands_patterns |= lasted(since, fails(&silent.patterns), grace) && is_settled;
+            outage.unserved.extend((!is_served).then_some(*shard));
+        }
+        // A pattern needs every shard, so no other node would accept one.
+        outage.strands_patterns &= outage.unserved.is_empty();
+        let exists = outage.strands_patterns || !outage.stranded.is_empty();
+        self.began = exists.then_some(outage.began);
+        exists.then_some(outage)
+    }
+}
+
+/// The shards whose subscribers are better served at another node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outage {
+    pub stranded: BTreeSet<ShardId>,
+    pub strands_patterns: bool,
+    /// The shards that no other node serves.
+    unserved: BTreeSet<ShardId>,
+    /// True if this node hears no majority, so that the other nodes may be no better.
+    pub is_presumed: bool,
+    began: Duration,
+}
+
+impl Outage {
+    /// The shortest and longest time for which a session is kept if it opens during an outage. Some
+    /// clients reconnect without a delay after every session that has opened.
+    const MIN_STAY: Duration = Duration::from_secs(4);
+    const MAX_STAY: Duration = Duration::from_secs(30);
+
+    /// Returns true if another node would serve this client better.
+    pub fn affects(&self, interest: &Interest) -> bool {
+        let reads = |set: &BTreeSet<ShardId>| interest.shards.iter().any(|one| set.contains(one));
+        let is_stranded = reads(&self.stranded) || (interest.has_patterns && self.strands_patterns);
+        let lacks_shard =
+            reads(&self.unserved) || (interest.has_patterns && !self.unserved.is_empty());
+        is_stranded && !(interest.is_one_request && lacks_shard)
+    }
+
+    /// Returns from when on an affected session that opened at `opened` is ended.
+    pub fn moves_at(&self, opened: Duration) -> Duration {
+        match opened.checked_sub(self.began) {
+            None => self.began,
+            Some(age) if self.is_presumed => opened + age.clamp(Self::MIN_STAY, Self::MAX_STAY),
+            Some(_) => opened + Self::MIN_STAY,
+        }
+    }
+
+    /// Returns the refusal that sends a client to another node. `random` spreads the clients' retries,
+    /// which come later if they may fail at every node.
+    pub fn refusal(&self, random: u64) -> Refusal {
+        let (why, min_delay_ms) = match self.is_presumed {
+            true => ("this node cannot reach a majority of the cluster", 1_000),
+            false => (
+                "this node cannot reach a leader that other nodes reach",
+                500,
+            ),
+        };
+        Refusal::new(Code::NotReady, format!("{why}: try another node"))
+            .retry_after(min_delay_ms + random % (2 * min_delay_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests;

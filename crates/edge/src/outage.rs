@@ -1,0 +1,101 @@
+//! Feeds `core::outage`, and tells sessions, polls and new subscriptions what it has decided.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::id::ShardId;
+use fanfare_core::name::TopicName;
+use fanfare_core::outage::{Coverage, Interest, Outage, OutageDetector, SilentShards};
+use fanfare_core::receipt::Refusal;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::config::{EdgeConfig, EdgeDeps};
+
+/// The long polls that an outage affects end at random times within this many milliseconds.
+const POLL_SPREAD_MS: u64 = 1_000;
+
+pub(crate) struct Outages {
+    deps: EdgeDeps,
+    detector: Mutex<OutageDetector>,
+    coverage: Mutex<Option<Coverage>>,
+    current: watch::Sender<Option<Arc<Outage>>>,
+}
+
+impl Outages {
+    pub(crate) fn new(config: &EdgeConfig, deps: &EdgeDeps) -> Self {
+        Self {
+            deps: deps.clone(),
+            detector: Mutex::new(OutageDetector::new(config.election)),
+            coverage: Mutex::default(),
+            current: watch::Sender::default(),
+        }
+    }
+
+    pub(crate) fn set_coverage(&self, coverage: Coverage) {
+        *self.coverage.lock() = Some(coverage);
+    }
+
+    /// Decides anew, and logs when the stranded shards change.
+    pub(crate) fn update(&self, shards: &[ShardId], silent: &SilentShards) {
+        let now = self.deps.clock.now();
+        let observe = |coverage| self.detector.lock().observe(now, shards, coverage, silent);
+        let next = self.coverage.lock().as_ref().and_then(observe);
+        let previous = self.current();
+        if previous.as_deref() == next.as_ref() {
+            return;
+        }
+        match &next {
+            Some(next) if previous.is_some_and(|it| it.stranded.is_superset(&next.stranded)) => {}
+            Some(next) => tracing::warn!(
+                shards = next.stranded.len(),
+                patterns = next.strands_patterns,
+                hears_majority = !next.is_presumed,
+                "this node cannot serve some shards: their subscribers are sent to other nodes"
+            ),
+            None => tracing::info!("subscribers are no longer sent to other nodes"),
+        }
+        self.current.send_replace(next.map(Arc::new));
+    }
+
+    pub(crate) fn current(&self) -> Option<Arc<Outage>> {
+        self.current.borrow().clone()
+    }
+
+    /// Returns the outage if it strands the topic's shard.
+    pub(crate) fn of_topic(&self, topic: &TopicName) -> Option<Arc<Outage>> {
+        let outage = self.current()?;
+        let shard = self.deps.view.borrow().shard_of(topic)?;
+        outage.stranded.contains(&shard).then_some(outage)
+    }
+
+    /// Refuses a new subscription that the outage affects, if other nodes are known to serve it.
+    /// Otherwise the subscription waits for a leader, which paces a client that keeps coming back.
+    pub(crate) fn refuse_if_certain(&self, outage: &Outage) -> Result<(), Refusal> {
+        match outage.is_presumed {
+            true => Ok(()),
+            false => Err(outage.refusal(self.deps.rng.next_u64())),
+        }
+    }
+
+    /// Waits until a long poll should go to another node, and returns its refusal.
+    pub(crate) async fn until_moved(&self, interest: impl Fn() -> Interest) -> Refusal {
+        let EdgeDeps { clock, rng, .. } = &self.deps;
+        let mut changes = self.current.subscribe();
+        loop {
+            let affecting = || self.current().filter(|outage| outage.affects(&interest()));
+            if affecting().is_some() {
+                let delay = Duration::from_millis(rng.below(POLL_SPREAD_MS));
+                clock.sleep(delay).await;
+                if let Some(outage) = affecting() {
+                    return outage.refusal(rng.next_u64());
+                }
+            }
+            // The channel stays open, because `self` holds its sender.
+            changes.changed().await.ok();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,71 @@
+//! Notices the shards that this node does not serve, and ends the sessions that other nodes serve better.
+
+use fanfare_core::outage::{Interest, Outage, SilentShards};
+
+use super::{Row, SLOTS, Sessions, TICK_INTERVAL};
+use crate::session::messages::Msg;
+
+/// The most sessions that end in each sixteenth of a second. The other nodes then get about 4,000 new
+/// sessions a second, which they can open beside their usual work.
+const MAX_MOVED_PER_SLOT: usize = 256;
+/// The outage is updated after this many slots, which is as often as the node reports its coverage.
+const SLOTS_PER_UPDATE: usize = SLOTS / 4;
+
+impl Sessions {
+    /// Runs until the node stops. Each slot is checked once a second, which spreads the reconnects.
+    pub(super) async fn move_on_outage(self) {
+        let (state, common) = (&self.state, self.common());
+        let mut silent = SilentShards::default();
+        for slot in (0..SLOTS).cycle() {
+            state.deps.clock.sleep(TICK_INTERVAL / SLOTS as u32).await;
+            if slot == 0 {
+                let now = state.deps.clock.now();
+                silent.topics = common.relays.silent_shards(now);
+                silent.patterns = common.patterns.silent_shards(now);
+                for shard in silent.topics.union(&silent.patterns) {
+                    state.directory.recheck(*shard);
+                }
+            }
+            if slot % SLOTS_PER_UPDATE == 0 {
+                common.relays.leave_deposed_leaders();
+                state.outages.update(&state.directory.shards(), &silent);
+            }
+            if let Some(outage) = state.outages.current() {
+                self.move_slot(slot, &outage);
+            }
+        }
+    }
+
+    fn move_slot(&self, slot: usize, outage: &Outage) {
+        let deps = &self.state.deps;
+        let now = deps.clock.now();
+        let rows: Vec<Row> = self.shared.slots[slot].lock().values().cloned().collect();
+        let must_move = |row: &&Row| {
+            now >= outage.moves_at(row.stats.opened)
+                && row.output.ended_by().is_none()
+                && outage.affects(&self.interest(row))
+        };
+        for row in rows.iter().filter(must_move).take(MAX_MOVED_PER_SLOT) {
+            row.actor
+                .send(Msg::End(outage.refusal(deps.rng.next_u64())));
+        }
+    }
+
+    /// A member counts too, because it leaves its topic if this node cannot report it to the leader.
+    fn interest(&self, row: &Row) -> Interest {
+        let mut interest = Interest {
+            shards: row.stats.other_shards(),
+            has_patterns: false,
+            is_one_request: !row.stats.interactive,
+        };
+        let mut topics = Vec::from_iter(row.stats.joins().iter().filter_map(|it| it.members()));
+        if let Some(status) = row.output.status(None, usize::MAX) {
+            topics.extend(status.topics.into_iter().map(|one| one.topic));
+            interest.has_patterns = !status.patterns.is_empty();
+        }
+        let view = self.state.deps.view.borrow();
+        let shards = topics.iter().filter_map(|topic| view.shard_of(topic));
+        interest.shards.extend(shards);
+        interest
+    }
+}
