@@ -83,9 +83,20 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} is running but not ready"
-          description: "Its /readyz and `fanfare cluster status` give the reason: no majority, a network partition, or a disk that is full, hung or missing."
+          description: "Its /readyz and `fanfare cluster status` give the reason: no majority, a network partition, a disk that is full, hung or missing, or replicas that are still catching up."
           do: "Get the reason with `fanfare health` on the node, or `fanfare cluster status`. Follow the runbook section for that reason; do not restart the node."
           section: "A node is not ready"
+
+      # Several nodes report the same fault. A node that is down has none.
+      - alert: FanfareNodeImpaired
+        expr: max by (cluster, kind, target, caller) (fanfare_fault) == 1
+        for: 2m
+        labels: {severity: "{{ if eq $labels.kind `distant` }}ticket{{ else }}page{{ end }}"}
+        annotations:
+          summary: "{{ if $labels.caller }}{{ printf `%s cannot call %s` $labels.caller $labels.target }}{{ else if eq $labels.kind `hung_disk` }}{{ printf `the disk of %s hangs` $labels.target }}{{ else }}{{ printf `%s is distant` $labels.target }}{{ end }}"
+          description: "The other nodes lead its shards if they can, but the cluster may not survive the loss of another node."
+          do: "Stop no other node. `fanfare cluster status` lists all faults. Check the firewalls and routes to the peer port of the node, or its volume. If it is meant to be far away, set `votes_only` on it."
+          section: "A link is broken, a disk hangs, or a node is distant"
 
       - alert: FanfareNodeDrained
         expr: fanfare_draining == 1

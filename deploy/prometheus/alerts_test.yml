@@ -118,7 +118,7 @@ tests:
           - exp_labels: {severity: page, job: fanfare, instance: n1}
             exp_annotations:
               summary: "n1 is running but not ready"
-              description: "Its /readyz and `fanfare cluster status` give the reason: no majority, a network partition, or a disk that is full, hung or missing."
+              description: "Its /readyz and `fanfare cluster status` give the reason: no majority, a network partition, a disk that is full, hung or missing, or replicas that are still catching up."
               do: "Get the reason with `fanfare health` on the node, or `fanfare cluster status`. Follow the runbook section for that reason; do not restart the node."
               section: "A node is not ready"
   - name: a node is not ready, scraped every 1m
@@ -1876,3 +1876,43 @@ tests:
       - {series: 'fanfare_cluster_held{job="fanfare",cluster="prod",instance="n2"}', values: '1x45 0x15'}
       - {series: 'fanfare_cluster_held{job="fanfare",cluster="try",instance="t1"}', values: '0x60'}
     alert_rule_test: *cluster_held
+  - name: each lasting fault fires once, whichever nodes report it, scraped every 15s
+    interval: 15s
+    input_series:
+      - {series: 'fanfare_fault{job="fanfare",instance="n1",kind="broken_link",target="n1",caller="n2"}', values: '1x80'}
+      - {series: 'fanfare_fault{job="fanfare",instance="n3",kind="broken_link",target="n1",caller="n2"}', values: '1x80'}
+      - {series: 'fanfare_fault{job="fanfare",instance="n3",kind="hung_disk",target="n3"}', values: '1x80'}
+      - {series: 'fanfare_fault{job="fanfare",instance="n1",kind="distant",target="n4"}', values: '1x80'}
+      - {series: 'fanfare_fault{job="fanfare",instance="n1",kind="hung_disk",target="n2"}', values: '1x3 stale'}
+    alert_rule_test: &node_impaired
+      - {eval_time: 1m30s, alertname: FanfareNodeImpaired, exp_alerts: []}
+      - eval_time: 4m
+        alertname: FanfareNodeImpaired
+        exp_alerts:
+          - exp_labels: {severity: page, kind: broken_link, target: n1, caller: n2}
+            exp_annotations:
+              summary: "n2 cannot call n1"
+              description: "The other nodes lead its shards if they can, but the cluster may not survive the loss of another node."
+              do: "Stop no other node. `fanfare cluster status` lists all faults. Check the firewalls and routes to the peer port of the node, or its volume. If it is meant to be far away, set `votes_only` on it."
+              section: "A link is broken, a disk hangs, or a node is distant"
+          - exp_labels: {severity: page, kind: hung_disk, target: n3}
+            exp_annotations:
+              summary: "the disk of n3 hangs"
+              description: "The other nodes lead its shards if they can, but the cluster may not survive the loss of another node."
+              do: "Stop no other node. `fanfare cluster status` lists all faults. Check the firewalls and routes to the peer port of the node, or its volume. If it is meant to be far away, set `votes_only` on it."
+              section: "A link is broken, a disk hangs, or a node is distant"
+          - exp_labels: {severity: ticket, kind: distant, target: n4}
+            exp_annotations:
+              summary: "n4 is distant"
+              description: "The other nodes lead its shards if they can, but the cluster may not survive the loss of another node."
+              do: "Stop no other node. `fanfare cluster status` lists all faults. Check the firewalls and routes to the peer port of the node, or its volume. If it is meant to be far away, set `votes_only` on it."
+              section: "A link is broken, a disk hangs, or a node is distant"
+  - name: each lasting fault fires once, whichever nodes report it, scraped every 1m
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_fault{job="fanfare",instance="n1",kind="broken_link",target="n1",caller="n2"}', values: '1x20'}
+      - {series: 'fanfare_fault{job="fanfare",instance="n3",kind="broken_link",target="n1",caller="n2"}', values: '1x20'}
+      - {series: 'fanfare_fault{job="fanfare",instance="n3",kind="hung_disk",target="n3"}', values: '1x20'}
+      - {series: 'fanfare_fault{job="fanfare",instance="n1",kind="distant",target="n4"}', values: '1x20'}
+      - {series: 'fanfare_fault{job="fanfare",instance="n1",kind="hung_disk",target="n2"}', values: '1 stale'}
+    alert_rule_test: *node_impaired

@@ -2,6 +2,7 @@
 
 mod budget;
 mod cert;
+mod conditions;
 mod damage;
 mod nodes;
 mod repair;

@@ -1,5 +1,6 @@
 //! Checks whether a cluster is healthy, meaning that every shard would survive the loss of any one
-//! node. Operators wait for this before they restart the next node. Edge nodes do not count.
+//! node. Operators wait for this before they restart the next node. Edge nodes count only
+//! through their links.
 
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const REQUIRED_CHECKS: u32 = 2;
 /// Replicas per shard, if there are enough nodes.
 const REPLICAS: usize = 3;
+/// Enough faults to show the pattern of a closed port, in one line.
+const MAX_NAMED_FAULTS: usize = 4;
 
 /// Waits up to `limit` for the cluster to be healthy. Prints what it is waiting for to stderr
 /// whenever that changes.
@@ -73,6 +76,10 @@ pub fn first_problem(survey: &Survey) -> Option<String> {
     if storage_nodes(overview).next().is_none() {
         return Some("the cluster has no nodes".to_owned());
     }
+    if !survey.faults.is_empty() {
+        let faults = survey.faults.iter().map(|fault| fault.detail.as_str());
+        return Some(faults.take(MAX_NAMED_FAULTS).collect::<Vec<_>>().join("; "));
+    }
     let mut nodes = storage_nodes(overview);
     nodes
         .find_map(|node| node_problem(survey, node))
@@ -100,6 +107,7 @@ fn node_problem(survey: &Survey, node: &NodeOverview) -> Option<String> {
     let name = name_of(&survey.overview, node.id);
     let view = survey.views.get(&node.id);
     let not_ready = survey.readiness.get(&node.id).and_then(Option::as_ref);
+    let backlog = survey.conditions.get(&node.id).and_then(|its| its.backlog);
     let why = match node {
         _ if node.store == Some(StoreState::DataLoss) => "has lost its data: replace it".to_owned(),
         _ if node.data_gone => "runs without its data directory".to_owned(),
@@ -115,7 +123,10 @@ fn node_problem(survey: &Survey, node: &NodeOverview) -> Option<String> {
         _ if view < Some(&survey.overview.version) => {
             "has not received the latest cluster state".to_owned()
         }
-        _ => format!("is not ready: {}", not_ready?),
+        _ => match backlog {
+            Some(backlog) => format!("is catching up: {backlog}"),
+            None => format!("is not ready: {}", not_ready?),
+        },
     };
     Some(format!("{name} {why}"))
 }

@@ -152,8 +152,8 @@ pub use fanfare_protocol::start::parse as parse_start;
 /// The former name of [`RepairRequest`].
 pub use fanfare_rpc::public::RepairRequest as RepairWish;
 pub use fanfare_rpc::received::{
-    HoldOverview, Metadata, NodeOverview, Overview, ReplicaOverview, ShardOverview, Survey,
-    ZoneOverview,
+    Fault, HoldOverview, Metadata, NodeCondition, NodeOverview, Overview, ReplicaOverview,
+    ShardOverview, ShouldNotLead, Survey, ZoneOverview,
 };
 pub use fanfare_rpc::roster::{
     ClientOrder, ClientRow, ClientsPage, DisconnectRequest, NodeCounts, SESSIONS_PAGE,
@@ -178,6 +178,7 @@ pub use fanfare_types::outbound::call::BlockedTopic;
 pub use fanfare_types::pace::Pace;
 pub use fanfare_types::position::{BadPosition, Epoch, Offset, Position};
 pub use fanfare_types::presence::MemberData;
+pub use fanfare_types::replica::Backlog;
 pub use fanfare_types::replica::{Copy, Verdict};
 pub use fanfare_types::rule::{
     Class, CreatePolicy, EndAfter, Html, PatternRules, PushAfter, RuleLayer, Rules, Slow, StateRule,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fanfare_host::within;
-use fanfare_rpc::received::{Metadata, Overview, ReplicaOverview, ShardOverview, Survey};
+use fanfare_rpc::received::{Fault, Metadata, Overview, ReplicaOverview, ShardOverview, Survey};
 use fanfare_types::id::NodeId;
 use fanfare_types::node::NodeState;
 use futures_util::StreamExt as _;
@@ -55,7 +55,7 @@ impl Admin {
         let mut queried: BTreeSet<NodeId> = BTreeSet::new();
         let mut views: Vec<(Option<NodeId>, Overview)> = Vec::new();
         loop {
-            let news = self.query_nodes(&survey.overview, &mut queried).await;
+            let news = self.query_nodes(&survey, &mut queried).await;
             if news.is_empty() {
                 break;
             }
@@ -71,6 +71,7 @@ impl Admin {
                         continue;
                     }
                 };
+                add_conditions(&mut survey, node, &response);
                 survey.readiness.extend(response.readiness);
                 survey.remarks.extend(response.remarks);
                 survey.storage.extend(response.storage);
@@ -110,7 +111,9 @@ impl Admin {
     /// Queries the nodes that have not been queried yet.
     async fn query_nodes(
         &self,
-        overview: &Overview,
+        Survey {
+            overview, faults, ..
+        }: &Survey,
         queried: &mut BTreeSet<NodeId>,
     ) -> Vec<(NodeId, Result<Survey, AdminError>)> {
         let clock = &self.machine.clock;
@@ -122,7 +125,8 @@ impl Admin {
         let here = here.filter(|node| node.alive || !node.is_edge());
         for node in here.filter(|node| queried.insert(node.id)) {
             wanted.push(node.id);
-            if node.alive && !self.is_unresponsive(node.id) {
+            let has_fault = faults.iter().any(|fault| fault.involves(node.id));
+            if (node.alive || has_fault) && !self.is_unresponsive(node.id) {
                 expected.insert(node.id);
             }
             calls.push(async {
@@ -191,6 +195,27 @@ fn unreachable_remark(
         AdminError::Refused(error) => format!("it refuses this program at {address}: {error}"),
     };
     known.alive.then(|| (node, vec![remark]))
+}
+
+/// Adds the faults and conditions that `node` has reported, because no node hears everything if a link
+/// is broken. What a node says about itself is the most recent.
+fn add_conditions(survey: &mut Survey, node: NodeId, response: &Survey) {
+    for fault in &response.faults {
+        let is_same = |known: &Fault| {
+            (&known.kind, known.node, known.caller) == (&fault.kind, fault.node, fault.caller)
+        };
+        if !survey.faults.iter().any(is_same) {
+            survey.faults.push(fault.clone());
+        }
+    }
+    survey
+        .faults
+        .sort_by_key(|fault| (fault.node, fault.caller));
+    for (id, condition) in &response.conditions {
+        if *id == node || !survey.conditions.contains_key(id) {
+            survey.conditions.insert(*id, condition.clone());
+        }
+    }
 }
 
 /// Adds the running edge nodes of `other` that `overview` lacks or has as silent. A storage node

@@ -48,5 +48,6 @@ pub(crate) fn leader_report(
         voters: None,
         bytes: 0,
         damaged: false,
+        replication: Default::default(),
     }
 }

@@ -10,6 +10,7 @@ use fanfare_core::fitness::Condition;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::readiness::Reach;
 use fanfare_core::repair::Copies;
+use fanfare_core::replica_lag::Replication;
 use fanfare_core::view::{Addresses, Command, NodeState, Outcome, Refusal, StoreState, View};
 use futures_util::future::BoxFuture;
 
@@ -210,6 +211,8 @@ pub struct ReplicaStatus {
     pub bytes: u64,
     /// Whether it has a damaged file that has not been healed.
     pub damaged: bool,
+    /// The bytes that it, or its followers, still have to receive.
+    pub replication: Replication,
 }
 
 /// A membership call that did not get a proper response.

@@ -14,7 +14,7 @@ use fanfare_types::position::Position;
 use fanfare_types::receipt::Refusal;
 use fanfare_types::rule::Class;
 
-pub use crate::public::Metadata;
+pub use crate::public::{Fault, Metadata, NodeCondition, ShouldNotLead};
 use crate::storage::NodeStorage;
 
 /// The reason why a call failed.
@@ -213,6 +213,10 @@ pub struct Survey {
     pub storage: BTreeMap<NodeId, NodeStorage>,
     /// The zones that storage nodes have reported, sorted by name.
     pub zones: Vec<ZoneOverview>,
+    /// The faults that any responding node knows of. Older versions report none.
+    pub faults: Vec<Fault>,
+    /// The condition of each running storage node. Older versions do not report it.
+    pub conditions: BTreeMap<NodeId, NodeCondition>,
 }
 
 impl Survey {

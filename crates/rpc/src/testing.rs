@@ -191,6 +191,7 @@ pub(crate) fn heartbeat() -> Heartbeat {
             voters: None,
             bytes: 0,
             damaged: false,
+            replication: Default::default(),
         }],
         full: true,
         free_bytes: None,

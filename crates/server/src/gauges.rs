@@ -143,6 +143,7 @@ pub(crate) fn replica_report(status: ShardStatus) -> ReplicaStatus {
         applied: status.group.applied,
         behind: status.group.behind,
         checksums: status.checksums,
+        replication: status.replication,
         voters: status.leads.then_some(voters),
     }
 }

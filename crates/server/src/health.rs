@@ -4,7 +4,9 @@
 use std::sync::{Arc, OnceLock};
 
 use fanfare_cluster::{Cluster, EdgeMember};
+use fanfare_core::id::NodeId;
 use fanfare_core::readiness::Reason;
+use fanfare_core::replica_lag::{Backlog, Lags};
 use parking_lot::Mutex;
 
 use crate::remarks::Remarks;
@@ -38,6 +40,9 @@ struct State {
     draining: bool,
     /// The reason why the running node cannot serve, if any.
     problem: Option<Reason>,
+    /// The replicas of the whole cluster that are behind, and the sum of those on this node.
+    lags: Arc<Lags>,
+    backlog: Option<Backlog>,
 }
 
 /// The explanation when neither this node nor any of its seeds has a cluster.
@@ -71,6 +76,8 @@ impl Default for Health {
             draining: false,
             // This applies until the first readiness check.
             problem: Some(Reason::ConnectingToLeaders),
+            lags: Arc::default(),
+            backlog: None,
         };
         Self {
             state: Arc::new(Mutex::new(state)),
@@ -130,6 +137,17 @@ impl Health {
         self.state.lock().problem = problem;
     }
 
+    /// Records the latest measurement of the replicas. `me` is this node.
+    pub(crate) fn set_lags(&self, lags: Arc<Lags>, me: NodeId) {
+        let mut state = self.state.lock();
+        (state.backlog, state.lags) = (lags.backlog(me), lags);
+    }
+
+    /// Returns the replicas of the cluster that were behind at the last readiness check.
+    pub(crate) fn lags(&self) -> Arc<Lags> {
+        Arc::clone(&self.state.lock().lags)
+    }
+
     /// Returns `Ok` if clients should be sent here, and otherwise the most important reason why
     /// not.
     pub fn ready(&self) -> Result<(), Reason> {
@@ -180,6 +198,9 @@ impl Health {
         let Err(why) = self.ready() else {
             return Ok(());
         };
+        if let (Reason::CatchingUp, Some(backlog)) = (why, self.state.lock().backlog) {
+            return Err(format!("{why}; {backlog}"));
+        }
         let none = self.no_cluster().filter(|_| why == Reason::NotAdmitted);
         let waits = matches!(
             why,

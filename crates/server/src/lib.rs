@@ -2,6 +2,7 @@
 //! API. The decisions of the algorithm are made elsewhere.
 
 mod admin;
+mod conditions;
 pub mod config;
 mod console;
 mod deferred_peer;

@@ -22,6 +22,7 @@ use crate::remarks::Remarks;
 use fanfare_http::ConnectionMetrics;
 
 mod capacity;
+mod conditions;
 mod edge_nodes;
 mod files;
 mod outbound;
@@ -32,6 +33,7 @@ mod refusals;
 mod rows;
 
 use capacity::CapacityGauges;
+use conditions::ConditionGauges;
 use edge_nodes::EdgeNodeGauges;
 use files::FileGauges;
 pub(crate) use files::scrub_age;
@@ -49,6 +51,7 @@ pub(crate) struct Metrics {
     pub(crate) store: Arc<fanfare_consensus::Metrics>,
     pub(crate) gauges: NodeGauges,
     pub(crate) capacity: CapacityGauges,
+    pub(crate) conditions: ConditionGauges,
     pub(crate) files: FileGauges,
     pub(crate) outbound: OutboundGauges,
     pub(crate) edge_nodes: EdgeNodeGauges,
@@ -139,6 +142,12 @@ enum Value {
 
 /// A value with its labels, which must not contain characters that would need escaping.
 type Series = (Vec<(&'static str, String)>, u64);
+
+fn series<const N: usize>(labels: [(&'static str, &str); N], value: u64) -> Series {
+    let needs_escaping = |c: char| c == '"' || c == '\\' || c.is_control();
+    let labels = labels.map(|(name, text)| (name, text.replace(needs_escaping, "'")));
+    (labels.into(), value)
+}
 
 /// Builds rows from a kind, name and help text for each metric. The first form destructures a
 /// struct, so that a field which is not exported fails to compile. The second takes arbitrary

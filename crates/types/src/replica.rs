@@ -81,7 +81,6 @@ impl Findings {
 
 /// What the replicas of one node still have to receive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Backlog {
     /// The number of replicas that are behind.
     pub replicas: u32,

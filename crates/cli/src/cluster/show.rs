@@ -9,15 +9,25 @@ use fanfare_core::clocks;
 use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
+use super::conditions::{add_condition_json, conditions_text, faults_json, round_trips_text};
 use super::resume::hold_text;
 use super::storage::{snapshot_age, usage_json, usage_text};
 use super::zones::{zones_json, zones_text};
 use crate::node::{name_of, reports_draining, role, state};
 use crate::table::{age, or_dash, table};
 
-/// Returns the node's state, taking its own readiness report into account.
+/// Returns true if a node runs, even if the node that gave the view cannot call it.
+fn is_running(survey: &Survey, node: &NodeOverview) -> bool {
+    node.alive || survey.faults.iter().any(|fault| fault.involves(node.id))
+}
+
+/// Returns the node's state, taking the faults and its own readiness report into account.
 fn state_in(survey: &Survey, node: &NodeOverview) -> &'static str {
-    match state(node) {
+    let alive = is_running(survey, node);
+    match state(&NodeOverview {
+        alive,
+        ..node.clone()
+    }) {
         "active" if reports_draining(survey, node) => "draining",
         word => word,
     }
@@ -52,10 +62,12 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     let head = format!("NODE|NAME|GEN|STATE|EDGE|GRPC|PEER|VERSION|{zone}");
     let mut text = table(&head, &rows).join("\n");
     text.push_str(&edges_text(survey));
+    text.push_str(&round_trips_text(survey));
     text.push_str(&usage_text(survey));
     let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
     text.push_str("\n\n");
     text.extend(survey.hold.as_ref().map(hold_text));
+    text.push_str(&conditions_text(survey));
     for (node, why) in &survey.readiness {
         if let Some(why) = why {
             let name = name_of(overview, *node);
@@ -67,7 +79,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     }
     for node in nodes.iter().filter(shown) {
         let name = name_of(overview, node.id);
-        if node.state == Some(NodeState::Draining) && !node.alive && !node.is_edge() {
+        if node.state == Some(NodeState::Draining) && !is_running(survey, node) && !node.is_edge() {
             text.push_str(&format!("{name} was stopped and has not come back\n"));
         }
         if let Some(ahead) = node
@@ -194,7 +206,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
         let at = &node.addresses;
         // The readiness of a node that does not respond is unknown.
         let reported = survey.readiness.get(&node.id);
-        json!({
+        let mut json = json!({
             "id": node.id.0,
             "name": node.name,
             "role": role(node),
@@ -215,10 +227,13 @@ pub(super) fn status_json(survey: &Survey) -> Value {
             "meta_voter": node.meta_voter,
             "heir": node.heir.map(|id| id.0),
             "addresses": { "peer": at.peer, "edge": at.edge, "grpc": at.grpc, "ops": at.ops },
-        })
+        });
+        add_condition_json(&mut json, survey.conditions.get(&node.id));
+        json
     };
     json!({
         "version": overview.version,
+        "faults": faults_json(survey),
         "held": survey.hold.is_some(),
         "nodes": overview.nodes.iter().map(node).collect::<Vec<_>>(),
         "remarks": Vec::from_iter(few_shards_remark(overview)),

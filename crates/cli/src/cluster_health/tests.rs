@@ -1,6 +1,6 @@
 //! Tests for the conditions that make a cluster unhealthy.
 
-use fanfare_client::Metadata;
+use fanfare_client::{Backlog, Fault, Metadata, ShouldNotLead};
 use fanfare_core::id::{NodeId, ShardId};
 
 use super::*;
@@ -118,4 +118,42 @@ fn the_metadata_must_also_survive_the_loss_of_a_node() {
     assert_eq!(why, "1 of 3 nodes vote in the metadata");
     let why = problem_after(|survey| metadata(survey).voters.clear());
     assert_eq!(why, "the replicas of the metadata are changing");
+}
+
+#[test]
+fn a_node_that_lacks_few_entries_but_many_bytes_is_waited_for() {
+    let why = problem_after(|survey| {
+        let backlog = Backlog {
+            replicas: 1,
+            copies: 0,
+            bytes: 27 << 20,
+        };
+        survey.conditions.entry(NodeId(3)).or_default().backlog = Some(backlog);
+    });
+    assert_eq!(
+        why,
+        "n3 is catching up: 1 replica is behind by about 27 MiB"
+    );
+}
+
+#[test]
+fn a_broken_link_is_named_instead_of_the_node_that_seems_down() {
+    let why = problem_after(|survey| {
+        n3(survey).alive = false;
+        let link = |from| {
+            let detail = format!("n{from} cannot call n3");
+            Fault::new(Fault::BROKEN_LINK, NodeId(3), Some(NodeId(from)), detail)
+        };
+        survey.faults = vec![link(1), link(2)];
+    });
+    assert_eq!(why, "n1 cannot call n3; n2 cannot call n3");
+}
+
+#[test]
+fn a_node_that_should_not_lead_is_no_fault() {
+    let why = problem_after(|survey| {
+        let n3 = survey.conditions.entry(NodeId(3)).or_default();
+        (n3.votes_only, n3.should_not_lead) = (true, Some(ShouldNotLead::default()));
+    });
+    assert_eq!(why, "");
 }

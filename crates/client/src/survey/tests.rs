@@ -45,3 +45,23 @@ fn the_view_of_the_latest_leader_wins() {
     ];
     assert_eq!(join(before, &views), new);
 }
+
+#[test]
+fn the_faults_that_any_node_knows_are_listed_once() {
+    let knows = |callers: &[u64]| {
+        let link = |caller: &u64| {
+            Fault::new(
+                Fault::BROKEN_LINK,
+                NodeId(1),
+                Some(NodeId(*caller)),
+                String::new(),
+            )
+        };
+        let mut survey = Survey::default();
+        survey.faults = callers.iter().map(link).collect();
+        survey
+    };
+    let mut survey = knows(&[3]);
+    add_conditions(&mut survey, NodeId(2), &knows(&[2, 3]));
+    assert_eq!(survey, knows(&[2, 3]));
+}

@@ -106,6 +106,8 @@ impl EdgeMember {
                 voters: Vec::new(),
             },
             remarks: Vec::new(),
+            faults: Vec::new(),
+            conditions: Vec::new(),
             edges: vec![self.status()],
             view,
         }

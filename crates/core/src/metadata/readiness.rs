@@ -15,9 +15,13 @@
 //!   full, hardly any node accepts messages, and all stay ready to serve readers.
 //! - Without a metadata leader, the cluster cannot be changed, but messages still flow. A node
 //!   becomes unready only if others reach that leader, because it then misses their changes.
+//! - A node whose replicas are far behind is unready while another node is ready, so that the next
+//!   node is not stopped yet. `catch_up` has the rules.
 //!
 //! A node becomes unready once a problem has persisted, and ready again after it has been healthy
 //! for a while.
+
+mod catch_up;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,6 +29,8 @@ use std::time::Duration;
 
 use crate::id::ShardId;
 use crate::outage::ServedElsewhere;
+use crate::replica_lag::OwnLag;
+use catch_up::CatchUp;
 
 /// Whether a node's log accepts messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -70,6 +76,7 @@ pub struct ReadinessInput {
     pub shards: u32,
     pub reach: Reach,
     pub others: Vec<Other>,
+    pub lag: OwnLag,
     /// True if this node misses only one other, and is the one of the two that stays ready.
     pub is_spared: bool,
 }
@@ -101,6 +108,8 @@ pub enum Reason {
     /// Other nodes reach the metadata leader, but this one does not.
     MetadataUnreachable,
     StoreFull,
+    /// Its replicas are so far behind that their shards would stop without another node.
+    CatchingUp,
 }
 
 impl fmt::Display for Reason {
@@ -129,6 +138,7 @@ impl fmt::Display for Reason {
                 "cut off: other nodes can reach the leader of the metadata, but this one cannot"
             }
             Self::StoreFull => "the disk is full: messages are refused",
+            Self::CatchingUp => "catching up with the other nodes, so none of them may stop yet",
         })
     }
 }
@@ -144,6 +154,7 @@ pub struct Readiness {
     /// When each current problem began.
     since: BTreeMap<Reason, Duration>,
     unready: Option<Unready>,
+    catch_up: CatchUp,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -176,6 +187,7 @@ impl Readiness {
             last_check: None,
             time: Duration::ZERO,
             since: BTreeMap::new(),
+            catch_up: CatchUp::default(),
             unready: Some(Unready {
                 reason: Reason::NoLeader,
                 // A starting node is ready as soon as it can serve.
@@ -190,7 +202,12 @@ impl Readiness {
         let before = self.last_check.replace(now).unwrap_or(now);
         self.time += now.saturating_sub(before).min(Self::PAUSE);
         let time = self.time;
-        let problems = facts.problems();
+        let mut problems = facts.problems();
+        let is_out = self.unready.is_some() && !problems.is_empty();
+        let patience = self.grace_period(Reason::NoLeader);
+        if self.catch_up.holds_back(time, facts.lag, is_out, patience) {
+            problems.push(Reason::CatchingUp);
+        }
         self.since.retain(|problem, _| problems.contains(problem));
         for problem in &problems {
             self.since.entry(*problem).or_insert(time);
@@ -256,7 +273,8 @@ impl Readiness {
             | Reason::ConnectingToLeaders
             | Reason::StoreGone
             | Reason::StoreFailed
-            | Reason::StoreFull => Duration::ZERO,
+            | Reason::StoreFull
+            | Reason::CatchingUp => Duration::ZERO,
         }
     }
 }
@@ -287,6 +305,7 @@ impl ReadinessInput {
             shards,
             ref reach,
             ref others,
+            lag: _,
             is_spared,
         } = *self;
         // In a large cluster, one broken link between two nodes affects only a few shards.

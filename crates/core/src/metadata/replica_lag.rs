@@ -43,7 +43,23 @@ pub struct Report<'a> {
     pub bytes: u64,
     /// On the leader, the voters. The list is empty while they change, or if they are unknown.
     pub voters: &'a [ReplicaId],
+    /// On the leader, the number of entries that each other replica lacks.
+    pub behind: &'a [(ReplicaId, u64)],
     pub replication: &'a Replication,
+}
+
+impl Report<'_> {
+    /// Returns what this leader knows of a follower, which may be running behind a broken link.
+    fn of_follower(&self, replica: ReplicaId) -> Option<Self> {
+        let (_, entries) = self.behind.iter().find(|(id, _)| *id == replica)?;
+        let applied = self.applied.saturating_sub(*entries);
+        Some(Self {
+            replica,
+            leads: false,
+            applied,
+            ..*self
+        })
+    }
 }
 
 /// Whether a shard depends on a replica to survive the loss of another node.
@@ -136,11 +152,13 @@ pub struct LagMeter {
 }
 
 impl LagMeter {
-    /// Judges every replica that the view plans. Call this several times a second.
+    /// Judges every replica in the view, by the `reports` of the nodes that are `heard`. Call this
+    /// several times a second.
     pub fn measure<'a>(
         &mut self,
         now: Duration,
         view: &View,
+        heard: &BTreeSet<NodeId>,
         reports: impl Iterator<Item = Report<'a>>,
     ) -> Lags {
         let reports: BTreeMap<_, _> = reports.map(|report| (report.replica, report)).collect();
@@ -155,7 +173,11 @@ impl LagMeter {
             };
             let due = self.due(row.id, now, leader.applied);
             for replica in row.present().filter(|one| one.id != leader.replica) {
-                if let Some((bytes, needs_copy)) = lack(leader, replica.id, &reports, due) {
+                let own = match heard.contains(&replica.node) {
+                    true => reports.get(&replica.id).copied(),
+                    false => leader.of_follower(replica.id),
+                };
+                if let Some((bytes, needs_copy)) = lack(leader, replica.id, own, due) {
                     lags.behind.push(Lag {
                         replica: *replica,
                         need: need(row, leader, replica.id, &reports),
@@ -186,13 +208,13 @@ impl LagMeter {
 fn lack(
     leader: &Report<'_>,
     replica: ReplicaId,
-    reports: &BTreeMap<ReplicaId, Report<'_>>,
+    own: Option<Report<'_>>,
     due: u64,
 ) -> Option<(u64, bool)> {
     let mut lacking = leader.replication.lacking.iter();
     let in_log = lacking.find_map(|(id, bytes)| (*id == replica).then_some(*bytes));
     let in_log = in_log.unwrap_or(0);
-    let Some(own) = reports.get(&replica) else {
+    let Some(own) = own else {
         return Some((in_log, false));
     };
     if let Some(to_copy) = own.replication.to_copy {

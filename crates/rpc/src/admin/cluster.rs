@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 #[cfg(feature = "node")]
 use fanfare_core::{edge_nodes::EdgeStatus, readiness::Reason, view::View};
@@ -9,13 +10,13 @@ use fanfare_types::id::{NodeId, ReplicaId, ShardId, Term};
 use fanfare_types::name::TopicName;
 use fanfare_types::position::{Epoch, Offset, Position};
 use fanfare_types::receipt::Refusal;
-use fanfare_types::replica::Findings;
+use fanfare_types::replica::{Backlog, Findings};
 use fanfare_types::rule::Class;
 use tokio::sync::mpsc;
 
 use crate::audit::AuditAdmin;
 use crate::caller::{Caller, Reply};
-use crate::convert::wire::wire;
+use crate::convert::wire::{Micros, wire};
 use crate::keys::KeyAdmin;
 use crate::outbox::OutboxAdmin;
 use crate::pb::v1 as pb;
@@ -166,6 +167,69 @@ pub struct ClusterStatus {
     pub edges: Vec<EdgeStatus>,
     /// The history on the responding node, or `None` on an edge node.
     pub storage: Option<NodeStorage>,
+    pub faults: Vec<Fault>,
+    /// One for each storage node that this node hears.
+    pub conditions: Vec<NodeCondition>,
+}
+
+/// A fault of running nodes, with which a cluster is not healthy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Fault {
+    /// One of the constants of this type, or a kind of a newer server.
+    pub kind: String,
+    /// The node that cannot be called, whose disk hangs, or that is distant.
+    pub node: NodeId,
+    /// For a broken link, the storage node or edge node whose calls get no response.
+    pub caller: Option<NodeId>,
+    /// The fault in words, such as "n2 cannot call n1".
+    pub detail: String,
+}
+
+impl Fault {
+    pub const BROKEN_LINK: &str = "broken_link";
+    pub const HUNG_DISK: &str = "hung_disk";
+    pub const DISTANT: &str = "distant";
+
+    #[must_use]
+    pub fn new(kind: &str, node: NodeId, caller: Option<NodeId>, detail: String) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            node,
+            caller,
+            detail,
+        }
+    }
+
+    /// Returns true if the fault is on `node`, or on one of its links. That node is then running.
+    #[must_use]
+    pub fn involves(&self, node: NodeId) -> bool {
+        self.node == node || self.caller == Some(node)
+    }
+}
+
+/// How well a storage node is connected, and whether it is up to date.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeCondition {
+    pub node: NodeId,
+    /// The shortest recent round trip to each storage node that responds to its calls.
+    pub round_trips: BTreeMap<NodeId, Duration>,
+    /// Whether it is configured to only vote.
+    pub votes_only: bool,
+    /// `None` if the node may lead. The reason can outlast a fault, and is not one itself.
+    pub should_not_lead: Option<ShouldNotLead>,
+    /// `None` if all its replicas are up to date.
+    pub backlog: Option<Backlog>,
+}
+
+/// Why other nodes lead a node's shards if they can.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShouldNotLead {
+    /// The reason's name for programs, such as `votes_only`.
+    pub reason: String,
+    /// The reason in words.
+    pub detail: String,
 }
 
 /// The status of the metadata group, as one node sees it.
@@ -213,6 +277,11 @@ pub struct TopicDump {
 }
 
 wire! {
+    Fault = pb::Fault { kind, node, caller, detail }
+    NodeCondition = pb::NodeCondition { node, round_trips, votes_only, should_not_lead, backlog }
+    (NodeId, Duration) as (node, time_us) = pb::RoundTrip { node, time_us in Micros }
+    ShouldNotLead = pb::ShouldNotLead { reason, detail }
+    Backlog = pb::Backlog { replicas, copies, bytes }
     Sample = pb::TopicSample { topic, epoch, start, head }
     Vec<Sample> as samples = pb::SampleResponse { samples }
     Changed = pb::NodeChange { node, version }

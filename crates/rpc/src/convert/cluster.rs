@@ -33,6 +33,8 @@ impl From<ClusterStatus> for pb::ClusterView {
             remarks,
             edges,
             storage,
+            faults,
+            conditions,
         } = status;
         let voters = meta_voters(&view);
         let node = |row: &Node| NodeOverview {
@@ -75,6 +77,8 @@ impl From<ClusterStatus> for pb::ClusterView {
                 .map(|hold| hold_to_pb(hold, view.copy_of.as_deref())),
             storage: storage.map(Into::into),
             remarks,
+            faults: faults.to_wire(),
+            conditions: conditions.to_wire(),
             zones: zones.into_iter().map(zone_to_pb).collect(),
         }
     }

@@ -152,5 +152,7 @@ pub(crate) fn relayed_status(survey: Survey, view: Arc<View>, node: NodeId) -> C
             .collect(),
         metadata: survey.metadata.unwrap_or_default(),
         remarks: Vec::new(),
+        faults: survey.faults,
+        conditions: survey.conditions.into_values().collect(),
     }
 }

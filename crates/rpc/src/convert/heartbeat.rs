@@ -4,9 +4,10 @@ use fanfare_core::checksums::{Mark, StateChecksums};
 use fanfare_core::fitness::{Condition, EdgeFault, Link, Unfit};
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::readiness::Reach;
+use fanfare_core::replica_lag::Replication;
 
 use super::Malformed;
-use super::wire::{Micros, Millis, Wire, wire};
+use super::wire::{Micros, Millis, Wire, wire, wire_inner};
 use crate::members::{HandOver, Heartbeat, ReplicaStatus, ViewHash};
 use crate::pb::peer as pb;
 use crate::pb::peer::replica_status::{Behind, Mark as Marked, Voters};
@@ -30,12 +31,14 @@ wire! {
     Reach = pb::Reach { led, informed, missed }
     ReplicaStatus as {
         shard, replica, term, leads, applied, behind, checksums: StateChecksums { marks, diverged: unlike },
-        voters, bytes, damaged
+        voters, bytes, damaged, replication
     } = pb::ReplicaStatus {
-        shard, replica, term, leads, applied, behind, marks, unlike, voters, bytes, damaged
+        shard, replica, term, leads, applied, behind, marks, unlike, voters, bytes, damaged, replication
     }
     // The number of entries by which a replica lags.
     (ReplicaId, u64) as (replica, entries) = Behind { replica, entries }
+    Replication = pb::replica_status::Replication { purged, lacking, to_copy }
+    (ReplicaId, u64) as (replica, bytes) = pb::replica_status::Lacking { replica, bytes }
     Mark = Marked { index, chain }
     Vec<ReplicaId> as replicas = Voters { replicas }
 }
@@ -50,6 +53,8 @@ impl Wire<String> for Option<Unfit> {
         Ok(Unfit::ALL.into_iter().find(|reason| reason.name() == raw))
     }
 }
+
+wire_inner! { default: Replication = pb::replica_status::Replication }
 
 /// The wire form of a list whose length is limited when it is decoded.
 struct Bounded(Vec<pb::ReplicaStatus>);

@@ -14,7 +14,7 @@ use super::wire::{Wire, wire, wire_inner};
 use super::{Malformed, required, topic};
 use crate::client::not_connected;
 use crate::pb::v1 as pb;
-use crate::public::Metadata;
+use crate::public::{Metadata, NodeCondition};
 use crate::received::{
     CallError, GrpcAnswer, GrpcEvent, GrpcGap, GrpcItem, GrpcPage, GrpcPatternEvent,
     GrpcPatternItem, GrpcReason, GrpcState, GrpcSubscribed, HoldOverview, NodeOverview,
@@ -326,7 +326,10 @@ impl TryFrom<pb::ClusterView> for Survey {
             edge_nodes,
             storage,
             zones,
+            faults,
+            conditions,
         } = view;
+        let conditions = Vec::<NodeCondition>::from_field(conditions, "conditions")?;
         let mut nodes: Vec<NodeOverview> = Wire::from_field(nodes, "nodes")?;
         nodes.extend(Vec::<NodeOverview>::from_field(edge_nodes, "edge_nodes")?);
         let mut survey = Self {
@@ -338,6 +341,8 @@ impl TryFrom<pb::ClusterView> for Survey {
             hold: Wire::from_field(hold, "hold")?,
             metadata: Wire::from_wire(metadata)?,
             zones: Wire::from_field(zones, "zones")?,
+            faults: Wire::from_field(faults, "faults")?,
+            conditions: conditions.into_iter().map(|one| (one.node, one)).collect(),
             ..Self::default()
         };
         // An older node does not report its own ID.

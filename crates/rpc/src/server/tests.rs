@@ -380,6 +380,8 @@ fn status() -> ClusterStatus {
     ClusterStatus {
         storage: Some(storage::node_storage()),
         edges: Vec::new(),
+        faults: Vec::new(),
+        conditions: Vec::new(),
         view: Arc::new(view),
         shards: vec![led],
         alive: [NodeId(1)].into(),

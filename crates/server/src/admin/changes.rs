@@ -13,12 +13,14 @@ use fanfare_core::code::Code;
 use fanfare_core::hook::Hooks;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::receipt::Refusal;
+use fanfare_core::replica_lag::Lags;
 use fanfare_core::view::{self, Command, Node, NodeState, Outcome, View};
-use fanfare_rpc::public::{Changed, ClusterChange};
+use fanfare_rpc::public::{Changed, ClusterChange, Fault};
 
 use super::metadata::MetadataAccess;
 use super::storage::{StorageAdmin, alive, leaders, reachable_within};
 use super::{no_cluster, propose_error, wait_for_version};
+use crate::conditions::{faults, name};
 use crate::gauges::replica_reports;
 use guards::ClusterState;
 
@@ -53,12 +55,14 @@ impl StorageAdmin {
         };
         loop {
             let view = self.handle.view().borrow().clone();
-            let alive =
-                reachable_within(&self.handle, self.clock.now().saturating_sub(requested_at));
+            let since = self.clock.now().saturating_sub(requested_at);
+            let faults = faults(&self.handle, &view);
             let state = ClusterState {
                 view: &view,
-                alive: &alive,
-                suspected: &self.suspected(&view),
+                alive: &with_faulty(reachable_within(&self.handle, since), &faults),
+                suspected: &self.suspected(&view, &faults),
+                faults: &faults,
+                behind: &self.health.lags().unreliable(),
                 shards: &self.leaders(&view),
             };
             match check_change(state, &change) {
@@ -112,8 +116,8 @@ impl StorageAdmin {
     }
 
     /// Returns the nodes that have been silent for long enough to count as dead.
-    fn suspected(&self, view: &View) -> BTreeSet<NodeId> {
-        let alive = alive(&self.handle);
+    fn suspected(&self, view: &View, faults: &[Fault]) -> BTreeSet<NodeId> {
+        let alive = with_faulty(alive(&self.handle), faults);
         let all = view.member_nodes().map(|node| node.id);
         all.filter(|id| !alive.contains(id)).collect()
     }
@@ -156,6 +160,16 @@ impl StorageAdmin {
             }
         }
     }
+}
+
+/// Adds the nodes with a fault to those that this node can call, because they are running too.
+fn with_faulty(mut alive: BTreeSet<NodeId>, faults: &[Fault]) -> BTreeSet<NodeId> {
+    alive.extend(
+        faults
+            .iter()
+            .flat_map(|fault| fault.caller.into_iter().chain([fault.node])),
+    );
+    alive
 }
 
 /// Proposes a command and waits until this node's view includes it. Returns the version of that
@@ -226,13 +240,19 @@ fn check_level(view: &View, command: &Command) -> Result<(), view::Refusal> {
 }
 
 /// Returns the reason why some shards will have no leader once this node has stopped, if any will.
-pub(crate) fn leaderless_after_stop(handle: &ClusterHandle, broker: &Broker) -> Option<String> {
+pub(crate) fn leaderless_after_stop(
+    handle: &ClusterHandle,
+    broker: &Broker,
+    lags: &Lags,
+) -> Option<String> {
     let view = handle.view().borrow().clone();
     let node = view.nodes.get(&handle.identity().node)?;
-    let own = replica_reports(broker);
+    let (own, faults) = (replica_reports(broker), faults(handle, &view));
     let state = ClusterState {
         view: &view,
-        alive: &alive(handle),
+        alive: &with_faulty(alive(handle), &faults),
+        faults: &faults,
+        behind: &lags.unreliable(),
         suspected: &BTreeSet::new(),
         shards: &leaders(handle, &own, &view),
     };
@@ -263,6 +283,7 @@ fn check_change(
     Ok(match change {
         ClusterChange::Drain { node } => {
             let node = find_node(view, node, "node")?;
+            state.check_faults(node).map_err(Obstacle::Unreachable)?;
             state.can_drain(node).map_err(Obstacle::Unreachable)?;
             let command = Command::Draining {
                 node: node.id,
@@ -275,11 +296,13 @@ fn check_change(
             if !view.may_have_data(node.id) && !state.can_rebuild(node) {
                 return Ok((node.id, Command::RemoveNode { node: node.id }));
             }
+            state.check_faults(node).map_err(Obstacle::Unreachable)?;
             state.can_move(node, None).map_err(Obstacle::Unreachable)?;
             (node.id, depart_command(node.id, None))
         }
         ClusterChange::RemoveNow { node } => {
             let node = find_node(view, node, "node")?;
+            state.check_faults(node).map_err(Obstacle::Unreachable)?;
             state.can_lose(node).map_err(Obstacle::Unreachable)?;
             (node.id, Command::RemoveNode { node: node.id })
         }
@@ -304,6 +327,7 @@ fn check_change(
                 let why = Refusal::new(Code::InvalidArgument, why).field("new");
                 return Err(Obstacle::Unreachable(why));
             }
+            state.check_faults(old).map_err(Obstacle::Unreachable)?;
             let can_move = state.can_move(old, Some(successor.id));
             can_move.map_err(Obstacle::Unreachable)?;
             (old.id, depart_command(old.id, Some(successor.id)))
@@ -339,11 +363,6 @@ pub(super) fn find_node<'a>(view: &'a View, name: &str, field: &str) -> Result<&
         ),
     };
     Err(Refusal::new(Code::InvalidArgument, why).field(field))
-}
-
-fn name(view: &View, id: NodeId) -> String {
-    let node = view.nodes.get(&id);
-    node.map_or_else(|| id.to_string(), |node| node.name.clone())
 }
 
 fn names(view: &View, ids: impl Iterator<Item = NodeId>) -> String {

@@ -276,6 +276,8 @@ impl ClusterAdmin for Admin {
                     status.alive.clone(),
                     edges.collect::<Vec<_>>(),
                     (status.not_ready, status.remarks.clone()),
+                    // The times in the details change continually.
+                    Vec::from_iter(status.faults.iter().map(|one| (one.node, one.caller))),
                 );
                 if last.as_ref() != Some(&now) {
                     last = Some(now);

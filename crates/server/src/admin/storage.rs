@@ -19,6 +19,7 @@ use fanfare_rpc::public::{ClusterStatus, Metadata, ShardStatus};
 use fanfare_rpc::storage::NodeStorage;
 
 use super::scrub_state::Scrubs;
+use crate::conditions;
 use crate::config::History;
 use crate::gauges::{applied, lags, replica_reports};
 use crate::health::Health;
@@ -154,6 +155,8 @@ impl StorageAdmin {
             remarks: self.health.remarks(),
             edges: self.handle.edge_nodes(),
             storage: Some(self.node_storage(&view)),
+            faults: conditions::faults(&self.handle, &view),
+            conditions: conditions::of_nodes(&self.handle, &self.health.lags()),
             alive,
             data_gone,
             view,

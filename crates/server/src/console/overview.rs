@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::ConsoleState;
 use super::problems::{self, Problem};
+use crate::conditions::name;
 use crate::config::Role;
 
 /// The metrics that the page shows, in addition to [`HISTOGRAMS`] and [`TRANSPORTS`].
@@ -65,6 +66,11 @@ struct NodeRow {
     state: &'static str,
     address: String,
     version: String,
+    /// The round trip to each storage node that responds to this one, by name.
+    round_trips_us: BTreeMap<String, u128>,
+    votes_only: bool,
+    /// Why the node should not lead, in words.
+    should_not_lead: Option<String>,
     /// The node's running time when it read its metrics, or `None` if it did not report.
     at_ms: Option<u128>,
     metrics: BTreeMap<String, u64>,
@@ -133,8 +139,16 @@ fn node_rows(status: &ClusterStatus, reports: &[NodeReport]) -> Vec<NodeRow> {
         }
     };
     let storage = status.view.member_nodes().map(|node| {
-        let alive = status.alive.contains(&node.id);
+        let alive = problems::is_running(status, node.id);
+        let condition = status.conditions.iter().find(|one| one.node == node.id);
+        let condition = condition.cloned().unwrap_or_default();
+        let round_trips = condition.round_trips.iter();
         NodeRow {
+            round_trips_us: round_trips
+                .map(|(other, time)| (name(&status.view, *other), time.as_micros()))
+                .collect(),
+            votes_only: condition.votes_only,
+            should_not_lead: condition.should_not_lead.map(|why| why.detail),
             name: node.name.clone(),
             role: "storage",
             zone: node.zone.clone(),
@@ -161,12 +175,12 @@ fn own_row(console: &ConsoleState) -> NodeRow {
             Role::Storage => "storage",
             Role::Edge => "edge",
         },
-        zone: None,
         state: "not ready",
         address: console.config.edge.listen.to_string(),
         version: crate::VERSION.to_owned(),
         at_ms: Some(console.clock.now().as_millis()),
         metrics: shown(console.metrics.numbers()),
+        ..NodeRow::default()
     }
 }
 

@@ -3,10 +3,11 @@
 use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::clocks::MAX_SKEW_MS;
 use fanfare_core::id::NodeId;
+use fanfare_core::readiness::Reason;
 use fanfare_core::view::{Node, StoreState};
 use fanfare_core::{lost_shard, overload};
 use fanfare_rpc::inspect::NodeReport;
-use fanfare_rpc::public::{ClusterStatus, ShardStatus};
+use fanfare_rpc::public::{ClusterStatus, Fault, ShardStatus};
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]
@@ -44,6 +45,7 @@ pub(super) fn not_joined(name: &str, why: Option<&str>) -> Problem {
 pub(super) fn of_cluster(status: &ClusterStatus, reports: &[NodeReport]) -> Vec<Problem> {
     let report = |id: NodeId| reports.iter().find(|report| report.counts.node == id);
     let mut all = of_groups(status);
+    all.extend(status.faults.iter().map(of_fault));
     for node in status.view.member_nodes() {
         all.extend(of_storage(status, node));
         if status.alive.contains(&node.id) {
@@ -105,6 +107,24 @@ fn of_groups(status: &ClusterStatus) -> Vec<Problem> {
     all
 }
 
+fn of_fault(fault: &Fault) -> Problem {
+    let remedy = match fault.kind.as_str() {
+        Fault::BROKEN_LINK => "Check the firewalls and routes to its peer port.",
+        Fault::HUNG_DISK => "Check its volume.",
+        Fault::DISTANT => "Check its network, or set `votes_only` if it is meant to be far away.",
+        _ => "See `fanfare cluster status`.",
+    };
+    Problem::warning(
+        fault.detail.clone(),
+        &format!("{remedy} Until then, stop no other node."),
+    )
+}
+
+/// Returns true if a storage node runs, even if this node cannot call it.
+pub(super) fn is_running(status: &ClusterStatus, node: NodeId) -> bool {
+    status.alive.contains(&node) || status.faults.iter().any(|fault| fault.involves(node))
+}
+
 /// Returns the most serious problem that other nodes can see in a storage node.
 fn of_storage(status: &ClusterStatus, node: &Node) -> Option<Problem> {
     let id = &node.id;
@@ -116,7 +136,7 @@ fn of_storage(status: &ClusterStatus, node: &Node) -> Option<Problem> {
     } else if node.store == StoreState::DataLoss || status.data_gone.contains(id) {
         let detail = "Check that its data directory is mounted, or replace the node.";
         ("has lost its data", detail)
-    } else if !status.alive.contains(id) {
+    } else if !is_running(status, *id) {
         let detail = "Its shards have one replica fewer. Start it before you stop another node.";
         ("is down or unreachable", detail)
     } else if status.full.contains(id) {
@@ -126,7 +146,16 @@ fn of_storage(status: &ClusterStatus, node: &Node) -> Option<Problem> {
     } else if status.view.departing.contains_key(id) {
         ("is being removed", "Its replicas move to other nodes.")
     } else {
-        return None;
+        let backlog = status
+            .conditions
+            .iter()
+            .find(|one| one.node == *id)?
+            .backlog?;
+        let detail = format!("{backlog}. Until it has caught up, stop no other node.");
+        return Some(Problem::warning(
+            format!("{} is catching up", node.name),
+            &detail,
+        ));
     };
     Some(Problem::warning(format!("{} {what}", node.name), detail))
 }
@@ -139,7 +168,13 @@ fn of_running(name: &str, ahead_ms: Option<i64>, report: Option<&NodeReport>) ->
         return vec![warning("did not report its state", detail)];
     };
     let mut all = Vec::new();
-    if let Some(why) = &report.not_ready {
+    // `of_storage` reports a node that is catching up, whether it is ready or not.
+    let catching_up = Reason::CatchingUp.to_string();
+    if let Some(why) = report
+        .not_ready
+        .as_ref()
+        .filter(|why| !why.starts_with(&format!("{catching_up};")))
+    {
         all.push(warning("is not ready", why));
     }
     let skew_ms = ahead_ms.unwrap_or_default().unsigned_abs();

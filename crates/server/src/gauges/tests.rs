@@ -15,6 +15,7 @@ fn row(shard: u32, leads: bool, lags: &[u64]) -> ReplicaStatus {
         voters: None,
         bytes: 0,
         damaged: false,
+        replication: Default::default(),
     }
 }
 

@@ -8,7 +8,7 @@ use fanfare_core::outbound::call::{BlockedTopic, HookLoss, HookStatus, OutboundS
 use fanfare_host::Gauge;
 use parking_lot::Mutex;
 
-use super::{Row, Series, Value, metric_rows};
+use super::{Row, Series, Value, metric_rows, series};
 use crate::config::Config;
 use crate::remarks::Remarks;
 
@@ -112,12 +112,6 @@ impl OutboundGauges {
             self.push_bytes.get() => Gauge "push_bytes", "Memory that the devices of this node's replicas use";
         }
     }
-}
-
-fn series<const N: usize>(labels: [(&'static str, &str); N], value: u64) -> Series {
-    let needs_escaping = |c: char| c == '"' || c == '\\' || c.is_control();
-    let labels = labels.map(|(name, text)| (name, text.replace(needs_escaping, "'")));
-    (labels.into(), value)
 }
 
 /// Returns the remark on a hook that has not kept up for a minute, whether or not it has errors.

@@ -235,6 +235,7 @@ impl Metrics {
             edge(&self.edge),
             store(&self.store),
             self.capacity.rows(),
+            self.conditions.rows(),
             self.files.rows(),
             self.outbound.rows(&self.broker),
             self.edge_nodes.rows(),

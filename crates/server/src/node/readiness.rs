@@ -9,12 +9,15 @@ use fanfare_cluster::ClusterHandle;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::outage::Coverage;
 use fanfare_core::readiness::{Other, Reach, Readiness, ReadinessInput, Reason};
+use fanfare_core::replica_lag::{LagMeter, Lags};
+use fanfare_core::view::View;
 use fanfare_edge::Edge;
 use fanfare_rpc::server;
 
 use super::base::NodeContext;
 use super::shared::Shared;
 use crate::admin::leaders;
+use crate::conditions;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -26,6 +29,7 @@ pub(super) async fn follow(
     grpc: server::Health,
 ) {
     let election = shared.config.raft.election;
+    let mut meter = LagMeter::default();
     let report = |reach| {
         shared.reach.send_replace(reach);
     };
@@ -33,7 +37,7 @@ pub(super) async fn follow(
         &shared,
         election,
         &grpc,
-        || facts(&shared, &handle, &edge),
+        || facts(&shared, &handle, &edge, &mut meter),
         report,
     )
     .await;
@@ -44,7 +48,7 @@ pub(super) async fn check(
     shared: &NodeContext,
     election: Duration,
     grpc: &server::Health,
-    facts: impl Fn() -> ReadinessInput,
+    mut facts: impl FnMut() -> ReadinessInput,
     report: impl Fn(Option<Reach>),
 ) {
     let mut readiness = Readiness::new(election);
@@ -84,7 +88,12 @@ pub(super) async fn check(
 }
 
 /// Gathers the input of a storage node, and tells its edge what can be served where.
-fn facts(shared: &Shared, handle: &ClusterHandle, edge: &Edge) -> ReadinessInput {
+fn facts(
+    shared: &Shared,
+    handle: &ClusterHandle,
+    edge: &Edge,
+    meter: &mut LagMeter,
+) -> ReadinessInput {
     let view = Arc::clone(&shared.views.borrow());
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let own = shared.replicas.borrow().clone();
@@ -98,12 +107,19 @@ fn facts(shared: &Shared, handle: &ClusterHandle, edge: &Edge) -> ReadinessInput
     let unreached: Vec<NodeId> = unreached.map(|(node, _)| *node).collect();
     // The node with the lower ID may miss the metadata leader, which then stays ready in its place.
     let is_spared = matches!(unreached[..], [other] if me < other || handle.leader() == Some(me));
+    let lags = conditions::measure_lags(meter, shared.clock.now(), handle, &own, &view);
+    let ready = seen
+        .iter()
+        .filter(|(_, seen)| seen.is_heard && seen.heartbeat.reach.is_some());
+    let lag = lags.own(me, ready.map(|(node, _)| *node));
+    publish_condition(shared, handle, &view, lags);
     let nodes = view.member_nodes().count();
     let heard = seen.into_values().filter(|seen| seen.is_heard);
     let log = shared.groups.store.log();
     let input = ReadinessInput {
         store: log.store(),
         writing: log.waits_for(),
+        lag,
         shards: count(shards.len()),
         reach: Reach {
             led: count(shards.len() - missed.len()),
@@ -125,4 +141,16 @@ fn facts(shared: &Shared, handle: &ClusterHandle, edge: &Edge) -> ReadinessInput
         elsewhere: input.served_elsewhere(input.others.len() + 1, nodes),
     });
     input
+}
+
+/// Gives the lags to the status and the guards, and updates the gauges of faults and conditions.
+fn publish_condition(shared: &Shared, handle: &ClusterHandle, view: &View, lags: Lags) {
+    let me = handle.identity().node;
+    let mut all = conditions::of_nodes(handle, &lags).into_iter();
+    let own = all.find(|one| one.node == me).unwrap_or_default();
+    shared
+        .metrics
+        .conditions
+        .update(view, &handle.faults(), own);
+    shared.health.set_lags(Arc::new(lags), me);
 }

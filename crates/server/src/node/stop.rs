@@ -49,7 +49,7 @@ pub(crate) async fn stop(
     // warning.
     if let (Some(handle), Some(broker)) = (handle.get(), broker.get())
         && view.member_nodes().count() > 1
-        && let Some(why) = leaderless_after_stop(handle, broker)
+        && let Some(why) = leaderless_after_stop(handle, broker, &shared.health.lags())
     {
         tracing::warn!(
             why,

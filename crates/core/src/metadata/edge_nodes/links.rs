@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::StorageStatus;
 use crate::id::{NodeId, ShardId, Term};
 use crate::readiness::{Other, Reach, ReadinessInput, Store};
+use crate::replica_lag::OwnLag;
 use crate::view::View;
 
 /// Why an edge node has no link to a storage node.
@@ -157,6 +158,7 @@ impl StorageLinks {
         ReadinessInput {
             store: Store::Takes,
             writing: Duration::ZERO,
+            lag: OwnLag::default(),
             shards: count(view.shards.len()),
             reach: Reach {
                 led: count(view.shards.len() - missed.len()),

@@ -1,5 +1,7 @@
 //! Tests of a node's readiness in a cluster, checked four times a second.
 
+mod lagging;
+
 use super::*;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -26,6 +28,7 @@ fn facts(own: Reach) -> ReadinessInput {
         store: Store::Takes,
         writing: Duration::ZERO,
         shards: 16,
+        lag: OwnLag::default(),
         reach: own,
         others: vec![other(ALL); 2],
         is_spared: false,

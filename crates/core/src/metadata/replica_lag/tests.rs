@@ -11,6 +11,8 @@ struct Shard {
     view: View,
     leader: Option<u64>,
     voters: Vec<ReplicaId>,
+    behind: Vec<(ReplicaId, u64)>,
+    heard: BTreeSet<NodeId>,
     /// The applied index and the sizes of each replica that runs.
     running: BTreeMap<u64, (u64, Replication)>,
 }
@@ -27,6 +29,8 @@ impl Shard {
             view,
             leader: Some(1),
             voters: [1, 2, 3].map(ReplicaId).into(),
+            behind: Vec::new(),
+            heard: [1, 2, 3, 4].map(NodeId).into(),
             running: (1..).zip(running).collect(),
         }
     }
@@ -44,9 +48,11 @@ impl Shard {
             applied: *applied,
             bytes: *applied << 20,
             voters: &self.voters,
+            behind: &self.behind,
             replication: sizes,
         });
-        self.meter.measure(self.now, &self.view, reports)
+        self.meter
+            .measure(self.now, &self.view, &self.heard, reports)
     }
 
     fn backlog(&mut self, node: u64) -> Option<String> {
@@ -162,4 +168,15 @@ fn nodes_that_are_all_behind_do_not_all_defer_to_each_other() {
         [defers(2, 3), defers(3, 2), defers(2, 4)],
         [false, true, true]
     );
+}
+
+#[test]
+fn a_node_behind_a_broken_link_is_judged_by_what_its_leader_knows() {
+    let mut shard = Shard::at(&[9, 9]);
+    shard.behind = vec![(ReplicaId(3), 0)];
+    assert!(shard.backlog(3).is_some(), "its replica has not started");
+    shard.heard.remove(&NodeId(3));
+    assert_eq!(shard.backlog(3), None);
+    shard.behind = vec![(ReplicaId(3), 1)];
+    assert!(shard.backlog(3).is_some());
 }

@@ -1,5 +1,5 @@
-//! Safety checks for node changes: no shard may lose its majority, and no node may leave unless
-//! others can take its replicas.
+//! Safety checks for node changes: no shard may lose its majority, no node may leave unless
+//! others can take its replicas, and no sound node may leave while another has a fault.
 //!
 //! The checks trust each shard's leader rather than the view, because a planned replica may not
 //! vote yet, and one that is no longer planned may still vote.
@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fanfare_core::code::Code;
-use fanfare_core::id::NodeId;
+use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{Command, Node, NodeState, Outcome, Replica, ShardRow, StoreState, View};
-use fanfare_rpc::public::ShardStatus;
+use fanfare_rpc::public::{Fault, ShardStatus};
 
 use super::names;
 
@@ -19,15 +19,56 @@ use super::names;
 #[derive(Clone, Copy)]
 pub(super) struct ClusterState<'a> {
     pub(super) view: &'a View,
-    /// Nodes that are known to be reachable.
+    /// Nodes that are known to be running.
     pub(super) alive: &'a BTreeSet<NodeId>,
     /// Nodes that are presumed dead. The state of a node in neither set is unknown.
     pub(super) suspected: &'a BTreeSet<NodeId>,
     /// The status of each shard, in the order of the view.
     pub(super) shards: &'a [ShardStatus],
+    pub(super) faults: &'a [Fault],
+    /// The replicas that are not known to have caught up.
+    pub(super) behind: &'a BTreeSet<ReplicaId>,
 }
 
 impl ClusterState<'_> {
+    /// Checks that the cluster has no fault, unless taking `node` out is a remedy for one, or changes
+    /// nothing because the node is dead or already leaving.
+    pub(super) fn check_faults(&self, node: &Node) -> Result<(), Refusal> {
+        let is_out = self.suspected.contains(&node.id)
+            || node.state == NodeState::Draining
+            || self.view.departing.contains_key(&node.id);
+        let other = self.faults.iter().find(|fault| !fault.involves(node.id));
+        let Some(fault) = other.filter(|_| !is_out && !self.is_to_blame(node.id)) else {
+            return Ok(());
+        };
+        let why = format!(
+            "{} should stay while the cluster has a fault: {}. Repair that first, or take the faulty node \
+             out: see `fanfare cluster status`",
+            node.name, fault.detail
+        );
+        Err(Refusal::new(Code::NoQuorum, why))
+    }
+
+    /// Returns true if a fault is the node's own. A broken link belongs to the end that has more
+    /// faults, or to both. If nobody can call n1, each other node has a broken link, but n1 is the cause.
+    fn is_to_blame(&self, node: NodeId) -> bool {
+        let of = |node| self.faults.iter().filter(move |fault| fault.involves(node));
+        of(node).any(|fault| {
+            let mut ends = fault.caller.into_iter().chain([fault.node]);
+            ends.all(|end| of(end).count() <= of(node).count())
+        })
+    }
+
+    /// Returns a fault that keeps the replicas on `id` from counting once `without` has stopped. A
+    /// distant node still stores, and an edge node has no part in a majority.
+    fn impairment(&self, id: NodeId, without: NodeId) -> Option<&Fault> {
+        self.faults.iter().find(|fault| {
+            let is_harmless =
+                fault.kind == Fault::DISTANT || fault.caller.is_some_and(NodeId::is_edge);
+            fault.node == id && !is_harmless && !fault.involves(without)
+        })
+    }
+
     /// Checks that every shard can continue without `node`, because a drained node will be stopped.
     pub(super) fn can_drain(&self, node: &Node) -> Result<(), Refusal> {
         if !self.alive.contains(&node.id) {
@@ -116,7 +157,11 @@ impl ClusterState<'_> {
             let mut behind = status.behind.iter();
             replica.node == leader || behind.any(|(id, n)| *id == replica.id && *n < CAUGHT_UP)
         };
-        let counts = |r: &Replica| r.node != without && self.is_up(r.node) && near(r);
+        let is_sound = |r: &Replica| {
+            !self.behind.contains(&r.id) && self.impairment(r.node, without).is_none()
+        };
+        let counts =
+            |r: &Replica| r.node != without && self.is_up(r.node) && near(r) && is_sound(r);
         let lacking = row.present().filter(|replica| !counts(replica)).count();
         // A lost replica votes until its successor does.
         let known = |id| row.present().any(|replica| replica.id == id);
@@ -164,6 +209,10 @@ impl ClusterState<'_> {
             .iter()
             .filter(|r| self.view.may_have_data(r.node));
         let kept = kept.count();
+        let others = || row.replicas.iter().filter(|r| r.node != node.id);
+        let fault = others().find_map(|r| self.impairment(r.node, node.id));
+        let votes = |r: &&Replica| status.voters.iter().flatten().any(|id| *id == r.id);
+        let behind = others().filter(votes).find(|r| self.behind.contains(&r.id));
         let what = if kept == 0 {
             "no copy of it is left, so run `fanfare snapshot restore` or `fanfare cluster repair --empty` first".to_owned()
         } else if status.leader.is_none() && kept * 2 <= row.replicas.len() {
@@ -175,6 +224,11 @@ impl ClusterState<'_> {
             format!("{} first", self.remedy(&lacking))
         } else if self.view.member_nodes().count() < 3 {
             "add a node first: a cluster of two nodes cannot lose one".to_owned()
+        } else if let Some(fault) = fault {
+            format!("{}. Repair that first", fault.detail)
+        } else if let Some(replica) = behind {
+            let name = names(self.view, [replica.node].into_iter());
+            format!("{name} is catching up: wait with `fanfare cluster status --wait` first")
         } else {
             "its replicas are moving or electing a leader: wait with `fanfare cluster status --wait` first".to_owned()
         };

@@ -57,6 +57,8 @@ fn check_with(
         alive,
         suspected,
         shards,
+        faults: &[],
+        behind: &BTreeSet::new(),
     };
     check_change(state, change)
 }
@@ -262,4 +264,77 @@ fn a_briefly_silent_node_is_not_presumed_dead() {
     // For the shards that n1 leads, n3 has the only other remaining copy.
     let shards = led(&view, &reachable);
     blocked_reason(check_with(&view, &reachable, &dead, &shards, &remove));
+}
+
+/// Checks a change in a cluster whose nodes run, apart from `down`, and whose replicas on the node
+/// `behind` have not caught up.
+fn check_impaired(
+    (nodes, down, behind): (u64, Option<u64>, Option<u64>),
+    faults: &[Fault],
+    change: &ClusterChange,
+) -> Result<(NodeId, Command), Obstacle> {
+    let view = cluster(nodes);
+    let alive = (1..=nodes)
+        .filter(|id| Some(*id) != down)
+        .map(NodeId)
+        .collect();
+    let behind = view
+        .shards
+        .iter()
+        .filter_map(|row| row.replica_on(NodeId(behind?)));
+    let state = ClusterState {
+        view: &view,
+        alive: &alive,
+        suspected: &dead(&view, &alive),
+        shards: &led(&view, &alive),
+        faults,
+        behind: &behind.collect(),
+    };
+    check_change(state, change)
+}
+
+fn link(from: u64, to: u64) -> Fault {
+    let detail = format!("n{from} cannot call n{to}");
+    Fault::new(Fault::BROKEN_LINK, NodeId(to), Some(NodeId(from)), detail)
+}
+
+fn fault(kind: &str, node: u64) -> Fault {
+    Fault::new(kind, NodeId(node), None, format!("n{node} is {kind}"))
+}
+
+/// Returns the nodes that may be drained with these faults.
+fn drainable(nodes: u64, faults: &[Fault]) -> Vec<u64> {
+    let may =
+        |id: &u64| check_impaired((nodes, None, None), faults, &drain(&format!("n{id}"))).is_ok();
+    (1..=nodes).filter(may).collect()
+}
+
+#[test]
+fn no_other_node_is_stopped_while_one_is_behind_by_few_entries() {
+    let may = |change| check_impaired((3, None, Some(3)), &[], &change);
+    for change in [drain("n1"), remove_now("n2")] {
+        let why = blocked_reason(may(change));
+        assert!(why.contains("n3 is catching up"), "{why}");
+    }
+    assert!(may(drain("n3")).is_ok());
+}
+
+#[test]
+fn only_the_faulty_node_may_be_drained() {
+    assert_eq!(drainable(3, &[link(2, 1), link(3, 1)]), [1]);
+    assert_eq!(drainable(5, &[link(2, 1), link(1, 2)]), [1, 2]);
+    assert_eq!(drainable(5, &[fault(Fault::HUNG_DISK, 4)]), [4]);
+    assert_eq!(drainable(3, &[fault(Fault::DISTANT, 2)]), [2]);
+    let both = [fault(Fault::HUNG_DISK, 1), fault(Fault::DISTANT, 2)];
+    assert_eq!(drainable(3, &both), [1], "n1 cannot make up for n2");
+}
+
+#[test]
+fn a_fault_stops_the_removal_of_a_sound_node_but_not_of_a_dead_one() {
+    let may = |change| check_impaired((5, Some(5), None), &[link(2, 1)], &change);
+    for change in [remove("n3"), remove_now("n3"), replace("n3", "n4")] {
+        let why = blocked_reason(may(change));
+        assert!(why.contains("n2 cannot call n1"), "{why}");
+    }
+    assert!(may(remove("n1")).is_ok() && may(remove("n5")).is_ok());
 }

@@ -43,11 +43,21 @@ const transports = ({ metrics }) => Object.entries(metrics)
   .map(([name, sessions]) => `${count(sessions)}\u00a0${name.slice(TRANSPORT_PREFIX.length)}`)
   .join(", ");
 
+/** Lists the round trips to the other storage nodes. @param {NodeRow} node */
+const roundTrips = ({ round_trips_us }) => Object.entries(round_trips_us)
+  .map(([name, micros]) => `${name}\u00a0${(micros / 1000).toFixed(1)}\u00a0ms`)
+  .join(", ");
+
+/** Says why nodes should not lead, unless their role says it. @param {NodeRow[]} nodes */
+const leadNotes = (nodes) => nodes
+  .filter(({ should_not_lead, votes_only }) => should_not_lead && !votes_only)
+  .map(({ name, should_not_lead }) => h("p", {}, h("strong", {}, name), ` should not lead: ${should_not_lead}.`));
+
 /** @param {NodeRow[]} nodes */
 const nodeTable = (nodes) => table(nodes, {
   Node: ({ name }) => h("strong", {}, name),
   State: ({ state }) => badge(state === "ready" ? "good" : state === "down" ? "bad" : "warn", state),
-  Role: ({ role }) => role,
+  Role: ({ role, votes_only }) => (votes_only ? `${role}, only votes` : role),
   ...(nodes.some(({ zone }) => zone) && { Zone: (/** @type {NodeRow} */ { zone }) => zone }),
   "Client address": ({ address }) => code(address),
   Sessions: ({ at_ms, metrics }) => at_ms !== null && count(metrics.sessions),
@@ -56,6 +66,7 @@ const nodeTable = (nodes) => table(nodes, {
   "History on disk": (node) =>
     node.metrics.history_disk_budget_bytes > 0 &&
     `${bytes(historyBytes([node]))} of ${bytes(node.metrics.history_disk_budget_bytes)}`,
+  ...(nodes.some(roundTrips) && { "Round trips": roundTrips }),
   Version: ({ version }) => version,
 });
 
@@ -81,7 +92,7 @@ export function overviewPage(_query, signal) {
     if (!monitor.overview) return;
     update(subtitle, describe(monitor.overview));
     update(status, ...health(monitor.overview), ...zoneWarnings(monitor.overview));
-    update(nodes, nodeTable(monitor.overview.nodes));
+    update(nodes, nodeTable(monitor.overview.nodes), ...leadNotes(monitor.overview.nodes));
     for (const each of charts) each.draw(monitor.samples);
   }
   monitor.addEventListener("change", draw, { signal });

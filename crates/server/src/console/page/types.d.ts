@@ -22,6 +22,9 @@ interface NodeRow {
   state: string;
   address: string;
   version: string;
+  round_trips_us: Record<string, number>;
+  votes_only: boolean;
+  should_not_lead: string | null;
   at_ms: number | null;
   metrics: Record<string, number>;
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::testing::running_cluster;
-use fanfare_rpc::public::Metadata;
+use fanfare_rpc::public::{Metadata, NodeCondition};
 use fanfare_rpc::roster::NodeCounts;
 
 use super::*;
@@ -35,6 +35,8 @@ fn healthy() -> (ClusterStatus, Vec<NodeReport>) {
         remarks: Vec::new(),
         edges: Vec::new(),
         storage: None,
+        faults: Vec::new(),
+        conditions: Vec::new(),
     };
     let report = |node| NodeReport {
         counts: NodeCounts {
@@ -102,4 +104,31 @@ fn a_hold_is_an_outage() {
     let title = "The cluster is held after a restore";
     assert_eq!(titles(&status, &reports), [title]);
     assert!(of_cluster(&status, &reports)[0].outage);
+}
+
+#[test]
+fn a_node_behind_a_broken_link_is_not_called_down() {
+    let (mut status, mut reports) = healthy();
+    status.alive.remove(&NodeId(3));
+    reports.pop();
+    let detail = "n1 cannot call n3".to_owned();
+    status.faults = vec![Fault::new(
+        Fault::BROKEN_LINK,
+        NodeId(3),
+        Some(NodeId(1)),
+        detail,
+    )];
+    assert_eq!(titles(&status, &reports), ["n1 cannot call n3"]);
+}
+
+#[test]
+fn a_backlog_is_one_problem_and_only_voting_is_none() {
+    let (mut status, mut reports) = healthy();
+    let mut condition = NodeCondition::default();
+    (condition.node, condition.votes_only) = (NodeId(2), true);
+    status.conditions.push(condition);
+    assert!(titles(&status, &reports).is_empty());
+    status.conditions[0].backlog = Some(Default::default());
+    reports[1].not_ready = Some(format!("{}; 1 replica is behind", Reason::CatchingUp));
+    assert_eq!(titles(&status, &reports), ["n2 is catching up"]);
 }
