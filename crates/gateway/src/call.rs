@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
@@ -17,6 +18,7 @@ use percent_encoding::percent_decode_str;
 use crate::Gateway;
 use crate::console::ConsoleRequest;
 use crate::middleware::context::RequestContext;
+use crate::middleware::readiness::HeldFor;
 use crate::middleware::{guard, host, origin};
 use crate::route::FailedRequest;
 
@@ -89,6 +91,12 @@ impl Call {
 
     pub(crate) fn query(&self) -> &str {
         self.uri.query().unwrap_or("")
+    }
+
+    /// Returns what is left of the request's timeout, after a starting node has held the request.
+    pub(crate) fn time_left(&self, timeout: Duration) -> Duration {
+        let held = self.extensions.get();
+        held.map_or(timeout, |HeldFor(held)| timeout.saturating_sub(*held))
     }
 
     /// Counts the request against `edge.per_ip.requests`, on a route that leaves this to its handler.

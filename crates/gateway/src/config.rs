@@ -1,11 +1,13 @@
 //! The validated settings of a gateway, and what it needs from its node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::{Clock, Rng, Tasks};
 use fanfare_outbound::client::Network;
+use futures_util::future::BoxFuture;
 
 pub use crate::secret::Hidden;
 use crate::secret::Secrets;
@@ -70,4 +72,17 @@ pub struct GatewayDeps {
     pub ready: Box<dyn Fn() -> Result<(), Reason> + Send + Sync>,
     /// Returns the refusal for requests that arrive before the gateway has started.
     pub starting: Box<dyn Fn() -> Refusal + Send + Sync>,
+    /// Returns how such a request waits for the start, or `None` if it is refused at once.
+    pub hold: Box<dyn Fn(EarlyRequest) -> Option<Hold> + Send + Sync>,
+}
+
+/// The wait of a request for the start of its node. It yields the time that has passed.
+pub type Hold = BoxFuture<'static, Duration>;
+
+/// A request that arrives before its node serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EarlyRequest {
+    pub opens_session: bool,
+    /// The timeout that the request states.
+    pub timeout: Option<Duration>,
 }

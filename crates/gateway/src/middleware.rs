@@ -1,14 +1,14 @@
 //! The steps that every HTTP request passes through, from the outside in:
 //!
 //! 1. `context` assigns the request id, classifies the origin and adds the common response headers.
-//! 2. `readiness` asks clients to retry while the node is starting.
+//! 2. `readiness` holds requests while the node is starting, and then asks clients to retry.
 //! 3. `guard` checks the host, method, origin and rate limit.
 
 pub(crate) mod context;
 pub(crate) mod guard;
 pub(crate) mod host;
 pub(crate) mod origin;
-mod readiness;
+pub(crate) mod readiness;
 
 use std::ops::ControlFlow;
 

@@ -24,6 +24,7 @@ use tower::{Service, service_fn};
 
 use crate::call::{Call, path_params};
 use crate::middleware::context::RequestContext;
+use crate::middleware::readiness::{self, HeldFor};
 use crate::route::{FailedRequest, OriginRule, Rejection, RenderError, Route};
 use crate::{Gateway, middleware};
 
@@ -121,13 +122,25 @@ struct Endpoint {
 }
 
 impl Endpoint {
-    fn respond(self: &Arc<Self>, request: Request) -> ResponseFuture {
+    fn respond(self: &Arc<Self>, mut request: Request) -> ResponseFuture {
         // axum accepts an empty parameter in the middle of a path.
         if self.has_params
             && path_params(&self.path, request.uri().path()).any(|(_, value)| value.is_empty())
         {
             return no_route(&self.gateway, &request);
         }
+        let Some(hold) = readiness::hold(&self.gateway, &self.route, &request) else {
+            return self.admit(request);
+        };
+        let this = Arc::clone(self);
+        Box::pin(async move {
+            let held = HeldFor(hold.await);
+            request.extensions_mut().insert(held);
+            this.admit(request).await
+        })
+    }
+
+    fn admit(self: &Arc<Self>, request: Request) -> ResponseFuture {
         let reply = Reply::to(&self.gateway, &request, self.route.origins);
         let client = match middleware::check(&reply.context, &self.route, &request) {
             ControlFlow::Break(response) => return ready(Ok(reply.finish(response))).boxed(),

@@ -58,6 +58,7 @@ fn deps(
         starting: Box::new(|| {
             Refusal::new(Code::NotReady, "the node is starting").retry_after(1_000)
         }),
+        hold: Box::new(|_| None),
     }
 }
 

@@ -109,7 +109,7 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
 async fn check_request(call: &Call) -> Result<(Principal, Duration), Refusal> {
     let principal = call.authenticate(None).await?;
     principal.rights.check_publisher()?;
-    let timeout = PublishQuery::read_batch(call.query())?;
+    let timeout = call.time_left(PublishQuery::read_batch(call.query())?);
     let named = call.single_header("Content-Type")?.unwrap_or_default();
     let essence = named.split(|byte| *byte == b';').next().unwrap_or_default();
     let is = |name: &&str| essence.trim_ascii().eq_ignore_ascii_case(name.as_bytes());

@@ -67,7 +67,8 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         return Err(too_large(limits.payload).into());
     }
     let stream = edge.publish_stream(&principal);
-    stream.limit_wait(query.timeout);
+    let timeout = call.time_left(query.timeout);
+    stream.limit_wait(timeout);
     let mut begun = stream
         .begin(1, length.unwrap_or(0), Some(&query.topic))
         .await?;
@@ -83,9 +84,8 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     let Some(payload) = payload else {
         return Ok(StatusCode::BAD_REQUEST.into_response());
     };
-    // The timeout starts only now, so that it does not include the upload.
-    let timeout = query.timeout;
     let draft = draft::of_request(query, headers, payload, &limits)?;
+    // The timeout starts only now, so that it does not include the upload.
     let published = stream
         .submit_only(&principal.rights, draft, timeout)
         .await?;

@@ -17,6 +17,7 @@ const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
 /// The maximum timeout. Longer ones are shortened, so the server's deadline is never later than the
 /// client's.
 const MAX_DEADLINE: Duration = Duration::from_secs(30);
+const TIMEOUT: &str = "grpc-timeout";
 
 /// The result of a gRPC method.
 pub(crate) type Rpc<T> = Result<Response<T>, Status>;
@@ -121,10 +122,25 @@ fn truncate_agent(text: &str) -> String {
 /// Returns the time remaining until the caller's deadline.
 pub(crate) fn deadline(metadata: &MetadataMap) -> Duration {
     let requested = metadata
-        .get("grpc-timeout")
+        .get(TIMEOUT)
         .and_then(|value| value.to_str().ok())
         .and_then(parse_timeout);
     requested.unwrap_or(DEFAULT_DEADLINE).min(MAX_DEADLINE)
+}
+
+/// Returns the timeout of a call, if the caller has set one.
+pub fn timeout_of(headers: &http::HeaderMap) -> Option<Duration> {
+    parse_timeout(headers.get(TIMEOUT)?.to_str().ok()?)
+}
+
+/// Subtracts the time that a call has waited from its timeout.
+pub fn shorten_timeout(headers: &mut http::HeaderMap, waited: Duration) {
+    let Some(timeout) = timeout_of(headers) else {
+        return;
+    };
+    let mut shortened = Request::new(());
+    shortened.set_timeout(timeout.saturating_sub(waited));
+    headers.extend(shortened.into_parts().0.into_headers());
 }
 
 /// Parses `grpc-timeout`, which is up to eight digits followed by a unit.

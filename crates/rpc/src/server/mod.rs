@@ -17,6 +17,7 @@ mod window;
 use std::sync::Arc;
 
 pub use admin::{AdminServices, GrpcServer};
+pub use call::{shorten_timeout, timeout_of};
 pub use edges::EdgeService;
 use fanfare_core::receipt::Refusal;
 use futures_util::FutureExt as _;

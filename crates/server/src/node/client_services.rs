@@ -122,6 +122,7 @@ impl ClientServices {
         let node: Arc<dyn WebhookNode> = Arc::new(self.admin.role.clone());
         public.pusher_webhooks.start(gateway, &node);
         public.grpc.serve(self.grpc.clone());
+        public.held.release();
     }
 }
 

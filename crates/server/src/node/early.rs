@@ -1,5 +1,5 @@
-//! Opens the edge, gRPC and ops ports at the beginning of startup. They respond with `not_ready`
-//! until their services exist.
+//! Opens the edge, gRPC and ops ports at the beginning of startup. Until their services exist, they
+//! hold requests for a moment, and then respond with `not_ready`.
 
 use std::sync::Arc;
 
@@ -9,15 +9,18 @@ use axum::extract::Request;
 use axum::response::Response;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
-use fanfare_gateway::config::GatewayDeps;
+use fanfare_gateway::config::{EarlyRequest, GatewayDeps};
 use fanfare_gateway::dialect::Secrets;
 use fanfare_gateway::{Gateway, HttpRouter, pusher};
 use fanfare_host::Listener;
-use fanfare_rpc::server::refused;
+use fanfare_rpc::server::{refused, shorten_timeout, timeout_of};
+use tokio::sync::SetOnce;
+use tower::Service as _;
 
 use super::base::NodeContext;
 use super::deferred_router::DeferredRouter;
 use super::grpc_guard::guarded;
+use super::held::HeldRequests;
 use super::{Mode, listeners, settings};
 use crate::config::Config;
 use crate::console::Console;
@@ -29,11 +32,14 @@ use crate::ops;
 const EXTRA_CONNECTIONS: usize = 2_048;
 /// The retry delay that a starting node suggests, in milliseconds.
 const RETRY_AFTER_MS: u64 = 1_000;
+/// The gRPC services that are never held, because their callers ask how the node is doing.
+const PROBES: [&str; 2] = ["/grpc.health.", "/fanfare.v1.ClusterAdmin/"];
 
 /// The routers of the public ports.
 pub(crate) struct Public {
     pub(crate) edge: DeferredRouter,
     pub(crate) grpc: DeferredRouter,
+    pub(crate) held: HeldRequests,
     pub(crate) gateway: Gateway,
     /// The routes of all protocols on the edge port.
     pub(crate) router: HttpRouter,
@@ -64,6 +70,8 @@ impl Public {
             let why = edge_health.ready().err().map(|why| why.to_string());
             not_ready(&why.unwrap_or_else(about_to_serve))
         });
+        let held = HeldRequests::new(base);
+        let held_http = held.clone();
         let deps = GatewayDeps {
             rng,
             clock: Arc::clone(&base.clock),
@@ -72,6 +80,7 @@ impl Public {
             secrets,
             ready: Box::new(move || health.ready()),
             starting: refusal,
+            hold: Box::new(move |request| held_http.hold(request)),
         };
         let gateway = Gateway::new(settings::gateway(config, mode), &settings, deps);
         let router = gateway.router_with(config.dialects());
@@ -79,13 +88,8 @@ impl Public {
             // The gateway checks readiness itself, so only `fanfare dev` replaces it, to add pages.
             edge: DeferredRouter::new(|_| router.clone()),
             router,
-            grpc: DeferredRouter::new(|_| {
-                guarded(
-                    Router::new().fallback(async move |request: Request| -> Response {
-                        refused(request.uri().path(), starting(&grpc_health))
-                    }),
-                )
-            }),
+            grpc: DeferredRouter::new(|services| early_grpc(services, held.clone(), grpc_health)),
+            held,
             console: Console::new(
                 gateway.router(),
                 config,
@@ -115,6 +119,27 @@ impl Public {
         open("grpc", limit.apply(grpc, |_| Some(())), &public.grpc);
         Ok(public)
     }
+}
+
+/// Returns the router of the gRPC port for the time until it has its `services`.
+fn early_grpc(services: Arc<SetOnce<Router>>, held: HeldRequests, health: Health) -> Router {
+    let respond = async move |mut request: Request| -> Response {
+        let path = request.uri().path();
+        let early = EarlyRequest {
+            opens_session: path.starts_with("/fanfare.v1.Subscriber/"),
+            timeout: timeout_of(request.headers()),
+        };
+        let is_probe = PROBES.iter().any(|service| path.starts_with(service));
+        if !is_probe && let Some(wait) = held.hold(early) {
+            shorten_timeout(request.headers_mut(), wait.await);
+        }
+        let Some(mut services) = services.get().cloned() else {
+            return refused(request.uri().path(), starting(&health));
+        };
+        let Ok(response) = services.call(request).await;
+        response
+    };
+    guarded(Router::new().fallback(respond))
 }
 
 /// Opens the ops port, which serves health checks from now on.

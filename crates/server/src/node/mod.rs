@@ -7,6 +7,7 @@ mod deferred_router;
 mod early;
 mod edge_node;
 mod grpc_guard;
+mod held;
 mod leave;
 mod listeners;
 mod measurements;
@@ -63,6 +64,8 @@ pub struct Mode {
     pub is_disposable: bool,
     /// If the disk is empty, creates a cluster of the seeds with this many shards.
     pub init: Option<u32>,
+    /// Whether an operator runs the node, so that its data directory may be empty by accident.
+    pub is_deployed: bool,
     /// Overrides the membership timeouts.
     pub times: Option<fanfare_cluster::Times>,
     /// Overrides the size of the log cache in bytes, so that tests can force reads from disk.
@@ -101,7 +104,8 @@ enum Parts {
 
 impl Node {
     /// Opens the listeners, recovers the log and starts joining the cluster in the background.
-    /// [`Node::ready`] and [`Node::ended`] report the result. Until then, requests get `not_ready`.
+    /// [`Node::ready`] and [`Node::ended`] report the result. Until then, requests are held for
+    /// a moment, and then get `not_ready`.
     ///
     /// The data directory stays locked until the process exits or the given disk simulates a power
     /// loss.
@@ -169,6 +173,7 @@ impl Node {
                     close.cancel();
                     stop.cancel();
                 })?);
+                public.held.begin_period();
                 let cluster = shared.cluster.clone();
                 shared.health.set_cluster(cluster.clone());
                 listeners::serve_internal(&shared, ports.peer, &operators, extra);
