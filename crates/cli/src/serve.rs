@@ -58,6 +58,7 @@ async fn serve(config: Config, single: bool) -> Result<(), Failure> {
     let deps = Deps::real(&config).await.map_err(|error| usage(&error))?;
     let mode = Mode {
         init: single.then_some(SHARDS),
+        is_deployed: true,
         ..Mode::default()
     };
     let bound = deps.listeners.addresses().map_err(|error| usage(&error))?;

@@ -2,13 +2,14 @@
 //! is none, and starts the metadata group and its background tasks.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use fanfare_consensus::IdentityError;
 use fanfare_rpc::edges::EdgeHost;
 use fanfare_rpc::members::{Members, Stage};
 use futures_util::future::BoxFuture;
 
+use crate::callers::Callers;
 use crate::registration::Verdict;
 use crate::shared::Shared;
 use crate::{
@@ -20,6 +21,9 @@ use crate::{
 #[derive(Clone)]
 pub struct Cluster {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) callers: Arc<Callers>,
+    /// True if every seed leads to this node itself.
+    pub(crate) is_own_seed: Arc<AtomicBool>,
 }
 
 impl Cluster {
@@ -27,6 +31,8 @@ impl Cluster {
     #[must_use]
     pub fn new(config: Config, deps: Deps) -> Self {
         Self {
+            callers: Arc::new(Callers::new(deps.clock().now())),
+            is_own_seed: Arc::default(),
             shared: Arc::new(Shared::new(config, deps)),
         }
     }
@@ -74,7 +80,10 @@ impl Cluster {
         }
         shared.run(alone::log_unreachable(Arc::clone(shared)));
         shared.run(own_address::monitor(Arc::clone(shared)));
-        shared.run(foreign_seeds::monitor(Arc::clone(shared)));
+        shared.run(foreign_seeds::monitor(
+            Arc::clone(shared),
+            Arc::clone(&self.is_own_seed),
+        ));
         let marker = match shared.marker().await {
             Err(IdentityError::Missing { .. }) => {
                 shared.is_unused().await?;

@@ -1,6 +1,7 @@
 //! What a node tells its operator about its membership.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 use fanfare_core::readiness::Store;
 use fanfare_rpc::members::Stage;
@@ -47,6 +48,8 @@ impl Cluster {
             cold_copy,
             join_error,
             foreign_seeds,
+            self.old_cluster_warning(),
+            self.grown_cluster_warning(),
             access,
             views,
             moves,
@@ -56,6 +59,28 @@ impl Cluster {
         let keys = digests
             .warnings(|own| shared.names_of_same_release(|beat| differs(own, &beat.key_digests)));
         all.into_iter().flatten().chain(keys).collect()
+    }
+
+    /// Returns a warning if this node is configured to be alone, although its cluster has grown.
+    fn grown_cluster_warning(&self) -> Option<String> {
+        let (cause, change) = if self.shared.config.is_single_node {
+            (
+                "it runs with `--single-node`",
+                "Remove that flag, list all storage nodes in `seeds`",
+            )
+        } else if self.is_own_seed.load(Ordering::Relaxed) {
+            (
+                "its `seeds` name no other node",
+                "List all storage nodes there",
+            )
+        } else {
+            return None;
+        };
+        self.shared.newest_view().member_nodes().nth(1)?;
+        Some(format!(
+            "{cause}, so it could become a second cluster if it started without its data while the other \
+             nodes are down. {change}, and restart it"
+        ))
     }
 
     /// Returns the addresses of the other known nodes and of the seeds.

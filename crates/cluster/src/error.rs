@@ -29,6 +29,18 @@ pub enum StartError {
         cluster: ClusterId,
         node: NodeId,
     },
+    /// The node is empty, and a cluster that its seeds do not lead to expects a member here.
+    #[error(transparent)]
+    OldCluster(OldCluster),
+    /// The node was empty, and had created a cluster before its old one called.
+    #[error(
+        "this node started without its data and created a second cluster in {dir}, but its old cluster \
+         still runs at {others}. Messages that this node has acknowledged since then are only in {dir}, \
+         and the old cluster never gets them by itself. To save them, start this node with another peer \
+         address, out of the reach of clients, and run `fanfare export`. Then move {dir} aside. {advice}",
+        dir = .0.dir.display(), others = .0.others, advice = .0.advice()
+    )]
+    SecondCluster(OldCluster),
     /// The store has replicas, but no marker identifies their owner. `put_back` explains the fix.
     #[error("{dir} has a log but no file `identity`. Nothing was changed: {put_back}")]
     MarkerLost { dir: PathBuf, put_back: String },
@@ -136,6 +148,33 @@ pub enum StartError {
     Stopped,
 }
 
+/// A cluster that expects one of its members at the address of a node without that member's data.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(
+    "{dir} is empty, but this address belongs to node {member} of a cluster that still runs at {others}. \
+     No second cluster was created, and no message was acknowledged. {}", self.advice()
+)]
+pub struct OldCluster {
+    pub(crate) member: String,
+    /// The peer addresses of its other members.
+    pub(crate) others: String,
+    /// This node's data directory.
+    pub(crate) dir: PathBuf,
+}
+
+impl OldCluster {
+    fn advice(&self) -> String {
+        let member = &self.member;
+        format!(
+            "If the data of {member} is on another disk, or its volume is not mounted, start the node on \
+             that disk. If that data is lost, start an empty node under another name, with the old \
+             cluster's nodes as `seeds` and without `--single-node`, and once it has joined run `fanfare \
+             cluster replace {member} OTHER`. If you do want a new cluster, first stop the old one's \
+             nodes"
+        )
+    }
+}
+
 /// The reason why the saved copy of the view cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum HintError {
@@ -163,6 +202,8 @@ pub enum InitError {
     /// A cluster already exists, or another `init` is in progress.
     #[error("seed {seed} already belongs to cluster {cluster}")]
     SeedTaken { seed: String, cluster: ClusterId },
+    #[error(transparent)]
+    OldCluster(OldCluster),
     /// Names and addresses must be unique.
     #[error("two seeds are named {name}")]
     NameTwice { name: String },
@@ -193,6 +234,7 @@ impl InitError {
         match self {
             Self::Shards { .. }
             | Self::OtherCluster { .. }
+            | Self::OldCluster(_)
             | Self::NameTwice { .. }
             | Self::Member { .. }
             | Self::Refused(_)

@@ -10,6 +10,7 @@ use std::time::Duration;
 use fanfare_consensus::InitializeError;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId};
 use fanfare_core::level::ZONES;
+use fanfare_core::old_cluster::new_cluster_id;
 use fanfare_core::placement::{self, Zones};
 use fanfare_core::view::{
     Bootstrap, Command, NewNode, Node, Outcome, Placement, Refusal, Replica, ShardRow, View,
@@ -46,10 +47,11 @@ impl Cluster {
             return Err(InitError::Shards { max });
         }
         let (view, begun) = match self.once(&shared.stage).await? {
-            Stage::Empty => (
-                self.plan_first_view(&self.founders().await?, shards)?,
-                false,
-            ),
+            Stage::Empty => {
+                let founders = self.founders().await?;
+                self.check_founding(founders.len()).await?;
+                (self.plan_first_view(&founders, shards)?, false)
+            }
             Stage::Member { cluster, .. } => self.resume(cluster).await?,
         };
         let was_there = self.commit_first_view(&view).await?;
@@ -184,7 +186,7 @@ impl Cluster {
             node: *node,
         };
         let bootstrap = Bootstrap {
-            cluster: ClusterId(shared.deps.rng.next_u128()),
+            cluster: new_cluster_id(shared.deps.rng.next_u128(), shared.deps.clock().wall_ms()),
             level,
             payload_limit: shared.config.payload_limit,
             meta: ids.iter().map(replica).collect(),

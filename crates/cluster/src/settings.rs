@@ -42,6 +42,10 @@ pub struct Config {
     /// The peer addresses of the founding nodes, which may include this one. If this is empty, the
     /// node forms a cluster by itself.
     pub seeds: Vec<String>,
+    /// True if the node creates a cluster whenever its directory is empty (`--single-node`).
+    pub is_single_node: bool,
+    /// How long after its start the node listens for an old cluster, before it creates one alone.
+    pub listen_time: Duration,
     /// The highest feature level that this binary supports.
     pub level: u32,
     /// The version of the binary, as shown to operators.
@@ -77,6 +81,8 @@ impl Config {
             votes_only: false,
             addresses,
             seeds,
+            is_single_node: false,
+            listen_time: Duration::ZERO,
             level,
             version: String::new(),
             payload_limit: 64 << 10,

@@ -15,6 +15,8 @@
 mod admin;
 #[cfg(feature = "node")]
 mod batch;
+#[cfg(feature = "node")]
+pub mod callback;
 mod caller;
 pub mod client;
 mod codec;

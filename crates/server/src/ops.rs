@@ -202,7 +202,11 @@ fn refuse_on_edge_node() -> Response {
 }
 
 fn refuse_init(error: InitError) -> Response {
-    let mut body = json!({ "code": "not_ready" });
+    let code = match matches!(error, InitError::OldCluster(_)) {
+        true => "invalid_argument",
+        false => "not_ready",
+    };
+    let mut body = json!({ "code": code });
     if let InitError::Member { cluster } = &error {
         body["cluster"] = json!(cluster.to_string());
     }

@@ -70,7 +70,7 @@ macro_rules! drawn {
 }
 
 drawn! {
-    /// Identifies a cluster. It is generated randomly at bootstrap.
+    /// Identifies a cluster. It is generated at bootstrap, from random bits and the time.
     ClusterId
     /// Identifies a data directory. It is generated randomly on first use.
     DiskId

@@ -10,6 +10,7 @@ use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::callback::Callback;
 use crate::convert::Malformed;
 use crate::convert::edges::relayed_status;
 use crate::edges::StorageReport;
@@ -61,12 +62,14 @@ impl PeerClients {
         (node, first): (EdgeNode, EdgeReport),
         reports: mpsc::Receiver<EdgeReport>,
     ) -> Call<'_, BoxStream<'static, StorageReport>> {
+        let own = node.id;
         let later = ReceiverStream::new(reports).map(|report| (None, report));
         let reports = stream::iter([(Some(node), first)]).chain(later);
         let reports = reports.map(pb::EdgeReport::from);
         async move {
             let (remote, mut client) = self.storage(storage)?;
-            let (request, mut is_unsupported) = (remote.request(reports)?, false);
+            let (mut request, mut is_unsupported) = (remote.request(reports)?, false);
+            Callback::put(request.metadata_mut(), &self.view().borrow(), own, storage);
             let call = client.link(request).inspect(|response| {
                 let code = response.as_ref().err().map(tonic::Status::code);
                 is_unsupported = code == Some(tonic::Code::Unimplemented);

@@ -7,7 +7,9 @@ use fanfare_core::id::NodeId;
 use fanfare_core::repair::Copies;
 use fanfare_core::view::{Command, Outcome, View};
 use futures_util::future::{BoxFuture, FutureExt as _};
+use tokio::sync::watch;
 
+use crate::callback::Callback;
 use crate::convert::Malformed;
 use crate::convert::membership::propose_to_pb;
 use crate::members::{
@@ -36,6 +38,7 @@ impl Dial for PeerClients {
             address: address.to_owned(),
             lane: self.to_members(address),
             settings: self.dialer().settings.clone(),
+            view: self.view().clone(),
         })
     }
 }
@@ -46,6 +49,7 @@ struct RemoteMembers {
     /// `None` if the address is invalid.
     lane: Option<Lane>,
     settings: ClientSettings,
+    view: watch::Receiver<Arc<View>>,
 }
 
 impl RemoteMembers {
@@ -220,7 +224,11 @@ impl Members for RemoteMembers {
             envelope: Some(envelope.into()),
             beat: Some(heartbeat.into()),
         };
-        let send = async |mut client: Client, call| client.heartbeat(call).await;
+        let view = Arc::clone(&self.view.borrow());
+        let send = async move |mut client: Client, mut call: tonic::Request<_>| {
+            Callback::put(call.metadata_mut(), &view, envelope.from, envelope.to);
+            client.heartbeat(call).await
+        };
         self.call(body, self.settings.short_timeout, send)
     }
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fanfare_core::id::NodeId;
-use fanfare_core::view::NodeState;
+use fanfare_core::view::{NodeState, View};
 use fanfare_host::{Connector, Tasks};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::identity::Local;
 use crate::peer::{Peer, Peers};
@@ -114,6 +115,10 @@ impl PeerClients {
     /// Returns the spawner for calls and links. Their users notice if such a task ends.
     pub(super) fn calls(&self) -> Tasks {
         self.inner.dialer.tasks.without_panic_handler()
+    }
+
+    pub(super) fn view(&self) -> &watch::Receiver<Arc<View>> {
+        &self.inner.local.view
     }
 
     pub(super) fn dialer(&self) -> &Dialer {

@@ -11,6 +11,7 @@ use fanfare_edge::config::SessionLimits;
 use fanfare_gateway::PollShortcut;
 use fanfare_host::{ClientTasks, Listener, PeerCertificate};
 use fanfare_http::{ClientLimits, Limits, accept};
+use fanfare_rpc::callback::Callback;
 use fanfare_rpc::client::ClientSettings;
 use fanfare_rpc::edges::SharedCertificate;
 use fanfare_rpc::identity::Local;
@@ -61,6 +62,7 @@ pub(crate) fn serve_internal(
     let peers = shared.inspection.add_to(peers, local, close);
     let check = PeerIdentityCheck {
         cluster: shared.config.cluster.clone(),
+        membership: shared.cluster.clone(),
         local: shared.local.clone(),
         metrics: Arc::clone(&shared.metrics),
     };
@@ -100,17 +102,21 @@ pub(crate) fn serve_ops(
 /// What is needed to check a peer's claimed name against its certificate.
 struct PeerIdentityCheck {
     cluster: String,
+    membership: Cluster,
     local: Local,
     metrics: Arc<Metrics>,
 }
 
 /// Rejects a call whose claimed sender does not match the certificate of its connection. Calls
-/// without mutual TLS pass unchecked.
+/// without mutual TLS pass unchecked. The membership learns of every call from another cluster.
 async fn verify_peer(
     State(check): State<Arc<PeerIdentityCheck>>,
     mut request: Request,
     next: Next,
 ) -> Response {
+    if let Some(callback) = Callback::of(request.headers()) {
+        check.membership.note_caller(callback);
+    }
     let Some(shown) = request.extensions().get::<PeerCertificate>().cloned() else {
         return next.run(request).await;
     };

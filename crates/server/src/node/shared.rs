@@ -6,6 +6,7 @@ use std::io;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use fanfare_cluster::{Admission, Cluster, Routes};
@@ -158,6 +159,10 @@ impl Shared {
         membership.version = crate::VERSION.to_owned();
         membership.group = membership.group.with_election_timeout(config.raft.election);
         membership.times = mode.times.unwrap_or_default();
+        if mode.is_deployed {
+            membership.is_single_node = mode.init.is_some();
+            membership.listen_time = listen_time(&config, membership.times.heartbeat);
+        }
         // Any node that reaches the peer port may join, because it has presented a certificate or
         // the configuration states that only nodes can reach the port.
         let is_loopback = config.peer.listen.ip().is_loopback();
@@ -226,6 +231,22 @@ impl Shared {
             outbox: self.outbox.clone(),
             metrics: Arc::clone(&self.metrics),
         })
+    }
+}
+
+/// Returns the time within which a running cluster calls a member that has just opened its peer port.
+fn listen_time(config: &Config, heartbeat: Duration) -> Duration {
+    /// Allows for a new connection, and for a busy caller.
+    const MARGIN: Duration = Duration::from_millis(200);
+    let port = config.peer.listen;
+    if port.port() == 0 {
+        // No cluster knows a port that the system has just chosen.
+        Duration::ZERO
+    } else if port.ip().is_loopback() {
+        heartbeat + MARGIN
+    } else {
+        // While the machine was down, the caller's last attempt to connect may have gone unanswered.
+        heartbeat + ClientSettings::default().connect_timeout + MARGIN
     }
 }
 

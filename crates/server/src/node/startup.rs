@@ -65,6 +65,7 @@ pub(crate) async fn run(
 /// Runs the steps of startup. Returns `None` if the node began to shut down first; only steps that
 /// wait for other nodes are cancelled for that.
 async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Option<RunningNode>> {
+    shared.run(watch_old_cluster(Arc::clone(shared)));
     if let Some(shards) = mode.init {
         // This runs concurrently, because `start` below waits until an empty node has become a
         // member.
@@ -90,6 +91,12 @@ async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Opti
     }));
     shared.run(forward_views(Arc::clone(shared), handle.view()));
     shared.run(watch_metadata(Arc::clone(shared), handle.clone()));
+
+    let listening = shared.cluster.listen_if_stopped_before();
+    let Some(listened) = shared.leave.run_until_cancelled(listening).await else {
+        return Ok(None);
+    };
+    listened?;
 
     let broker = Arc::new(broker(shared, &handle, public).await?);
     shared.started.broker.get_or_init(|| Arc::clone(&broker));
@@ -190,10 +197,17 @@ async fn init(shared: Arc<Shared>, shards: u32) {
     loop {
         match shared.cluster.init(shards).await {
             Ok(_) | Err(InitError::Member { .. }) => return,
+            Err(InitError::OldCluster(old)) => return shared.fail(old.into()),
             Err(why) => tracing::debug!(why = %why, "the cluster was not created yet"),
         }
         shared.clock.sleep(Duration::from_millis(100)).await;
     }
+}
+
+/// Stops the node if it turns out to have lost its data, and its old cluster is still running.
+async fn watch_old_cluster(shared: Arc<Shared>) {
+    let why = shared.cluster.wait_for_old_cluster().await;
+    shared.fail(why.into());
 }
 
 /// Forwards each view to the parts that were built before the node had one.
