@@ -80,7 +80,7 @@ fn the_limit_refuses_new_nodes_but_not_those_that_have_clients() {
     assert_eq!(join(&mut registry, edge(2, "b"), 0), too_many);
     let (serving, view) = (report(EdgeState::Serving), cluster(3, 4));
     registry
-        .open(edge(3, "c"), serving, &view, secs(0))
+        .open(edge(3, "c"), serving.clone(), &view, secs(0))
         .unwrap();
     assert_eq!(
         registry.open(edge(4, "d"), serving, &view, secs(0)),
@@ -167,9 +167,9 @@ fn a_new_link_replaces_the_old_one_and_keeps_a_request_to_drain() {
     registry.drain(NodeId::for_edge(1));
     let (serving, view) = (report(EdgeState::Serving), cluster(3, 4));
     let new = registry
-        .open(edge(1, "e"), serving, &view, secs(1))
+        .open(edge(1, "e"), serving.clone(), &view, secs(1))
         .unwrap();
-    assert_eq!(registry.report(old, serving, secs(1)), None);
+    assert_eq!(registry.report(old, serving.clone(), secs(1)), None);
     registry.close(old);
     assert_eq!(registry.report(new, serving, secs(2)), Some(true));
     assert_eq!(registry.alive(secs(2)), 1);

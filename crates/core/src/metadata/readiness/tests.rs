@@ -294,13 +294,19 @@ fn a_full_disk_makes_a_node_unready_unless_no_node_accepts_messages() {
         reach: None,
     };
     let mut node = Node::ready();
-    assert_eq!(node.run_for(60, &full(vec![too, left])), (None, None));
+    assert_eq!(
+        node.run_for(60, &full(vec![too.clone(), left])),
+        (None, None)
+    );
     // Two of three disks are full, and the third node cannot store anything without them.
-    assert_eq!(node.run_for(60, &full(vec![too, other(ALL)])), (None, None));
+    assert_eq!(
+        node.run_for(60, &full(vec![too.clone(), other(ALL)])),
+        (None, None)
+    );
     let expected = Some(Reason::StoreFull);
     assert_eq!(node.evaluate(&full(vec![other(ALL); 2])), expected);
     assert_eq!(
-        node.run_for(9, &full(vec![too, too])),
+        node.run_for(9, &full(vec![too; 2])),
         (None, Some(Readiness::RECOVERY_TIME))
     );
     // A single node has no alternative, so its full disk is reported.
