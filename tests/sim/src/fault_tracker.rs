@@ -16,6 +16,8 @@ use crate::place::Place;
 pub(crate) struct FaultTracker {
     /// The links that drop or hold traffic, with the lower node first.
     links: BTreeSet<(usize, usize)>,
+    /// The blocked directions. They affect both nodes, because a node that nobody can call may still lead.
+    blocks: BTreeSet<(usize, usize)>,
     /// The nodes whose calls the proxies drop.
     callers: Vec<usize>,
     /// Set when all connections between nodes have just been closed.
@@ -32,6 +34,13 @@ impl FaultTracker {
         };
     }
 
+    pub(crate) fn set_block(&mut self, from: usize, to: usize, is_blocked: bool) {
+        match is_blocked {
+            true => self.blocks.insert((from, to)),
+            false => self.blocks.remove(&(from, to)),
+        };
+    }
+
     /// Records a new proxy rule, which is a fault for the given nodes.
     pub(crate) fn set_callers(&mut self, callers: Vec<usize>) {
         (self.callers, self.hung_up) = (callers, true);
@@ -42,6 +51,7 @@ impl FaultTracker {
         for (at, place) in places.iter().enumerate() {
             let is_cut = self.hung_up
                 || self.callers.contains(&at)
+                || self.blocks.iter().any(|&(from, to)| at == from || at == to)
                 || place.disk.is_slow()
                 || place.disk.hangs_at(now)
                 || place.disk.is_full()

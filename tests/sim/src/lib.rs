@@ -16,6 +16,8 @@ mod outbound;
 pub mod peer_proxy;
 pub mod place;
 pub mod plan;
+mod porcupine;
+pub mod probes;
 pub mod random_faults;
 mod round_trip;
 pub mod run;

@@ -74,8 +74,12 @@ impl State {
     }
 }
 
+impl Block {
+    pub const ALL: [Self; 4] = [Self::Lost, Self::Refused, Self::Filtered, Self::RefusedNew];
+}
+
 impl Links {
-    /// Blocks a direction, or repairs it. Returns whether the opposite direction is blocked.
+    /// Blocks a direction, or repairs it. Returns whether it was blocked before.
     pub(crate) fn set(&self, from: &str, to: &str, block: Option<Block>) -> bool {
         let (mut state, direction) = (self.0.lock(), (from.to_owned(), to.to_owned()));
         let before = match block {
@@ -87,7 +91,7 @@ impl Links {
                 state.apply(&mut end.lock());
             }
         }
-        state.block(to, from).is_some()
+        before.is_some()
     }
 
     /// Returns the connector of the host with this name.

@@ -92,6 +92,7 @@ impl Place {
                 .map(|at| format!("{}:{peer}", self::name(at)))
                 .collect(),
             insecure_open: true,
+            votes_only: plan.votes_only == Some(at),
             ..Config::default()
         };
         if at >= plan.nodes {

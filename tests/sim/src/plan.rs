@@ -31,6 +31,8 @@ pub enum Kind {
     Cut,
     /// Traffic from one node to another is dropped, but the reverse direction works.
     OneWay,
+    /// Directions from or to a node are blocked, in one of the forms of [`Block`](crate::links::Block).
+    Block,
     /// A node's traffic is held back, and then delivered all at once.
     Hold,
     /// Wall clocks jump.
@@ -41,6 +43,8 @@ pub enum Kind {
     SlowLog,
     /// Only disk reads are slow.
     SlowReads,
+    /// A disk hangs, in one of the ways of [`Hang`](crate::disk::Hang).
+    HungDisk,
     /// A node starts without its log, which is restored later.
     NoLog,
     /// A node starts on an empty disk, and later on its own again.
@@ -60,7 +64,7 @@ pub enum Kind {
 
 impl Kind {
     /// The faults that work with any plan.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 18] = [
         Self::Kill,
         Self::KillAll,
         Self::Restart,
@@ -77,6 +81,8 @@ impl Kind {
         Self::RotMessages,
         Self::RotRows,
         Self::FullDisk,
+        Self::Block,
+        Self::HungDisk,
     ];
 }
 
@@ -93,6 +99,8 @@ pub struct Plan {
     pub spare: usize,
     /// The zone of each node. Nodes beyond this list have none.
     pub zones: Vec<&'static str>,
+    /// The node that is configured to only vote.
+    pub votes_only: Option<usize>,
     /// Whether traffic between nodes passes through proxies, which can drop some of it.
     pub proxies: bool,
     pub shards: u32,
@@ -155,6 +163,7 @@ impl Plan {
             edges: 0,
             spare: 0,
             zones: Vec::new(),
+            votes_only: None,
             proxies: false,
             shards: 2,
             election: Duration::from_millis(500),

@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::Result;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
-use crate::disk::{Fullness, MESSAGES, ROWS};
+use crate::disk::{Fullness, Hang, MESSAGES, ROWS};
+use crate::links::Block;
 use crate::peer_proxy::Rule;
 use crate::plan::Kind;
 use crate::world::{DATA, LOG, World};
@@ -108,6 +109,21 @@ fn begin(world: &mut World, rng: &mut StdRng, kind: Kind) {
                     false => world.cut_one_way(at, one),
                 }
             }
+        }
+        Kind::Block => {
+            let (all, out) = (rng.random_bool(0.5), rng.random_bool(0.5));
+            let block = Block::ALL[rng.random_range(0..Block::ALL.len())];
+            for at in (0..nodes).filter(|at| *at != one && (all || *at == other)) {
+                match out {
+                    true => world.block(one, at, block),
+                    false => world.block(at, one, block),
+                }
+            }
+        }
+        Kind::HungDisk => {
+            let hang = [Hang::Syncs, Hang::Writes][rng.random_range(0..2)];
+            let time = Duration::from_millis(rng.random_range(500..12_000));
+            world.hang_disk(one, hang, time);
         }
         Kind::Hold => {
             for at in (0..nodes).filter(|at| *at != one) {

@@ -25,6 +25,7 @@ use crate::clock::true_ms;
 use crate::history::History;
 use crate::outbound::Outbound;
 use crate::plan::{FLOODED_SHARE, Plan};
+use crate::porcupine::is_of_porcupine;
 use crate::users::{self, ROOMS};
 use crate::world::{Running, World, endpoint};
 use crate::{random_faults, round_trip};
@@ -161,8 +162,10 @@ impl Load {
         let replicas = dump(&mut world)?;
         ensure!(world.safety.states() > 0, "no invariant was checked");
         let run = checker_settings(&world, replicas)?;
-        let lines = world.events.take();
+        let mut lines = world.events.take();
+        let unchecked = Vec::from_iter(lines.extract_if(.., |line| is_of_porcupine(line)));
         let report = verify(&lines, run);
+        lines.extend(unchecked);
         if report.is_clean() && world.plan.users > 0 {
             let lacks = report.presence.lacks().unwrap_or_default();
             ensure!(lacks.is_empty(), "no {lacks} were verified\n{report}");

@@ -79,11 +79,14 @@ impl ShardState {
     }
 }
 
-/// Removes what a restore changes on purpose: the progress and the silence of devices, and the
-/// outbox's fence.
+/// Removes what a restore changes on purpose: the progress and the silence of devices, the version
+/// of the hooks, and the outbox's fence.
 fn kept_part(mut row: OutboundRow) -> Option<OutboundRow> {
     if let OutboundRow::Device { since, .. } = &mut row {
         since.clear();
+    }
+    if let OutboundRow::Hooks(table) = &mut row {
+        table.version = 0;
     }
     let is_dropped = matches!(
         row,
@@ -92,7 +95,8 @@ fn kept_part(mut row: OutboundRow) -> Option<OutboundRow> {
             | OutboundRow::Fence(_)
             | OutboundRow::Silence { .. }
     );
-    (!is_dropped).then_some(row)
+    let is_empty = matches!(&row, OutboundRow::Hooks(table) if table.rows.is_empty());
+    (!is_dropped && !is_empty).then_some(row)
 }
 
 /// Fails with the first item that differs.

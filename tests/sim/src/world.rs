@@ -418,11 +418,11 @@ impl World {
 
     /// Delivers the held traffic between two nodes, and repairs their link.
     pub fn heal(&mut self, a: usize, b: usize) {
+        self.unblock(a, b);
+        self.unblock(b, a);
         self.faults.set_link(a, b, false);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
         self.fault("link", &format!("{a} {b}"), "healed");
-        self.links.set(&a, &b, None);
-        self.links.set(&b, &a, None);
         self.sim.release(a.as_str(), b.as_str());
         self.sim.repair(a, b);
     }

@@ -9,7 +9,7 @@ use crate::links::Block;
 impl World {
     /// Blocks the direction from one node to another, until [`Self::unblock`] or [`Self::heal`].
     pub fn block(&mut self, from: usize, to: usize, block: Block) {
-        self.faults.set_link(from, to, true);
+        self.faults.set_block(from, to, true);
         let (from, to) = (&self.places[from].name, &self.places[to].name);
         self.fault("block", &format!("{from} {to} {block:?}"), "installed");
         self.links.set(from, to, Some(block));
@@ -17,10 +17,11 @@ impl World {
 
     /// Repairs a direction that [`Self::block`] has blocked.
     pub fn unblock(&mut self, from: usize, to: usize) {
-        let names = (&self.places[from].name, &self.places[to].name);
-        self.fault("block", &format!("{} {}", names.0, names.1), "healed");
-        let is_still_broken = self.links.set(names.0, names.1, None);
-        self.faults.set_link(from, to, is_still_broken);
+        self.faults.set_block(from, to, false);
+        let (from, to) = (&self.places[from].name, &self.places[to].name);
+        if self.links.set(from, to, None) {
+            self.fault("block", &format!("{from} {to}"), "healed");
+        }
     }
 
     /// Hangs the disk of node `at` for `time`. A call learns its latency when it begins, so the hang

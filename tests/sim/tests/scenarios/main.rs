@@ -12,6 +12,7 @@ mod losses;
 mod members;
 mod outbound;
 mod overload;
+mod partial;
 mod presence;
 mod recovery;
 mod tenants;
