@@ -17,6 +17,21 @@ pub struct Role {
     pub serves: bool,
 }
 
+impl Role {
+    /// Applies the knowledge that `leader` has sent an append in `term`. Raft reports a new term only once
+    /// the vote is on disk, so a replica whose disk hangs would otherwise claim to lead for the whole stall.
+    pub(crate) fn after_append(self, (term, leader): (Term, Option<ReplicaId>)) -> Self {
+        match term > self.term {
+            true => Self {
+                term,
+                leader,
+                ..Self::default()
+            },
+            false => self,
+        }
+    }
+}
+
 /// The status of a group as this replica sees it, for operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {

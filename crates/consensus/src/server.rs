@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use fanfare_core::id::ReplicaId;
+use fanfare_core::id::{ReplicaId, Term};
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{self, StreamExt as _};
 use openraft::EntryPayload;
 use openraft::errors::{Fatal, RaftError};
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::failover::Failover;
@@ -163,6 +163,8 @@ pub(crate) struct RaftHandler<M: StateMachine> {
     pub(crate) replica: ReplicaId,
     /// The term of the leader that last asked this replica to take over.
     pub(crate) handed_over_in: AtomicU64,
+    /// The highest term in which an append has arrived, and its sender.
+    pub(crate) newest_leader: watch::Sender<(Term, Option<ReplicaId>)>,
     /// Cancelled when the replica is unregistered.
     pub(crate) gone: CancellationToken,
 }
@@ -186,6 +188,13 @@ impl<M: StateMachine> RaftHandler<M> {
         let bytes = body.len();
         let request = format::read_append_request::<M>(body, self.codec.as_ref())?;
         self.failover.on_append();
+        let leader = &request.vote.leader_id;
+        self.newest_leader.send_if_modified(|known| {
+            let sender = (Term(leader.term), Some(ReplicaId(leader.voted_for)));
+            let is_newer = sender.0 > known.0;
+            *known = if is_newer { sender } else { *known };
+            is_newer
+        });
         if self.receiver.snapshots.stall().refuses_appends() {
             let why = "the replica is damaged, and waits to be healed";
             return Err(TransportError::Unreachable(why.to_owned()));

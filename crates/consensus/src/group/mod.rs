@@ -298,6 +298,7 @@ impl<M: StateMachine> Group<M> {
             responder,
             replica,
             handed_over_in: AtomicU64::new(0),
+            newest_leader: tokio::sync::watch::Sender::default(),
             gone: CancellationToken::new(),
         });
         if !deps.server.enter(group, replica, handler.clone()) {
@@ -305,7 +306,11 @@ impl<M: StateMachine> Group<M> {
         }
         let (period, broken) = (config.tick_period(), CancellationToken::new());
         runtime::with_grace(period, broken.clone(), || raft.run());
-        let role = watch::follow(&raft, snapshots.stall().subscribe(), broken, &deps.tasks);
+        let (stalled, newest) = (
+            snapshots.stall().subscribe(),
+            handler.newest_leader.subscribe(),
+        );
+        let role = watch::follow(&raft, stalled, newest, broken, &deps.tasks);
         let (own, clock, changes) = (Arc::clone(&handler), Arc::clone(&deps.clock), role.clone());
         let timeouts = config.clone();
         deps.tasks.spawn(async move {

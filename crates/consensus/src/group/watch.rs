@@ -24,6 +24,7 @@ use crate::{Role, StateMachine, Status};
 pub(super) fn follow<M: StateMachine>(
     raft: &Raft<M>,
     mut stalled: watch::Receiver<bool>,
+    mut newest_leader: watch::Receiver<(Term, Option<ReplicaId>)>,
     broken: CancellationToken,
     tasks: &Tasks,
 ) -> watch::Receiver<Role> {
@@ -35,8 +36,10 @@ pub(super) fn follow<M: StateMachine>(
         let mut unsettled = true;
         loop {
             let now = role_of::<M>(&metrics.borrow_and_update(), *stalled.borrow_and_update());
+            let of_raft = now.clone();
+            let now = now.after_append(*newest_leader.borrow_and_update());
             let becomes_serving = now.leads && !now.serves;
-            let follows = now.leader.is_some() && !now.leads;
+            let follows = of_raft.leader.is_some() && !of_raft.leads;
             tell.send_if_modified(|known| std::mem::replace(known, now) != *known);
             // The full metrics change on every append, and so do a follower's server metrics. A
             // follower's role only changes with its vote. openraft publishes the full metrics last,
@@ -53,6 +56,10 @@ pub(super) fn follow<M: StateMachine>(
             let went_on = tokio::select! { biased;
                 () = broken.cancelled() => false,
                 Ok(()) = stalled.changed() => continue,
+                Ok(()) = newest_leader.changed() => {
+                    unsettled = true;
+                    continue;
+                }
                 went_on = changed => went_on,
             };
             unsettled = !(unsettled || becomes_serving);
@@ -234,7 +241,8 @@ impl<M: StateMachine> Group<M> {
         let members_at = metrics.membership_config.log_id().map(|id| id.index);
         let members = metrics.membership_config.membership();
         Status {
-            role: role_of::<M>(&metrics, self.is_stalled()),
+            role: role_of::<M>(&metrics, self.is_stalled())
+                .after_append(*self.0.handler.newest_leader.borrow()),
             last_index,
             committed: index(metrics.local_committed),
             applied: index(metrics.last_applied),

@@ -130,6 +130,7 @@ impl Fitness {
         self.better_since
             .retain(|id, _| reports.nodes.contains_key(id));
 
+        let hung = own.has(Flaw::HungDisk).then_some(self.me);
         let mut fault = None;
         for (node, flaws) in others {
             let flaws = self.with_aftermath(now, node, flaws);
@@ -147,7 +148,7 @@ impl Fitness {
             verdict
                 .unfit
                 .extend(reported.or(slow).map(|why| (node, why)));
-            let peer = Peer::new(&flaws, reason.is_some(), is_recovering);
+            let peer = Peer::new(&flaws, reason.is_some(), is_recovering, hung);
             verdict.successors.add(node, peer);
         }
         if let Some(reason) = fault {

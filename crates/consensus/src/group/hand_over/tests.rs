@@ -57,3 +57,16 @@ async fn the_third_replica_leads_if_the_successor_dies_during_the_handover() {
     let (_, later) = cluster.leader(term).await;
     assert!(later > term);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_disk_hangs_hands_over_and_learns_of_its_successor() {
+    let (cluster, id, _) = Cluster::of(3).await;
+    let leader = &cluster[id];
+    cluster.power(id).stall_log();
+    leader.propose(1).await;
+    let successor = ReplicaId(id.0 % 3 + 1);
+    leader.group.hand_over(successor, WAIT).await.unwrap();
+    let learns = leader.until(|role| role.leader == Some(successor));
+    let role = in_time(&*leader.group.0.clock, Duration::from_secs(1), learns).await;
+    assert!(!role.unwrap().leads && !leader.group.status().role.leads);
+}

@@ -137,15 +137,18 @@ impl Flaws {
         std::array::from_fn(|grade| self.0.iter().filter(|flaw| flaw.grade() == grade).count())
     }
 
-    /// Returns the nodes that the node with these flaws cannot call.
-    pub(super) fn missed(&self) -> BTreeSet<NodeId> {
-        let missed = self.0.iter().filter_map(|flaw| {
+    /// Iterates over the nodes that the node with these flaws cannot call.
+    pub(super) fn missed(&self) -> impl Iterator<Item = NodeId> {
+        self.0.iter().filter_map(|flaw| {
             let Flaw::Misses(node) = flaw else {
                 return None;
             };
             Some(*node)
-        });
-        missed.collect()
+        })
+    }
+
+    pub(super) fn has(&self, flaw: Flaw) -> bool {
+        self.0.contains(&flaw)
     }
 }
 

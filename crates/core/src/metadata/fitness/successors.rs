@@ -11,16 +11,23 @@ pub(super) struct Peer {
     flaws: [usize; GRADES],
     is_recovering: bool,
     is_better: bool,
+    /// The nodes whose votes it would not get.
     missed: BTreeSet<NodeId>,
 }
 
 impl Peer {
-    pub(super) fn new(flaws: &Flaws, is_better: bool, is_recovering: bool) -> Self {
+    /// `hung` is the judging node if its disk hangs, which keeps it from voting.
+    pub(super) fn new(
+        flaws: &Flaws,
+        is_better: bool,
+        is_recovering: bool,
+        hung: Option<NodeId>,
+    ) -> Self {
         Self {
             flaws: flaws.counts(),
             is_recovering,
             is_better,
-            missed: flaws.missed(),
+            missed: flaws.missed().chain(hung).collect(),
         }
     }
 }
@@ -41,7 +48,7 @@ impl Successors {
     }
 
     /// Returns true if `node` should take over a group whose voters are on the nodes `voters`: it is
-    /// better than this node, and can call a majority of them.
+    /// better than this node, and would get the votes of a majority.
     #[must_use]
     pub fn should_take_over(&self, node: NodeId, voters: &[NodeId]) -> bool {
         self.0.get(&node).is_some_and(|peer| {

@@ -212,18 +212,20 @@ fn a_node_of_an_earlier_release_is_not_taken_for_one_without_broken_links() {
     cluster.block(&[(1, 3), (3, 1), (2, 3), (3, 2)]);
     cluster.run(secs(60));
     assert_eq!(cluster.moves(), 0);
+    cluster.block(&[]);
+    cluster.run(secs(10));
     cluster.hang(&[1]);
     cluster.run(secs(4));
     assert_eq!(cluster.leaders()[0], 2);
 }
 
 #[test]
-fn a_successor_must_be_able_to_call_a_majority_of_the_voters() {
+fn a_successor_needs_a_majority_without_the_hung_leader() {
     let mut cluster = Cluster::of(5);
-    cluster.block(&[(2, 1), (2, 3)]);
+    cluster.block(&[(2, 3)]);
     cluster.hang(&[1]);
     cluster.run(secs(12));
     let successors = &cluster.verdict(1).successors;
     let may = |voters: [u64; 3]| successors.should_take_over(NodeId(2), &voters.map(NodeId));
-    assert!(may([1, 2, 4]) && !may([1, 2, 3]));
+    assert!(may([2, 4, 5]) && may([1, 2, 4]) && !may([1, 2, 3]));
 }

@@ -17,6 +17,9 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the batches in flight may take to be applied and reach the successor. After that, this
 /// replica continues to lead.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
+/// Each failed handover doubles that time, up to this often, because a distant leader needs several round
+/// trips. The longest time, 2.4 seconds, is half of the default timeout of a publish.
+const MAX_DOUBLINGS: u32 = 3;
 /// How long the successor may take to win its election. After that, this replica continues if it
 /// still leads.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,6 +33,7 @@ pub struct Handover<R> {
     wanted: Option<(ReplicaId, Duration)>,
     /// No handover starts before this time.
     not_before: Duration,
+    failures: u32,
     transfer: Option<Transfer<R>>,
 }
 
@@ -66,6 +70,7 @@ impl<R> Default for Handover<R> {
         Self {
             wanted: None,
             not_before: Duration::ZERO,
+            failures: 0,
             transfer: None,
         }
     }
@@ -96,7 +101,7 @@ impl<R: Request> Handover<R> {
             successor,
             phase: TransferPhase::Settling,
             began: now,
-            until: now + DRAIN_TIMEOUT,
+            until: now + DRAIN_TIMEOUT * (1 << self.failures.min(MAX_DOUBLINGS)),
             held,
         });
     }
@@ -173,6 +178,7 @@ impl<R: Request> Handover<R> {
     pub fn give_up(&mut self, now: Duration) -> Option<Finished<R>> {
         let over = self.end(now)?;
         self.not_before = now + RETRY_DELAY;
+        self.failures = self.failures.saturating_add(1);
         Some(over)
     }
 

@@ -90,7 +90,7 @@ impl Cluster {
         while self.now < end {
             self.now += STEP;
             // Half of the nodes send their heartbeats in each step.
-            let phase = u64::from(self.now.subsec_millis() % 500 == 0);
+            let phase = u64::from(self.now.subsec_millis().is_multiple_of(500));
             for &from in ids.iter().filter(|id| *id % 2 == phase) {
                 ids.iter().for_each(|to| self.call(from, *to));
             }

@@ -56,3 +56,17 @@ fn a_successor_that_never_takes_over_leaves_the_leadership_where_it_was() {
     assert!(!handover.is_late(ELECTION_TIMEOUT));
     assert!(handover.is_late(ELECTION_TIMEOUT + 3 * MS));
 }
+
+#[test]
+fn each_failure_gives_the_batches_in_flight_more_time() {
+    let mut handover = Handover::<Draft>::default();
+    let times: Vec<u128> = (0..5)
+        .map(|_| {
+            handover.begin(MS, SUCCESSOR, std::iter::empty());
+            let (_, within) = handover.take_successor_to_ask(MS, true).unwrap();
+            handover.give_up(MS);
+            within.as_millis()
+        })
+        .collect();
+    assert_eq!(times, [300, 600, 1_200, 2_400, 2_400]);
+}
