@@ -109,7 +109,7 @@ fn of_groups(status: &ClusterStatus) -> Vec<Problem> {
 
 fn of_fault(fault: &Fault) -> Problem {
     let remedy = match fault.kind.as_str() {
-        Fault::BROKEN_LINK => "Check the firewalls and routes to its peer port.",
+        Fault::BROKEN_LINK => "Check the firewalls and routes between these nodes.",
         Fault::HUNG_DISK => "Check its volume.",
         Fault::DISTANT => "Check its network, or set `votes_only` if it is meant to be far away.",
         _ => "See `fanfare cluster status`.",

@@ -48,16 +48,18 @@ const roundTrips = ({ round_trips_us }) => Object.entries(round_trips_us)
   .map(([name, micros]) => `${name}\u00a0${(micros / 1000).toFixed(1)}\u00a0ms`)
   .join(", ");
 
-/** Says why nodes should not lead, unless their role says it. @param {NodeRow[]} nodes */
-const leadNotes = (nodes) => nodes
-  .filter(({ should_not_lead, votes_only }) => should_not_lead && !votes_only)
-  .map(({ name, should_not_lead }) => h("p", {}, h("strong", {}, name), ` should not lead: ${should_not_lead}.`));
+/** @param {NodeRow[]} nodes */
+const linkTable = (nodes) => table(nodes.filter(({ role }) => role === "storage"), {
+  "Storage node": ({ name }) => h("strong", {}, name),
+  "Round trips": roundTrips,
+  "Should not lead, because": ({ should_not_lead }) => should_not_lead,
+});
 
 /** @param {NodeRow[]} nodes */
 const nodeTable = (nodes) => table(nodes, {
   Node: ({ name }) => h("strong", {}, name),
   State: ({ state }) => badge(state === "ready" ? "good" : state === "down" ? "bad" : "warn", state),
-  Role: ({ role, votes_only }) => (votes_only ? `${role}, only votes` : role),
+  Role: ({ role, votes_only }) => (votes_only ? "only\u00a0votes" : role),
   ...(nodes.some(({ zone }) => zone) && { Zone: (/** @type {NodeRow} */ { zone }) => zone }),
   "Client address": ({ address }) => code(address),
   Sessions: ({ at_ms, metrics }) => at_ms !== null && count(metrics.sessions),
@@ -66,7 +68,6 @@ const nodeTable = (nodes) => table(nodes, {
   "History on disk": (node) =>
     node.metrics.history_disk_budget_bytes > 0 &&
     `${bytes(historyBytes([node]))} of ${bytes(node.metrics.history_disk_budget_bytes)}`,
-  ...(nodes.some(roundTrips) && { "Round trips": roundTrips }),
   Version: ({ version }) => version,
 });
 
@@ -86,13 +87,14 @@ const zoneWarnings = ({ zones, shards }) => zones.flatMap(({ name, majority_of_s
 /** @type {View} */
 export function overviewPage(_query, signal) {
   const status = h("section", { class: "stack", "aria-label": "Health" });
-  const [subtitle, nodes] = [h("span"), h("div")];
+  const [subtitle, nodes, links] = [h("span"), h("div"), h("div")];
   const charts = CHARTS.map((spec) => chart(spec, signal));
   function draw() {
     if (!monitor.overview) return;
     update(subtitle, describe(monitor.overview));
     update(status, ...health(monitor.overview), ...zoneWarnings(monitor.overview));
-    update(nodes, nodeTable(monitor.overview.nodes), ...leadNotes(monitor.overview.nodes));
+    update(nodes, nodeTable(monitor.overview.nodes));
+    update(links, linkTable(monitor.overview.nodes));
     for (const each of charts) each.draw(monitor.samples);
   }
   monitor.addEventListener("change", draw, { signal });
@@ -102,5 +104,6 @@ export function overviewPage(_query, signal) {
     status,
     h("div", { class: "charts" }, ...charts.map(({ element }) => element)),
     card("Nodes", nodes),
+    card("Links and leadership", links),
   ];
 }
