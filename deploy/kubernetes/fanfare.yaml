@@ -47,9 +47,9 @@ spec:
   replicas: 3
   # Start all pods at once. In sequence, the first would wait for a majority, and the second for the first.
   podManagementPolicy: Parallel
-  # An update still restarts one node at a time, and continues a minute after that node is ready. By then it has
-  # caught up, unless it was far behind. For manual control, set `updateStrategy: {type: OnDelete}`, and run `fanfare
-  # cluster status --wait 10m` before you delete the next pod.
+  # An update still restarts one node at a time, and continues a minute after that node is ready. A node that
+  # starts is ready only once it has caught up. For manual control, set `updateStrategy: {type: OnDelete}`, and run
+  # `fanfare cluster status --wait 10m` before you delete the next pod.
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 60
   selector:

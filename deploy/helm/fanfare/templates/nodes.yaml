@@ -9,8 +9,8 @@ spec:
   replicas: {{ .Values.nodes }}
   # Start all pods at once. In sequence, the first would wait for a majority, and the second for the first.
   podManagementPolicy: Parallel
-  # An update still restarts one node at a time, and continues a minute after that node is ready. By then it has
-  # caught up, unless it was far behind.
+  # An update still restarts one node at a time, and continues a minute after that node is ready. A node that
+  # starts is ready only once it has caught up.
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 60
   selector:
@@ -30,7 +30,7 @@ spec:
         {{- end }}
         resources: {requests: {storage: {{ .Values.storage.size }}}}
 ---
-# Allow maintenance to evict only one node at a time.
+# Allow maintenance to evict only one node at a time, and the next only when that one has caught up.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
